@@ -31,7 +31,8 @@ type ExpectedText = &'static str;
 /// A test that detects planted bugs. On failure it prints `broken after COUNT UNITS: WHAT BROKE`.
 struct Detector {
     name: &'static str,
-    /// The arguments of `cargo` that run it.
+    /// The arguments of `cargo` that run it. They name the whole workspace: with the features of one package, cargo
+    /// would build the dependencies again.
     arguments: &'static [&'static str],
     planted_in: PlantedIn,
 }
@@ -46,17 +47,17 @@ enum PlantedIn {
 
 const ACK_ORDER: Detector = Detector {
     name: "ack_order",
-    arguments: &["test", "-p", "mq-tests", "--test", "ack_order"],
+    arguments: &["test", "--workspace", "--test", "ack_order"],
     planted_in: PlantedIn::Program("mqd"),
 };
 const POWER_CUTS: Detector = Detector {
     name: "power_cuts",
-    arguments: &["test", "-p", "mq-engine", "--test", "engine", "power_cuts"],
+    arguments: &["test", "--workspace", "--test", "engine", "power_cuts"],
     planted_in: PlantedIn::Crates,
 };
 const CRASH_STATES: Detector = Detector {
     name: "crash_states",
-    arguments: &["test", "-p", "mq-log", "--test", "crash", "states"],
+    arguments: &["test", "--workspace", "--test", "crash", "states"],
     planted_in: PlantedIn::Crates,
 };
 
@@ -168,7 +169,7 @@ impl MutantBuild<'_> {
     fn run_test(&self, detector: &Detector) -> Result<Output> {
         let mut test = match detector.planted_in {
             PlantedIn::Program(program) => {
-                let built = self.mutant_cargo().args(["build", "-p", program]).output();
+                let built = self.mutant_cargo().args(["build", "--workspace", "--bin", program]).output();
                 let built = built.context("cannot start cargo")?;
                 if !built.status.success() {
                     bail!("{program} does not compile: {}", String::from_utf8_lossy(&built.stderr));
