@@ -93,6 +93,14 @@ impl BrokerSession {
     /// # Errors
     /// There is no such topic or partition, or the topic has another id.
     pub fn resolve(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
+        self.observe(self.resolve_uncounted(to))
+    }
+
+    /// The same as [`BrokerSession::resolve`], for callers that ignore a failure, or count it themselves.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::resolve`].
+    pub fn resolve_uncounted(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
         routing::resolve(&self.inner.images.current(), to)
     }
 

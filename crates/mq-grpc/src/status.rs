@@ -26,7 +26,7 @@ const RESPONSE_BYTES_MAX: usize = 3 << 10;
 /// After how long to try again when a broker has stopped, in ms. By then another broker leads, or this one is back.
 const RETRY_STOPPING_MS: u32 = 1_000;
 
-/// The status for an error.
+/// The status for an error that the broker has counted already.
 pub(crate) fn status(error: &Error) -> Status {
     build(error, None)
 }
@@ -36,6 +36,12 @@ pub(crate) fn status(error: &Error) -> Status {
 pub(crate) fn rejection_status(broker: &BrokerSession, error: &Error) -> Status {
     broker.count_rejection(error);
     status(error)
+}
+
+/// Counts an error of this front end that goes on among errors of the broker, which are counted already.
+pub(crate) fn rejected(broker: &BrokerSession, error: Error) -> Error {
+    broker.count_rejection(&error);
+    error
 }
 
 /// The status of a request of which some batches were appended and others were not. The details say which, unless they
@@ -51,8 +57,8 @@ pub(crate) fn stopping() -> Status {
 }
 
 /// The status of a request with an invalid field.
-pub(crate) fn invalid(field: &'static str, problem: impl Into<String>) -> Status {
-    status(&Error::InvalidRequest { field, problem: problem.into() })
+pub(crate) fn invalid(broker: &BrokerSession, field: &'static str, problem: impl Into<String>) -> Status {
+    rejection_status(broker, &Error::InvalidRequest { field, problem: problem.into() })
 }
 
 /// The status of a stream whose next request could not be read. A message that cannot be decoded is the client's
@@ -65,11 +71,6 @@ pub(crate) fn unreadable(broker: &BrokerSession, broken: Status) -> Status {
         }
         _ => broken,
     }
-}
-
-/// The status of calls and options that are not built yet.
-pub(crate) fn unimplemented(what: &str) -> Status {
-    status(&Error::Unimplemented { what: what.to_owned() })
 }
 
 /// The message for an error of one item of a request or of a stream.

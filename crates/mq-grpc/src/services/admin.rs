@@ -2,7 +2,7 @@
 
 use super::convert::{failed_partition, from_ms, offset_spec, partition, topic_id, topic_id_bytes};
 use crate::server::Options;
-use crate::status::{invalid, item_error, status, unimplemented};
+use crate::status::{invalid, item_error, rejection_status, status};
 use crate::transport::calls::Call;
 use mq_broker::api::Error;
 use mq_broker::controller::{
@@ -37,8 +37,8 @@ impl AdminService for Admin {
         let create = MetadataRequest::CreateTopic {
             name: request.topic,
             topic_id: broker.new_topic_id(),
-            partition_count: count("partition_count", request.partition_count)?,
-            replication_factor: count("replication_factor", request.replication_factor)?,
+            partition_count: count(&broker, "partition_count", request.partition_count)?,
+            replication_factor: count(&broker, "replication_factor", request.replication_factor)?,
             configs: request.configs,
             validate_only: request.validate_only,
         };
@@ -61,8 +61,8 @@ impl AdminService for Admin {
     ) -> Result<Response<v1::ListTopicsResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let request = request.into_inner();
-        let page_size = page_size(request.page_size)?;
-        let pattern = pattern(&request.name_pattern)?;
+        let page_size = page_size(&broker, request.page_size)?;
+        let pattern = pattern(&broker, &request.name_pattern)?;
         let image = broker.image();
         let mut found: Vec<&Arc<Topic>> = image
             .topics
@@ -85,11 +85,11 @@ impl AdminService for Admin {
     ) -> Result<Response<v1::AddPartitionsResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let request = request.into_inner();
-        let partition_count = count("partition_count", request.partition_count)?
-            .ok_or_else(|| invalid("partition_count", "give the new total; it is missing"))?;
+        let partition_count = count(&broker, "partition_count", request.partition_count)?
+            .ok_or_else(|| invalid(&broker, "partition_count", "give the new total; it is missing"))?;
         let add = MetadataRequest::AddPartitions {
             name: request.topic,
-            topic_id: topic_id(&request.topic_id).map_err(|error| status(&error))?,
+            topic_id: topic_id(&request.topic_id).map_err(|error| rejection_status(&broker, &error))?,
             partition_count,
             validate_only: request.validate_only,
         };
@@ -105,7 +105,7 @@ impl AdminService for Admin {
         let request = request.into_inner();
         let delete = MetadataRequest::DeleteTopic {
             name: request.topic,
-            topic_id: topic_id(&request.topic_id).map_err(|error| status(&error))?,
+            topic_id: topic_id(&request.topic_id).map_err(|error| rejection_status(&broker, &error))?,
             purge: request.purge,
             validate_only: request.validate_only,
         };
@@ -119,8 +119,10 @@ impl AdminService for Admin {
     ) -> Result<Response<v1::RestoreTopicResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let topic_id = topic_id(&request.get_ref().topic_id)
-            .map_err(|error| status(&error))?
-            .ok_or_else(|| invalid("topic_id", "give the id of a topic in the trash; it is missing"))?;
+            .map_err(|error| rejection_status(&broker, &error))?
+            .ok_or_else(|| {
+                invalid(&broker, "topic_id", "give the id of a topic in the trash; it is missing")
+            })?;
         let topic = change_topic(&broker, MetadataRequest::RestoreTopic { topic_id }).await?;
         Ok(Response::new(v1::RestoreTopicResponse { topic: Some(topic) }))
     }
@@ -134,6 +136,7 @@ impl AdminService for Admin {
         let most = self.options.request_partitions_max_count;
         if request.partitions.is_empty() || request.partitions.len() > most {
             return Err(invalid(
+                &broker,
                 "partitions",
                 format!(
                     "{} are named; expected 1 to {most} (limits.request_partitions_max)",
@@ -146,7 +149,7 @@ impl AdminService for Admin {
             |item: v1::PartitionOffsetSpec| Ok((partition(item.topic_partition)?, offset_spec(item.spec)?));
         let parsed: Result<Vec<_>, Error> = request.partitions.into_iter().map(parse).collect();
         let mut partitions = Vec::new();
-        for (to, before) in parsed.map_err(|error| status(&error))? {
+        for (to, before) in parsed.map_err(|error| rejection_status(&broker, &error))? {
             partitions.push(delete_records_of(&broker, &to, before, request.validate_only).await);
         }
         Ok(Response::new(v1::DeleteRecordsResponse { partitions }))
@@ -158,13 +161,13 @@ impl AdminService for Admin {
     ) -> Result<Response<v1::DescribeConfigsResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let request = request.into_inner();
-        check_scope(request.scope)?;
+        check_scope(&broker, request.scope)?;
         let topic = find_topic(&broker, &request.name)?;
         let mut configs = configs(&broker, &topic);
         if let Some(unknown) =
             request.keys.iter().find(|key| !configs.iter().any(|config| config.key == **key))
         {
-            return Err(invalid("keys", format!("a topic has no config {unknown:?}")));
+            return Err(invalid(&broker, "keys", format!("a topic has no config {unknown:?}")));
         }
         configs.retain(|config| request.keys.is_empty() || request.keys.contains(&config.key));
         Ok(Response::new(v1::DescribeConfigsResponse { configs }))
@@ -176,7 +179,7 @@ impl AdminService for Admin {
     ) -> Result<Response<v1::AlterConfigsResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let request = request.into_inner();
-        check_scope(request.scope)?;
+        check_scope(&broker, request.scope)?;
         let named: Vec<String> = request.set.keys().chain(&request.unset).cloned().collect();
         let reply = broker
             .change_metadata(MetadataRequest::AlterTopicConfigs {
@@ -187,7 +190,7 @@ impl AdminService for Admin {
             })
             .await
             .map_err(|error| status(&error))?;
-        let topic = topic_of(reply)?;
+        let topic = topic_of(&broker, reply)?;
         let mut configs = configs(&broker, &topic);
         configs.retain(|config| named.contains(&config.key));
         Ok(Response::new(v1::AlterConfigsResponse { configs }))
@@ -196,7 +199,7 @@ impl AdminService for Admin {
 
 /// The topic that has this name now.
 fn find_topic(broker: &BrokerSession, name: &str) -> Result<Arc<Topic>, Status> {
-    let unknown = || status(&Error::UnknownTopic { topic: name.to_owned() });
+    let unknown = || rejection_status(broker, &Error::UnknownTopic { topic: name.to_owned() });
     broker.image().topic(name).cloned().ok_or_else(unknown)
 }
 
@@ -218,7 +221,7 @@ fn configs(broker: &BrokerSession, topic: &Topic) -> Vec<v1::Config> {
 /// Lets the controller change a topic, and describes the result.
 async fn change_topic(broker: &BrokerSession, request: MetadataRequest) -> Result<v1::Topic, Status> {
     let reply = broker.change_metadata(request).await.map_err(|error| status(&error))?;
-    Ok(describe(broker, &*topic_of(reply)?))
+    Ok(describe(broker, &*topic_of(broker, reply)?))
 }
 
 /// Deletes records of one partition.
@@ -276,37 +279,42 @@ fn describe_without_partitions(topic: &Topic) -> v1::Topic {
     }
 }
 
-fn topic_of(reply: Reply) -> Result<Arc<Topic>, Status> {
+fn topic_of(broker: &BrokerSession, reply: Reply) -> Result<Arc<Topic>, Status> {
     match reply {
         Reply::Topic(topic) => Ok(topic),
-        Reply::Deleted => {
-            Err(status(&Error::Internal { what: "a change of a topic answered with something else" }))
-        }
+        Reply::Deleted => Err(rejection_status(
+            broker,
+            &Error::Internal { what: "a change of a topic answered with something else" },
+        )),
     }
 }
 
-fn check_scope(scope: i32) -> Result<(), Status> {
+fn check_scope(broker: &BrokerSession, scope: i32) -> Result<(), Status> {
     match v1::ConfigScope::try_from(scope) {
         Ok(v1::ConfigScope::Topic) => Ok(()),
         Ok(v1::ConfigScope::Unspecified) | Err(_) => {
-            Err(invalid("scope", "set CONFIG_SCOPE_TOPIC; it is missing or unknown"))
+            Err(invalid(broker, "scope", "set CONFIG_SCOPE_TOPIC; it is missing or unknown"))
         }
-        Ok(other) => Err(unimplemented(&format!("configuration of scope {}", other.as_str_name()))),
+        Ok(other) => {
+            let what = format!("configuration of scope {}", other.as_str_name());
+            Err(rejection_status(broker, &Error::Unimplemented { what }))
+        }
     }
 }
 
 /// A count in a request. `None` for 0, which leaves the choice to the broker.
-fn count(field: &'static str, given: i32) -> Result<Option<u32>, Status> {
-    let given = u32::try_from(given).map_err(|_| invalid(field, format!("{given} is negative")))?;
+fn count(broker: &BrokerSession, field: &'static str, given: i32) -> Result<Option<u32>, Status> {
+    let given = u32::try_from(given).map_err(|_| invalid(broker, field, format!("{given} is negative")))?;
     Ok((given > 0).then_some(given))
 }
 
 /// The page size for a request; 0 means the default.
-pub(crate) fn page_size(given: i32) -> Result<usize, Status> {
+pub(crate) fn page_size(broker: &BrokerSession, given: i32) -> Result<usize, Status> {
     match usize::try_from(given) {
         Ok(0) => Ok(PAGE_DEFAULT_COUNT),
         Ok(given) if given <= PAGE_MAX_COUNT => Ok(given),
         _ => Err(invalid(
+            broker,
             "page_size",
             format!("{given} is out of range; expected 1 to {PAGE_MAX_COUNT}, or 0"),
         )),
@@ -319,18 +327,18 @@ fn page_key(topic: &Topic) -> String {
     format!("{} {}", topic.name, topic.id)
 }
 
-fn pattern(given: &str) -> Result<Option<regex::Regex>, Status> {
+fn pattern(broker: &BrokerSession, given: &str) -> Result<Option<regex::Regex>, Status> {
     if given.is_empty() {
         return Ok(None);
     }
     if given.len() > PATTERN_BYTES_MAX {
         let problem = format!("it has {} bytes; expected {PATTERN_BYTES_MAX} at most", given.len());
-        return Err(invalid("name_pattern", problem));
+        return Err(invalid(broker, "name_pattern", problem));
     }
     let compile = |pattern: &str| regex::RegexBuilder::new(pattern).size_limit(1 << 20).build();
     // The pattern must compile alone first. Otherwise a closing bracket too many in it would close the group around it.
     let whole = compile(given).and_then(|_| compile(&format!("^(?:{given})$")));
     whole
         .map(Some)
-        .map_err(|error| invalid("name_pattern", format!("it is not a regular expression: {error}")))
+        .map_err(|error| invalid(broker, "name_pattern", format!("it is not a regular expression: {error}")))
 }

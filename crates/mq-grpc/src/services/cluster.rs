@@ -2,8 +2,9 @@
 
 use super::admin::{describe, describe_partition, page_size};
 use super::convert::topic_id_bytes;
+use super::unimplemented;
 use crate::server::Options;
-use crate::status::{invalid, unimplemented};
+use crate::status::invalid;
 use crate::transport::calls::Call;
 use mq_broker::controller::Topic;
 use mq_broker::{BrokerSession, Severity};
@@ -37,7 +38,7 @@ impl ClusterService for Cluster {
             version: info.version.clone(),
             state: v1::BrokerState::Up.into(),
         });
-        let named = self.named(&request.get_ref().topics)?;
+        let named = self.named(&broker, &request.get_ref().topics)?;
         let topics = named.into_iter().filter_map(|name| image.topic(name));
         Ok(Response::new(v1::DescribeClusterResponse {
             cluster_id: image.cluster_id.clone(),
@@ -75,10 +76,10 @@ impl ClusterService for Cluster {
     ) -> Result<Response<v1::ListPartitionsResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let request = request.into_inner();
-        let page_size = page_size(request.page_size)?;
-        let after = page_token(&request.page_token)?;
+        let page_size = page_size(&broker, request.page_size)?;
+        let after = page_token(&broker, &request.page_token)?;
         let image = broker.image();
-        let named = self.named(&request.topics)?;
+        let named = self.named(&broker, &request.topics)?;
         let topics = image.names.iter().filter(|(name, _)| named.is_empty() || named.contains(name.as_str()));
         let topics = topics.map(|(_, id)| &image.topics[id]);
         let all = topics.flat_map(|topic| (0..topic.partitions.len()).map(move |number| (topic, number)));
@@ -103,59 +104,70 @@ impl ClusterService for Cluster {
         Ok(Response::new(v1::ListPartitionsResponse { partitions: found, next_page_token }))
     }
 
-    async fn explain(&self, _: Request<v1::ExplainRequest>) -> Result<Response<v1::ExplainResponse>, Status> {
-        Err(unimplemented("Explain"))
+    async fn explain(
+        &self,
+        request: Request<v1::ExplainRequest>,
+    ) -> Result<Response<v1::ExplainResponse>, Status> {
+        Err(unimplemented(&request, "Explain"))
     }
 
     async fn move_partition(
         &self,
-        _: Request<v1::MovePartitionRequest>,
+        request: Request<v1::MovePartitionRequest>,
     ) -> Result<Response<v1::MovePartitionResponse>, Status> {
-        Err(unimplemented("moving partitions"))
+        Err(unimplemented(&request, "moving partitions"))
     }
 
     async fn transfer_leader(
         &self,
-        _: Request<v1::TransferLeaderRequest>,
+        request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        Err(unimplemented("transferring leaders"))
+        Err(unimplemented(&request, "transferring leaders"))
     }
 
     async fn drain_broker(
         &self,
-        _: Request<v1::DrainBrokerRequest>,
+        request: Request<v1::DrainBrokerRequest>,
     ) -> Result<Response<v1::DrainBrokerResponse>, Status> {
-        Err(unimplemented("draining brokers"))
+        Err(unimplemented(&request, "draining brokers"))
     }
 
     async fn undrain_broker(
         &self,
-        _: Request<v1::UndrainBrokerRequest>,
+        request: Request<v1::UndrainBrokerRequest>,
     ) -> Result<Response<v1::UndrainBrokerResponse>, Status> {
-        Err(unimplemented("draining brokers"))
+        Err(unimplemented(&request, "draining brokers"))
     }
 
     async fn remove_broker(
         &self,
-        _: Request<v1::RemoveBrokerRequest>,
+        request: Request<v1::RemoveBrokerRequest>,
     ) -> Result<Response<v1::RemoveBrokerResponse>, Status> {
-        Err(unimplemented("removing brokers"))
+        Err(unimplemented(&request, "removing brokers"))
     }
 
     async fn rebalance(
         &self,
-        _: Request<v1::RebalanceRequest>,
+        request: Request<v1::RebalanceRequest>,
     ) -> Result<Response<v1::RebalanceResponse>, Status> {
-        Err(unimplemented("rebalancing"))
+        Err(unimplemented(&request, "rebalancing"))
     }
 }
 
 impl Cluster {
     /// The topics that a request names, without duplicates.
-    fn named<'request>(&self, topics: &'request [String]) -> Result<BTreeSet<&'request str>, Status> {
+    fn named<'request>(
+        &self,
+        broker: &BrokerSession,
+        topics: &'request [String],
+    ) -> Result<BTreeSet<&'request str>, Status> {
         let most = self.options.request_partitions_max_count;
         if topics.len() > most {
-            return Err(invalid("topics", format!("{} are named; expected {most} at most", topics.len())));
+            return Err(invalid(
+                broker,
+                "topics",
+                format!("{} are named; expected {most} at most", topics.len()),
+            ));
         }
         Ok(topics.iter().map(String::as_str).collect())
     }
@@ -184,14 +196,14 @@ fn is_healthy(partition: &v1::Partition) -> bool {
 }
 
 /// Parses a page token: "topic/partition", the last partition of the previous page.
-fn page_token(token: &str) -> Result<Option<(String, usize)>, Status> {
+fn page_token(broker: &BrokerSession, token: &str) -> Result<Option<(String, usize)>, Status> {
     if token.is_empty() {
         return Ok(None);
     }
     let parsed = token.rsplit_once('/').and_then(|(topic, partition)| Some((topic, partition.parse().ok()?)));
-    parsed
-        .map(|(topic, partition): (&str, usize)| Some((topic.to_owned(), partition)))
-        .ok_or_else(|| invalid("page_token", "it is not one that this call gave; begin with an empty one"))
+    parsed.map(|(topic, partition): (&str, usize)| Some((topic.to_owned(), partition))).ok_or_else(|| {
+        invalid(broker, "page_token", "it is not one that this call gave; begin with an empty one")
+    })
 }
 
 fn token_after(last: Option<&v1::PartitionStatus>) -> String {

@@ -2,7 +2,7 @@
 
 use super::convert::{failed_partition, to_topic_partition};
 use super::record::{self, Decoded};
-use crate::status::item_error;
+use crate::status::{item_error, rejected};
 use crate::transport::calls::Call;
 use crate::transport::response_budget::{COPIES, ResponsePermit};
 use bytes::BytesMut;
@@ -39,7 +39,7 @@ impl Cursor {
         to: &TopicPartition,
         start: OffsetSpec,
     ) -> Result<Cursor, Error> {
-        let partition = broker.resolve(to).inspect_err(|error| broker.count_rejection(error))?;
+        let partition = broker.resolve(to)?;
         let next = match start {
             OffsetSpec::Offset(offset) => offset,
             other => broker.find_offset(&partition, other).await?.offset.as_i64(),
@@ -141,7 +141,7 @@ impl Cursor {
                     Err(error) if decoded.records.is_empty() => return Err(error),
                     Err(_) => break, // the next read begins here, and reports the error
                 };
-            let is_full = decoded.take(&mut records, bytes_max)?;
+            let is_full = decoded.take(&mut records, bytes_max).map_err(|error| rejected(broker, error))?;
             fetched = with_bounds(fetched, records.log_start, records.high_watermark);
             let before = std::mem::replace(&mut fetched.next_offset, records.next_offset.as_i64());
             if is_full {
@@ -163,11 +163,10 @@ impl Cursor {
         let (topic, partition) = (self.partition.topic.name.clone(), i64::from(self.partition.partition));
         broker.resolve(&TopicPartition { topic, partition, topic_id: Some(self.partition.topic.id) })?;
         match broker.view(self.partition.quorum) {
-            Some(view) if self.next < view.log_start.as_i64() => Err(Error::OffsetOutOfRange {
-                asked: self.next,
-                log_start: view.log_start,
-                high_watermark: view.high_watermark,
-            }),
+            Some(view) if self.next < view.log_start.as_i64() => {
+                let (log_start, high_watermark) = (view.log_start, view.high_watermark);
+                Err(rejected(broker, Error::OffsetOutOfRange { asked: self.next, log_start, high_watermark }))
+            }
             _ => Ok(()),
         }
     }

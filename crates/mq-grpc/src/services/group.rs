@@ -1,6 +1,6 @@
 //! GroupService, which is not built yet: every call fails with UNIMPLEMENTED.
 
-use crate::status::unimplemented;
+use super::unimplemented;
 use mq_proto::v1;
 use mq_proto::v1::group_service_server::GroupService;
 use tokio_stream::Empty;
@@ -10,8 +10,8 @@ use tonic::{Request, Response, Status, Streaming};
 pub(crate) struct Group;
 
 /// The failure of every call of this service.
-fn not_built<T>() -> Result<Response<T>, Status> {
-    Err(unimplemented("consumption in groups"))
+fn not_built<R, T>(request: &Request<R>) -> Result<Response<T>, Status> {
+    Err(unimplemented(request, "consumption in groups"))
 }
 
 #[tonic::async_trait]
@@ -20,71 +20,71 @@ impl GroupService for Group {
 
     async fn consume(
         &self,
-        _: Request<Streaming<v1::ConsumeRequest>>,
+        request: Request<Streaming<v1::ConsumeRequest>>,
     ) -> Result<Response<Self::ConsumeStream>, Status> {
-        not_built()
+        not_built(&request)
     }
 
     async fn group_heartbeat(
         &self,
-        _: Request<v1::GroupHeartbeatRequest>,
+        request: Request<v1::GroupHeartbeatRequest>,
     ) -> Result<Response<v1::GroupHeartbeatResponse>, Status> {
-        not_built()
+        not_built(&request)
     }
 
     async fn commit_offsets(
         &self,
-        _: Request<v1::CommitOffsetsRequest>,
+        request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
-        not_built()
+        not_built(&request)
     }
 
     async fn fetch_offsets(
         &self,
-        _: Request<v1::FetchOffsetsRequest>,
+        request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
-        not_built()
+        not_built(&request)
     }
 
     async fn list_groups(
         &self,
-        _: Request<v1::ListGroupsRequest>,
+        request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
-        not_built()
+        not_built(&request)
     }
 
     async fn describe_group(
         &self,
-        _: Request<v1::DescribeGroupRequest>,
+        request: Request<v1::DescribeGroupRequest>,
     ) -> Result<Response<v1::DescribeGroupResponse>, Status> {
-        not_built()
+        not_built(&request)
     }
 
     async fn seek_group(
         &self,
-        _: Request<v1::SeekGroupRequest>,
+        request: Request<v1::SeekGroupRequest>,
     ) -> Result<Response<v1::SeekGroupResponse>, Status> {
-        not_built()
+        not_built(&request)
     }
 
     async fn list_group_history(
         &self,
-        _: Request<v1::ListGroupHistoryRequest>,
+        request: Request<v1::ListGroupHistoryRequest>,
     ) -> Result<Response<v1::ListGroupHistoryResponse>, Status> {
-        not_built()
+        not_built(&request)
     }
 
     async fn remove_member(
         &self,
-        _: Request<v1::RemoveMemberRequest>,
+        request: Request<v1::RemoveMemberRequest>,
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
-        not_built()
+        not_built(&request)
     }
 
     async fn delete_group(
         &self,
-        _: Request<v1::DeleteGroupRequest>,
+        request: Request<v1::DeleteGroupRequest>,
     ) -> Result<Response<v1::DeleteGroupResponse>, Status> {
-        not_built()
+        not_built(&request)
     }
 }

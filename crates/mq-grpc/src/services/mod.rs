@@ -16,3 +16,13 @@ pub(crate) mod producer;
 mod read;
 mod record;
 mod response_stream;
+
+use crate::status::rejection_status;
+use crate::transport::calls::Call;
+use mq_broker::api::Error;
+use tonic::{Request, Status};
+
+/// The status of a call that is not built yet.
+fn unimplemented<T>(request: &Request<T>, what: &str) -> Status {
+    rejection_status(&Call::of(request.extensions()).broker, &Error::Unimplemented { what: what.to_owned() })
+}

@@ -6,7 +6,7 @@
 
 use super::producer::{Producer, Submitted};
 use super::response_stream;
-use crate::status::{item_error, status, stopping, unreadable};
+use crate::status::{item_error, rejection_status, stopping, unreadable};
 use crate::transport::calls::Call;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesOrdered, StreamExt};
@@ -155,7 +155,7 @@ async fn deliver(
         () = stopping => Error::OutcomeUnknown { why: "the broker stopped before its responses were read" },
     };
     tracing::warn!(%error, client = %broker.session(), "a produce stream is ended");
-    Err(status(&error))
+    Err(rejection_status(broker, &error))
 }
 
 /// The bytes of a request that count against the window.

@@ -4,8 +4,9 @@ use super::convert::{topic_id, topic_name};
 use super::deadline::time_left;
 use super::produce_stream;
 use super::record;
+use super::unimplemented;
 use crate::server::Options;
-use crate::status::{item_error, partly_appended, rejection_status, status, unimplemented};
+use crate::status::{item_error, partly_appended, rejection_status, status};
 use crate::transport::calls::Call;
 use futures::stream::BoxStream;
 use mq_broker::api::{Acks, Durability, Error, Produced};
@@ -68,7 +69,7 @@ impl Producer {
         let topic_id = topic_id(&request.topic_id)?;
         let topic = topic_name(request.topic.clone())?;
         let to = |partition: i64| TopicPartition { topic: topic.clone(), partition, topic_id };
-        let batches = self.batches(request, &|partition| broker.resolve(&to(partition)))?;
+        let batches = self.batches(request, &|partition| broker.resolve_uncounted(&to(partition)))?;
         let mut submitted = Vec::with_capacity(batches.len());
         for PartitionBatch { partition, batch, record_indexes } in batches {
             let record_count = batch.record_count();
@@ -256,9 +257,9 @@ impl ProducerService for Producer {
 
     async fn init_producer(
         &self,
-        _: Request<v1::InitProducerRequest>,
+        request: Request<v1::InitProducerRequest>,
     ) -> Result<Response<v1::InitProducerResponse>, Status> {
-        Err(unimplemented("idempotent produce (InitProducer)"))
+        Err(unimplemented(&request, "idempotent produce (InitProducer)"))
     }
 }
 

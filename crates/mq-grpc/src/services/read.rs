@@ -7,7 +7,7 @@ use super::consumer::Consumer;
 use super::convert::{check_isolation, offset_spec, topic_name};
 use super::cursor::Cursor;
 use super::response_stream::{self, until_stopped};
-use crate::status::status;
+use crate::status::{rejected, status};
 use crate::transport::calls::Call;
 use crate::transport::response_budget::{FollowedPartitions, ResponsePermit};
 use futures::future::select_all;
@@ -66,17 +66,7 @@ pub(crate) async fn serve(
     request: v1::ReadRequest,
     call: Call,
 ) -> Result<BoxStream<'static, Result<v1::ReadResponse, Status>>, Error> {
-    check_isolation(request.isolation_level)?;
-    let start = request.start.map_or(Ok(OffsetSpec::Earliest), |start| offset_spec(Some(start)))?;
-    let stop = request.stop.map(|stop| offset_spec(Some(stop))).transpose()?;
-    if let Some(OffsetSpec::Offset(stop @ ..0)) = stop {
-        let problem = format!("{stop} is no offset; leave it out to read on for ever");
-        return Err(Error::InvalidRequest { field: "stop", problem });
-    }
-    if !request.partitions.is_empty() {
-        consumer.check_count(request.partitions.len())?;
-    }
-    let topic = topic_name(request.topic)?;
+    let (topic, start, stop) = parse(&consumer, &request).map_err(|error| rejected(&call.broker, error))?;
     let chosen: BTreeSet<i64> = request.partitions.into_iter().map(i64::from).collect();
     let first = chosen.first().copied().unwrap_or(0);
     let seen = call.broker.image().revision;
@@ -110,9 +100,27 @@ pub(crate) async fn serve(
     }))
 }
 
+/// Checks a request, and returns its topic, start and stop.
+fn parse(
+    consumer: &Consumer,
+    request: &v1::ReadRequest,
+) -> Result<(String, OffsetSpec, Option<OffsetSpec>), Error> {
+    check_isolation(request.isolation_level)?;
+    let start = request.start.map_or(Ok(OffsetSpec::Earliest), |start| offset_spec(Some(start)))?;
+    let stop = request.stop.map(|stop| offset_spec(Some(stop))).transpose()?;
+    if let Some(OffsetSpec::Offset(stop @ ..0)) = stop {
+        let problem = format!("{stop} is no offset; leave it out to read on for ever");
+        return Err(Error::InvalidRequest { field: "stop", problem });
+    }
+    if !request.partitions.is_empty() {
+        consumer.check_count(request.partitions.len())?;
+    }
+    Ok((topic_name(request.topic.clone())?, start, stop))
+}
+
 impl ReadCall {
     fn add(&mut self, partition: i64, start: OffsetSpec, stop: Option<OffsetSpec>) -> Result<(), Error> {
-        self.call.budget.follow(1, &mut self.followed)?;
+        self.call.budget.follow(1, &mut self.followed).map_err(|error| rejected(&self.call.broker, error))?;
         let to = TopicPartition { topic: self.topic.clone(), partition, topic_id: Some(self.topic_id) };
         self.readers.push(PartitionReader { to, start, stop, range: None });
         Ok(())
