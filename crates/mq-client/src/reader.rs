@@ -5,7 +5,7 @@
 //! gets the same name: offsets of the deleted topic mean nothing in the new one.
 
 use std::{
-    collections::{BTreeMap, VecDeque, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,
     time::Duration,
 };
@@ -73,8 +73,8 @@ pub struct Reader {
     stream: Option<Stream>,
     /// When the last stream was opened. If it breaks at once, the reader waits before it opens another one.
     opened_at: Instant,
-    /// Partitions with a retriable error, and when to try each again.
-    paused: VecDeque<(Instant, (String, i32))>,
+    /// Partitions with a retriable error, ordered by when to try each again.
+    paused: BTreeSet<(Instant, (String, i32))>,
     next_correlation: i64,
     /// The credit that responses have used and that was not granted again yet. A response counts as processed when the
     /// caller asks for the next one.
@@ -140,7 +140,7 @@ impl Client {
             topic_changed: Arc::new(Notify::new()),
             stream: None,
             opened_at: Instant::now(),
-            paused: VecDeque::new(),
+            paused: BTreeSet::new(),
             next_correlation: 1,
             credit_to_return_bytes: 0,
         };
@@ -161,7 +161,7 @@ impl Reader {
             self.return_credit();
             self.resume_paused();
             self.add_new_partitions();
-            let wake_at = self.paused.front().map(|&(instant, _)| instant);
+            let wake_at = self.paused.first().map(|&(instant, _)| instant);
             let Some(Stream { responses, endpoint, .. }) = &mut self.stream else { continue };
             let response = tokio::select! {
                 response = responses.message() => response,
@@ -328,7 +328,7 @@ impl Reader {
             if !error.retriable() {
                 return Some(Err(with_partition(error, &key)));
             }
-            self.paused.push_back((Instant::now() + error.retry_after().max(RETRY_PAUSE), key));
+            self.paused.insert((Instant::now() + error.retry_after().max(RETRY_PAUSE), key));
             return None;
         }
         if state.next_offset.is_none_or(|next_offset| fetched.next_offset > next_offset) {
@@ -389,8 +389,8 @@ impl Reader {
     fn resume_paused(&mut self) {
         let now = Instant::now();
         let mut resumed = Vec::new();
-        while self.paused.front().is_some_and(|&(instant, _)| instant <= now) {
-            resumed.extend(self.paused.pop_front().map(|(_, key)| key));
+        while self.paused.first().is_some_and(|&(instant, _)| instant <= now) {
+            resumed.extend(self.paused.pop_first().map(|(_, key)| key));
         }
         if !resumed.is_empty() {
             self.send_seek(resumed);
