@@ -22,9 +22,6 @@ const STATE_RECORD_BYTES: usize = 1024;
 const LISTED_SEGMENT_BYTES: usize = 128;
 const LISTED_MEMBER_BYTES: usize = 16;
 const SYNCED_INDEX_BYTES: usize = 64;
-/// How many new segments of one write the estimate counts at most. Only a large write to a topic with very small
-/// segments begins more. Their part of the state record may lie beyond the allocated space.
-const NEW_SEGMENTS_COUNTED_MAX: usize = 64;
 
 /// The empty files of a new segment, and the number of bytes allocated for it.
 pub(crate) struct SegmentFiles<F> {
@@ -90,7 +87,8 @@ impl<D: Disk> ShardStore<D> {
         &mut self,
         writes: Vec<ReplicaWrite>,
     ) -> Result<Vec<AllocatedWrite<D::File>>, PersistError> {
-        self.allocate_state_log(&writes)?;
+        // The state file comes first: segments that allocate ahead might leave it no space.
+        self.allocate_state_log(&writes, writes.len())?;
         let is_full = |result: &Result<_, _>| matches!(result, Err(PersistError::DiskFull { .. }));
         let allocates_ahead = self.allocates_ahead;
         let mut allocated = self.try_allocate(&writes, true);
@@ -114,18 +112,16 @@ impl<D: Disk> ShardStore<D> {
         roll_when_full: bool,
     ) -> Result<Vec<AllocatedWrite<D::File>>, PersistError> {
         let mut created = CreatedPaths::default();
-        let mut allocated = Vec::with_capacity(writes.len());
-        for write in writes {
-            match self.allocate_write(write, roll_when_full, &mut created) {
-                Ok(one) => allocated.push(one),
-                Err(full @ PersistError::DiskFull { .. }) => {
-                    created.remove_all(&self.disk)?;
-                    return Err(full);
-                }
-                Err(error) => return Err(error),
-            }
+        let allocated: Result<Vec<_>, _> =
+            writes.iter().map(|write| self.allocate_write(write, roll_when_full, &mut created)).collect();
+        let allocated = allocated.and_then(|allocated| {
+            let segments_written = allocated.iter().map(|write| write.segment_writes.len()).sum();
+            self.allocate_state_log(writes, segments_written).map(|()| allocated)
+        });
+        if matches!(allocated, Err(PersistError::DiskFull { .. })) {
+            created.remove_all(&self.disk)?;
         }
-        Ok(allocated)
+        allocated
     }
 
     fn allocate_write(
@@ -246,9 +242,13 @@ impl<D: Disk> ShardStore<D> {
         self.state_log.ensure_room(bytes).map_err(|error| full_or_failed(bytes, &error.path)(error.source))
     }
 
-    /// Allocates space for the round's state records, by an estimate of their size. Each entry may begin a segment,
-    /// which the state record then lists.
-    fn allocate_state_log(&mut self, writes: &[ReplicaWrite]) -> Result<(), PersistError> {
+    /// Allocates space for the round's state records, by an estimate of their size. The records list up to
+    /// `new_segments` more segments than the replicas have now.
+    fn allocate_state_log(
+        &mut self,
+        writes: &[ReplicaWrite],
+        new_segments: usize,
+    ) -> Result<(), PersistError> {
         let new_members = |write: &ReplicaWrite| {
             let membership =
                 write.membership.as_ref().or(write.install.as_ref().map(|(_, membership)| membership));
@@ -261,14 +261,13 @@ impl<D: Disk> ShardStore<D> {
             .iter()
             .map(|write| {
                 let replica = self.replicas.get(&write.quorum);
-                let segments = replica.map_or(0, |replica| replica.state.segments.len())
-                    + write.entries.len().min(NEW_SEGMENTS_COUNTED_MAX);
+                let segments = replica.map_or(0, |replica| replica.state.segments.len());
                 let members = replica.map_or(0, Replica::members) + new_members(write);
                 STATE_RECORD_BYTES + LISTED_SEGMENT_BYTES * segments + LISTED_MEMBER_BYTES * members
             })
             .sum();
         let synced_indexes = SYNCED_INDEX_BYTES * self.unrecorded_synced.len();
-        self.allocate_state_bytes((bytes + synced_indexes) as u64)
+        self.allocate_state_bytes((bytes + LISTED_SEGMENT_BYTES * new_segments + synced_indexes) as u64)
     }
 }
 
