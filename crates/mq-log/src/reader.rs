@@ -24,6 +24,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 /// How far a read searches for the next valid frame after a corrupt one, in bytes. This is more than the distance
 /// between two index points, so a search for anything further on begins after the corrupt frame.
 const SKIP_BYTES_MAX: u64 = 1 << 20;
+/// From this size on, copying a frame takes much longer than a system call, in bytes.
+const LARGE_FRAME_BYTES_MIN: u64 = 128 << 10;
 
 /// Reads one replica's log. Clones are cheap and see the same log.
 #[derive(Debug)]
@@ -127,6 +129,13 @@ impl<F: DiskFile> Cursor<F> {
     fn has_room_for_next(&mut self, left_bytes: usize) -> bool {
         left_bytes > 0
             && self.walker.next_header().ok().flatten().is_none_or(|header| header.len as usize <= left_bytes)
+    }
+
+    /// Sets how much is read at once, expecting more frames like this one. Large frames are read one by one, since a
+    /// read of all `left_bytes` would end in a large part of a frame, which is of no use.
+    fn read_ahead(&mut self, frame: &Frame, left_bytes: usize) {
+        let is_large = frame.header.frame_bytes() >= LARGE_FRAME_BYTES_MIN;
+        self.walker.set_depth(Depth::Whole, if is_large { 0 } else { left_bytes });
     }
 
     /// Returns `None` if the frame before is the last one of the segment. Otherwise entries are missing here, which
@@ -438,9 +447,7 @@ impl<D: Disk> Reader<D> {
             if !begun {
                 let sought = cursor.seek(target, &is_wanted).map_err(|error| self.failed(&segment, error))?;
                 let Some(frame) = sought else { continue };
-                // Read ahead what was requested, and at least the first frame.
-                let frames = frame.header.frame_bytes() as usize;
-                cursor.walker.set_depth(Depth::Whole, max_bytes.max(frames));
+                cursor.read_ahead(&frame, left_bytes);
                 begun = true;
             } else {
                 cursor.walker.set_depth(Depth::Whole, left_bytes);
@@ -452,11 +459,11 @@ impl<D: Disk> Reader<D> {
                 match cursor.next() {
                     Ok(Some(frame)) => {
                         left_bytes = left_bytes.saturating_sub(frame.header.len as usize);
+                        cursor.read_ahead(&frame, left_bytes);
                         if !take(frame) {
                             return Ok(());
                         }
                         taken = true;
-                        cursor.walker.set_depth(Depth::Whole, left_bytes);
                     }
                     Ok(None) => break,
                     // Return the entries before the corrupt one. The next read begins there and reports the error.

@@ -155,7 +155,8 @@ pub(super) struct ParsedRecord<F> {
     pub(super) value: Option<F>,
 }
 
-/// Reads the next record.
+/// Reads the next record. Inlined with all its parts: for small records, the calls take longer than the work.
+#[inline(always)]
 pub(super) fn read_record<R: RecordReader>(reader: &mut R) -> Result<ParsedRecord<R::Field>, R::Error> {
     let length = varint::read_i32(|| reader.read_byte())?;
     reader.begin_record(u32::try_from(length).map_err(|_| RecordError::Length { length })?)?;
@@ -187,6 +188,7 @@ pub(super) fn read_record<R: RecordReader>(reader: &mut R) -> Result<ParsedRecor
     Ok(ParsedRecord { timestamp_delta_ms, offset_delta, key, value })
 }
 
+#[inline(always)]
 fn read_nullable_field<R: RecordReader>(
     reader: &mut R,
     field: RecordField,
@@ -200,6 +202,7 @@ fn read_nullable_field<R: RecordReader>(
     }
 }
 
+#[inline(always)]
 fn checked_length<R: RecordReader>(reader: &R, field: RecordField, length: i32) -> Result<u32, R::Error> {
     let left_bytes = reader.left_bytes();
     match u32::try_from(length) {

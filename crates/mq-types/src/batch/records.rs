@@ -112,6 +112,7 @@ impl Records {
     }
 
     /// Returns the next record like `next`, but borrowed and without its headers, which is faster.
+    #[inline]
     pub fn next_ref(&mut self) -> Option<Result<RecordRef<'_>, BatchError>> {
         let found = match self.find_next()? {
             Ok(found) => found,
@@ -127,6 +128,7 @@ impl Records {
     }
 
     /// Reads the next record. After an error, or at bytes after the last record, the iterator ends.
+    #[inline(always)]
     fn find_next(&mut self) -> Option<Result<LocatedRecord, BatchError>> {
         self.last = None;
         if self.next_number == self.record_count {
@@ -150,6 +152,7 @@ impl Records {
         Some(outcome)
     }
 
+    #[inline(always)]
     fn read(&mut self) -> Result<LocatedRecord, RecordError> {
         self.reader.headers.clear();
         let parsed = record::read_record(&mut self.reader)?;
@@ -206,6 +209,7 @@ impl RecordReader for BufferReader {
     type Error = RecordError;
     type Field = Range<usize>;
 
+    #[inline]
     fn read_byte(&mut self) -> Result<u8, RecordError> {
         if self.end == Some(self.position) {
             return Err(RecordError::Overrun);
@@ -215,6 +219,7 @@ impl RecordReader for BufferReader {
         Ok(byte)
     }
 
+    #[inline]
     fn begin_record(&mut self, length: u32) -> Result<(), RecordError> {
         let end = self.position + length as usize;
         if end > self.data.len() {
@@ -224,14 +229,17 @@ impl RecordReader for BufferReader {
         Ok(())
     }
 
+    #[inline]
     fn left_bytes(&self) -> u64 {
         (self.end.unwrap_or(self.position) - self.position) as u64
     }
 
+    #[inline]
     fn end_record(&mut self) {
         self.end = None;
     }
 
+    #[inline]
     fn read_field(&mut self, length: u32) -> Result<Range<usize>, RecordError> {
         let begin = self.position;
         self.position += length as usize;

@@ -21,21 +21,21 @@ pub(super) fn len_bytes(value: i64) -> usize {
 }
 
 /// Decodes a varint of 32 bits. `next` returns its bytes one by one.
-#[inline]
+#[inline(always)]
 pub(super) fn read_i32<E: From<RecordError>>(next: impl FnMut() -> Result<u8, E>) -> Result<i32, E> {
     let raw = u32::try_from(read_raw(5, next)?).map_err(|_| RecordError::Varint)?;
     Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
 }
 
 /// Decodes a varint of 64 bits. `next` returns its bytes one by one.
-#[inline]
+#[inline(always)]
 pub(super) fn read_i64<E: From<RecordError>>(next: impl FnMut() -> Result<u8, E>) -> Result<i64, E> {
     let raw = read_raw(10, next)?;
     Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
 }
 
 // Without inlining, the validation of small records takes a quarter longer.
-#[inline]
+#[inline(always)]
 fn read_raw<E: From<RecordError>>(bytes_max: u32, mut next: impl FnMut() -> Result<u8, E>) -> Result<u64, E> {
     let first = next()?;
     // Most varints of small records have a single byte.

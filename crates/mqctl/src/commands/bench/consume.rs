@@ -37,8 +37,8 @@ struct ConnectionReader {
     topic: String,
     /// For each partition, the next offset to read, and the offset before which to stop (`None`: never).
     partitions: BTreeMap<i32, (i64, Option<i64>)>,
-    records_max: u64,
-    /// The number of records that all connections have read.
+    records_max: Option<u64>,
+    /// The number of records that all connections have read. Counted only if there is a maximum.
     claimed: Arc<AtomicU64>,
     window_bytes: usize,
     tally: Tally,
@@ -95,7 +95,7 @@ async fn divide_partitions(
         client: session.client.clone(),
         topic: args.topic.clone(),
         partitions: BTreeMap::new(),
-        records_max: args.records.unwrap_or(u64::MAX),
+        records_max: args.records,
         claimed: Arc::clone(&claimed),
         window_bytes: args.window,
         tally: tally.clone(),
@@ -169,7 +169,7 @@ impl ConnectionReader {
             if stop.is_some_and(|stop| offset >= stop) {
                 return false;
             }
-            if self.claimed.fetch_add(1, Ordering::Relaxed) >= self.records_max {
+            if self.records_max.is_some_and(|max| self.claimed.fetch_add(1, Ordering::Relaxed) >= max) {
                 self.stop.cancel();
                 return false;
             }
@@ -187,7 +187,7 @@ impl ConnectionReader {
         if let Err(bad) = read {
             counts.error("DAMAGED", 1, || format!("{}/{partition}: {bad}", self.topic));
         }
-        if counts.received >= self.records_max {
+        if self.records_max.is_some_and(|max| counts.received >= max) {
             self.stop.cancel();
         }
     }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! "mqb1"    connection u16    payload u8    0    run u32    partition u32    sequence u64    due_us u64    check u64
-//! body: words of splitmix64, seeded with the check
+//! body: blocks of 256 bytes; each is a fixed pattern, XORed with a word of splitmix64 seeded with the check
 //! ```
 //! Little-endian. The check covers the bytes before it and the length of the value.
 
@@ -17,6 +17,17 @@ const MAGIC: [u8; 4] = *b"mqb1";
 /// The size of the head without the check, in bytes.
 const CHECKED_BYTES: usize = RECORD_BYTES_MIN - 8;
 const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
+/// The size of a block of the body, in bytes.
+const BLOCK_BYTES: usize = 256;
+/// Makes the words of one block differ from each other.
+static PATTERN: [u64; BLOCK_BYTES / 8] = {
+    let (mut words, mut at) = ([0; _], 0);
+    while at < words.len() {
+        words[at] = splitmix(0, at);
+        at += 1;
+    }
+    words
+};
 
 /// Identifies a record of a bench.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,20 +89,19 @@ impl Stamp {
         let check = check(checked, size_bytes);
         head = &mut head[CHECKED_BYTES..];
         head.put_u64_le(check);
-        let mut words = Words::new(check, self.payload);
-        let (whole, rest) = body.as_chunks_mut::<8>();
-        for bytes in whole {
-            *bytes = words.next().to_le_bytes();
+        for (number, block) in body.chunks_mut(BLOCK_BYTES).enumerate() {
+            Block::new(check, number, self.payload).write(block);
         }
-        rest.copy_from_slice(&words.next().to_le_bytes()[..rest.len()]);
     }
 
     /// Reads and verifies a value; `None` if no bench has sent it.
+    #[inline]
     pub fn read(value: &[u8]) -> Option<Result<Stamp, DamagedRecord>> {
         let (head, body) = value.split_at_checked(RECORD_BYTES_MIN)?;
         head.starts_with(&MAGIC).then(|| Stamp::read_checked(head, body))
     }
 
+    #[inline]
     fn read_checked(head: &[u8], body: &[u8]) -> Result<Stamp, DamagedRecord> {
         let (checked, found) = head.split_at(CHECKED_BYTES);
         let check = check(checked, head.len() + body.len());
@@ -103,9 +113,12 @@ impl Stamp {
         if *found != check.to_le_bytes() {
             return Err(DamagedRecord::Head);
         }
-        if !body_matches(body, Words::new(check, payload)) {
-            let position = RECORD_BYTES_MIN + first_damaged_word(body, Words::new(check, payload)) * 8;
-            return Err(DamagedRecord::Body { position });
+        for (number, found) in body.chunks(BLOCK_BYTES).enumerate() {
+            let block = Block::new(check, number, payload);
+            if !block.matches(found) {
+                let position = RECORD_BYTES_MIN + number * BLOCK_BYTES + block.first_damaged_word(found) * 8;
+                return Err(DamagedRecord::Body { position });
+            }
         }
         Ok(Stamp {
             connection: u16::from_le_bytes([head[4], head[5]]),
@@ -116,23 +129,6 @@ impl Stamp {
             payload,
         })
     }
-}
-
-/// Whether the body is as it was sent. The loop does not stop at a difference, so the processor can compare several
-/// words at once.
-fn body_matches(body: &[u8], mut words: Words) -> bool {
-    let (whole, rest) = body.as_chunks::<8>();
-    let mut difference = 0;
-    for found in whole {
-        difference |= u64::from_le_bytes(*found) ^ words.next();
-    }
-    difference == 0 && *rest == words.next().to_le_bytes()[..rest.len()]
-}
-
-/// The number of the first wrong word. The body must have one.
-fn first_damaged_word(body: &[u8], mut words: Words) -> usize {
-    let damaged = body.chunks(8).position(|found| *found != words.next().to_le_bytes()[..found.len()]);
-    damaged.expect("the body does not match")
 }
 
 /// The eight bytes at a position, as a number.
@@ -146,33 +142,69 @@ fn check(head: &[u8], size_bytes: usize) -> u64 {
     words.fold(size_bytes as u64, |sum, word| mix(sum ^ word).wrapping_add(GOLDEN_GAMMA))
 }
 
-/// Generates the body, eight bytes at a time.
-struct Words {
-    state: u64,
+/// One block of a body. Drawing a random word for each block, not for each eight bytes, keeps the bench from measuring
+/// its own generator. No codec can compress the result any better for it.
+struct Block {
+    random: u64,
     /// The bits that are random.
     mask: u64,
     /// Added to the random bits.
     base: u64,
 }
 
-impl Words {
-    fn new(seed: u64, payload: Payload) -> Words {
+impl Block {
+    fn new(seed: u64, number: usize, payload: Payload) -> Block {
         let (mask, base) = match payload {
             Payload::Random => (u64::MAX, 0),
             // Each byte becomes one of the letters a to p.
             Payload::Text => (0x0f0f_0f0f_0f0f_0f0f, 0x6161_6161_6161_6161),
         };
-        Words { state: seed, mask, base }
+        Block { random: splitmix(seed, number), mask, base }
     }
 
-    fn next(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(GOLDEN_GAMMA);
-        (mix(self.state) & self.mask) + self.base
+    fn word(&self, pattern: u64) -> u64 {
+        ((pattern ^ self.random) & self.mask) + self.base
+    }
+
+    fn write(&self, bytes: &mut [u8]) {
+        let (whole, rest) = bytes.as_chunks_mut::<8>();
+        for (bytes, pattern) in whole.iter_mut().zip(&PATTERN) {
+            *bytes = self.word(*pattern).to_le_bytes();
+        }
+        if !rest.is_empty() {
+            rest.copy_from_slice(&self.word(PATTERN[whole.len()]).to_le_bytes()[..rest.len()]);
+        }
+    }
+
+    /// Whether the bytes are as they were sent. The loop does not stop at a difference, so the processor can compare
+    /// several words at once.
+    fn matches(&self, bytes: &[u8]) -> bool {
+        let (whole, rest) = bytes.as_chunks::<8>();
+        let mut difference = 0;
+        for (found, pattern) in whole.iter().zip(&PATTERN) {
+            difference |= u64::from_le_bytes(*found) ^ self.word(*pattern);
+        }
+        difference == 0 && (rest.is_empty() || self.word_begins_with(whole.len(), rest))
+    }
+
+    /// The number of the first wrong word. The bytes must have one.
+    fn first_damaged_word(&self, bytes: &[u8]) -> usize {
+        let damaged = bytes.chunks(8).enumerate().position(|(at, found)| !self.word_begins_with(at, found));
+        damaged.expect("the block does not match")
+    }
+
+    fn word_begins_with(&self, at: usize, found: &[u8]) -> bool {
+        found.iter().zip(self.word(PATTERN[at]).to_le_bytes()).all(|(found, sent)| *found == sent)
     }
 }
 
+/// The word with this number, from 0, of the generator splitmix64.
+const fn splitmix(seed: u64, number: usize) -> u64 {
+    mix(seed.wrapping_add(GOLDEN_GAMMA.wrapping_mul(number as u64 + 1)))
+}
+
 /// The output function of splitmix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators").
-fn mix(word: u64) -> u64 {
+const fn mix(word: u64) -> u64 {
     let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     word ^ (word >> 31)

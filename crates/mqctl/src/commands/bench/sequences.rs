@@ -44,13 +44,15 @@ impl Sequences {
     }
 
     /// Adds a record that has arrived.
+    #[inline]
     pub fn arrived(&mut self, stamp: &Stamp) -> Arrival {
         let key = (stamp.run, stamp.connection, stamp.partition);
         if self.sequences.len() >= SEQUENCES_MAX && !self.sequences.contains_key(&key) {
             self.sequences.pop_first();
         }
         let first = if self.from_zero { 0 } else { stamp.sequence };
-        let seen = self.sequences.entry(key).or_insert(Sequence { next: first, gaps: BTreeMap::new() });
+        let seen =
+            self.sequences.entry(key).or_insert_with(|| Sequence { next: first, gaps: BTreeMap::new() });
         let sequence = stamp.sequence;
         if sequence >= seen.next {
             if sequence > seen.next {
