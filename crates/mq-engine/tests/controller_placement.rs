@@ -142,3 +142,11 @@ fn a_broker_that_does_not_answer_gets_no_replicas() {
     let error = PlacementError::TooFewBrokers { replication_factor: 3, broker_count: 2 };
     assert_eq!(place_replicas(&image, &unresponsive, 1, 3), Err(error));
 }
+
+#[test]
+fn leaders_are_spread_even_if_one_broker_always_has_the_fewest_replicas() {
+    let mut image = image(&["", "", ""]);
+    let mut placement = create(&mut image, 1, 2, 1);
+    placement.extend(create(&mut image, 2, 7, 3));
+    assert_eq!(counts(&placement, true), BTreeMap::from([(1, 3), (2, 3), (3, 3)]));
+}

@@ -25,9 +25,9 @@ pub enum PlacementError {
 
 /// Chooses the brokers of each new partition's replicas, the preferred leader first. `unresponsive` brokers get none.
 ///
-/// The first replica goes to the broker with the fewest replicas. Each further replica goes to the rack with the fewest
-/// replicas of this partition, since a rack may fail as a whole, and there to the broker with the fewest replicas.
-/// Among equal brokers the choice rotates from partition to partition, so that leaders are spread too.
+/// Each replica goes to the rack with the fewest replicas of this partition, since a rack may fail as a whole, and there
+/// to the broker with the fewest replicas. Among equal brokers the choice rotates from partition to partition. Of the
+/// chosen brokers, the one with the fewest preferred leaders comes first.
 ///
 /// # Errors
 /// There are fewer brokers than replicas.
@@ -55,13 +55,22 @@ pub fn place_replicas(
         .collect())
 }
 
-/// How many replicas each broker holds. Replicas of topics in the trash count, since they still take disk space.
-fn loads(image: &Image) -> BTreeMap<BrokerId, usize> {
-    let mut loads: BTreeMap<BrokerId, usize> = image.brokers.keys().map(|broker| (*broker, 0)).collect();
+/// What a broker holds.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    replicas: usize,
+    preferred_leaders: usize,
+}
+
+/// The load of each broker. Topics in the trash count, since they still take disk space and may be restored.
+fn loads(image: &Image) -> BTreeMap<BrokerId, Load> {
+    let mut loads: BTreeMap<BrokerId, Load> =
+        image.brokers.keys().map(|broker| (*broker, Load::default())).collect();
     for partition in image.topics.values().flat_map(|topic| &topic.partitions) {
-        for replica in partition.assignment.ids() {
+        for (at, replica) in partition.assignment.ids().enumerate() {
             if let Some(load) = loads.get_mut(&replica.broker()) {
-                *load += 1;
+                load.replicas += 1;
+                load.preferred_leaders += usize::from(at == 0);
             }
         }
     }
@@ -70,7 +79,7 @@ fn loads(image: &Image) -> BTreeMap<BrokerId, usize> {
 
 fn place_partition(
     available: &BTreeMap<BrokerId, &str>,
-    loads: &mut BTreeMap<BrokerId, usize>,
+    loads: &mut BTreeMap<BrokerId, Load>,
     rotation: u64,
     replica_count: usize,
 ) -> Vec<BrokerId> {
@@ -83,13 +92,15 @@ fn place_partition(
         let best = candidates.min_by_key(|(at, (broker, rack))| {
             let in_rack = racks.get(*rack).copied().unwrap_or(0);
             let distance = (at + broker_count - first) % broker_count;
-            (in_rack, loads[*broker], distance)
+            (in_rack, loads[*broker].replicas, distance)
         });
         let (_, (broker, rack)) = best.expect("there are at least as many brokers as replicas");
         chosen.push(*broker);
         *racks.entry(rack).or_default() += 1;
-        *loads.entry(*broker).or_default() += 1;
+        loads.entry(*broker).or_default().replicas += 1;
     }
+    chosen.sort_by_key(|broker| loads[broker].preferred_leaders);
+    loads.entry(chosen[0]).or_default().preferred_leaders += 1;
     let distinct: BTreeSet<&BrokerId> = chosen.iter().collect();
     assert_eq!(distinct.len(), replica_count, "each replica is on a broker of its own: {chosen:?}");
     chosen
