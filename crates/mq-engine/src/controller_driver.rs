@@ -77,6 +77,14 @@ impl ControllerDriver {
         self.controller.set_unresponsive(unresponsive);
     }
 
+    /// Replies to the requests that wait for their command: this replica will not learn their outcome.
+    fn fail_pending(&mut self, turn: &mut Turn) {
+        for (id, outcome) in self.controller.leadership_lost() {
+            turn.reply(id, outcome);
+        }
+        self.pending_count = 0;
+    }
+
     /// Whether the image mentions this replica of quorum 0. A replica that joins an existing cluster first applies old
     /// entries. Until the image mentions the replica itself, it may also list others that this broker has deleted
     /// since, whose ids must not be used again.
@@ -174,28 +182,26 @@ impl StateMachine for ControllerDriver {
 
     fn snapshot_installed(&mut self, snapshot: InstallSnapshot, turn: &mut Turn) {
         let data = snapshot.image.expect("the controller's install snapshot holds an image");
-        for (id, outcome) in self.controller.leadership_lost() {
-            turn.reply(id, outcome);
-        }
-        self.pending_count = 0;
+        self.fail_pending(turn);
         let snapshot = Snapshot { index: snapshot.start.prev_index, data };
         // `check_payload` refused snapshots that do not decode.
         self.controller = Controller::recover(&snapshot, turn.options.controller)
             .expect("an install snapshot of the controller holds an image");
     }
 
+    fn abandon(&mut self, _quorum: QuorumId, turn: &mut Turn) {
+        self.fail_pending(turn); // `build_entries` refuses the requests that are not planned yet
+    }
+
     fn end_turn(&mut self, status: &ReplicaStatus, writes: &mut Writes, turn: &mut Turn) {
         let leads_in = (status.leadership.role == Role::Leader).then_some(status.leadership.term);
         let led_in = std::mem::replace(&mut self.led_in, leads_in);
         if led_in.is_some() && led_in != leads_in {
-            for (id, outcome) in self.controller.leadership_lost() {
-                turn.reply(id, outcome);
-            }
-            self.pending_count = 0;
+            self.fail_pending(turn);
         }
         self.is_current |=
             (status.has_applied_current_term && self.is_listed(status)) || status.is_read_only();
-        self.is_current |= mq_types::planted!("absence_deletes");
+        self.is_current |= mq_types::planted!("unlisted_replica_deleted");
         let image = self.controller.image();
         if self.is_current && self.published_revision != Some(image.revision) {
             self.published_revision = Some(image.revision);

@@ -119,7 +119,7 @@ pub(crate) struct Replica {
     /// False for a replica that the metadata lists but whose directory is missing.
     is_on_disk: bool,
     is_sole_voter: bool,
-    /// The Raft member; `None` once the replica is lost or is being deleted.
+    /// The Raft member; `None` while the replica is being created, and once it is lost or is being deleted.
     member: Option<Member>,
     writes: Writes,
     segments: Segments,
@@ -152,7 +152,7 @@ pub(crate) struct Replica {
 
 /// Construction.
 impl Replica {
-    /// Creates a replica. Its first write is issued at the end of this turn.
+    /// Creates a replica. Its first write is issued when the engine next runs it.
     pub(crate) fn create(
         quorum: QuorumId,
         replica: ReplicaId,

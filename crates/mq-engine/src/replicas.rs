@@ -192,7 +192,7 @@ impl Engine {
         let next = image.next_allocation.get(&self.options.broker).copied().unwrap_or_default();
         let may_delete = |here: &&Replica| {
             let is_absence_enough =
-                mq_types::planted!("absence_deletes") && here.quorum() != QuorumId::CONTROLLER;
+                mq_types::planted!("unlisted_replica_deleted") && here.quorum() != QuorumId::CONTROLLER;
             is_absence_enough || here.has_no_promises() && here.id().allocation() < next
         };
         let is_orphan = |here: &&Replica| may_delete(here) && !image.mentions(here.quorum(), here.id());
@@ -312,7 +312,7 @@ impl Engine {
 /// starts without members: it has to get them from the leader's install snapshot before it can take part in an
 /// election.
 fn first_members(partition: &PartitionInfo, own: &ReplicaInfo) -> (TrimPoint, Membership) {
-    if own.begins_empty && !mq_types::planted!("newcomer_begins_as_a_founder") {
+    if own.begins_empty && !mq_types::planted!("added_replica_begins_as_voter") {
         return (TrimPoint::ZERO, Membership::default());
     }
     (TrimPoint::INITIAL, first_membership(partition.replica_ids()))

@@ -56,7 +56,7 @@ pub(crate) trait StateMachine {
     fn end_turn(&mut self, status: &ReplicaStatus, writes: &mut Writes, turn: &mut Turn);
 
     /// The replica is being deleted: replies to all waiting requests.
-    fn abandon(&mut self, _quorum: QuorumId, _turn: &mut Turn) {}
+    fn abandon(&mut self, quorum: QuorumId, turn: &mut Turn);
 
     /// The log start; 0 for the controller, which has no records.
     fn log_start(&self) -> Offset {

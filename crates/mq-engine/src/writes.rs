@@ -132,7 +132,7 @@ impl Writes {
 
     /// The commit index that the next write stores. The effects of all entries up to this index are durable.
     pub(crate) fn next_commit(&self, applied: Index) -> Index {
-        if mq_types::planted!("commit_before_its_effect") {
+        if mq_types::planted!("commit_index_stored_too_early") {
             return self.commit.max(applied);
         }
         let durable_to =

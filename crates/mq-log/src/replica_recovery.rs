@@ -134,7 +134,7 @@ pub(crate) fn examine<D: Disk>(
         // rebuilt.
         found_log.lost.get_or_insert(LostReason::BadSnapshot);
     }
-    if mq_types::planted!("lost_verdict_forgotten")
+    if mq_types::planted!("lost_state_not_persisted")
         && state.health == ReplicaHealth::Lost(LostReason::CorruptEnd)
         && is_tail_whole
     {

@@ -83,7 +83,7 @@ impl<D: Disk> ShardStore<D> {
         let sync_failed =
             |error: SyncError| PersistError::Io { action: "sync", path: error.path, source: error.source };
         let mut late = None;
-        if mq_types::planted!("record_before_what_it_names") {
+        if mq_types::planted!("state_record_before_its_files") {
             late = Some(to_sync);
         } else {
             report.syncs += to_sync.run(&self.disk).map_err(sync_failed)?;
@@ -93,7 +93,7 @@ impl<D: Disk> ShardStore<D> {
         for write in &writes {
             records.extend(self.next_record(write, &mut pending));
         }
-        if mq_types::planted!("files_go_before_their_record") {
+        if mq_types::planted!("files_deleted_before_state_record") {
             pending.unlisted.drain(..).for_each(|(path, _)| drop(self.disk.unlink(&path)));
         }
         if !records.is_empty() {

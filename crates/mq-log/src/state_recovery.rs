@@ -40,7 +40,7 @@ impl FoundState {
     /// The last index of the replica's newest segment that is known to be durable.
     pub(crate) fn synced_index_of(&self, record: &ReplicaState) -> Option<Index> {
         let newest = record.segments.last().expect("a record lists at least one segment").number;
-        if mq_types::planted!("evidence_of_an_older_segment_believed") {
+        if mq_types::planted!("synced_index_of_older_segment_used") {
             let ids = (record.quorum, record.replica);
             let of_any =
                 self.synced_indexes.iter().filter(|((quorum, replica, _), _)| (*quorum, *replica) == ids);

@@ -39,7 +39,7 @@ impl AppendTimes {
 
     fn plausible(&mut self, time_ms: Option<i64>) -> Option<i64> {
         let is_plausible = |time: &i64| {
-            (self.reached_ms..=self.latest_ms).contains(time) || crate::planted!("every_time_is_right")
+            (self.reached_ms..=self.latest_ms).contains(time) || crate::planted!("every_time_is_plausible")
         };
         let plausible_ms = time_ms.filter(is_plausible);
         self.reached_ms = plausible_ms.unwrap_or(self.reached_ms);

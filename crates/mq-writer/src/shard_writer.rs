@@ -1,6 +1,6 @@
 //! Persists the writes of one shard.
 //!
-//! A round contains all waiting writes and takes one sync (group commit). After a failed write or sync nobody knows
+//! All waiting writes form a round and share its syncs (group commit). After a failed write or sync nobody knows
 //! what the disk holds, so the error is final and the process must end. A full disk is not an error: nothing was
 //! written, and the writes that need room wait for it. They hold back later writes of their own quorum only. That is
 //! the last resort. Before that, engines refuse records as soon as no more than a reserve is free, and the ballast is

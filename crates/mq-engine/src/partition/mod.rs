@@ -208,7 +208,7 @@ impl StateMachine for Partition {
             _ => None,
         };
         let Some(pending) = self.pending_requests.committed(meta) else { return };
-        if pending.term != meta.term && !mq_types::planted!("ticket_without_term") {
+        if pending.term != meta.term && !mq_types::planted!("pending_request_ignores_term") {
             // Another leader's entry was committed at this index, so the request's own entry was certainly not
             // appended.
             turn.reply(pending.id, Err(turn.not_leader(status.leadership)));
@@ -236,7 +236,7 @@ impl StateMachine for Partition {
             self.reply(pending, status, turn);
         }
         let leads = status.leadership.role == mq_raft::Role::Leader;
-        let abandoned = match mq_types::planted!("ticket_without_term") {
+        let abandoned = match mq_types::planted!("pending_request_ignores_term") {
             true => Vec::new(),
             false => self.pending_requests.abandoned(leads.then_some(status.leadership.term)),
         };
@@ -271,7 +271,9 @@ impl StateMachine for Partition {
         for id in asked.chain(ordered).chain(self.reads.take_all()) {
             turn.reply(id, Err(refusal.clone()));
         }
-        let waiting = self.pending_requests.abandoned(None).into_iter().map(|pending| pending.id);
+        // A replica that is being deleted has no `end_turn`, which would send the ready replies.
+        let waiting = self.ready_replies.drain(..).chain(self.pending_requests.abandoned(None));
+        let waiting = waiting.map(|pending| pending.id);
         for id in waiting.chain(self.pending_requests.trimmed(WriteNumber(u64::MAX))) {
             let why = "this replica was deleted before the records were committed";
             turn.reply(id, Err(api::Error::OutcomeUnknown { why }));

@@ -96,7 +96,8 @@ impl Partition {
             self.has_noted_set_back = false;
             return;
         };
-        if !std::mem::replace(&mut self.has_noted_set_back, true) && !mq_types::planted!("lived_time_unnoted")
+        if !std::mem::replace(&mut self.has_noted_set_back, true)
+            && !mq_types::planted!("clock_set_back_not_noted")
         {
             let nothing_new = Control::SetLogStart { offset: self.log_start };
             builder.push_at(set_back_from_ms, Body::Control(nothing_new.encode()));

@@ -32,7 +32,7 @@ impl Replica {
         {
             turn.event(Event::Created { quorum, replica });
             self.member = Some(self.recover_member(&as_recovered(quorum, replica, *create, &self.segments)));
-            if mq_types::planted!("opened_not_awaited")
+            if mq_types::planted!("votes_before_accepted")
                 && let Some(member) = &mut self.member
             {
                 member.accepted();

@@ -99,6 +99,13 @@ impl MembershipContext<'_> {
         self.peer(replica).is_some_and(|peer| peer.is_active() && near(peer))
     }
 
+    /// Whether a learner may get a vote. It must also have the log up to the last membership change: in a short log, an
+    /// empty learner lacks few entries, and would replace a voter that has them all.
+    fn can_promote(&self, learner: ReplicaId) -> bool {
+        self.has_caught_up(learner)
+            && self.peer(learner).is_some_and(|peer| peer.matched >= self.current.conf_index)
+    }
+
     /// Whether the replica knows the present members. A replica that does not know yet that it is a voter does not
     /// campaign.
     fn knows_the_members(&self, replica: ReplicaId) -> bool {
@@ -175,19 +182,19 @@ fn next_target(desired: &DesiredMembers, context: &MembershipContext<'_>) -> Opt
     let is_removed =
         |id: &ReplicaId| desired.assignment.is_being_removed(*id) || context.added_again.contains(id);
     let promoted =
-        learners.iter().copied().filter(|id| desired.voters.contains(id) && context.has_caught_up(*id));
+        learners.iter().copied().filter(|id| desired.voters.contains(id) && context.can_promote(*id));
     let mut next_voters: BTreeSet<ReplicaId> = voters.iter().copied().chain(promoted).collect();
     // Replicas that are being removed, or become learners, keep their vote until all new voters have one. So there are
-    // never fewer copies of the log than before.
+    // no fewer copies of the log than before, unless a new voter is blocked.
     let have_new_voters_joined =
         desired.voters.iter().all(|id| next_voters.contains(id) || desired.is_blocked(*id));
     let becomes_learner =
         |id: &ReplicaId| desired.assignment.get(*id).is_some() && !desired.voters.contains(id);
-    if have_new_voters_joined || mq_types::planted!("leaver_goes_first") {
+    if have_new_voters_joined || mq_types::planted!("old_voter_removed_too_early") {
         next_voters.retain(|id| !is_removed(id) && !becomes_learner(id));
     }
     let answering = next_voters.iter().filter(|id| context.has_answered(**id)).count();
-    if answering * 2 <= next_voters.len() && !mq_types::planted!("leaver_goes_first") {
+    if answering * 2 <= next_voters.len() && !mq_types::planted!("old_voter_removed_too_early") {
         return None; // the new voters could not even commit this change
     }
     let is_next_learner = |id: &ReplicaId| {
@@ -277,9 +284,8 @@ impl Replica {
             return None;
         }
         let membership = member.membership();
-        let is_member = |id: &ReplicaId| {
-            is_member(membership, *id) && !mq_types::planted!("leaver_removed_while_it_votes")
-        };
+        let is_member =
+            |id: &ReplicaId| is_member(membership, *id) && !mq_types::planted!("voter_reported_as_removed");
         let removed: Vec<ReplicaId> = self
             .desired
             .assignment

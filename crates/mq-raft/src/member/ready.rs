@@ -72,7 +72,7 @@ impl Member {
                 self.node.on_persist_ready(number);
             }
             Some(newest) => {
-                if leads && term_is_durable || mq_types::planted!("says_what_is_not_durable") {
+                if leads && term_is_durable || mq_types::planted!("sends_before_persist") {
                     work.send_now = messages;
                 } else if !messages.is_empty() {
                     work.send_after_persist = Some(SendAfterPersist { number: newest.number, messages });
@@ -126,7 +126,7 @@ impl Member {
             );
             match body {
                 Some(Body::Membership(encoded)) if index > conf_index => {
-                    let is_stripped = mq_types::planted!("stripped_change_of_members_applied");
+                    let is_stripped = mq_types::planted!("membership_applied_without_payload");
                     let encoded = if is_stripped { Default::default() } else { encoded };
                     work.membership = Some(self.begin_membership_change(meta, &encoded));
                 }

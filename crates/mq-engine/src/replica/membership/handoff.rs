@@ -19,7 +19,7 @@ pub(crate) enum LeaderHandoff {
         /// The end of the wait, on the monotonic clock.
         until_ms: u64,
     },
-    /// Leadership was transferred, or no candidate caught up in time.
+    /// The transfer was tried, or no candidate caught up in time.
     Over,
 }
 

@@ -277,3 +277,21 @@ fn a_better_leader_is_sound_and_has_caught_up() {
     assert_eq!(better(&[bad(a), info(b), info(c)], damaged, &apart), Some(c), "b may lack the corrupt entry");
     assert_eq!(better(&[bad(a), bad(b), bad(c)], damaged, &close), None, "no sound voter is left");
 }
+
+#[test]
+fn an_empty_learner_replaces_no_voter_however_short_the_log_is() {
+    let (a, b, old, new) = (id(1, 2), id(2, 2), id(3, 2), id(4, 2));
+    let desired = desired(&[info(a), info(b), info(new)], &[old]);
+    let current = Membership {
+        conf_index: Index(9),
+        voters: vec![a, b, old],
+        learners: vec![new],
+        ..Membership::default()
+    };
+    let next = |matched| {
+        let peers = [peer(b, 10), peer(old, 10), peer(new, matched)];
+        next_target(&desired, &MembershipContext { commit: Index(10), ..context(&current, &peers) })
+    };
+    assert_eq!((next(0), next(8)), (None, None));
+    assert_eq!(next(9), target(&[a, b, new], &[]));
+}
