@@ -1,4 +1,4 @@
-//! The checks and chores of the repository: `cargo xtask tidy`, `layers`, `test`, `dist`, `fuzz` and `long`.
+//! The checks and chores of the repository: `cargo xtask tidy`, `layers`, `test`, `dist`, `fuzz`, `long` and `mutate`.
 //!
 //! This is a library only so that tests can feed each check with bad input. Nothing here is part of a broker.
 
@@ -7,5 +7,6 @@ pub mod fuzz;
 pub mod layers;
 pub mod long;
 pub mod mutants;
+pub mod mutate;
 pub mod steps;
 pub mod tidy;

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result};
 use cargo_metadata::{Metadata, MetadataCommand};
 use clap::Parser;
-use xtask::{dist, fuzz, layers, long, mutants, steps, tidy};
+use xtask::{dist, fuzz, layers, long, mutants, mutate, steps, tidy};
 
 /// Checks and chores of the repository.
 #[derive(Parser)]
@@ -39,6 +39,8 @@ enum Command {
     },
     /// Simulate whole clusters for many hours; fails if a rare situation was never met.
     Long(long::Long),
+    /// Change the code in small ways with cargo-mutants, and count the changes that the tests catch.
+    Mutate(mutate::Mutate),
 }
 
 fn main() -> Result<ExitCode> {
@@ -55,6 +57,7 @@ fn main() -> Result<ExitCode> {
         }
         Command::Fuzz { minutes, target } => fuzz::run(&metadata, minutes, target.as_deref())?,
         Command::Long(long) => return Err(long::run(&metadata, &long)),
+        Command::Mutate(mutate) => mutate::run(&metadata, &mutate)?,
         Command::Dist => {
             println!("{}", dist::run(&metadata)?.display());
             true

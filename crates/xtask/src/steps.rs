@@ -231,8 +231,10 @@ impl Step {
                 let failed = done.iter().any(|(name, outcome)| name == other && outcome.is_failure());
                 failed.then(|| format!("the step {other} failed"))
             }
-            Needs::CargoDeny => (!has_cargo_deny()).then(|| "cargo-deny is not installed".to_owned()),
-            Needs::Advisories if !has_cargo_deny() => Some("cargo-deny is not installed".to_owned()),
+            Needs::CargoDeny => {
+                (!has_cargo_command("deny")).then(|| "cargo-deny is not installed".to_owned())
+            }
+            Needs::Advisories if !has_cargo_command("deny") => Some("cargo-deny is not installed".to_owned()),
             Needs::Advisories => {
                 (!has_advisories()).then(|| "no advisory database on this machine".to_owned())
             }
@@ -261,9 +263,10 @@ pub(crate) fn cargo_program() -> OsString {
     env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
 }
 
-fn has_cargo_deny() -> bool {
+/// Whether `cargo NAME` is installed.
+pub(crate) fn has_cargo_command(name: &str) -> bool {
     let mut command = Command::new(cargo_program());
-    command.args(["deny", "--version"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    command.args([name, "--version"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())
 }
 

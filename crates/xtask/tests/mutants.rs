@@ -34,3 +34,14 @@ fn a_test_that_cannot_run_says_why() {
     let printed = "running 1 test\nskipped: acknowledgements: no strace\ntest result: ok";
     assert_eq!(judge(true, printed, "x"), Verdict::Skipped("acknowledgements: no strace".to_owned()));
 }
+
+#[test]
+fn a_run_of_cargo_mutants_is_counted_by_crate_and_fails_below_four_fifths() {
+    let crates = ["mq-log".to_owned(), "mqctl".to_owned()];
+    let judge = |caught: &str, missed: &str| xtask::mutate::judge(&crates, caught, missed);
+    let (log, ctl) = ("crates/mq-log/src/log.rs:1:1: delete !\n", "crates/mqctl/src/cli.rs:1:1: delete !\n");
+    let table = "mq-log      4 of 4 caught\nmqctl       0 of 1 caught\n".to_owned();
+    assert_eq!(judge(&log.repeat(4), ctl), (table, true));
+    assert!(!judge(&log.repeat(3), ctl).1);
+    assert!(!judge("", "").1, "a run that tried nothing shows nothing");
+}
