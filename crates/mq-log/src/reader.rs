@@ -292,8 +292,8 @@ impl<D: Disk> Reader<D> {
             .map(|header| (header.base_offset.max(log_start), header.appended_at_ms, header.term)))
     }
 
-    /// The segments to search for a time: all after the last one that certainly ends before it. Also returns when
-    /// that one ends: earlier times in the segments after it are implausible.
+    /// The segments to search for a time: all after the last one that certainly ends before it, by its own last time or
+    /// by the first time of the next segment. Also returns that time: earlier ones after it are implausible.
     #[expect(clippy::type_complexity, reason = "it has one caller")]
     fn segments_since(
         &self,
@@ -304,12 +304,16 @@ impl<D: Disk> Reader<D> {
         let mut segments = self.segments(Target::Time(appended_at_ms))?;
         let mut times = AppendTimes::new(&start, now_ms.saturating_add(CLOCK_SKEW_MS_MAX));
         let (mut count, mut certain_ms) = (0, None);
-        for (at, segment) in segments.iter().enumerate() {
+        'search: for (at, segment) in segments.iter().enumerate() {
             let SegmentEnd { first_appended_at_ms, last_appended_at_ms, .. } = segment.end;
-            match times.add_segment(first_appended_at_ms, last_appended_at_ms) {
-                Some(last) if last < appended_at_ms => (count, certain_ms) = (at + 1, Some(last)),
-                Some(_) => break,
-                None => {}
+            for (time_ms, segments_before) in [(first_appended_at_ms, at), (last_appended_at_ms, at + 1)] {
+                match times.add_segment(None, time_ms) {
+                    Some(time) if time < appended_at_ms => {
+                        (count, certain_ms) = (segments_before, Some(time))
+                    }
+                    Some(_) => break 'search,
+                    None => {}
+                }
             }
         }
         Ok((segments.split_off(count), certain_ms))

@@ -115,6 +115,22 @@ fn records_with_times_from_wrong_clocks_are_found_by_when_they_were_appended() {
 }
 
 #[test]
+fn a_record_from_the_future_is_passed_over_by_a_search_within_the_segment_after_it() {
+    let mut store = fresh(&MemDisk::new());
+    let mut model = create_partition(&mut store);
+    for time_ms in [900_000_000, 1_000, 3_000] {
+        let mut entries = model.next_entries(2, &[1]);
+        entries[0].appended_at_ms = time_ms;
+        let write = ReplicaWrite { entries, ..model.write() };
+        persist(&mut store, &mut model, &write);
+    }
+    let reader = store.reader(PARTITION).expect("it is here");
+    let search = |time_ms| reader.offset_for_time(time_ms, 5_000, Offset(3)).expect("it is sound");
+    let found = [1_000, 1_001, 3_000, 3_001].map(|time_ms| search(time_ms).map(|found| found.0.0));
+    assert_eq!(found, [Some(0), Some(2), Some(2), None]);
+}
+
+#[test]
 fn a_time_leads_to_the_first_batch_appended_at_or_after_it() {
     let (mut store, mut model) = filled(&MemDisk::new(), ROUNDS);
     let end = model.next_offset();
