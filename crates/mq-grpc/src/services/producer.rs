@@ -14,13 +14,15 @@ use mq_broker::controller::TopicConfig;
 use mq_broker::{AcceptedBatch, BrokerSession, Produce, ResolvedPartition, TopicPartition, WhenFull};
 use mq_proto::v1;
 use mq_proto::v1::producer_service_server::ProducerService;
-use mq_types::{Batch, Compression, ErrorReason, Offset, partitioner};
+use mq_types::{Batch, Compression, ErrorReason, Offset, TopicId, partitioner};
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
+
+/// Requests without keys are counted for this many topics, deleted ones included. Then all counts begin anew.
+const KEYLESS_TOPICS_MAX: usize = 100_000;
 
 /// Serves ProducerService.
 #[derive(Clone)]
@@ -28,8 +30,9 @@ pub(crate) struct Producer {
     pub(crate) options: Arc<Options>,
     /// Cancelled when the broker stops: streams accept nothing more.
     pub(crate) stopping: CancellationToken,
-    /// Counts the requests that have records without keys. The records go to the next partition each time.
-    keyless_counter: Arc<AtomicU32>,
+    /// For each topic, how many requests had records without keys. With one count for all topics, a client that
+    /// alternates between two of them would always hit the same partitions.
+    keyless_counts: Arc<Mutex<BTreeMap<TopicId, u32>>>,
 }
 
 /// The batches of one request that were handed to the broker.
@@ -47,7 +50,7 @@ struct SubmittedBatch {
 
 impl Producer {
     pub(crate) fn new(options: Arc<Options>, stopping: CancellationToken) -> Producer {
-        Producer { options, stopping, keyless_counter: Arc::new(AtomicU32::new(0)) }
+        Producer { options, stopping, keyless_counts: Arc::default() }
     }
 
     /// Checks a request and hands its batches to the broker. After an error, no batch was handed over. `time_left` is
@@ -137,8 +140,7 @@ impl Producer {
         let first = resolve(0)?;
         let partition_count = first.topic.partitions.len() as u32;
         let has_keyless = request.records.iter().any(|record| record.key.is_none());
-        let earlier_requests = self.keyless_counter.fetch_add(u32::from(has_keyless), Ordering::Relaxed);
-        let keyless = earlier_requests % partition_count;
+        let keyless = if has_keyless { self.count_keyless(first.topic.id) % partition_count } else { 0 };
         let mut indexes: BTreeMap<u32, Vec<i32>> = BTreeMap::new();
         for (i, record) in request.records.iter().enumerate() {
             let partition = record
@@ -156,6 +158,15 @@ impl Producer {
             Ok(PartitionBatch { partition, batch, record_indexes })
         };
         indexes.into_iter().map(build).collect()
+    }
+
+    /// Counts a request that has records without keys. Returns how many the topic had before.
+    fn count_keyless(&self, topic: TopicId) -> u32 {
+        let mut counts = self.keyless_counts.lock().unwrap_or_else(PoisonError::into_inner);
+        if counts.len() >= KEYLESS_TOPICS_MAX {
+            counts.clear();
+        }
+        *counts.entry(topic).and_modify(|count| *count = count.wrapping_add(1)).or_default()
     }
 
     /// Builds the batch of one partition, within the topic's limit before compression.

@@ -77,9 +77,12 @@ async fn keys_are_spread_as_kafka_does_and_keyless_records_share_one_partition()
 async fn requests_with_keyless_records_take_turns_among_the_partitions() {
     let running = start().await;
     running.create("orders", 3).await;
+    running.create("other", 1).await;
     let mut turns = Vec::new();
     for _ in 0..6 {
         let mut producer = running.producer();
+        // Neither requests to another topic nor those with keys take a turn.
+        producer.produce(unpartitioned("other", vec![record(None, "v")])).await.expect("it is appended");
         producer
             .produce(unpartitioned("orders", vec![record(Some("k"), "v")]))
             .await
