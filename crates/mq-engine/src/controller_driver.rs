@@ -3,6 +3,7 @@
 
 use crate::api::{self, Error};
 use crate::controller::{self, Command, Controller, Plan, RecoverError, Request};
+use crate::fetch::RETRY_SOON_MS;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::state_machine::StateMachine;
 use crate::turn::Turn;
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use mq_raft::{Kind, Limits, PayloadCheck, Role};
 use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot, Trim};
 use mq_types::{Body, BrokerId, EntryMeta, Index, Message, QuorumId, Term};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The controller and what it needs to run on a replicated log.
@@ -26,6 +27,8 @@ pub(crate) struct ControllerDriver {
     to_propose: Vec<(RequestId, Index)>,
     /// How many requests wait for their command to be applied.
     pending_count: usize,
+    /// How many partitions each command creates that is proposed and not applied yet, by its index.
+    proposed_partitions: BTreeMap<Index, usize>,
     /// Whether the image includes everything that was committed before this broker started or joined. An older image
     /// must not be published: it may list replicas that were deleted long ago, and this broker would create them again.
     is_current: bool,
@@ -44,6 +47,7 @@ impl ControllerDriver {
             commands: Vec::new(),
             to_propose: Vec::new(),
             pending_count: 0,
+            proposed_partitions: BTreeMap::new(),
             is_current: false,
             published_revision: None,
             led_in: None,
@@ -72,7 +76,7 @@ impl ControllerDriver {
         }
     }
 
-    /// Sets the brokers that do not answer the leader: no new replica is placed on them.
+    /// Sets the brokers that do not answer the leader: no new partition is placed on them.
     pub(crate) fn set_unresponsive(&mut self, unresponsive: BTreeSet<BrokerId>) {
         self.controller.set_unresponsive(unresponsive);
     }
@@ -83,6 +87,29 @@ impl ControllerDriver {
             turn.reply(id, outcome);
         }
         self.pending_count = 0;
+        self.proposed_partitions.clear();
+    }
+
+    /// Checks that there is room for the partitions that a command creates, and returns their number. The plan has
+    /// checked the limit against the image alone, which many requests at the same time would all pass.
+    fn admit(&self, command: &Command, turn: &Turn) -> Result<usize, Error> {
+        let (Command::CreateTopic { placement, .. } | Command::AddPartitions { placement, .. }) = command
+        else {
+            return Ok(0);
+        };
+        if turn.admission.disk_full {
+            return Err(Error::DiskFull);
+        }
+        let proposed: usize = self.proposed_partitions.values().sum();
+        let cluster_max = turn.options.controller.partitions_per_cluster_max as usize;
+        if self.controller.image().partition_count() + proposed + placement.len() > cluster_max {
+            let problem = format!(
+                "{proposed} other partitions are being created, and the cluster may have {cluster_max} \
+                 (limits.cluster_partitions_max)"
+            );
+            return Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS });
+        }
+        Ok(placement.len())
     }
 
     /// Whether the image mentions this replica of quorum 0. A replica that joins an existing cluster first applies old
@@ -125,13 +152,14 @@ impl StateMachine for ControllerDriver {
         };
         for (id, request) in requests {
             match self.controller.plan(turn.now.wall_ms, request) {
-                Ok(Plan::Propose(command)) if turn.admission.disk_full && creates_replicas(&command) => {
-                    turn.reply(id, Err(Error::DiskFull));
-                }
-                Ok(Plan::Propose(command)) => {
-                    let index = builder.push(Body::Command(command.encode()));
-                    self.to_propose.push((id, index));
-                }
+                Ok(Plan::Propose(command)) => match self.admit(&command, turn) {
+                    Ok(partitions) => {
+                        let index = builder.push(Body::Command(command.encode()));
+                        self.to_propose.push((id, index));
+                        self.proposed_partitions.insert(index, partitions);
+                    }
+                    Err(error) => turn.reply(id, Err(error)),
+                },
                 Ok(Plan::Reply(reply)) => turn.reply(id, Ok(crate::api::Reply::Controller(reply))),
                 Err(error) => turn.reply(id, Err(error)),
             }
@@ -147,6 +175,7 @@ impl StateMachine for ControllerDriver {
                 self.controller.add_pending(id, index, status.leadership.term);
                 self.pending_count += 1;
             } else {
+                self.proposed_partitions.remove(&index);
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
             }
         }
@@ -169,6 +198,7 @@ impl StateMachine for ControllerDriver {
         let bytes = command_bytes(body);
         if let Some((id, outcome)) = self.controller.apply(meta, bytes) {
             self.pending_count -= 1;
+            self.proposed_partitions.remove(&meta.index);
             turn.reply(id, outcome);
         }
         if status.leadership.role == Role::Leader
@@ -238,11 +268,6 @@ fn check_image(offered: &InstallSnapshot) -> Result<(), RecoverError> {
     let Some(data) = offered.image.clone() else { return Ok(()) };
     let snapshot = Snapshot { index: offered.start.prev_index, data };
     Controller::recover(&snapshot, controller::Options::default()).map(drop)
-}
-
-/// Whether a command creates replicas, which take disk space.
-fn creates_replicas(command: &Command) -> bool {
-    matches!(command, Command::CreateTopic { .. } | Command::AddPartitions { .. })
 }
 
 /// The bytes of a command; empty for entries of other kinds.

@@ -9,7 +9,7 @@ use mq_types::persist::ReplicaWrite;
 use mq_types::{Index, QuorumId, ReplicaId};
 use std::sync::Arc;
 
-/// The number of a write within its quorum. Grows by 1 with each write.
+/// The number of a write within its replica. Grows by 1 with each write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WriteNumber(pub u64);
 

@@ -95,7 +95,7 @@ pub struct Controller {
     snapshot_index: Index,
     /// Pending requests by the index of their command. Every index is above `applied`.
     pending: BTreeMap<Index, PendingRequest>,
-    /// Brokers that do not answer the leader: no new replica is placed on them.
+    /// Brokers that do not answer the leader: no new partition is placed on them.
     unresponsive: BTreeSet<BrokerId>,
     /// When `tick` last proposed a command for a topic in the trash, in wall time.
     trash_proposed_at_ms: BTreeMap<TopicId, i64>,

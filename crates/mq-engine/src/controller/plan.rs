@@ -2,7 +2,7 @@
 //! command before anything is proposed.
 //!
 //! Commands that are proposed but not applied yet are not visible here. If two of them conflict, the second is refused
-//! when it is applied.
+//! when it is applied. `controller_driver` counts their partitions against the limit of the cluster.
 
 use super::rejection::{fewer_partitions, not_in_trash};
 use super::{Command, CommandOutput, Image, Options, Reply, Request, Topic, TopicConfig, place_replicas};
@@ -22,7 +22,7 @@ pub enum Plan {
     Reply(Reply),
 }
 
-/// Plans a request. No new replica is placed on `unresponsive` brokers. `now_wall_ms` is the time for the trial on a
+/// Plans a request. No new partition is placed on `unresponsive` brokers. `now_wall_ms` is the time for the trial on a
 /// copy of the image. The command itself gets the time of its log entry.
 ///
 /// # Errors

@@ -291,3 +291,27 @@ fn a_request_to_a_replica_that_is_being_deleted_is_answered() {
     broker.settle();
     assert!(broker.replies[&read].is_err() && broker.replies[&produce].is_err());
 }
+
+#[test]
+fn topics_that_are_created_at_the_same_time_stay_within_the_limit_of_the_cluster() {
+    let mut options = options(1, 1);
+    options.controller.partitions_per_cluster_max = 5;
+    let mut broker = Broker::start(options, vec![Disk::default()]);
+    broker.settle();
+    let create = |id: u8, partitions| Request::CreateTopic {
+        name: format!("t{id}"),
+        topic_id: TopicId([id; 16]),
+        partition_count: Some(partitions),
+        replication_factor: None,
+        configs: [].into(),
+        validate_only: false,
+    };
+    broker.ask(mq_engine::api::Request::Controller(create(1, 2)));
+    broker.turn();
+    broker.ask(mq_engine::api::Request::Controller(create(2, 2)));
+    let third = broker.control(create(3, 2));
+    assert!(matches!(third, Err(Error::Overloaded { .. })), "{third:?}");
+    assert_eq!(broker.image.partition_count(), 4);
+    broker.control(create(4, 1)).expect("applied partitions are counted once");
+    assert_eq!(broker.image.partition_count(), 5);
+}
