@@ -182,9 +182,9 @@ impl<F: DiskFile> ActiveSegment<F> {
     ) {
         let from = scratch.len();
         let mut shared = None;
-        let mut put = |covered: &[u8], rest: Option<&'a Bytes>| {
-            scratch.extend_from_slice(&header.encode(&self.seed, covered));
-            scratch.extend_from_slice(covered);
+        let mut put = |checksummed: &[u8], rest: Option<&'a Bytes>| {
+            scratch.extend_from_slice(&header.encode(&self.seed, checksummed));
+            scratch.extend_from_slice(checksummed);
             match rest {
                 Some(rest) if rest.len() > COPIED_BYTES_MAX => shared = Some(rest),
                 Some(rest) => scratch.extend_from_slice(rest),

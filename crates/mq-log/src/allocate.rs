@@ -109,11 +109,11 @@ impl<D: Disk> ShardStore<D> {
     fn try_allocate(
         &mut self,
         writes: &[ReplicaWrite],
-        roll_when_full: bool,
+        roll_full_segments: bool,
     ) -> Result<Vec<AllocatedWrite<D::File>>, PersistError> {
         let mut created = CreatedPaths::default();
         let allocated: Result<Vec<_>, _> =
-            writes.iter().map(|write| self.allocate_write(write, roll_when_full, &mut created)).collect();
+            writes.iter().map(|write| self.allocate_write(write, roll_full_segments, &mut created)).collect();
         let allocated = allocated.and_then(|allocated| {
             let segments_written = allocated.iter().map(|write| write.segment_writes.len()).sum();
             self.allocate_state_log(writes, segments_written).map(|()| allocated)
@@ -127,7 +127,7 @@ impl<D: Disk> ShardStore<D> {
     fn allocate_write(
         &mut self,
         write: &ReplicaWrite,
-        roll_when_full: bool,
+        roll_full_segments: bool,
         created: &mut CreatedPaths,
     ) -> Result<AllocatedWrite<D::File>, PersistError> {
         let dir = paths::replica_dir(write.quorum, write.replica);
@@ -155,7 +155,7 @@ impl<D: Disk> ShardStore<D> {
             snapshot = write.snapshot.as_ref().or(create.snapshot.as_ref());
         } else {
             snapshot = write.snapshot.as_ref();
-            self.allocate_segment_writes(write, roll_when_full, &dir, created, &mut allocated)?;
+            self.allocate_segment_writes(write, roll_full_segments, &dir, created, &mut allocated)?;
         }
         let stored = self.replicas.get(&write.quorum).and_then(|replica| replica.state.snapshot_index);
         if let Some(snapshot) = snapshot.filter(|snapshot| Some(snapshot.index) != stored) {
@@ -172,7 +172,7 @@ impl<D: Disk> ShardStore<D> {
     fn allocate_segment_writes(
         &mut self,
         write: &ReplicaWrite,
-        roll_when_full: bool,
+        roll_full_segments: bool,
         dir: &Path,
         created: &mut CreatedPaths,
         allocated: &mut AllocatedWrite<D::File>,
@@ -181,7 +181,7 @@ impl<D: Disk> ShardStore<D> {
             assert!(is_allowed_when_lost(write), "replica {} is lost and writes no log", write.replica);
             return Ok(());
         };
-        for segment_write in log.plan(write, roll_when_full).map_err(failed("read", dir))? {
+        for segment_write in log.plan(write, roll_full_segments).map_err(failed("read", dir))? {
             let files = match &segment_write.new_segment {
                 None => {
                     self.allocate_active(write.quorum, segment_write.bytes)?;

@@ -121,15 +121,19 @@ impl<D: Disk> Log<D> {
     }
 
     /// Plans which segments a write begins and which entries each of them gets, without changing anything. Without
-    /// `roll_when_full`, entries go into a full segment too.
-    pub(crate) fn plan(&self, write: &ReplicaWrite, roll_when_full: bool) -> io::Result<Vec<SegmentWrite>> {
+    /// `roll_full_segments`, entries go into a full segment too.
+    pub(crate) fn plan(
+        &self,
+        write: &ReplicaWrite,
+        roll_full_segments: bool,
+    ) -> io::Result<Vec<SegmentWrite>> {
         let mut planner = Planner {
             writes: vec![SegmentWrite { new_segment: None, entries: 0..0, bytes: 0 }],
             previous: PrevEntry::of(&self.active.last),
             position: self.active.position,
             is_empty: self.active.is_empty(),
             number: self.next_number,
-            term_runs_max: self.term_history.runs().len() + write.entries.len() + 1,
+            terms_max: self.term_history.runs().len() + write.entries.len() + 1,
         };
         if let Some((start, _)) = &write.install {
             planner.roll(PrevEntry::of_start(start), None, Some(*start));
@@ -145,7 +149,7 @@ impl<D: Disk> Log<D> {
         let size_max = write.segment_size_bytes_max.unwrap_or(self.segment_size_bytes_max);
         for entry in &write.entries {
             let bytes = frame_bytes(entry);
-            let is_full = roll_when_full && planner.position + bytes > size_max;
+            let is_full = roll_full_segments && planner.position + bytes > size_max;
             let is_set_back = entry.appended_at_ms < planner.previous.appended_at_ms;
             if !planner.is_empty && (is_full || is_set_back) {
                 planner.roll(planner.previous, None, None);

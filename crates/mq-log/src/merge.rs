@@ -4,12 +4,15 @@
 //! without such a queue, like tests, need this module.
 
 use mq_types::persist::{ReplicaWrite, Trim};
+use std::collections::BTreeMap;
 
 /// Merges the writes of each replica. The replicas stay in the order in which they first appear.
 pub(crate) fn by_replica(writes: Vec<ReplicaWrite>) -> Vec<ReplicaWrite> {
     let mut round: Vec<ReplicaWrite> = Vec::new();
+    let mut places = BTreeMap::new();
     for write in writes {
-        match round.iter_mut().find(|earlier| earlier.quorum == write.quorum) {
+        let place = *places.entry(write.quorum).or_insert(round.len());
+        match round.get_mut(place) {
             None => round.push(write),
             Some(earlier) => {
                 let (quorum, replica) = (earlier.quorum, earlier.replica);

@@ -120,7 +120,7 @@ impl<D: Disk> ShardStore<D> {
         self.shrink_state_log()
     }
 
-    /// Step 2 for one replica. Returns the write without the parts that were written.
+    /// Step 2 for one replica. Returns the write for the later steps, without its `create`.
     fn write_data(
         &mut self,
         allocated: AllocatedWrite<D::File>,

@@ -82,7 +82,8 @@ pub(crate) struct Planner {
     pub(crate) position: u64,
     pub(crate) is_empty: bool,
     pub(crate) number: u64,
-    pub(crate) term_runs_max: usize,
+    /// The most terms that the header of a new segment may have to list.
+    pub(crate) terms_max: usize,
 }
 
 impl Planner {
@@ -98,7 +99,7 @@ impl Planner {
             NewSegment { number, previous, cut_position, new_start, keeps_bytes_after_end: false };
         self.number += 1;
         self.previous = previous;
-        self.position = segment_header::size_bytes(self.term_runs_max);
+        self.position = segment_header::size_bytes(self.terms_max);
         self.is_empty = true;
         self.writes.push(SegmentWrite {
             new_segment: Some(new_segment),

@@ -141,8 +141,8 @@ impl<D: Disk> ShardWriter<D> {
     }
 
     /// To be called when there was no round to persist. Once the log has been idle for a while, it notes its synced
-    /// index, which speeds up recovery. True: it has tried to, and files of deleted replicas may wait to be deleted
-    /// now.
+    /// index, by which recovery notices lost entries. True: it has tried to, and files of deleted replicas may wait to
+    /// be deleted now.
     ///
     /// # Errors
     /// A write has failed, and the process must end.
