@@ -45,13 +45,16 @@ pub(crate) struct Shard {
 pub(crate) struct PendingRequests {
     last_request: u64,
     requests: BTreeMap<RequestId, PendingRequest>,
+    /// The permits of batches that have their reply before they are written (`Acks::None`). They are kept until the
+    /// round ends, or a slow disk would let more batches into memory than the budget allows.
+    unwritten: Vec<Permits>,
 }
 
 struct PendingRequest {
     reply_to: oneshot::Sender<api::Outcome>,
     /// The size of the batch to append, in bytes; 0 for other requests.
     batch_bytes: u64,
-    _permits: Permits,
+    permits: Permits,
 }
 
 impl Shard {
@@ -84,6 +87,7 @@ impl Shard {
                 return Ok(());
             }
             let done = self.writer.round()?;
+            self.pending.unwritten.clear();
             contents = if done.is_empty() { inbox.take() } else { inbox.take_now() };
             contents.inputs.splice(0..0, done);
         }
@@ -187,6 +191,9 @@ impl Shard {
         let pending = pending.unwrap_or_else(|| panic!("request {} has two replies, or never came", id.0));
         if let Ok(Reply::Produced(produced)) = &outcome {
             self.metrics.count_produced(produced.record_count, pending.batch_bytes);
+            if produced.durability == api::Durability::None {
+                self.pending.unwritten.push(pending.permits);
+            }
         }
         // The client may have gone, after a timeout or because its connection was closed.
         let _ = pending.reply_to.send(outcome);
@@ -212,7 +219,10 @@ impl PendingRequests {
             _ => 0,
         };
         self.requests
-            .insert(id, PendingRequest { reply_to: client.reply_to, batch_bytes, _permits: client.permits });
+            .insert(id, PendingRequest { reply_to: client.reply_to, batch_bytes, permits: client.permits });
         Input::Request { id, request: client.request }
     }
 }
+
+#[cfg(test)]
+mod tests;
