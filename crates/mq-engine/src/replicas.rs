@@ -254,6 +254,9 @@ impl Engine {
     /// sound.
     fn health_command(&self, replica: &Replica) -> Option<Command> {
         let (quorum, id, health) = (replica.quorum(), replica.id(), replica.reported_health());
+        if health == ReportedHealth::Sound {
+            return None; // saves a search of all topics, for every replica and second
+        }
         let known = match self.image.assignment(quorum)?.get(id) {
             Some(info) => info.health,
             // A replica of quorum 0 may be lost before this broker's image lists it.
