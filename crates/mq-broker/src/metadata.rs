@@ -20,7 +20,7 @@ impl Inner {
                     return Ok(controller::Reply::Topic(topic));
                 }
                 self.wait_for_leaders(std::slice::from_ref(&topic)).await;
-                // By now, the newest image says that the controller has accepted the topic's replicas.
+                // The newest image also shows which replicas the controller has accepted meanwhile.
                 let newest = self.images.current().topics.get(&topic.id).map(Arc::clone);
                 Ok(controller::Reply::Topic(newest.unwrap_or(topic)))
             }

@@ -93,14 +93,14 @@ impl BrokerSession {
     /// # Errors
     /// There is no such topic or partition, or the topic has another id.
     pub fn resolve(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
-        self.observe(self.resolve_uncounted(to))
+        self.observe(self.resolve_without_metrics(to))
     }
 
-    /// The same as [`BrokerSession::resolve`], for callers that ignore a failure, or count it themselves.
+    /// The same as [`BrokerSession::resolve`], but a failure is not counted among the errors in the metrics.
     ///
     /// # Errors
     /// As for [`BrokerSession::resolve`].
-    pub fn resolve_uncounted(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
+    pub fn resolve_without_metrics(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
         routing::resolve(&self.inner.images.current(), to)
     }
 
@@ -225,3 +225,6 @@ impl BrokerSession {
         result.inspect_err(|error| self.count_rejection(error))
     }
 }
+
+#[cfg(test)]
+mod tests;

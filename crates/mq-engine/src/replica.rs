@@ -89,7 +89,7 @@ pub(crate) struct ReplicaStatus {
     /// Whether an entry of the current term has been applied, and with it everything that earlier terms committed.
     /// False after a restart until everything is applied again that may have been applied before.
     pub(crate) has_applied_current_term: bool,
-    /// Whether the replica may answer clients: it leads, and has applied an entry of its own term.
+    /// Whether the replica may serve reads: it leads, and has applied an entry of its own term.
     pub(crate) serving: bool,
     /// The last applied index.
     pub(crate) applied: Index,
@@ -126,7 +126,7 @@ pub(crate) struct Replica {
     applied: Index,
     applied_term: Term,
     /// Term and last index at start-up. Entries up to this index may have been applied before the restart, so the
-    /// replica answers no clients until it has applied that index again, or a newer term has begun. The index falls
+    /// replica serves no reads until it has applied that index again, or a newer term has begun. The index falls
     /// when a new leader overwrites entries.
     recovered_end: (Term, Index),
     /// The term in which this replica leads; `None`: it does not lead.

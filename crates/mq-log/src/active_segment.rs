@@ -1,6 +1,6 @@
 //! The active segment: the only file of a log that is written to.
 //!
-//! Encodes frames and writes them to the segment, and points to its sparse index. The caller syncs the files (see
+//! Encodes frames and writes them to the segment, and adds points to its sparse index. The caller syncs the files (see
 //! `round`).
 
 use crate::DiskFile;

@@ -8,6 +8,7 @@
 //! - **batch**: records that are stored together, in the bytes of a Kafka RecordBatch v2. A batch is one entry.
 //! - **entry**: one element of a replicated log: a batch, a control entry, a command, a change of members, or a no-op
 //!   (see [`EntryKind`]).
+//! - **control entry**: an entry by which a partition's leader sets the log start (not Kafka's control batch).
 //! - **index**: the number of an entry in its log, from 1 (Raft's log index).
 //! - **offset**: the number of a record in its partition, from 0. Appended records have no gaps between their offsets;
 //!   compaction may leave some.
@@ -17,6 +18,7 @@
 //! - **segment**: one file of a log. Entries are appended to the newest segment, which is the **active** one; the
 //!   others are **sealed**.
 //! - **frame**: an entry as it is stored in a segment, with a header and a checksum.
+//! - **sparse index**: a file beside each segment. Each of its **points** gives the position of one frame.
 //! - **salt**: random bytes of a segment. The checksums of its frames cover them, so a frame is valid in no other file.
 //! - **roll**: to seal the active segment and begin a new one.
 //! - **trim**: to delete the oldest entries of a log, in whole segments. The log then begins at a
@@ -55,7 +57,7 @@
 //! - **removed** member, **deleted** replica: a member is removed from its quorum, and then the replica's data is
 //!   deleted from its broker.
 //! - **serving** replica: it leads, and has applied an entry of its own term. Before that it does not know yet which
-//!   entries are committed, so it does not serve clients.
+//!   entries are committed, so it does not serve reads.
 //! - **log read**: a leader reads entries from its log to send them to a peer. Consumers **fetch**.
 //!
 //! Brokers:

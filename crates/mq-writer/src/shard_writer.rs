@@ -13,7 +13,7 @@ use mq_types::QuorumId;
 use mq_types::persist::ReplicaWrite;
 use std::collections::BTreeMap;
 
-/// How long to wait before a full disk is tried again, and before an idle log notes its synced index, in ms.
+/// How long to wait before a full disk is tried again, and before an idle shard notes its synced indexes, in ms.
 const QUIET_MS: u64 = 1_000;
 /// Free space is measured again after this many written bytes, or after this time in ms.
 const CHECK_BYTES: u64 = 1 << 20;
@@ -140,8 +140,8 @@ impl<D: Disk> ShardWriter<D> {
         }
     }
 
-    /// To be called when there was no round to persist. Once the log has been idle for a while, it notes its synced
-    /// index, by which recovery notices lost entries. True: it has tried to, and files of deleted replicas may wait to
+    /// To be called when there was no round to persist. A shard that has been idle for a while notes its logs' synced
+    /// indexes, by which recovery notices lost entries. True: it has tried to, and files of deleted replicas may wait to
     /// be deleted now.
     ///
     /// # Errors

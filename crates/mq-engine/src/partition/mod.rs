@@ -199,7 +199,7 @@ impl StateMachine for Partition {
         );
         self.high_watermark = self.high_watermark.max(meta.end_offset());
         self.in_flight.committed(meta.index);
-        let effective_with = match body {
+        let trim_write = match body {
             Some(Body::Control(bytes)) => {
                 // `check_payload` has refused entries that do not decode. Skipping one would let replicas diverge.
                 let control = Control::decode(bytes).expect("every control entry in the log was checked");
@@ -214,7 +214,7 @@ impl StateMachine for Partition {
             turn.reply(pending.id, Err(turn.not_leader(status.leadership)));
             return;
         }
-        match (pending.kind, effective_with) {
+        match (pending.kind, trim_write) {
             (ProposalKind::LogStart, Some(number)) => self.pending_requests.await_trim(number, pending.id),
             _ => self.ready_replies.push(pending),
         }
@@ -266,9 +266,9 @@ impl StateMachine for Partition {
             true => api::Error::NoLeader { retry_after_ms: crate::turn::NO_LEADER_RETRY_MS },
             false => api::Error::UnknownTopic { topic: name },
         };
-        let asked = self.produces.drain(..).map(|(id, _)| id);
-        let ordered = self.controls.drain(..).filter_map(|(id, _)| id);
-        for id in asked.chain(ordered).chain(self.reads.take_all()) {
+        let produces = self.produces.drain(..).map(|(id, _)| id);
+        let controls = self.controls.drain(..).filter_map(|(id, _)| id);
+        for id in produces.chain(controls).chain(self.reads.take_all()) {
             turn.reply(id, Err(refusal.clone()));
         }
         // A replica that is being deleted has no `end_turn`, which would send the ready replies.

@@ -65,10 +65,10 @@ impl Partition {
         }
         let mut in_flight_bytes = self.in_flight.size_bytes;
         for (id, produce) in std::mem::take(&mut self.produces) {
-            match self.admit(produce, in_flight_bytes, status, builder.as_mut(), turn) {
+            match self.admit(id, produce, in_flight_bytes, status, builder.as_mut(), turn) {
                 Ok(proposed) => {
                     in_flight_bytes += proposed.size_bytes;
-                    self.proposals.push(Proposal { id: Some(id), ..proposed });
+                    self.proposals.push(proposed);
                 }
                 Err(error) => turn.reply(id, Err(error)),
             }
@@ -106,6 +106,7 @@ impl Partition {
 
     fn admit(
         &self,
+        id: RequestId,
         produce: api::Produce,
         in_flight_bytes: usize,
         status: &ReplicaStatus,
@@ -152,7 +153,7 @@ impl Partition {
         let record_count = batch.record_count();
         let index = builder.push(Body::Data(batch));
         let kind = ProposalKind::Records { acks: produce.acks, base_offset, record_count };
-        Ok(Proposal { id: None, index, size_bytes, kind })
+        Ok(Proposal { id: Some(id), index, size_bytes, kind })
     }
 
     /// Refuses requests if this replica is lost. If it is the quorum's only voter, the error tells why. Otherwise

@@ -75,7 +75,7 @@ pub(crate) fn to_topic_partition(partition: &ResolvedPartition) -> v1::TopicPart
 
 /// The partition as a failed item names it: with the topic's id if the partition exists, else as in the request.
 pub(crate) fn failed_partition(broker: &BrokerSession, asked: &TopicPartition) -> v1::TopicPartition {
-    broker.resolve_uncounted(asked).map_or_else(
+    broker.resolve_without_metrics(asked).map_or_else(
         |_| v1::TopicPartition {
             topic: asked.topic.clone(),
             partition: i32::try_from(asked.partition).unwrap_or(-1),

@@ -72,7 +72,7 @@ impl Producer {
         let topic_id = topic_id(&request.topic_id)?;
         let topic = topic_name(request.topic.clone())?;
         let to = |partition: i64| TopicPartition { topic: topic.clone(), partition, topic_id };
-        let batches = self.batches(request, &|partition| broker.resolve_uncounted(&to(partition)))?;
+        let batches = self.batches(request, &|partition| broker.resolve_without_metrics(&to(partition)))?;
         let mut submitted = Vec::with_capacity(batches.len());
         for PartitionBatch { partition, batch, record_indexes } in batches {
             let record_count = batch.record_count();
