@@ -70,7 +70,7 @@ impl ControllerDriver {
     }
 
     /// Queues the commands that have become due by time, e.g. to purge a topic whose grace period in the trash is over.
-    pub(crate) fn propose_due(&mut self, wall_ms: i64, status: &ReplicaStatus) {
+    pub(crate) fn queue_due_commands(&mut self, wall_ms: i64, status: &ReplicaStatus) {
         if status.serving {
             self.commands.extend(self.controller.tick(wall_ms));
         }

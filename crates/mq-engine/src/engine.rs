@@ -272,7 +272,7 @@ impl Engine {
         {
             let status = replica.status();
             if let Some(controller) = replica.machine_mut().controller_mut() {
-                controller.propose_due(wall_ms, &status);
+                controller.queue_due_commands(wall_ms, &status);
             }
         }
         if turn.now.monotonic_ms >= self.next_retention_ms {

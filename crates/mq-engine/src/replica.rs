@@ -52,7 +52,7 @@ use crate::state_machine::Machine;
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Event, LogReadId, PartitionView, WriteNumber, controller};
-use membership::{DesiredMembers, LeaderHandoff, is_sole_voter};
+use membership::{DesiredMembers, LeaderHandoff, LeadershipCheck, is_sole_voter};
 use mq_raft::{Leadership, Member, MembershipChange, Role, StepError};
 use mq_types::persist::{LogStatus, LostReason, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint};
 use mq_types::{Entry, Index, Message, QuorumId, ReplicaId, Term};
@@ -137,6 +137,7 @@ pub(crate) struct Replica {
     ticks_since_desired_changed: usize,
     /// Progress of the leadership transfer that precedes the removal of a leader.
     handoff: LeaderHandoff,
+    leadership_check: LeadershipCheck,
     /// A committed membership change whose record is being written. The change takes effect once that is durable.
     membership_write: Option<MembershipChange>,
     /// When to check next whether another replica should lead, on the monotonic clock.
@@ -229,6 +230,7 @@ impl Replica {
             desired: DesiredMembers::default(),
             ticks_since_desired_changed: 0,
             handoff: LeaderHandoff::NotBegun,
+            leadership_check: LeadershipCheck::default(),
             membership_write: None,
             next_leader_check_ms: 0,
             stall_detector: StallDetector::default(),

@@ -152,12 +152,12 @@ impl Engine {
             let machine = Machine::Partition(Box::new(Partition::new(log_start, base_offset)));
             match own.accepted_in {
                 None => {
-                    let (start, membership) = first_members(partition, own);
+                    let (start, membership) = start_and_membership(partition, own);
                     let create = NewReplica { start, membership, accepted: false, snapshot: None };
                     self.create_replica(quorum, own.replica, create, machine);
                 }
                 Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => {
-                    let (start, membership) = first_members(partition, own);
+                    let (start, membership) = start_and_membership(partition, own);
                     let create = NewReplica { start, membership, accepted: true, snapshot: None };
                     self.create_replica(quorum, own.replica, create, machine);
                 }
@@ -236,8 +236,8 @@ impl Engine {
             let commands = replica
                 .accept_command(self.options.directory)
                 .into_iter()
-                .chain(replica.report_removed_members());
-            for command in commands.chain(replica.replacements()).chain(self.health_command(replica)) {
+                .chain(replica.members_removed_command());
+            for command in commands.chain(replica.replace_commands()).chain(self.health_command(replica)) {
                 turn.command(command);
             }
         }
@@ -314,7 +314,7 @@ impl Engine {
 /// Where a new replica's log begins, and the members that it starts with. A replica that is added to an existing quorum
 /// starts without members: it has to get them from the leader's install snapshot before it can take part in an
 /// election.
-fn first_members(partition: &PartitionInfo, own: &ReplicaInfo) -> (TrimPoint, Membership) {
+fn start_and_membership(partition: &PartitionInfo, own: &ReplicaInfo) -> (TrimPoint, Membership) {
     if own.begins_empty && !mq_types::planted!("added_replica_begins_as_voter") {
         return (TrimPoint::ZERO, Membership::default());
     }

@@ -366,7 +366,7 @@ impl Image {
         Ok(CommandOutput::Done)
     }
 
-    fn check_name_free(&self, name: &str) -> Result<(), Rejection> {
+    pub(super) fn check_name_free(&self, name: &str) -> Result<(), Rejection> {
         match self.names.get(name) {
             Some(topic_id) => Err(Rejection::NameTaken { name: name.to_owned(), topic_id: *topic_id }),
             None => Ok(()),

@@ -25,7 +25,7 @@ pub struct ReplicaInfo {
     pub replica: ReplicaId,
     /// The data directory for which the controller has accepted the replica; `None`: not accepted yet.
     pub accepted_in: Option<DirectoryId>,
-    /// Whether the replica begins empty, as a learner, if its broker creates it from this image. True for every
+    /// Whether the replica begins empty, without members, if its broker creates it from this image. True for every
     /// replica that was added to an existing quorum, and for initial replicas that were not accepted yet when the
     /// assignment first changed.
     pub begins_empty: bool,
@@ -91,7 +91,7 @@ impl Assignment {
         self.replicas.iter_mut().find(|info| info.replica == replica)
     }
 
-    /// Lets replicas that are not accepted yet begin empty, as learners. If such a replica were created now as an
+    /// Lets replicas that are not accepted yet begin empty, without members. If such a replica were created now as an
     /// initial one, it would take the changed list for the quorum's first members, and could elect a second leader
     /// with them. A replica that was created before the change has the right list.
     fn let_unaccepted_begin_empty(&mut self) {

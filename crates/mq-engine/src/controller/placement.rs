@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Why replicas cannot be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
-    /// There are fewer brokers than replicas. A broker holds at most one replica of a partition.
+    /// Fewer brokers answer than there are replicas. A broker holds at most one replica of a partition.
     #[error(
         "{replication_factor} replicas need as many brokers, and the cluster has {broker_count} that answer; \
          ask for at most {broker_count}, or add brokers"
@@ -30,7 +30,7 @@ pub enum PlacementError {
 /// chosen brokers, the one with the fewest preferred leaders comes first.
 ///
 /// # Errors
-/// There are fewer brokers than replicas.
+/// Fewer brokers answer than there are replicas.
 pub fn place_replicas(
     image: &Image,
     unresponsive: &BTreeSet<BrokerId>,

@@ -3,12 +3,14 @@
 //!
 //! A new replica first becomes a learner. Once all new replicas have caught up, one joint change makes them voters and
 //! removes the replicas that they replace. A member is removed only if the metadata lists it as being removed, or if it
-//! was removed before and a leader with stale metadata has added it again. A member that the metadata does not mention
+//! was removed before and a leader with stale metadata has added it again. A member that is newer than the metadata
 //! stays. A leader that is being removed transfers leadership first, so that clients need not wait for an election.
 
 mod handoff;
+mod leadership_check;
 
 pub(super) use handoff::LeaderHandoff;
+pub(super) use leadership_check::LeadershipCheck;
 
 use super::Replica;
 use super::stall_detector::StallDetector;
@@ -212,6 +214,7 @@ impl Replica {
             self.desired = desired;
             self.ticks_since_desired_changed = 0;
             self.handoff = LeaderHandoff::NotBegun;
+            self.leadership_check.assignment_changed();
         }
     }
 
@@ -233,6 +236,9 @@ impl Replica {
             return;
         }
         self.stall_detector = StallDetector::default();
+        if !self.desired.assignment.removing.is_empty() && !self.leadership_check.is_confirmed() {
+            member.read_index(self.leadership_check.next_context());
+        }
         if let Some(controller) = self.machine.controller_mut() {
             let silent = peers.iter().filter(|peer| !peer.is_active());
             controller.set_unresponsive(silent.map(|peer| peer.replica.broker()).collect());
@@ -278,8 +284,9 @@ impl Replica {
 
     /// The command that tells the controller which of the replicas being removed are no longer members, so that their
     /// brokers may delete them. Only the leader knows that; `None`: this replica does not lead, or there are none.
-    pub(crate) fn report_removed_members(&self) -> Option<Command> {
-        let member = self.member.as_ref().filter(|_| self.status().serving)?;
+    pub(crate) fn members_removed_command(&self) -> Option<Command> {
+        let member =
+            self.member.as_ref().filter(|_| self.status().serving && self.leadership_check.is_confirmed())?;
         if member.is_membership_pending() || self.membership_write.is_some() {
             return None;
         }
@@ -299,7 +306,7 @@ impl Replica {
 
     /// The commands that ask the controller to replace lost replicas. Only a leader sends them: it proves that the
     /// quorum works without the lost replicas.
-    pub(crate) fn replacements(&self) -> Vec<Command> {
+    pub(crate) fn replace_commands(&self) -> Vec<Command> {
         if self.quorum == mq_types::QuorumId::CONTROLLER || !self.status().serving {
             return Vec::new();
         }

@@ -147,6 +147,7 @@ impl Replica {
             self.leadership_changed(leadership, turn);
         }
         for read in work.read_indexes {
+            self.leadership_check.read_index_confirmed(read.context);
             self.machine.read_index_confirmed(read.context, read.index);
         }
     }

@@ -453,3 +453,26 @@ fn a_replica_that_is_refused_while_it_is_being_created_is_lost() {
     cluster.brokers[2].settle();
     assert_eq!(cluster.brokers[2].stored(QUORUM).health, ReplicaHealth::Lost(LostReason::AcceptedElsewhere));
 }
+
+/// The leader may have been deposed, and the replica that it has never known may be a voter of its successor.
+#[test]
+fn a_leader_reports_no_member_as_removed_until_a_majority_has_confirmed_that_it_leads() {
+    let mut cluster = Cluster::start();
+    cluster.pass(20_000);
+    let leader = cluster.leader();
+    let topic = Arc::make_mut(cluster.image.topics.values_mut().next().expect("one topic"));
+    let Assignment { replicas, removing } = &mut topic.partitions[0].assignment;
+    removing.push(ReplicaInfo { replica: ReplicaId::new(BrokerId(4), 2), ..replicas[0] });
+    cluster.publish_image();
+    for is_isolated in [true, false] {
+        cluster.isolated = is_isolated.then_some(leader).into_iter().collect();
+        cluster.pass(200);
+        let broker = &mut cluster.brokers[leader];
+        broker.now.monotonic_ms += 1_000;
+        broker.shards[1].inputs.push(Input::Tick);
+        broker.turn();
+        assert!(broker.views[&QUORUM].serving);
+        let reports = broker.commands().any(|command| matches!(command, Command::MembersRemoved { .. }));
+        assert_eq!(reports, !is_isolated);
+    }
+}

@@ -314,4 +314,6 @@ fn topics_that_are_created_at_the_same_time_stay_within_the_limit_of_the_cluster
     assert_eq!(broker.image.partition_count(), 4);
     broker.control(create(4, 1)).expect("applied partitions are counted once");
     assert_eq!(broker.image.partition_count(), 5);
+    let repeated = broker.control(create(4, 1));
+    assert!(matches!(repeated, Err(Error::TopicExists { .. })), "{repeated:?}");
 }

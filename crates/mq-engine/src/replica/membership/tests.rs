@@ -295,3 +295,21 @@ fn an_empty_learner_replaces_no_voter_however_short_the_log_is() {
     assert_eq!((next(0), next(8)), (None, None));
     assert_eq!(next(9), target(&[a, b, new], &[]));
 }
+
+#[test]
+fn only_a_read_index_from_after_the_last_assignment_confirms_a_leader() {
+    let mut check = super::LeadershipCheck::default();
+    for _ in 0..3 {
+        let before = check.next_context();
+        check.assignment_changed();
+        let after = check.next_context();
+        for context in [1, before] {
+            check.read_index_confirmed(context);
+            assert!(!check.is_confirmed());
+        }
+        for context in [after, after, before] {
+            check.read_index_confirmed(context);
+            assert!(check.is_confirmed());
+        }
+    }
+}
