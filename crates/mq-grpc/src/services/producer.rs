@@ -18,6 +18,7 @@ use mq_types::{Batch, Compression, ErrorReason, Offset, TopicId, partitioner};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -67,7 +68,7 @@ impl Producer {
         }
         let acks = acks(request.acks)?;
         let timeout = self.timeout(request.timeout_ms)?;
-        let timeout = time_left.map_or(timeout, |left| left.min(timeout));
+        let (began, timeout) = (Instant::now(), time_left.map_or(timeout, |left| left.min(timeout)));
         let expected_next_offset = expected(&request)?;
         let topic_id = topic_id(&request.topic_id)?;
         let topic = topic_name(request.topic.clone())?;
@@ -81,7 +82,7 @@ impl Producer {
                 batch,
                 acks,
                 expected_next_offset,
-                timeout,
+                timeout: timeout.saturating_sub(began.elapsed()), // earlier batches may have waited for room
             };
             let accepted = broker.produce(produce, when_full).await;
             submitted.push(SubmittedBatch {
