@@ -1,7 +1,7 @@
 //! The first step of a round: plans all writes and allocates disk space for them, so that a full disk is noticed before
 //! anything is written.
 //!
-//! Readers and recovery see nothing of this step. If the disk is full, everything is undone.
+//! Readers and recovery see nothing of this step. If the disk is full, the new files are removed again.
 
 use crate::paths::{self, ReplicaFile};
 use crate::segment;
@@ -82,7 +82,7 @@ fn full_or_failed(bytes: u64, path: &Path) -> impl FnOnce(io::Error) -> PersistE
 }
 
 impl<D: Disk> ShardStore<D> {
-    /// Plans a round and allocates its space. After `DiskFull` nothing has changed.
+    /// Plans a round and allocates its space. After `DiskFull` no log has changed.
     pub(crate) fn allocate(
         &mut self,
         writes: Vec<ReplicaWrite>,

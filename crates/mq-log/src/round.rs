@@ -1,6 +1,6 @@
 //! A round: writes of one or more turns of the engine, made durable together. The steps, in this order:
 //!
-//! 1. Allocate space for everything (`allocate`). If the disk is full, the round ends here, and nothing has changed.
+//! 1. Allocate space for everything (`allocate`). If the disk is full, the round ends here, and no log has changed.
 //! 2. Write the data of all replicas: frames, headers of new segments, snapshots.
 //! 3. Sync that data. Most rounds change no state record. They skip steps 4 and 6, and take one sync for each segment
 //!    written to.
@@ -369,7 +369,7 @@ impl<D: Disk> ShardStore<D> {
     }
 
     /// Moves the directories of deleted replicas to `deleting/`. Their state records say already that the replicas are
-    /// deleted. If the disk is too full for a new name in `deleting/`, the directory stays until `idle` or the next
+    /// deleted. If the disk is too full for a new name in `deleting/`, the directory stays until a later round or
     /// open of the store tries again.
     pub(crate) fn move_deleted_replicas(&mut self) -> Result<(), PersistError> {
         let waiting = std::mem::take(&mut self.directories_to_move);

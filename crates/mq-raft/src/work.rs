@@ -45,7 +45,7 @@ impl Work {
     }
 }
 
-/// One write. Everything in it becomes durable together, after all writes with smaller numbers.
+/// One write. Everything in it is reported as durable together, after all writes with smaller numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Persist {
     /// The number of the write, to be passed to `Member::persisted`. Numbers grow, with gaps.

@@ -54,6 +54,8 @@
 //! - **damaged** replica: a corrupt entry was found in its log. It votes, but leads only if no sound replica can.
 //! - **lost** replica: it may have forgotten a vote or an entry that it acknowledged. It never votes or acknowledges
 //!   again.
+//! - **sound** replica: neither damaged nor lost.
+//! - **promise** of a replica: a vote or an acknowledgement that it has given.
 //! - **removed** member, **deleted** replica: a member is removed from its quorum, and then the replica's data is
 //!   deleted from its broker.
 //! - **serving** replica: it leads, and has applied an entry of its own term. Before that it does not know yet which

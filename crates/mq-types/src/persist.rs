@@ -165,7 +165,7 @@ pub struct NewReplica {
     pub snapshot: Option<Snapshot>,
 }
 
-/// All changes of one replica in a round. They become durable together.
+/// All changes of one replica in a round. They are reported as durable together; a crash may keep a part.
 ///
 /// The entries are split into segments by the new `segment_size_bytes_max`, and their frames store the new `commit`.
 /// `roll`, `trim` and `delete` take effect after the entries.
