@@ -114,26 +114,4 @@ fn checksum(bytes: &[u8; BYTES]) -> u32 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_note_survives_a_restart_unless_it_is_damaged() {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let note = ClockNote { expected_ms: 7, shown_ms: -9, steady_ms: 11 };
-        let first = Clock::open(directory.path(), true, 0).expect("it is made");
-        assert!(first.note().is_believed() && first.note().shown_ms > 1_700_000_000_000);
-        assert_eq!(Clock::open(directory.path(), false, 0).expect("it is there").note(), first.note());
-        first.store(note);
-        assert_eq!(Clock::open(directory.path(), false, 0).expect("it is there").note(), note);
-        let sound = std::fs::read(directory.path().join(NAME)).expect("it is there");
-        assert_eq!(sound.len(), BYTES);
-        for at in 0..BYTES {
-            let mut bytes = sound.clone();
-            bytes[at] ^= 1;
-            std::fs::write(directory.path().join(NAME), bytes).expect("it is writable");
-            let damaged = Clock::open(directory.path(), false, 0).expect("it is there").note();
-            assert_eq!(damaged, ClockNote::believed(0), "byte {at}");
-        }
-    }
-}
+mod tests;

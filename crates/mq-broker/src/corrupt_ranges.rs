@@ -64,13 +64,7 @@ impl CorruptRanges {
         inbox.push([Input::Damaged { quorum, replica }]);
     }
 
-    /// Notes that this replica was found damaged before the broker's last start. Its corrupt ranges are unknown until
-    /// a read or a scrub finds them again.
-    pub(crate) fn record_damaged(&self, quorum: QuorumId, replica: ReplicaId) {
-        self.lock().insert(quorum, ReplicaRanges { replica, ranges: BTreeMap::new(), has_more: false });
-    }
-
-    /// The corrupt ranges of the replica that is here now; `None` if it was never found damaged. Ranges below
+    /// The corrupt ranges of the replica that is here now; `None` if this process has found none. Ranges below
     /// `log_start` are left out: their records are deleted.
     pub(crate) fn report(&self, quorum: QuorumId, log_start: Offset) -> Option<CorruptionReport> {
         let here = self.views.reader(quorum)?.replica();

@@ -55,3 +55,6 @@ fn delete_files(disk: &OsDisk, ended: &CancellationToken) -> std::io::Result<()>
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -66,3 +66,6 @@ pub(crate) fn partition_name(image: &Image, quorum: QuorumId) -> Option<String> 
     }
     image.partition(quorum).map(|(topic, partition)| format!("{}/{}", topic.name, partition.id))
 }
+
+#[cfg(test)]
+mod tests;

@@ -224,3 +224,6 @@ fn check_replica(
         ReplicaHealth::Sound | ReplicaHealth::Deleted => None,
     }
 }
+
+#[cfg(test)]
+mod tests;

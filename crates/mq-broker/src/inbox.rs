@@ -21,7 +21,7 @@ pub(crate) struct ClientRequest {
     pub(crate) permits: Permits,
 }
 
-/// The permits that a request holds until the engine replies.
+/// The permits that a request holds until the engine has replied and its batch has had a round of writes.
 pub(crate) struct Permits {
     pub(crate) _request: OwnedSemaphorePermit,
     pub(crate) _bytes: Option<OwnedSemaphorePermit>,

@@ -44,3 +44,6 @@ pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError}
 pub use produce::AcceptedBatch;
 pub use session::{BrokerSession, Principal, Session};
 pub use unsent_records::FetchedRecords;
+
+#[cfg(test)]
+mod tests;

@@ -93,7 +93,7 @@ impl BrokerSession {
     /// # Errors
     /// There is no such topic or partition, or the topic has another id.
     pub fn resolve(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
-        self.observe(self.resolve_without_metrics(to))
+        self.count_if_error(self.resolve_without_metrics(to))
     }
 
     /// The same as [`BrokerSession::resolve`], but a failure is not counted among the errors in the metrics.
@@ -115,7 +115,7 @@ impl BrokerSession {
     /// # Errors
     /// Nothing was appended, and nothing will be.
     pub async fn produce(&self, produce: Produce, when_full: WhenFull) -> Result<AcceptedBatch, Error> {
-        self.observe(self.inner.produce(&self.session, produce, when_full).await)
+        self.count_if_error(self.inner.produce(&self.session, produce, when_full).await)
     }
 
     /// Reads committed batches from offset `from` on. Does not wait for new ones: at the high watermark the result is
@@ -129,7 +129,7 @@ impl BrokerSession {
         from: i64,
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
-        self.observe(self.inner.fetch(partition, from, bytes_max).await)
+        self.count_if_error(self.inner.fetch(partition, from, bytes_max).await)
     }
 
     /// The same as [`BrokerSession::fetch`], for readers of single records. If a response has no room for all records,
@@ -143,7 +143,7 @@ impl BrokerSession {
         from: i64,
         bytes_max: usize,
     ) -> Result<FetchedRecords, Error> {
-        self.observe(self.inner.fetch_records(partition, from, bytes_max).await)
+        self.count_if_error(self.inner.fetch_records(partition, from, bytes_max).await)
     }
 
     /// Keeps records for the reader's next call, as long as there is memory for them.
@@ -162,7 +162,7 @@ impl BrokerSession {
         offset: Offset,
         wait: Duration,
     ) -> Result<(), Error> {
-        self.observe(self.inner.readable_after(partition, offset, wait).await)
+        self.count_if_error(self.inner.readable_after(partition, offset, wait).await)
     }
 
     /// Finds an offset, with the term and the append time of the record there.
@@ -174,7 +174,7 @@ impl BrokerSession {
         partition: &ResolvedPartition,
         spec: OffsetSpec,
     ) -> Result<FoundOffset, Error> {
-        self.observe(self.inner.find_offset(partition, spec).await)
+        self.count_if_error(self.inner.find_offset(partition, spec).await)
     }
 
     /// Moves a partition's log start up to `before` and returns the new log start. With `validate_only` nothing is
@@ -188,7 +188,7 @@ impl BrokerSession {
         before: OffsetSpec,
         validate_only: bool,
     ) -> Result<Offset, Error> {
-        self.observe(self.inner.delete_records(partition, before, validate_only).await)
+        self.count_if_error(self.inner.delete_records(partition, before, validate_only).await)
     }
 
     /// Changes the cluster metadata: creates, alters, deletes and restores topics, and adds partitions. A call that
@@ -198,7 +198,7 @@ impl BrokerSession {
     /// # Errors
     /// The controller refused the request, or the outcome is unknown.
     pub async fn change_metadata(&self, request: controller::Request) -> Result<controller::Reply, Error> {
-        self.observe(self.inner.change_metadata(request).await)
+        self.count_if_error(self.inner.change_metadata(request).await)
     }
 
     /// A new random topic id.
@@ -221,7 +221,7 @@ impl BrokerSession {
         self.session.count_error(&self.inner.metrics, error);
     }
 
-    fn observe<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
+    fn count_if_error<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         result.inspect_err(|error| self.count_rejection(error))
     }
 }

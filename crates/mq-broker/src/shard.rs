@@ -58,7 +58,7 @@ struct PendingRequest {
 }
 
 impl Shard {
-    /// Runs until the shard is told to stop and has stored everything, or until the disk fails.
+    /// Runs until the shard has stopped as its `StopMode` says, or until the disk fails.
     pub(crate) fn run(mut self) -> Result<(), PersistError> {
         let inbox = Arc::clone(&self.inboxes[usize::from(self.shard.0)]);
         let _close = CloseOnDrop(Arc::clone(&inbox));

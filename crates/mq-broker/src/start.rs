@@ -20,7 +20,6 @@ use crate::{deletion, health, ticker};
 use mq_engine::controller::BrokerInfo;
 use mq_engine::{ClockNote, Engine};
 use mq_log::{OpenError, OpenedShard, OsDisk};
-use mq_types::persist::ReplicaHealth;
 use mq_types::{DirectoryId, ShardId};
 use std::io;
 use std::sync::Arc;
@@ -203,9 +202,6 @@ fn start_shard(
     for replica in &opened.recovered {
         let reader = opened.store.reader(replica.quorum).expect("recovery found this replica");
         broker.views.set_reader(replica.quorum, reader);
-        if replica.health == ReplicaHealth::Damaged {
-            broker.corrupt_ranges.record_damaged(replica.quorum, replica.replica);
-        }
     }
     let engine = Engine::new(engine_options(options, context, shard), opened.recovered)?;
     let writer_context = WriterContext {

@@ -108,3 +108,6 @@ impl Views {
 fn has_other_leader(view: &PartitionView) -> bool {
     view.leader.is_some_and(|leader| leader != view.replica)
 }
+
+#[cfg(test)]
+mod tests;

@@ -110,3 +110,6 @@ impl DiskSpace for WriterContext {
         is_released
     }
 }
+
+#[cfg(test)]
+mod tests;

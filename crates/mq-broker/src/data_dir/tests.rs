@@ -78,6 +78,9 @@ fn a_folder_of_other_files_is_refused_and_left_as_it_was() {
     let refused = message(DataDir::open(directory.path(), &fresh(1, 1)));
     assert!(refused.contains("holds other files (a.txt, b.txt, c.txt, …)"), "{refused}");
     assert_eq!(fs::read_dir(directory.path()).expect("it is there").count(), 4, "nothing was made");
+    fs::remove_file(directory.path().join("b.txt")).expect("it is writable");
+    let refused = message(DataDir::open(directory.path(), &fresh(1, 1)));
+    assert!(refused.contains("holds other files (a.txt, c.txt, d.txt)"), "{refused}");
 }
 
 #[test]
@@ -144,6 +147,7 @@ fn the_advice_fits_the_error_of_the_file_system() {
     for (kind, advice) in [
         (ErrorKind::ReadOnlyFilesystem, "mount it writable"),
         (ErrorKind::StorageFull, "free some"),
+        (ErrorKind::NotADirectory, "a part of this path is a file"),
         (ErrorKind::PermissionDenied, "writable by this user"),
     ] {
         let refused = failed("create", Path::new("/data"))(kind.into()).to_string();
@@ -161,4 +165,27 @@ fn a_path_through_a_file_is_refused_and_the_systems_error_is_quoted_once() {
     let refused = DataDir::open(&file.join("data"), &fresh(1, 1)).expect_err("a file holds no directory");
     assert!(std::error::Error::source(&refused).is_none(), "{refused:?}");
     assert!(refused.to_string().contains("Not a directory"), "{refused}");
+}
+
+#[test]
+fn what_cannot_be_read_is_not_taken_for_missing() {
+    for name in [META, "state", "quorums"] {
+        let directory = directory();
+        let path = directory.path().join(name);
+        // A link to itself, because permissions do not stop root.
+        symlink(&path, &path).expect("it is writable");
+        let refused = message(DataDir::open(directory.path(), &fresh(1, 1)));
+        assert!(refused.starts_with(&format!("could not read {}: ", path.display())), "{refused}");
+        assert!(!directory.path().join(META).exists(), "no new broker was made");
+    }
+}
+
+#[test]
+fn a_bare_name_is_created_in_the_working_directory() {
+    // All tests share the working directory, so it cannot be changed. `unused` removes what is made in it.
+    let unused = tempfile::tempdir_in(".").expect("a temporary directory");
+    fs::remove_dir(unused.path()).expect("it is empty");
+    let name = unused.path().file_name().expect("it has a name");
+    DataDir::open(Path::new(name), &fresh(1, 1)).expect("it is created");
+    assert!(unused.path().join(META).exists());
 }

@@ -4,7 +4,7 @@ use super::{Inbox, StopMode};
 use mq_engine::Input;
 use mq_engine::controller::Image;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 #[test]
 fn ticks_and_images_replace_older_ones_and_other_inputs_keep_their_order() {
@@ -63,4 +63,21 @@ fn a_closed_inbox_keeps_nothing_and_stops_its_shard() {
     inbox.image(Arc::clone(&kept));
     assert_eq!(Arc::strong_count(&kept), 1);
     assert_eq!(inbox.take().stop, Some(StopMode::Now));
+}
+
+#[test]
+fn closing_the_inbox_wakes_a_sleeping_shard() {
+    let inbox = Arc::new(Inbox::new(1));
+    let (woken, stop) = std::sync::mpsc::sync_channel(1);
+    std::thread::spawn({
+        let inbox = Arc::clone(&inbox);
+        move || woken.send(inbox.take().stop)
+    });
+    let (begun, long) = (Instant::now(), Duration::from_secs(60));
+    while !inbox.lock().is_asleep {
+        assert!(begun.elapsed() < long, "the shard falls asleep");
+        std::thread::yield_now();
+    }
+    inbox.close();
+    assert_eq!(stop.recv_timeout(long), Ok(Some(StopMode::Now)));
 }

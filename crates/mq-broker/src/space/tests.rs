@@ -2,6 +2,7 @@
 
 use super::Space;
 use crate::options::Limits;
+use crate::tests::logged;
 use mq_log::OsDisk;
 
 #[test]
@@ -17,4 +18,16 @@ fn the_ballast_is_created_released_once_and_restored() {
     assert!(!space.release_ballast(), "the rest is for the next start");
     assert!(space.has_room(false));
     assert_eq!(space.ballast_bytes(), 1 << 20);
+}
+
+#[test]
+fn with_enough_room_only_the_creation_of_the_ballast_is_logged() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let limits = Limits { disk_reserve_bytes: 0, disk_ballast_bytes: 4_096, ..Limits::default() };
+    let start = || {
+        let space = Space::open(&OsDisk::new(directory.path()), &limits).expect("the file system works");
+        assert!(space.has_room(true));
+    };
+    assert_eq!(logged(start), "INFO the ballast is in place ballast_bytes=4096");
+    assert_eq!(logged(start), "");
 }

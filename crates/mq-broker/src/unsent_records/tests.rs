@@ -106,3 +106,30 @@ fn the_number_of_readers_with_kept_records_is_limited() {
     assert!(unsent_records.take(QuorumId(0), Offset(5)).is_none());
     assert!(unsent_records.take(QuorumId(1), Offset(5)).is_some());
 }
+
+#[test]
+fn one_record_counts_with_the_whole_buffer_that_it_keeps_in_memory() {
+    // A stored batch has a header of 61 bytes.
+    for (compression, bytes) in [(Compression::None, 1_151), (Compression::Zstd, 1_090)] {
+        let mut records = fetched(compression, &metrics());
+        assert_eq!(records.buffers_bytes(), 0, "{compression}");
+        read_until(&mut records, 1);
+        assert_eq!(records.buffers_bytes(), bytes, "{compression}");
+    }
+}
+
+#[test]
+fn records_may_take_all_of_the_room_again_and_again_and_larger_ones_push_nothing_out() {
+    let begun = |stored_bytes| {
+        let mut records = FetchedRecords { stored_bytes, ..fetched(Compression::None, &metrics()) };
+        read_until(&mut records, 5);
+        records
+    };
+    let unsent_records = UnsentRecords::new(1_000);
+    for _ in 0..2 {
+        unsent_records.keep(QuorumId(1), begun(2_000));
+        unsent_records.keep(QuorumId(2), begun(2_001));
+        assert!(unsent_records.take(QuorumId(1), Offset(5)).is_some());
+        assert!(unsent_records.take(QuorumId(2), Offset(5)).is_none());
+    }
+}

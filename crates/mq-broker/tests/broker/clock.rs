@@ -61,3 +61,15 @@ async fn after_a_clock_jump_nothing_is_deleted_by_age_during_the_configured_paus
     assert_eq!(clock_finding(&broker), None);
     stop(&broker).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_finding_of_a_clock_jump_says_how_long_the_pause_lasts() {
+    let directory = directory();
+    let options = Options { clock_pause_ms: 5 * 60 * 60 * 1_000, ..options(directory.path()) };
+    stop(&Broker::start(options.clone()).await.expect("the broker starts")).await;
+    move_note(directory.path(), 8 * DAY_MS);
+    let broker = Broker::start(options).await.expect("the broker starts");
+    let message = clock_finding(&broker).expect("it is told").message;
+    assert!(message.contains("Nothing is deleted by age for another 5 hours"), "{message}");
+    stop(&broker).await;
+}

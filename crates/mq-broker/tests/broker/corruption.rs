@@ -4,7 +4,7 @@
 use crate::running::*;
 use mq_broker::api::Error;
 use mq_broker::controller::Request;
-use mq_broker::{Broker, Finding, Options, ScrubOptions, Severity};
+use mq_broker::{Broker, Finding, OffsetSpec, Options, ScrubOptions, Severity};
 use mq_types::persist::ReplicaHealth;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -60,12 +60,6 @@ async fn wait_for_finding(broker: &Broker, is_wanted: impl Fn(&Finding) -> bool)
     tokio::time::timeout(LONG, found).await.expect("it is found")
 }
 
-fn metric(broker: &Broker, name: &str) -> f64 {
-    let text = broker.metrics().encode();
-    let line = text.lines().find_map(|line| line.strip_prefix(&format!("{name} ")));
-    line.unwrap_or_else(|| panic!("{name} is not in {text}")).parse().expect("a number")
-}
-
 /// Checks that the record at offset 3 cannot be read, and that all others can.
 async fn check_all_but_offset_3(broker: &Broker, end: u64) {
     let orders = resolved(broker, "orders", 0);
@@ -85,9 +79,7 @@ async fn the_scrub_finds_a_flipped_bit_and_all_other_records_stay_readable() {
     let directory = directory();
     let broker = start_with(directory.path(), ALWAYS).await;
     filled(&broker).await;
-    while metric(&broker, "mq_scrub_passes_total") == 0.0 {
-        tokio::task::yield_now().await;
-    }
+    wait_until("the scrub goes on", || metric(&broker, "mq_scrub_passes_total") > 0.0).await;
     assert_eq!(broker.health(), []);
     assert_eq!(metric(&broker, "mq_log_corrupt_frames_total"), 0.0);
 
@@ -101,9 +93,7 @@ async fn the_scrub_finds_a_flipped_bit_and_all_other_records_stay_readable() {
     produce(&broker, "orders", 0, &[&value(20)]).await;
     check_all_but_offset_3(&broker, 21).await;
     let passes = metric(&broker, "mq_scrub_passes_total");
-    while metric(&broker, "mq_scrub_passes_total") < passes + 2.0 {
-        tokio::task::yield_now().await;
-    }
+    wait_until("the scrub goes on", || metric(&broker, "mq_scrub_passes_total") >= passes + 2.0).await;
     assert_eq!(
         metric(&broker, "mq_log_corrupt_frames_total"),
         1.0,
@@ -257,5 +247,42 @@ async fn the_help_of_each_metric_ends_with_one_period() {
     for help in helps {
         assert!(help.ends_with('.') && !help.ends_with(".."), "{help}");
     }
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_range_is_named_until_its_last_record_is_deleted() {
+    let directory = directory();
+    let broker = start_with(directory.path(), OFF).await;
+    create(&broker, "orders", 1).await;
+    produce(&broker, "orders", 0, &["first", "second"]).await;
+    produce(&broker, "orders", 0, &["third"]).await;
+    flip_bit(directory.path(), b"second");
+    let orders = resolved(&broker, "orders", 0);
+    client(&broker).fetch(&orders, 0, 1).await.expect_err("it does not verify");
+    wait_for_finding(&broker, |found| found.code == "DAMAGED_REPLICA").await;
+    for (before, is_named) in [(1, true), (2, false)] {
+        client(&broker)
+            .delete_records(&orders, OffsetSpec::Offset(before), false)
+            .await
+            .expect("they are deleted");
+        let findings = broker.health();
+        let names_it = |found: &Finding| found.message.contains("offsets 0 to 1 cannot be read");
+        assert_eq!(findings.iter().any(names_it), is_named, "from {before} on: {findings:?}");
+    }
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_clean_stop_a_shortened_log_is_not_taken_for_a_torn_write() {
+    let directory = directory();
+    let broker = start(directory.path()).await;
+    let topic = create(&broker, "orders", 1).await;
+    produce(&broker, "orders", 0, &[&value(0)]).await;
+    stop(&broker).await;
+    let segment = &segments(directory.path(), topic.partitions[0].quorum)[0];
+    fs::OpenOptions::new().write(true).open(segment).and_then(|file| file.set_len(4_096)).expect("writable");
+    let broker = start(directory.path()).await;
+    assert_eq!(findings(&broker), ["Error LOST_REPLICA orders/0"]);
     stop(&broker).await;
 }

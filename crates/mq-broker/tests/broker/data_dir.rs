@@ -153,3 +153,13 @@ async fn files_that_an_earlier_process_has_not_deleted_are_deleted() {
     tokio::time::timeout(LONG, emptied).await.expect("the files are deleted");
     stop(&broker).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logs_that_cannot_be_opened_are_not_blamed_on_a_full_disk() {
+    let directory = directory();
+    stop(&start(directory.path()).await).await;
+    let quorums = directory.path().join("quorums");
+    fs::remove_dir_all(&quorums).and_then(|()| fs::write(&quorums, "")).expect("it is writable");
+    let error = refused(options(directory.path())).await;
+    assert!(matches!(error, StartError::Log { error: mq_log::OpenError::Io { .. }, .. }), "{error}");
+}

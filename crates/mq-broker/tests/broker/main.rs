@@ -3,8 +3,10 @@
 mod clock;
 mod corruption;
 mod data_dir;
+mod health;
 mod limits;
 mod metrics;
+mod options;
 mod produce;
 mod read;
 mod running;

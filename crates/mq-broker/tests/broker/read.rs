@@ -1,9 +1,10 @@
 //! Reads: offsets, waiting for records, and finding offsets by time.
 
-use crate::running::{LONG, client, create, directory, options, produce, read_all, resolved, start, stop};
+use crate::running::*;
 use mq_broker::api::Error;
-use mq_broker::{Broker, Limits, OffsetSpec, Options};
+use mq_broker::{Broker, FetchedRecords, Limits, OffsetSpec, Options};
 use mq_types::Offset;
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,12 +78,11 @@ async fn a_waiting_reader_is_told_when_its_topic_is_deleted() {
     let broker = start(directory.path()).await;
     create(&broker, "orders", 1).await;
     let orders = resolved(&broker, "orders", 0);
-    let reader = tokio::spawn({
-        let (broker, orders) = (broker.clone(), orders.clone());
-        async move { client(&broker).readable_after(&orders, Offset(0), LONG).await }
-    });
-    crate::running::delete(&broker, "orders", false).await;
-    let seen = reader.await.expect("the reader ends");
+    let session = client(&broker);
+    let mut reader = std::pin::pin!(session.readable_after(&orders, Offset(0), LONG * 60));
+    assert!(reader.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    delete(&broker, "orders", false).await;
+    let seen = tokio::time::timeout(LONG, reader).await.expect("the reader ends");
     let read = client(&broker).fetch(&orders, 0, 1 << 20).await.expect_err("the topic is gone");
     assert_eq!(read, Error::UnknownTopic { topic: "orders".to_owned() });
     // A change of leadership may have woken the reader before the deletion did. Then only its next read fails.
@@ -134,5 +134,44 @@ async fn deleted_records_are_out_of_range_and_the_rest_stays() {
     let expected = Error::OffsetOutOfRange { asked: 1, log_start: Offset(2), high_watermark: Offset(3) };
     assert_eq!(refused, expected);
     assert_eq!(read_all(&broker, "orders", 0, 2).await, [(2, "c".to_owned())]);
+    stop(&broker).await;
+}
+
+/// Takes the next record, and returns its offset.
+fn take_record(records: &mut FetchedRecords) -> Option<u64> {
+    records.next_record().expect("the batch is sound").map(|(record, _)| record.offset.0)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_begins_inside_a_batch_and_continues_with_kept_records_unless_they_were_deleted() {
+    let directory = directory();
+    let broker = start(directory.path()).await;
+    create(&broker, "orders", 1).await;
+    produce(&broker, "orders", 0, &["a", "b", "c", "d"]).await;
+    let (session, orders) = (client(&broker), resolved(&broker, "orders", 0));
+    let mut records = session.fetch_records(&orders, 1, 1 << 20).await.expect("it is readable");
+    assert_eq!(take_record(&mut records), Some(1));
+    session.keep_records(&orders, records);
+
+    produce(&broker, "orders", 0, &["e"]).await;
+    let mut records = session.fetch_records(&orders, 2, 1 << 20).await.expect("it is readable");
+    assert_eq!((take_record(&mut records), records.high_watermark), (Some(2), Offset(5)));
+    assert_eq!(metric(&broker, "mq_fetched_records_total"), 4.0, "the log was read once");
+    session.keep_records(&orders, records);
+
+    session.delete_records(&orders, OffsetSpec::Offset(4), false).await.expect("they are deleted");
+    let expected = Error::OffsetOutOfRange { asked: 3, log_start: Offset(4), high_watermark: Offset(5) };
+    assert_eq!(session.fetch_records(&orders, 3, 1 << 20).await.err(), Some(expected));
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_at_the_end_of_the_log_does_not_wait_for_the_disk() {
+    let directory = directory();
+    let broker = start(directory.path()).await;
+    create(&broker, "orders", 1).await;
+    let (session, orders) = (client(&broker), resolved(&broker, "orders", 0));
+    let read = std::pin::pin!(session.fetch(&orders, 0, 1 << 20));
+    assert!(matches!(read.poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(_))));
     stop(&broker).await;
 }

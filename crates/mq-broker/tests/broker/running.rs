@@ -6,9 +6,9 @@ use mq_broker::{
     Broker, BrokerSession, Options, Produce, ResolvedPartition, Session, TopicPartition, WhenFull,
 };
 use mq_types::batch::{Batch, BatchBuilder, NewRecord};
-use mq_types::{BrokerId, Compression, TopicId};
+use mq_types::{BrokerId, Compression, QuorumId, TopicId};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -134,4 +134,38 @@ pub(crate) async fn read_all(broker: &Broker, topic: &str, number: i64, from: i6
         assert!(fetched.next_offset.as_i64() > next, "reading moves on from {next}");
         next = fetched.next_offset.as_i64();
     }
+}
+
+/// The value of one series on the page of metrics.
+pub(crate) fn metric(broker: &Broker, name: &str) -> f64 {
+    let text = broker.metrics().encode();
+    let line = text.lines().find_map(|line| line.strip_prefix(&format!("{name} ")));
+    line.unwrap_or_else(|| panic!("{name} is not in {text}")).parse().expect("a number")
+}
+
+/// The segment files of a quorum's log, in no order.
+pub(crate) fn segments(directory: &Path, quorum: QuorumId) -> Vec<PathBuf> {
+    let list =
+        |path| std::fs::read_dir(path).expect("it is there").map(|entry| entry.expect("it can be read"));
+    let prefix = format!("{quorum}-");
+    let log = list(directory.join("quorums"))
+        .find(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
+    let files = list(log.expect("the log is here").path()).map(|entry| entry.path());
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "seg")).collect()
+}
+
+/// Waits for a change that nothing announces.
+pub(crate) async fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+    let waiting = async {
+        while !is_so() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(LONG, waiting).await.expect(what);
+}
+
+/// The findings of the health check, each as `Severity CODE subject`.
+pub(crate) fn findings(broker: &Broker) -> Vec<String> {
+    let findings = client(broker).health();
+    findings.iter().map(|found| format!("{:?} {} {}", found.severity, found.code, found.subject)).collect()
 }

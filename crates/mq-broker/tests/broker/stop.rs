@@ -11,8 +11,10 @@ async fn accepted_batches_are_acknowledged_before_the_broker_stops() {
     let broker = start(directory.path()).await;
     create(&broker, "orders", 2).await;
     let mut in_flight = Vec::new();
+    // Large enough that the disk falls behind, so that some batches are not written yet when the stop comes.
+    let large = batch(["x".repeat(50_000).as_str()]);
     for number in 0..200 {
-        let produce = request(partition("orders", number % 2), batch(["a"]));
+        let produce = request(partition("orders", number % 2), large.clone());
         in_flight.push(client(&broker).produce(produce, WhenFull::Wait).await.expect("it is accepted"));
     }
     stop(&broker).await;

@@ -1,12 +1,12 @@
 //! Creating, changing and deleting topics.
 
+use crate::running::{LONG, request, resolved, segments, start, stop, with_id};
 use crate::running::{
     batch, client, create, create_with, delete, directory, options, partition, produce, read_all,
 };
-use crate::running::{request, resolved, start, stop, with_id};
 use mq_broker::api::Error;
 use mq_broker::controller::{Reply, Request};
-use mq_broker::{Broker, Options, WhenFull};
+use mq_broker::{Broker, Limits, Options, WhenFull};
 use mq_types::Index;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,13 +141,39 @@ async fn topics_without_a_segment_size_have_the_brokers() {
     let size = configs.iter().find(|config| config.key == "segment.bytes").expect("every topic has it");
     assert_eq!((size.value.as_str(), size.source_is_topic), ("20000", false));
     stop(&broker).await;
-    let quorum = format!("{}-", topic.partitions[0].quorum);
-    let logs = std::fs::read_dir(directory.path().join("quorums")).expect("there are logs");
-    let mut logs = logs.map(|entry| entry.expect("it can be read"));
-    let log =
-        logs.find(|entry| entry.file_name().to_string_lossy().starts_with(&quorum)).expect("it is here");
-    let files =
-        std::fs::read_dir(log.path()).expect("it can be read").map(|entry| entry.expect("it can be read"));
-    let segments = files.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "seg"));
-    assert_eq!(segments.count(), 3, "two records fill a segment");
+    assert_eq!(segments(directory.path(), topic.partitions[0].quorum).len(), 3, "two records fill a segment");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_in_the_trash_is_unknown_by_name_and_by_id_but_its_partitions_count() {
+    let directory = directory();
+    let broker = start(directory.path()).await;
+    let topic = create(&broker, "orders", 2).await;
+    delete(&broker, "orders", false).await;
+    for (asked, named) in [("orders", "orders".to_owned()), ("", topic.id.to_string())] {
+        let refused = client(&broker).resolve(&with_id(asked, topic.id)).expect_err("it is in the trash");
+        assert_eq!(refused, Error::UnknownTopic { topic: named });
+    }
+    assert_eq!(broker.partition_count(), 2);
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_only_validated_adds_no_partitions_and_waits_for_no_leaders() {
+    let directory = directory();
+    let limits = Limits { leaders_wait_ms: 3_600_000, ..Limits::default() };
+    let broker =
+        Broker::start(Options { limits, ..options(directory.path()) }).await.expect("the broker starts");
+    create(&broker, "orders", 1).await;
+    let request = Request::AddPartitions {
+        name: "orders".to_owned(),
+        topic_id: None,
+        partition_count: 3,
+        validate_only: true,
+    };
+    let reply =
+        tokio::time::timeout(LONG, client(&broker).change_metadata(request)).await.expect("it does not wait");
+    assert!(matches!(&reply, Ok(Reply::Topic(topic)) if topic.partitions.len() == 3), "{reply:?}");
+    assert_eq!(broker.partition_count(), 1);
+    stop(&broker).await;
 }
