@@ -317,3 +317,6 @@ fn describe_attempts(attempts: &[Attempt]) -> String {
 fn last_error_text(last: Option<&ClientError>) -> String {
     last.map(|error| format!("; last: {error}")).unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests;

@@ -310,3 +310,6 @@ impl Accumulator {
         self.closed.insert(batch.sequence, batch);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -133,11 +133,12 @@ impl Sender {
     }
 
     fn fill_window(&mut self, now: Instant) {
-        // The stream's queue holds exactly as many requests as may be unanswered, so it is never full below.
-        let count_max = IN_FLIGHT_REQUESTS_MAX - self.in_flight.len();
-        if count_max == 0 {
-            return;
-        }
+        // Requests that have timed out are not in flight any more, but stay in the queue until the broker reads them.
+        let queue_room = match &self.stream {
+            StreamState::Closed => IN_FLIGHT_REQUESTS_MAX,
+            StreamState::Opening { requests, .. } | StreamState::Open { requests, .. } => requests.capacity(),
+        };
+        let count_max = (IN_FLIGHT_REQUESTS_MAX - self.in_flight.len()).min(queue_room);
         let ready = self.shared.accumulator().take_ready(now, &self.in_flight, self.window_bytes, count_max);
         for batch in ready {
             self.send(now, batch);
@@ -149,7 +150,7 @@ impl Sender {
         let request = EncodedRequest::new(batch.sequence, &self.request, batch.build(self.compression));
         if let Err(refused) = self.request_queue().try_send(request) {
             // The stream has broken, and the next response will be its error. This batch was not sent.
-            assert!(matches!(refused, TrySendError::Closed(_)), "the queue holds all that may be in flight");
+            assert!(matches!(refused, TrySendError::Closed(_)), "the queue had room for this batch");
             batch.not_before = Some(now + RETRY_PAUSE);
             self.shared.accumulator().put_back(batch);
             return;
@@ -317,3 +318,6 @@ async fn next_response(stream: &mut StreamState) -> Result<ProduceStreamResponse
         },
     }
 }
+
+#[cfg(test)]
+mod tests;

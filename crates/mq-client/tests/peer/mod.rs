@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test file uses only a part of this module")]
 
 use std::{
+    collections::VecDeque,
     pin::Pin,
     sync::{Arc, Mutex},
     time::Duration,
@@ -65,7 +66,16 @@ impl<Request, Response> Call<Request, Response> {
 
     /// Ends the stream like a broker that is stopping.
     pub(crate) async fn break_off(self) {
-        self.responses.send(Err(Status::unavailable("going away"))).await.expect("the client listens");
+        self.end_with(Status::unavailable("going away")).await;
+    }
+
+    pub(crate) async fn end_with(self, status: Status) {
+        self.responses.send(Err(status)).await.expect("the client listens");
+    }
+
+    /// Waits until the client ends the stream, which must have no more requests.
+    pub(crate) async fn ended(mut self) {
+        assert!(!matches!(self.requests.message().await, Ok(Some(_))), "the client sent another request");
     }
 }
 
@@ -96,6 +106,10 @@ pub(crate) struct Peer {
     pub(crate) fetch_calls: Option<mpsc::Sender<FetchCall>>,
     /// The `max.message.bytes` of every topic; `None`: DescribeConfigs is not supported.
     pub(crate) message_bytes_max: Option<usize>,
+    /// The next fetch streams are refused, each with one of these.
+    pub(crate) fetch_refusals: Arc<Mutex<VecDeque<Status>>>,
+    /// The topics that ListTopics returns, one on each page; none: ListTopics is not supported.
+    pub(crate) listed_topics: &'static [&'static str],
 }
 
 impl Peer {
@@ -114,6 +128,8 @@ impl Peer {
             produce_calls: None,
             fetch_calls: None,
             message_bytes_max: None,
+            fetch_refusals: Arc::default(),
+            listed_topics: &[],
         }
     }
 
@@ -224,6 +240,9 @@ impl ConsumerService for Peer {
         &self,
         request: Request<Streaming<v1::FetchStreamRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
+        if let Some(status) = self.fetch_refusals.lock().expect("no panic while it is held").pop_front() {
+            return Err(status);
+        }
         if let Some(calls) = &self.fetch_calls {
             return Ok(Response::new(hand_over(calls, request.into_inner())));
         }
@@ -307,6 +326,19 @@ macro_rules! unimplemented_calls {
                 Ok(Response::new(v1::DescribeConfigsResponse { configs }))
             }
 
+            async fn list_topics(
+                &self,
+                request: Request<v1::ListTopicsRequest>,
+            ) -> Result<Response<v1::ListTopicsResponse>, Status> {
+                let token = request.into_inner().page_token;
+                let names = self.listed_topics.iter().map(|&name| name.to_owned());
+                let mut names = names.skip_while(|name| *name < token);
+                let name = names.next().ok_or_else(|| Status::unimplemented("not in this test"))?;
+                let topics = vec![v1::Topic { name, ..Default::default() }];
+                let next_page_token = names.next().unwrap_or_default();
+                Ok(Response::new(v1::ListTopicsResponse { topics, next_page_token }))
+            }
+
             $(async fn $name(&self, _: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
                 Err(Status::unimplemented("not in this test"))
             })*
@@ -316,7 +348,6 @@ macro_rules! unimplemented_calls {
 
 unimplemented_calls! {
     create_topic(CreateTopicRequest) -> CreateTopicResponse;
-    list_topics(ListTopicsRequest) -> ListTopicsResponse;
     add_partitions(AddPartitionsRequest) -> AddPartitionsResponse;
     delete_topic(DeleteTopicRequest) -> DeleteTopicResponse;
     restore_topic(RestoreTopicRequest) -> RestoreTopicResponse;

@@ -2,8 +2,6 @@
 //! they were sent, a record that may have been stored is never sent again, and the caller gets an error for every
 //! record that was not stored.
 
-mod peer;
-
 use std::time::{Duration, Instant};
 
 use mq_client::{
@@ -13,7 +11,8 @@ use mq_client::{
         ProducedPartition,
     },
 };
-use peer::{Peer, ProduceCall, run};
+
+use crate::peer::{self, Peer, ProduceCall, run};
 
 /// Sends every record at once, in its own batch.
 fn one_by_one() -> ProducerOptions {
@@ -193,5 +192,23 @@ fn a_broken_stream_leaves_unknown_outcomes_and_an_empty_window() {
             let error = a.await.expect_err("b may be stored already");
             assert!(matches!(error, ClientError::Overtaken { .. }), "round {round}: {error}");
         }
+    });
+}
+
+#[test]
+fn a_dropped_producer_delivers_its_records_and_then_ends_its_stream() {
+    run(async {
+        let (peer, mut calls) = Peer::with_produce_calls();
+        let options = ProducerOptions { linger: Duration::from_secs(3600), ..ProducerOptions::default() };
+        let producer = peer.connect().await.producer("t", options).await.expect("the topic is there");
+        let a = send(&producer, 0, "a").await;
+        drop(producer);
+        let mut call = calls.recv().await.expect("a stream");
+        let number = expect(&mut call, "a").await;
+        refuse(&call, number, 0).await;
+        let number = expect(&mut call, "a").await;
+        append(&call, number).await;
+        a.await.expect("it was appended the second time");
+        call.ended().await;
     });
 }

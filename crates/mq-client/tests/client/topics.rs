@@ -1,87 +1,18 @@
 //! Producers and readers when their topic changes, with a real broker: partitions are added, limits change, or the
 //! topic is deleted and created again.
 
-mod peer;
+use std::time::Duration;
 
-use std::{sync::Arc, time::Duration};
-
-use mq_broker::Broker;
 use mq_client::{
-    Client, ClientError, Options, Producer, ProducerOptions, ProducerRecord, Reader, ReaderOptions,
-    v1::{
-        AddPartitionsRequest, AlterConfigsRequest, ConfigScope, CreateTopicRequest, DeleteTopicRequest,
-        ErrorReason, FetchedPartition, OffsetSpec, PartitionOffsetSpec, Topic, TopicPartition,
-        offset_spec::Spec,
-    },
+    BatchBuilder, Client, NewRecord, Options, ProducerOptions, ProducerRecord, Reader,
+    v1::{ErrorReason, FetchedPartition},
 };
-use peer::run;
-use tempfile::TempDir;
 
-/// How often the clients in these tests refresh their metadata.
-const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-
-/// A broker in this process with a connected client.
-struct Running {
-    client: Client,
-    _directory: TempDir,
-}
-
-async fn start() -> Running {
-    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
-    let options = mq_broker::Options {
-        shards: 1,
-        preallocate_step_bytes: 1 << 20,
-        fatal: Arc::new(|error| panic!("{error}")),
-        ..mq_broker::Options::new(directory.path(), mq_types::BrokerId(1))
-    };
-    let broker = Broker::start(options).await.expect("the broker starts");
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
-    let endpoint = listener.local_addr().expect("it is bound").to_string();
-    let server = mq_grpc::Server::new(broker, mq_grpc::Options::default());
-    tokio::spawn(server.serve(listener, std::future::pending()));
-    let options = Options { metadata_refresh_interval: REFRESH_INTERVAL, ..Options::default() };
-    let client = Client::connect([endpoint], options).await.expect("it listens");
-    Running { client, _directory: directory }
-}
-
-impl Running {
-    async fn create(&self, partition_count: i32) -> Topic {
-        let request = CreateTopicRequest { topic: "t".to_owned(), partition_count, ..Default::default() };
-        self.client.create_topic(request).await.expect("it is created")
-    }
-
-    async fn delete(&self) {
-        let request = DeleteTopicRequest { topic: "t".to_owned(), ..Default::default() };
-        self.client.delete_topic(request).await.expect("it is deleted");
-    }
-
-    async fn add_partitions(&self, partition_count: i32) {
-        let request = AddPartitionsRequest { topic: "t".to_owned(), partition_count, ..Default::default() };
-        self.client.add_partitions(request).await.expect("they are added");
-    }
-
-    async fn producer(&self) -> Producer {
-        let options = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
-        self.client.producer("t", options).await.expect("the topic is there")
-    }
-
-    /// Reads partition 0 from its beginning. The request has no topic id.
-    async fn reader(&self) -> Reader {
-        self.client.reader(vec![beginning()], ReaderOptions::default()).await.expect("the topic is there")
-    }
-}
-
-fn beginning() -> PartitionOffsetSpec {
-    PartitionOffsetSpec {
-        topic_partition: Some(TopicPartition { topic: "t".to_owned(), ..Default::default() }),
-        spec: Some(OffsetSpec { spec: Some(Spec::Offset(0)) }),
-    }
-}
-
-async fn send(producer: &Producer, partition: Option<i32>, value: &'static str) -> Result<i32, ClientError> {
-    let record = ProducerRecord { partition, ..ProducerRecord::value(value) };
-    producer.send(record).await.await.map(|ack| ack.partition)
-}
+use crate::{
+    broker::{REFRESH_INTERVAL, send, start},
+    messages::at,
+    peer::run,
+};
 
 /// The partition and the values of the next response.
 async fn next(reader: &mut Reader) -> (i32, Vec<String>) {
@@ -131,13 +62,7 @@ fn a_producer_makes_smaller_batches_when_the_topics_limit_falls() {
         running.create(1).await;
         let producer = running.producer().await;
         assert_eq!(producer.batch_bytes_max(), 256 << 10);
-        let request = AlterConfigsRequest {
-            scope: ConfigScope::Topic.into(),
-            name: "t".to_owned(),
-            set: [("max.message.bytes".to_owned(), "2000".to_owned())].into(),
-            ..Default::default()
-        };
-        running.client.alter_configs(request).await.expect("it is altered");
+        running.set_message_bytes_max("2000").await;
         while producer.batch_bytes_max() != 2_000 {
             tokio::time::sleep(REFRESH_INTERVAL / 4).await;
         }
@@ -175,12 +100,28 @@ fn clients_of_a_deleted_topic_do_not_use_a_new_topic_with_its_name() {
             "{ended}"
         );
         // A seek without a topic id still refers to the topic that the reader has read.
-        reader.seek(vec![beginning()]).await.expect("an offset needs no look-up");
+        reader.seek(vec![at(0, 0)]).await.expect("an offset needs no look-up");
         let ended = reader.next().await.expect_err("the old one is gone");
         assert_eq!(ended.reason(), ErrorReason::TopicIdMismatch, "{ended}");
         // To read the new topic, its partition must be removed and added again.
         reader.remove("t", 0);
-        reader.seek(vec![beginning()]).await.expect("the new topic is there");
+        reader.seek(vec![at(0, 0)]).await.expect("the new topic is there");
         assert_eq!(next(&mut reader).await.1[0], "of the new one");
+    });
+}
+
+#[test]
+fn a_limit_that_was_raised_counts_before_the_next_refresh() {
+    run(async {
+        let running = start().await;
+        running.create(1).await;
+        running.set_message_bytes_max("2000").await;
+        let options = Options { metadata_refresh_interval: Duration::from_secs(3600), ..Options::default() };
+        let client = Client::connect([running.client.endpoint()], options).await.expect("it listens");
+        let producer = client.producer("t", ProducerOptions::default()).await.expect("the topic is there");
+        let mut batch = BatchBuilder::new();
+        batch.push(&NewRecord { value: Some(&[0; 3_000]), ..NewRecord::default() }).expect("it is small");
+        running.set_message_bytes_max(&batch.size_bytes().to_string()).await;
+        assert_eq!(producer.send_batch(0, batch).await.await.expect("it just fits").base_offset, 0);
     });
 }

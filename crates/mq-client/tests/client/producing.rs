@@ -1,24 +1,24 @@
 //! What a producer reports for each record when requests succeed, fail, or have no response.
 
-mod peer;
-
 use std::{
     sync::{
         Arc, Mutex,
         atomic::{AtomicI64, AtomicUsize, Ordering},
     },
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
+use futures::FutureExt;
 use mq_client::{
-    Ack, BatchBuilder, ClientError, NewRecord, ProducerOptions, ProducerRecord,
+    Ack, BatchBuilder, ClientError, NewRecord, Options, ProducerOptions, ProducerRecord,
     v1::{
         Acks, Compression, Durability, ErrorReason, Header, ItemError, ProduceResponse, ProduceStreamRequest,
         ProduceStreamResponse, ProducedPartition, Topic,
     },
 };
-use peer::{Peer, run};
 use tonic::Status;
+
+use crate::peer::{self, Peer, run};
 
 /// The response that the records were appended from this offset on.
 fn appended(request: &ProduceStreamRequest, base_offset: i64) -> ProduceStreamResponse {
@@ -320,5 +320,117 @@ fn a_batch_over_the_topics_limit_is_not_sent() {
         let error = producer.send_batch(0, batch).await.await.expect_err("it is too large");
         let told = matches!(error, ClientError::BatchTooLarge { size_bytes: told, max_bytes: 1_000 } if told == size_bytes);
         assert!(told, "{error}");
+    });
+}
+
+/// A broker that appends every batch at offset 0, so that the offset of a record is its index in its batch.
+fn appending() -> Peer {
+    Peer::new().on_produce(|request| Ok(appended(&request, 0)))
+}
+
+/// A record whose key, value and three headers have 22 bytes.
+fn with_headers() -> ProducerRecord {
+    let headers = vec![Header { key: "id".to_owned(), value: Some("abc".into()) }; 3];
+    ProducerRecord { headers, ..ProducerRecord::value("value").with_key("ky") }
+}
+
+#[test]
+fn records_linger_again_after_a_flush() {
+    run(async {
+        let producer =
+            appending().connect().await.producer("t", patient()).await.expect("the topic is there");
+        producer.flush().await;
+        drop(producer.send(ProducerRecord::value("a")).await);
+        // The batch of another partition shows that the producer had time to send a.
+        let mut other = BatchBuilder::new();
+        other.push(&NewRecord::default()).expect("it is small");
+        producer.send_batch(1, other).await.await.expect("it was appended");
+        let b = producer.send(ProducerRecord::value("b")).await;
+        producer.flush().await;
+        assert_eq!(b.await.expect("it was appended").offset, 1, "it shares a batch with a");
+    });
+}
+
+#[test]
+fn every_record_has_its_outcome_when_close_returns() {
+    run(async {
+        let producer =
+            appending().connect().await.producer("t", patient()).await.expect("the topic is there");
+        let delivery = producer.send(ProducerRecord::value("a")).await;
+        producer.close().await;
+        delivery.into_future().now_or_never().expect("it has its outcome").expect("it was appended");
+    });
+}
+
+#[test]
+fn send_waits_while_the_buffer_is_full() {
+    run(async {
+        let client = appending().connect().await;
+        // With its overhead, each record counts as 88 bytes.
+        for (buffer_bytes_max, expected) in [(10, 1), (175, 1), (176, 2)] {
+            let options = ProducerOptions { buffer_bytes_max, ..patient() };
+            let producer = client.producer("t", options).await.expect("the topic is there");
+            for round in 0..2 {
+                let taken = (0..5).filter_map(|_| producer.send(with_headers()).now_or_never()).count();
+                assert_eq!(taken, expected, "round {round} with {buffer_bytes_max} bytes");
+                producer.flush().await;
+            }
+        }
+    });
+}
+
+#[test]
+fn a_record_that_is_too_large_is_told_its_size_and_the_limit() {
+    run(async {
+        const GIB: usize = 1 << 30;
+        let peer = Peer { message_bytes_max: Some(21), ..Peer::new() };
+        let producer = peer.connect().await.producer("t", patient()).await.expect("the topic is there");
+        let zeros = bytes::Bytes::from(vec![0; GIB + 1]); // never touched, so they take no memory
+        for (record, expected) in [
+            (with_headers(), (22, 21)),
+            (ProducerRecord::value(zeros.slice(..GIB)), (GIB, 21)),
+            (ProducerRecord::value(zeros), (GIB + 1, GIB)),
+        ] {
+            let error = producer.send(record).await.await.expect_err("it is too large");
+            let ClientError::RecordTooLarge { size_bytes, max_bytes } = error else { panic!("{error}") };
+            assert_eq!((size_bytes, max_bytes), expected);
+        }
+    });
+}
+
+#[test]
+fn a_record_without_a_timestamp_gets_the_time_of_the_clock() {
+    run(async {
+        let (peer, mut calls) = Peer::with_produce_calls();
+        let producer =
+            peer.connect().await.producer("t", ProducerOptions::default()).await.expect("the topic is there");
+        let before = SystemTime::now() - Duration::from_millis(1); // timestamps are rounded down
+        drop(producer.send(ProducerRecord::value("a")).await);
+        let request = calls.recv().await.expect("a stream").next().await.request.unwrap();
+        let time = SystemTime::try_from(peer::records(&request.kafka_batch)[0].timestamp.unwrap()).unwrap();
+        assert!((before..=SystemTime::now()).contains(&time), "{time:?}");
+    });
+}
+
+#[test]
+fn each_error_that_suggests_a_changed_topic_refreshes_the_metadata() {
+    run(async {
+        use ErrorReason::{BatchTooLarge, TopicIdMismatch, UnknownPartition, UnknownTopic};
+        let mut reasons = [UnknownTopic, UnknownPartition, TopicIdMismatch, BatchTooLarge].into_iter();
+        let mut counts = 1..;
+        let peer = Peer::new()
+            .on_produce(move |request| Ok(refused(&request, reasons.next().unwrap(), false)))
+            .on_describe(move |_| {
+                Ok(Topic { partition_count: counts.next().unwrap(), ..Default::default() })
+            });
+        let options = Options { metadata_refresh_interval: Duration::from_secs(3600), ..Options::default() };
+        let client = peer.connect_with(options).await;
+        let producer = client.producer("t", ProducerOptions::default()).await.expect("the topic is there");
+        for partition_count in 2..=5 {
+            producer.send(ProducerRecord::value("a")).await.await.expect_err("it is refused");
+            while producer.partition_count() != partition_count {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        }
     });
 }

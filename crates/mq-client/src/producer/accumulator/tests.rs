@@ -1,0 +1,141 @@
+//! Which batches may be sent at a given time, and beside which batches in flight.
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+use super::*;
+
+const LINGER: Duration = Duration::from_secs(10);
+const TICK: Duration = Duration::from_nanos(1);
+/// The size of a batch with one record of one byte.
+const BATCH_BYTES: usize = 69;
+const NOTHING: [i64; 0] = [];
+
+/// The batches of a producer that wait or are in flight.
+struct Batches {
+    waiting: Accumulator,
+    in_flight: InFlight,
+    window_bytes: usize,
+    buffer: Arc<Semaphore>,
+}
+
+impl Batches {
+    /// A closed batch for each of these partitions, with sequences from 1.
+    fn closed(partitions: &[i32]) -> Batches {
+        let waiting = Accumulator::new(2, 1_000, LINGER);
+        let mut batches = Batches {
+            waiting,
+            in_flight: InFlight::default(),
+            window_bytes: usize::MAX,
+            buffer: Arc::new(Semaphore::new(100)),
+        };
+        for &partition in partitions {
+            batches.add_closed(partition);
+        }
+        batches
+    }
+
+    /// Adds a record, and returns when its batch was opened.
+    fn add(&mut self, partition: i32) -> Instant {
+        let permit = Arc::clone(&self.buffer).try_acquire_owned().unwrap();
+        self.waiting.push(
+            &ProducerRecord { partition: Some(partition), ..ProducerRecord::value("a") },
+            0,
+            permit,
+        );
+        self.waiting.open[&partition].since
+    }
+
+    fn add_closed(&mut self, partition: i32) -> Instant {
+        let since = self.add(partition);
+        self.waiting.close_batch(partition);
+        since
+    }
+
+    /// Sends the batches that are ready, and returns their sequences.
+    fn send(&mut self, now: Instant) -> Vec<i64> {
+        let mut sent = Vec::new();
+        for batch in self.waiting.take_ready(now, &self.in_flight, self.window_bytes, usize::MAX) {
+            sent.push(batch.sequence);
+            self.in_flight.insert(now, batch);
+        }
+        sent
+    }
+
+    fn answer(&mut self, sequence: i64) -> PendingBatch {
+        self.in_flight.take(sequence, Instant::now()).expect("it is in flight").1
+    }
+
+    fn refuse(&mut self, sequence: i64, not_before: Instant) {
+        let mut batch = self.answer(sequence);
+        batch.not_before = Some(not_before);
+        batch.last = Some(ClientError::Refused(Box::default()));
+        self.waiting.put_back(batch);
+    }
+}
+
+#[test]
+fn a_batch_lingers_from_its_first_record_on() {
+    let mut batches = Batches::closed(&[]);
+    let since = batches.add(0);
+    batches.add(0);
+    assert_eq!(batches.waiting.next_ready_at(since), Some(since + LINGER));
+    assert_eq!(batches.send(since + LINGER - TICK), NOTHING);
+    assert_eq!(batches.send(since + LINGER), [1]);
+}
+
+#[test]
+fn the_window_takes_the_batches_that_fit_but_at_least_one_and_each_response_makes_room() {
+    let cases: [(usize, &[i64], i64); 3] =
+        [(1, &[1], 2), (2 * BATCH_BYTES - 1, &[1], 2), (3 * BATCH_BYTES, &[1, 2, 3], 4)];
+    for (window_bytes, first, next) in cases {
+        let mut batches = Batches { window_bytes, ..Batches::closed(&[0; 5]) };
+        let now = Instant::now();
+        assert_eq!(batches.send(now), first, "{window_bytes} bytes");
+        for turn in 0..2 {
+            assert_eq!(batches.send(now), NOTHING, "{window_bytes} bytes");
+            batches.answer(1 + turn);
+            assert_eq!(batches.send(now), [next + turn], "{window_bytes} bytes");
+        }
+    }
+}
+
+#[test]
+fn each_refused_batch_is_ready_when_its_own_pause_ends() {
+    let mut batches = Batches::closed(&[0, 1]);
+    let now = Instant::now();
+    let (soon, late) = (now + Duration::from_secs(1), now + Duration::from_secs(2));
+    assert_eq!(batches.send(now), [1, 2]);
+    batches.refuse(1, late);
+    batches.refuse(2, soon);
+    let ready_at = [now, soon, late].map(|at| batches.waiting.next_ready_at(at));
+    assert_eq!(ready_at, [Some(soon), Some(late), None]);
+    assert_eq!(batches.send(soon - TICK), NOTHING);
+    assert_eq!(batches.send(soon), [2]);
+    assert_eq!(batches.send(late), [1]);
+}
+
+#[test]
+fn a_retry_is_the_only_batch_of_its_partition_in_flight() {
+    let mut batches = Batches::closed(&[0, 0]);
+    let now = Instant::now();
+    assert_eq!(batches.send(now), [1, 2]);
+    batches.refuse(1, now);
+    assert_eq!(batches.send(now), NOTHING, "2 may still be appended");
+    batches.answer(2); // refused for good
+    assert_eq!(batches.send(now), [1]);
+    for partition in [0, 1, 0] {
+        batches.add_closed(partition);
+    }
+    assert_eq!(batches.send(now), [4], "1 may be refused again");
+    batches.answer(1);
+    assert_eq!(batches.send(now), [3, 5]);
+}
+
+#[test]
+fn only_batches_from_before_the_limit_expire() {
+    let mut batches = Batches::closed(&[]);
+    let since = batches.add_closed(0);
+    assert_eq!([since, since + TICK].map(|limit| batches.waiting.take_expired(limit).len()), [0, 1]);
+}

@@ -1,0 +1,144 @@
+//! The limits and timeouts of a sender whose broker neither reads nor responds. The tests take the place of the
+//! sender's loop, and tell it the time.
+
+use std::sync::Mutex;
+
+use tokio::{
+    net::TcpListener,
+    sync::{Semaphore, watch},
+};
+
+use super::*;
+use crate::{
+    Options, ProducerRecord,
+    metadata::TopicMetadata,
+    producer::{accumulator::Accumulator, delivery::Outcome},
+};
+
+/// A sender that puts each record into a batch of its own.
+async fn sender() -> Sender {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client =
+        Client::connect([listener.local_addr().unwrap().to_string()], Options::default()).await.unwrap();
+    let shared = Arc::new(Shared {
+        accumulator: Mutex::new(Accumulator::new(1, 1, Duration::ZERO)),
+        wake: Arc::default(),
+        buffer: Arc::new(Semaphore::new(10_000)),
+        buffer_bytes_max: 10_000,
+    });
+    let metadata = TopicMetadata { partition_count: 1, message_bytes_max: None };
+    let topic = TopicWatch::begin(client.clone(), &Topic::default(), metadata, Arc::default());
+    Sender::new(client, Topic::default(), ProducerOptions::default(), shared, topic)
+}
+
+/// Adds batches, and returns their outcomes.
+fn add(sender: &Sender, count: usize) -> Vec<watch::Receiver<Outcome>> {
+    let add_one = |_| {
+        let permit = Arc::clone(&sender.shared.buffer).try_acquire_owned().unwrap();
+        sender.shared.accumulator().push(&ProducerRecord::value("a"), 0, permit).outcome
+    };
+    (0..count).map(add_one).collect()
+}
+
+/// Gives the sender a new stream, and returns the queue from which the connection would take the requests.
+fn new_stream(sender: &mut Sender) -> mpsc::Receiver<EncodedRequest> {
+    let (requests, queue) = mpsc::channel(IN_FLIGHT_REQUESTS_MAX);
+    sender.stream = StreamState::Opening { requests, opened: Box::pin(std::future::pending()) };
+    queue
+}
+
+/// Empties the queue, and returns how many requests it had.
+fn drain(queue: &mut mpsc::Receiver<EncodedRequest>) -> usize {
+    std::iter::from_fn(|| queue.try_recv().ok()).count()
+}
+
+#[tokio::test]
+async fn a_batch_without_a_response_times_out_five_seconds_after_its_request() {
+    let mut sender = sender().await;
+    let outcomes = add(&sender, 2);
+    let now = Instant::now();
+    sender.fill_window(now);
+    sender.give_up_expired(now + Duration::from_secs(35));
+    assert!(outcomes.iter().all(|outcome| outcome.borrow().is_none()));
+    sender.give_up_expired(now + Duration::from_secs(36));
+    sender.on_response(ProduceStreamResponse { correlation_id: 1, ..Default::default() }); // too late to count
+    for outcome in outcomes {
+        let error = outcome.borrow().clone().expect("it was given up").unwrap_err();
+        assert!(matches!(error, ClientError::TimedOut { waited, .. } if waited.as_secs() == 36), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn at_most_4096_requests_are_in_flight() {
+    let mut sender = sender().await;
+    let mut queue = new_stream(&mut sender);
+    for (added, sent) in [(4_000, 4_000), (100, 96), (1, 0)] {
+        add(&sender, added);
+        sender.fill_window(Instant::now());
+        assert_eq!(drain(&mut queue), sent);
+    }
+}
+
+#[tokio::test]
+async fn new_batches_wait_while_requests_that_timed_out_fill_the_queue() {
+    let mut sender = sender().await;
+    let mut queue = new_stream(&mut sender);
+    add(&sender, 4_095);
+    sender.fill_window(Instant::now());
+    let later = Instant::now() + Duration::from_secs(36);
+    sender.give_up_expired(later);
+    add(&sender, 3);
+    for queued in [4_096, 2] {
+        sender.fill_window(later);
+        assert_eq!(drain(&mut queue), queued);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_that_finds_the_stream_broken_is_sent_on_the_next_one_after_a_pause() {
+    let mut sender = sender().await;
+    drop(new_stream(&mut sender));
+    add(&sender, 1);
+    let now = Instant::now();
+    sender.fill_window(now);
+    let mut queue = new_stream(&mut sender);
+    for (after_ms, sent) in [(49, 0), (50, 1)] {
+        sender.fill_window(now + Duration::from_millis(after_ms));
+        assert_eq!(drain(&mut queue), sent, "after {after_ms} ms");
+    }
+}
+
+#[tokio::test]
+async fn a_smaller_window_of_the_broker_holds_until_it_names_another() {
+    let mut sender = sender().await;
+    for (window_bytes, expected) in [(100, 100), (0, 100), (-1, 100), (200, 200), (i32::MAX, 8 << 20)] {
+        sender.on_response(ProduceStreamResponse { window_bytes, ..Default::default() });
+        assert_eq!(sender.window_bytes, expected, "after {window_bytes}");
+    }
+}
+
+#[tokio::test]
+async fn the_sender_wakes_up_for_timeouts_only_while_it_has_batches() {
+    let mut sender = sender().await;
+    let now = Instant::now();
+    let check_at = now + TIMEOUT_CHECK_INTERVAL;
+    sender.next_timeout_check = check_at;
+    assert_eq!(sender.wake_at(now), now + Duration::from_secs(3600));
+    add(&sender, 1);
+    assert_eq!(sender.wake_at(now), check_at, "a batch waits");
+    sender.fill_window(now);
+    assert_eq!(sender.wake_at(now), check_at, "a batch is in flight");
+}
+
+#[tokio::test]
+async fn a_lingering_batch_that_never_finds_room_fails_after_the_delivery_timeout() {
+    let mut sender = sender().await;
+    add(&sender, 4_096);
+    sender.fill_window(Instant::now());
+    sender.shared.accumulator().set_topic(1, 1_000); // so that the next batch stays open
+    let outcomes = add(&sender, 1);
+    sender.fill_window(Instant::now());
+    sender.give_up_expired(Instant::now() + Duration::from_secs(121));
+    let error = outcomes[0].borrow().clone().expect("it was given up").unwrap_err();
+    assert_eq!(error.name(), "DELIVERY_TIMED_OUT");
+}

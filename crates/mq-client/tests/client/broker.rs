@@ -1,0 +1,88 @@
+//! A real broker in the process of the test, and calls for its topic "t".
+
+use std::{sync::Arc, time::Duration};
+
+use mq_broker::Broker;
+use mq_client::{
+    Client, ClientError, Options, Producer, ProducerOptions, ProducerRecord, Reader, ReaderOptions,
+    v1::{
+        AddPartitionsRequest, AlterConfigsRequest, ConfigScope, CreateTopicRequest, DeleteTopicRequest, Topic,
+    },
+};
+use tempfile::TempDir;
+
+use crate::messages::at;
+
+/// How often the clients in these tests refresh their metadata.
+pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A broker in this process with a connected client.
+pub(crate) struct Running {
+    pub(crate) client: Client,
+    _directory: TempDir,
+}
+
+pub(crate) async fn start() -> Running {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
+    let options = mq_broker::Options {
+        shards: 1,
+        preallocate_step_bytes: 1 << 20,
+        fatal: Arc::new(|error| panic!("{error}")),
+        ..mq_broker::Options::new(directory.path(), mq_types::BrokerId(1))
+    };
+    let broker = Broker::start(options).await.expect("the broker starts");
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
+    let endpoint = listener.local_addr().expect("it is bound").to_string();
+    let server = mq_grpc::Server::new(broker, mq_grpc::Options::default());
+    tokio::spawn(server.serve(listener, std::future::pending()));
+    let options = Options { metadata_refresh_interval: REFRESH_INTERVAL, ..Options::default() };
+    let client = Client::connect([endpoint], options).await.expect("it listens");
+    Running { client, _directory: directory }
+}
+
+impl Running {
+    pub(crate) async fn create(&self, partition_count: i32) -> Topic {
+        let request = CreateTopicRequest { topic: "t".to_owned(), partition_count, ..Default::default() };
+        self.client.create_topic(request).await.expect("it is created")
+    }
+
+    pub(crate) async fn delete(&self) {
+        let request = DeleteTopicRequest { topic: "t".to_owned(), ..Default::default() };
+        self.client.delete_topic(request).await.expect("it is deleted");
+    }
+
+    pub(crate) async fn add_partitions(&self, partition_count: i32) {
+        let request = AddPartitionsRequest { topic: "t".to_owned(), partition_count, ..Default::default() };
+        self.client.add_partitions(request).await.expect("they are added");
+    }
+
+    pub(crate) async fn set_message_bytes_max(&self, value: &str) {
+        let request = AlterConfigsRequest {
+            scope: ConfigScope::Topic.into(),
+            name: "t".to_owned(),
+            set: [("max.message.bytes".to_owned(), value.to_owned())].into(),
+            ..Default::default()
+        };
+        let altered = self.client.alter_configs(request).await.expect("it is altered");
+        assert_eq!((altered[0].key.as_str(), altered[0].value.as_str()), ("max.message.bytes", value));
+    }
+
+    pub(crate) async fn producer(&self) -> Producer {
+        let options = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
+        self.client.producer("t", options).await.expect("the topic is there")
+    }
+
+    /// Reads partition 0 from its beginning. The request has no topic id.
+    pub(crate) async fn reader(&self) -> Reader {
+        self.client.reader(vec![at(0, 0)], ReaderOptions::default()).await.expect("the topic is there")
+    }
+}
+
+pub(crate) async fn send(
+    producer: &Producer,
+    partition: Option<i32>,
+    value: &'static str,
+) -> Result<i32, ClientError> {
+    let record = ProducerRecord { partition, ..ProducerRecord::value(value) };
+    producer.send(record).await.await.map(|ack| ack.partition)
+}

@@ -1,0 +1,16 @@
+//! The client through its public interface, against a fake broker (`peer`) or a real one (`broker`).
+
+mod broker;
+mod messages;
+// The tests of mqctl include this file too.
+#[path = "../peer/mod.rs"]
+mod peer;
+
+mod admin;
+mod calls_and_reading;
+mod order;
+mod partitioner;
+mod producing;
+mod reading;
+mod topics;
+mod unreachable;
