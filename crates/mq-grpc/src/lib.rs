@@ -13,3 +13,6 @@ mod transport;
 
 pub use permission::{Permission, permission};
 pub use server::{Options, Server};
+
+#[cfg(test)]
+mod tests;

@@ -65,7 +65,8 @@ pub(crate) fn invalid(broker: &BrokerSession, field: &'static str, problem: impl
 /// mistake, and is reported with a reason.
 pub(crate) fn unreadable(broker: &BrokerSession, broken: Status) -> Status {
     match broken.code() {
-        Code::InvalidArgument if broken.metadata().get(REASON).is_none() => {
+        // OUT_OF_RANGE is how the gRPC library refuses a message above its size limit.
+        Code::InvalidArgument | Code::OutOfRange if broken.metadata().get(REASON).is_none() => {
             let problem = broken.message().to_owned();
             rejection_status(broker, &Error::InvalidRequest { field: "message", problem })
         }
@@ -147,10 +148,18 @@ pub(crate) fn add_reason<Body>(
     if headers.contains_key(REASON) {
         return response;
     }
-    let error = match Status::from_header_map(headers).map(|status| status.code()) {
-        Some(Code::Unimplemented) => Error::Unimplemented { what: "this call".to_owned() },
-        Some(Code::InvalidArgument) => {
+    let Some(failure) = Status::from_header_map(headers) else { return response };
+    let error = match failure.code() {
+        Code::Unimplemented => Error::Unimplemented { what: "this call".to_owned() },
+        Code::InvalidArgument => {
             Error::InvalidRequest { field: "message", problem: "it cannot be read".to_owned() }
+        }
+        // The message is too large. The code is replaced too, because to our clients it means an offset.
+        Code::OutOfRange => {
+            unreadable(broker, Status::out_of_range(failure.message()))
+                .add_header(headers)
+                .expect("our statuses are valid headers");
+            return response;
         }
         _ => return response,
     };

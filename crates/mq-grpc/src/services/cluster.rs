@@ -211,3 +211,6 @@ fn token_after(last: Option<&v1::PartitionStatus>) -> String {
         .map(|partition| format!("{}/{}", partition.topic, partition.partition))
         .unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests;

@@ -254,8 +254,9 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
         let (size_bytes, payload_bytes) =
             (fetched.encoded_len() + FRAMING_BYTES, cursor::payload_bytes(&fetched));
         // A record that is larger than the response may be is sent as the only record. Errors of other partitions may
-        // go with it.
-        if size_bytes > left && (pass.payload_bytes > 0 || payload_bytes == 0) {
+        // go with it. A first error is sent however large it is, or its client would ask again for ever.
+        if size_bytes > left && !pass.partitions.is_empty() && (pass.payload_bytes > 0 || payload_bytes == 0)
+        {
             pass.full = true;
             break;
         }
@@ -323,3 +324,6 @@ pub(crate) fn format(asked: i32) -> Result<v1::BatchFormat, Error> {
         }),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -228,3 +228,6 @@ fn concatenate(fetched: &Fetched) -> bytes::Bytes {
     }
     out.freeze()
 }
+
+#[cfg(test)]
+mod tests;

@@ -31,3 +31,6 @@ fn parse(value: &str) -> Option<Duration> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests;

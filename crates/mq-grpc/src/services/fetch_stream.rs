@@ -339,3 +339,6 @@ fn is_transient(error: &Error, no_forward: bool) -> bool {
 fn key(to: &TopicPartition) -> Key {
     (to.topic.clone(), to.topic_id.filter(|_| to.topic.is_empty()), to.partition)
 }
+
+#[cfg(test)]
+mod tests;

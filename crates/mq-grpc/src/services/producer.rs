@@ -78,7 +78,11 @@ impl Producer {
         for PartitionBatch { partition, batch, record_indexes } in batches {
             let record_count = batch.record_count();
             let produce = Produce {
-                to: to(i64::from(partition.partition)),
+                // With the id, because the name may belong to a new topic by the time that this batch has its turn.
+                to: TopicPartition {
+                    topic_id: Some(partition.topic.id),
+                    ..to(i64::from(partition.partition))
+                },
                 batch,
                 acks,
                 expected_next_offset,
@@ -359,3 +363,6 @@ fn failed_partition(
         ..Default::default()
     }
 }
+
+#[cfg(test)]
+mod tests;

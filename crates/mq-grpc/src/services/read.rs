@@ -247,3 +247,6 @@ impl PartitionReader {
         Ok(Some((response, permit)))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -150,3 +150,11 @@ fn a_response_that_is_too_large_for_trailers_is_left_out_and_the_reason_stays() 
     assert_eq!(of(&response(1_000)), Some(response(1_000)));
     assert_eq!(of(&response(100_000)), None);
 }
+
+#[test]
+fn a_value_is_cut_only_above_256_bytes_and_to_no_less() {
+    let told =
+        |bytes| item_error(&Error::UnknownTopic { topic: "x".repeat(bytes) }).metadata["topic"].clone();
+    assert_eq!(told(256), "x".repeat(256));
+    assert_eq!(told(257), "x".repeat(253) + "…");
+}

@@ -308,3 +308,6 @@ impl AsyncWrite for HandshakeStream {
         self.stream.is_write_vectored()
     }
 }
+
+#[cfg(test)]
+mod tests;

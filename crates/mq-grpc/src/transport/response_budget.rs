@@ -231,3 +231,6 @@ impl Drop for ResponsePermit {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,18 +1,21 @@
-//! The shares that connections have of the budgets.
+//! The shares that connections have of the budgets and of the threads.
 
 use super::connection::Connection;
 use super::request_budget::RequestBudget;
+use super::response_body;
 use super::response_budget::{CallBudget, FollowedPartitions, ResponseBudget};
+use super::workers::Workers;
+use crate::tests::{body_of, next_data, session};
 use futures::FutureExt;
-use mq_broker::Session;
+use http_body::Body;
 use mq_types::ErrorReason;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 
 const SHARE_BYTES: usize = 100;
 
 fn connection() -> Arc<Connection> {
-    let session = Session::anonymous(([127, 0, 0, 1], 9).into(), "test");
-    Arc::new(Connection::new(session, SHARE_BYTES, SHARE_BYTES))
+    Arc::new(Connection::new(session(), SHARE_BYTES, SHARE_BYTES))
 }
 
 #[test]
@@ -83,4 +86,39 @@ fn requests_of_one_connection_leave_room_for_those_of_others() {
     assert!(budget.acquire(&connection(), 1).now_or_never().is_none(), "all is taken");
     drop((permit, of_other));
     assert!(budget.acquire(&greedy, SHARE_BYTES).now_or_never().is_some());
+}
+
+#[test]
+fn a_connection_gets_an_eighth_of_a_budget_but_at_least_room_for_the_largest_message() {
+    assert_eq!([7, 24].map(|messages| RequestBudget::new(100, messages).share_bytes()), [100, 300]);
+    assert_eq!([80, 2_400].map(|bytes| ResponseBudget::new(bytes, 100, 0).share_bytes()), [200, 300]);
+}
+
+#[test]
+fn a_response_keeps_its_memory_until_its_bytes_are_sent_and_its_call_until_it_ends() {
+    let connection = connection();
+    let call = CallBudget::new(Arc::new(ResponseBudget::new(8 * SHARE_BYTES, 1, 0)), Arc::clone(&connection));
+    let calls = Arc::new(Semaphore::new(1));
+    let open = Arc::clone(&calls).try_acquire_owned().expect("it is free");
+    call.hand_over(call.try_acquire(30).expect("it is free"));
+    let mut body = response_body::bind(body_of(b"abc", 3), call, open);
+    assert_eq!((body.is_end_stream(), body.size_hint().exact()), (false, Some(3)));
+    let bytes = next_data(&mut body).expect("it is there").expect("it is good");
+    assert_eq!((&bytes[..], body.is_end_stream()), (&b"abc"[..], true));
+    let free = || (calls.available_permits(), connection.response_share.available_permits());
+    assert_eq!(free(), (0, 70));
+    drop(body);
+    assert_eq!(free(), (1, 70));
+    drop(bytes);
+    assert_eq!(free(), (1, 100));
+}
+
+#[test]
+fn a_connection_goes_to_the_thread_with_the_fewest() {
+    let workers = Workers::start(2);
+    let (first, second) = (workers.assign(), workers.assign());
+    let freed = second.runtime.id();
+    assert_ne!(first.runtime.id(), freed);
+    drop(second);
+    assert_eq!(workers.assign().runtime.id(), freed);
 }

@@ -31,6 +31,7 @@ async fn a_topic_is_created_once_and_described() {
         described.partitions, created.partitions,
         "a creation returns the topic as it is from then on"
     );
+    assert_eq!(described.partitions.len(), 3);
     for (number, partition) in described.partitions.iter().enumerate() {
         assert_eq!((partition.id, partition.leader_id), (number as i32, 1));
         assert_eq!((partition.replicas.len(), partition.replicas[0].in_sync), (1, true));
@@ -323,5 +324,15 @@ async fn records_are_deleted_up_to_each_offset_and_a_refused_call_deletes_none()
     assert_eq!(item_reason(deleted[3].error.as_ref()), v1::ErrorReason::OffsetOutOfRange);
     let named = deleted[0].topic_partition.as_ref().expect("it is named");
     assert_eq!((named.partition, named.topic_id.len()), (1, 16));
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_full_last_page_has_no_token_and_a_pattern_may_have_1024_bytes() {
+    let running = start().await;
+    running.create("orders", 1).await;
+    let name_pattern = format!("orders|{}", "x".repeat(1_017));
+    let request = v1::ListTopicsRequest { page_size: 1, name_pattern, ..Default::default() };
+    assert_eq!(names(&running, request).await, (vec!["orders".to_owned()], String::new()));
     running.stop().await;
 }

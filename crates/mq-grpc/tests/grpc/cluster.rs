@@ -1,6 +1,6 @@
 //! ClusterService on a single broker.
 
-use crate::running::{assert_refused, start};
+use crate::running::{assert_refused, start, start_on};
 use mq_proto::v1;
 use tonic::Code;
 
@@ -97,5 +97,17 @@ async fn partitions_are_listed_by_topic_and_health() {
         let refused = count(request).await.expect_err("it means nothing");
         assert_refused(&refused, Code::InvalidArgument, "INVALID_REQUEST");
     }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_broker_with_only_a_warning_is_healthy() {
+    let limits = mq_broker::Limits { log_files_open_max: 8, ..mq_broker::Limits::default() };
+    let running = start_on(mq_grpc::Options::default(), 1, limits).await;
+    running.create("orders", 5).await;
+    let health = running.cluster().check_health(v1::CheckHealthRequest {}).await.expect("good").into_inner();
+    let findings: Vec<_> =
+        health.findings.iter().map(|found| (found.code.as_str(), found.severity())).collect();
+    assert_eq!((health.healthy, findings), (true, vec![("LOW_OPEN_FILES_LIMIT", v1::Severity::Warning)]));
     running.stop().await;
 }

@@ -1,14 +1,13 @@
 //! Checks for every call: it is served or says that it is not built, it needs a permission, and reflection describes
 //! it.
 
-use crate::running::{connect, reason, start, start_with, within};
+use crate::running::{call, connect, reason, start, start_with, within};
 use mq_proto::FILE_DESCRIPTOR_SET;
 use prost::Message;
 use prost_types::FileDescriptorSet;
 use std::collections::BTreeSet;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tonic::transport::Channel;
-use tonic::{Code, Status};
+use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
@@ -46,25 +45,13 @@ fn services() -> Vec<(String, Vec<String>)> {
     services.collect()
 }
 
-/// Calls a method with one empty message, whether it is a stream or not, and reads all responses.
-async fn call(channel: Channel, path: String) -> Result<(), Status> {
-    let mut client = tonic::client::Grpc::new(channel);
-    client.ready().await.expect("the server accepts");
-    let codec = tonic_prost::ProstCodec::<(), ()>::default();
-    let path = path.parse().expect("a path");
-    let messages = tonic::Request::new(tokio_stream::once(()));
-    let mut responses = client.streaming(messages, path, codec).await?.into_inner();
-    while within(responses.message()).await?.is_some() {}
-    Ok(())
-}
-
 #[tokio::test]
 async fn every_call_is_served_or_says_that_it_is_not() {
     let running = start().await;
     let mut unknown: BTreeSet<&str> = SERVED.into();
     for (service, methods) in services() {
         for method in methods {
-            let outcome = call(running.channel(), format!("/{service}/{method}")).await;
+            let outcome = call(running.channel(), format!("/{service}/{method}"), ()).await;
             let name = format!("{}/{method}", service.trim_start_matches("mq.v1."));
             let is_served = unknown.remove(name.as_str());
             match outcome {
@@ -101,7 +88,7 @@ fn every_call_has_a_declared_permission_and_nothing_else_has_one() {
 async fn an_unknown_call_is_refused_with_a_reason_of_the_broker() {
     let running = start().await;
     for path in ["/mq.v1.AdminService/Newer", "/mq.v1.QueueService/Pull"] {
-        let refused = call(running.channel(), path.to_owned()).await.expect_err("there is no such call");
+        let refused = call(running.channel(), path.to_owned(), ()).await.expect_err("there is no such call");
         assert_eq!((refused.code(), reason(&refused)), (Code::Unimplemented, "UNIMPLEMENTED"));
     }
     running.stop().await;

@@ -7,6 +7,7 @@ use crate::running::{
 use mq_proto::v1;
 use mq_types::batch::next_batch;
 use prost::Message;
+use std::time::{Duration, Instant};
 use tonic::Code;
 
 const NO_WAIT: Option<i32> = Some(0);
@@ -288,5 +289,70 @@ async fn a_compressed_batch_is_read_record_by_record() {
         assert!(calls <= 100, "each call moves on");
     }
     assert!(calls >= 20, "a small batch that decompresses to much is cut all the same: {calls}");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn an_error_is_told_even_if_it_is_larger_than_max_bytes() {
+    let running = start().await;
+    let request = v1::FetchRequest { max_bytes: 50, ..asking(vec![from("nope", 0, at_offset(0)); 2]) };
+    let told: Vec<_> =
+        fetch(&running, request).await.iter().map(|part| item_reason(part.error.as_ref())).collect();
+    assert_eq!(told, [v1::ErrorReason::UnknownTopic], "otherwise the client would ask again for ever");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_fetch_without_records_waits_for_all_of_its_time() {
+    let running = start().await;
+    running.create("orders", 1).await;
+    let request =
+        v1::FetchRequest { max_wait_ms: Some(200), ..asking(vec![from("orders", 0, at_offset(0))]) };
+    let began = Instant::now();
+    assert_eq!(fetch(&running, request).await, []);
+    assert!(began.elapsed() >= Duration::from_millis(200));
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn records_or_an_error_end_the_wait_and_say_the_bounds_of_the_log() {
+    let running = start_with(mq_grpc::Options { fetch_wait_ms_max: u64::MAX, ..Default::default() }).await;
+    running.create("orders", 2).await;
+    running.append("orders", 0, &["a", "b", "c"]).await;
+    running.delete_records("orders", 1).await;
+    for (offset, expected) in [(1, (1, 3, 3)), (0, (-1, -1, -1))] {
+        let partitions = vec![from("orders", 0, at_offset(offset)), from("orders", 1, at_offset(0))];
+        let part =
+            &fetch(&running, v1::FetchRequest { max_wait_ms: FOR_EVER, ..asking(partitions) }).await[0];
+        assert_eq!((part.log_start_offset, part.high_watermark, part.last_stable_offset), expected);
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn another_partition_is_added_if_512_bytes_are_left_and_it_fits() {
+    let running = start().await;
+    running.create("orders", 2).await;
+    running.append("orders", 0, &["a"]).await;
+    running.append("orders", 1, &[&"x".repeat(1_000)]).await;
+    let fetched = async |partitions: [i32; 2], max_bytes| {
+        let partitions = partitions.map(|partition| from("orders", partition, at_offset(0))).into();
+        fetch(&running, v1::FetchRequest { max_bytes, ..asking(partitions) }).await
+    };
+    let both = fetched([0, 1], 0).await;
+    let [small, large] = [0, 1].map(|number| both[number].encoded_len() as i32 + 6); // with a tag and a length
+    for (partitions, max_bytes, expected) in [
+        ([0, 1], 1, 1),
+        ([1, 0], large + 511, 1),
+        ([1, 0], large + 512, 2),
+        ([0, 1], small + large - 1, 1),
+        ([0, 1], small + large, 2),
+    ] {
+        assert_eq!(
+            fetched(partitions, max_bytes).await.len(),
+            expected,
+            "{partitions:?} in {max_bytes} bytes"
+        );
+    }
     running.stop().await;
 }

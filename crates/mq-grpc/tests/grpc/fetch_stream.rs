@@ -284,3 +284,24 @@ async fn partitions_named_by_their_topics_ids_are_kept_apart() {
     drop(stream);
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_trim_of_unread_records_is_told_without_credit_and_counted_once() {
+    let running = start().await;
+    running.create("orders", 1).await;
+    running.append("orders", 0, &["a", "b", "c"]).await;
+    let mut stream = Stream::start(&running, 1, vec![one_by_one("orders", 0)]).await;
+    assert_eq!(stream.next().await.next_offset, 1);
+    running.delete_records("orders", 1).await;
+    stream.assert_quiet(1).await;
+    stream.assert_quiet(2).await;
+    running.delete_records("orders", 2).await;
+    let failed = stream.next().await;
+    assert_eq!(item_reason(failed.error.as_ref()), v1::ErrorReason::OffsetOutOfRange);
+    assert_eq!(failed.next_offset, 1);
+    assert_eq!((failed.log_start_offset, failed.high_watermark, failed.last_stable_offset), (-1, -1, -1));
+    let expected = [("OFFSET_OUT_OF_RANGE".to_owned(), 1), ("UNKNOWN_TOPIC".to_owned(), 2)];
+    assert_eq!(running.errors(), expected.into(), "each check for quiet names an unknown topic");
+    drop(stream);
+    running.stop().await;
+}

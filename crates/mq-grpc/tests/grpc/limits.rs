@@ -1,6 +1,8 @@
 //! The limits of the front end that other tests do not cover.
 
-use crate::running::{LONG, Running, assert_refused, at_offset, from, start_with, to_partition, within};
+use crate::running::{
+    LONG, Running, assert_refused, at_offset, from, partition_of, start_with, to_partition, within,
+};
 use mq_grpc::Options;
 use mq_proto::v1;
 use std::collections::BTreeMap;
@@ -94,6 +96,7 @@ async fn calls_and_followed_partitions_beyond_the_limit_are_refused() {
     let refused = tokio::time::timeout(LONG / 2, six).await.expect("one has no place").expect_err("no place");
     assert_refused(&refused, Code::ResourceExhausted, "OVERLOADED");
     assert!(refused.message().contains("no more than 1 calls may be open (limits.calls_max)"), "{refused}");
+    assert_eq!(running.errors(), [("OVERLOADED".to_owned(), 2)].into(), "each is counted once");
     running.stop().await;
 }
 
@@ -136,5 +139,24 @@ async fn a_connection_that_says_nothing_is_closed() {
     let mut silent = connect(&running).await;
     let read = tokio::time::timeout(SOON, silent.read(&mut [0])).await.expect("it is closed soon");
     assert!(matches!(read, Ok(0) | Err(_)), "nothing is said to it: {read:?}");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_request_may_name_as_many_partitions_or_topics_as_the_limit_and_no_more() {
+    let running = start_with(Options { request_partitions_max_count: 2, ..Options::default() }).await;
+    let item = v1::PartitionOffsetSpec {
+        topic_partition: Some(partition_of("orders", 0)),
+        spec: Some(at_offset(0)),
+    };
+    for (count, expected) in [(2, None), (3, Some(Code::InvalidArgument))] {
+        let delete = v1::DeleteRecordsRequest { partitions: vec![item.clone(); count], validate_only: true };
+        let describe = v1::DescribeClusterRequest { topics: vec!["orders".to_owned(); count] };
+        let refusals = [
+            running.admin().delete_records(delete).await.err(),
+            running.cluster().describe_cluster(describe).await.err(),
+        ];
+        assert_eq!(refusals.map(|refused| refused.as_ref().map(Status::code)), [expected; 2], "{count}");
+    }
     running.stop().await;
 }

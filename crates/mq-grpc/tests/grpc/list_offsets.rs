@@ -88,3 +88,11 @@ async fn a_missing_offset_spec_is_refused() {
     }
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_failed_item_names_its_partition() {
+    let running = start().await;
+    let listed = list(&running, vec![("nope", 3, at_offset(0))]).await;
+    assert_eq!(listed[0].topic_partition, Some(partition_of("nope", 3)));
+    running.stop().await;
+}

@@ -1,7 +1,7 @@
 //! Produce: the records that a request appends, and its response.
 
 use crate::running::{
-    assert_refused, item_reason, record, start, start_on, start_with, to_partition, within,
+    assert_refused, at_offset, from, item_reason, record, start, start_on, start_with, to_partition, within,
 };
 use mq_proto::v1;
 use mq_types::batch::{BatchBuilder, NewRecord};
@@ -130,7 +130,16 @@ async fn a_request_that_is_appended_in_part_says_which_batches_were() {
     let (failed, appended): (Vec<_>, Vec<_>) =
         response.partitions.iter().partition(|part| part.error.is_some());
     assert!(!failed.is_empty() && !appended.is_empty(), "{response:?}");
+    let counts = mq_broker::api::Error::PartlyAppended { appended: appended.len(), failed: failed.len() };
+    assert_eq!(refused.message(), counts.to_string());
+    assert_eq!(
+        running.errors(),
+        [("OVERLOADED".to_owned(), failed.len() as u64)].into(),
+        "one for each batch"
+    );
     for part in failed {
+        assert_eq!(part.topic_partition.as_ref().expect("it is named").topic, "orders");
+        assert_eq!((part.record_count as usize, part.log_start_offset), (part.record_indexes.len(), -1));
         assert_eq!(item_reason(part.error.as_ref()), v1::ErrorReason::Overloaded);
         assert_eq!((part.base_offset, part.high_watermark), (-1, -1), "an offset that is not known is -1");
     }
@@ -319,5 +328,57 @@ async fn a_fetch_waits_no_longer_than_the_calls_deadline() {
     request.set_timeout(Duration::from_secs(1));
     let response = within(running.consumer().fetch(request)).await.expect("it answers before the deadline");
     assert!(response.into_inner().partitions.is_empty());
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn records_are_stored_with_the_compression_that_the_request_names() {
+    let running = start().await;
+    running.create("orders", 1).await;
+    let cases = [
+        (v1::Compression::None, Compression::None),
+        (v1::Compression::Gzip, Compression::Gzip),
+        (v1::Compression::Snappy, Compression::Snappy),
+        (v1::Compression::Lz4, Compression::Lz4),
+        (v1::Compression::Zstd, Compression::Zstd),
+    ];
+    for (offset, (asked, expected)) in (0..).zip(cases) {
+        let request = v1::ProduceRequest {
+            compression: asked.into(),
+            ..to_partition("orders", 0, &[&"x".repeat(1_000)])
+        };
+        running.producer().produce(request).await.expect("it is appended");
+        let partitions = vec![from("orders", 0, at_offset(offset))];
+        let request =
+            v1::FetchRequest { partitions, format: v1::BatchFormat::KafkaV2.into(), ..Default::default() };
+        let stored =
+            running.consumer().fetch(request).await.expect("it is read").into_inner().partitions.remove(0);
+        assert_eq!(
+            mq_types::Batch::decode(stored.kafka_batches).expect("one batch").compression(),
+            Ok(expected)
+        );
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_batch_may_have_exactly_the_size_that_its_topic_allows() {
+    let running = start().await;
+    running.create_with("orders", 1, &[("max.message.bytes", "2070")]).await;
+    running.append("orders", 0, &[&"x".repeat(2_000)]).await;
+    let refused = running.producer().produce(to_partition("orders", 0, &[&"x".repeat(2_001)])).await;
+    assert_refused(&refused.expect_err("one byte too many"), Code::InvalidArgument, "BATCH_TOO_LARGE");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_request_of_which_nothing_was_appended_has_no_response_in_its_details() {
+    let running = start().await;
+    running.create("orders", 1).await;
+    let request = v1::ProduceRequest { expected_next_offset: Some(9), ..to_partition("orders", 0, &["a"]) };
+    let refused = running.producer().produce(request).await.expect_err("the log is empty");
+    let details = pb::Status::decode(refused.details()).expect("google.rpc.Status").details;
+    let types: Vec<_> = details.into_iter().map(|any| any.type_url).collect();
+    assert_eq!(types, ["type.googleapis.com/google.rpc.ErrorInfo"]);
     running.stop().await;
 }

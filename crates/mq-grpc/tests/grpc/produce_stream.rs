@@ -136,8 +136,45 @@ async fn a_produce_stream_whose_client_does_not_receive_ends_with_a_reason() {
         }
     };
     assert_eq!((ended.code(), reason(&ended)), (Code::ResourceExhausted, "RESPONSES_NOT_READ"));
+    assert_eq!(running.errors().get("RESPONSES_NOT_READ"), Some(&1));
     assert!(answered > 0, "what was answered before is still there to be received");
     drop(responses);
     within(sender).await.expect("the client's side ends with the stream");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_request_that_fills_the_window_is_answered_before_the_next_one_is_appended() {
+    // A value of 1,000 bytes takes three more in its record, and the record six more in the request.
+    let running =
+        start_with(mq_grpc::Options { produce_stream_window_bytes: 1_009, ..Default::default() }).await;
+    running.create("orders", 1).await;
+    let request = Some(to_partition("orders", 0, &[&"x".repeat(1_000)]));
+    let requests = tokio_stream::iter(vec![v1::ProduceStreamRequest { correlation_id: 0, request }; 20]);
+    let mut responses = running.producer().produce_stream(requests).await.expect("it opens").into_inner();
+    for offset in 0..20 {
+        let response = within(responses.message()).await.expect("no failure").expect("it goes on");
+        let part = &response.response.expect("it was appended").partitions[0];
+        assert_eq!((part.base_offset, part.high_watermark), (offset, offset + 1));
+    }
+    drop(responses);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_batch_that_its_partition_refuses_has_an_error_and_no_response() {
+    let running = start().await;
+    running.create("orders", 1).await;
+    let (requests, mut responses) = open(&running).await;
+    let request =
+        Some(v1::ProduceRequest { expected_next_offset: Some(9), ..to_partition("orders", 0, &["a"]) });
+    requests.send(v1::ProduceStreamRequest { correlation_id: 1, request }).await.expect("the stream is open");
+    let refused = within(responses.message()).await.expect("no failure").expect("it is answered");
+    assert_eq!(
+        (item_reason(refused.error.as_ref()), refused.response),
+        (v1::ErrorReason::UnexpectedNextOffset, None)
+    );
+    assert_eq!(running.errors(), [("UNEXPECTED_NEXT_OFFSET".to_owned(), 1)].into());
+    drop((requests, responses));
     running.stop().await;
 }

@@ -238,3 +238,18 @@ async fn responses_with_many_headers_are_limited_by_their_memory() {
     assert_eq!(records, 200);
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_read_with_a_stop_leaves_out_partitions_created_later() {
+    let running = start().await;
+    running.create("orders", 1).await;
+    let stream = read(&running, v1::ReadRequest { stop: Some(at_offset(1)), ..orders() }).await;
+    let add =
+        v1::AddPartitionsRequest { topic: "orders".to_owned(), partition_count: 2, ..Default::default() };
+    running.admin().add_partitions(add).await.expect("it is added");
+    running.append("orders", 1, &["later"]).await;
+    running.append("orders", 0, &["a"]).await;
+    let found: Vec<_> = all(stream).await.into_values().flatten().collect();
+    assert_eq!(values(&found), ["a"]);
+    running.stop().await;
+}

@@ -7,6 +7,7 @@ use mq_proto::v1::admin_service_client::AdminServiceClient;
 use mq_proto::v1::cluster_service_client::ClusterServiceClient;
 use mq_proto::v1::consumer_service_client::ConsumerServiceClient;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,6 +67,22 @@ pub(crate) async fn connect(address: &str) -> Channel {
     endpoint.connect().await.expect("the server accepts")
 }
 
+/// Calls a method with one message, whether it is a stream or not, and reads all responses.
+pub(crate) async fn call(
+    channel: Channel,
+    path: String,
+    message: impl prost::Message + 'static,
+) -> Result<(), Status> {
+    let mut client = tonic::client::Grpc::new(channel);
+    client.ready().await.expect("the server accepts");
+    let codec = tonic_prost::ProstCodec::<_, ()>::default();
+    let path = path.parse().expect("a path");
+    let messages = tonic::Request::new(tokio_stream::once(message));
+    let mut responses = client.streaming(messages, path, codec).await?.into_inner();
+    while within(responses.message()).await?.is_some() {}
+    Ok(())
+}
+
 impl Running {
     pub(crate) fn channel(&self) -> Channel {
         self.channel.clone()
@@ -90,6 +107,15 @@ impl Running {
 
     pub(crate) fn cluster(&self) -> ClusterServiceClient<Channel> {
         ClusterServiceClient::new(self.channel())
+    }
+
+    /// The values of `mq_errors_total`, by reason.
+    pub(crate) fn errors(&self) -> BTreeMap<String, u64> {
+        let text = self.broker.metrics().encode();
+        let lines = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("mq_errors_total{reason=\"")?.split_once("\"} "));
+        lines.map(|(reason, count)| (reason.to_owned(), count.parse().expect("a number"))).collect()
     }
 
     /// Begins to stop as after a signal: first the front end. [`Running::stopped`] stops the broker.
