@@ -129,3 +129,6 @@ impl ClockGuard {
         self.note.filter(|note| note.ahead_ms() < 0).map(|note| note.expected_ms)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -35,8 +35,8 @@ pub struct Options {
     pub seed: u64,
     /// The address and other details that this broker registers with the controller.
     pub info: BrokerInfo,
-    /// The id of the cluster that this broker is to create; `None` once the cluster exists, or if this broker joins
-    /// one.
+    /// The id of the cluster that this broker is to create; `None` if the cluster existed when the broker started, or
+    /// if this broker joins one.
     pub new_cluster_id: Option<String>,
     /// The controller's options (used by shard 0 only).
     pub controller: controller::Options,

@@ -1,7 +1,7 @@
 //! The state machine that a replica applies its log to: one partition's records, or the cluster's metadata.
 //!
 //! A [`crate::replica::Replica`] knows Raft, the disk and the members of its quorum; a [`StateMachine`] knows what the
-//! entries mean. They interact through this trait only. Code outside [`Machine`] rarely needs to know which kind it
+//! entries mean. They interact through this trait. Code outside [`Machine`] rarely needs to know which kind it
 //! has.
 
 use crate::controller_driver::ControllerDriver;

@@ -123,3 +123,6 @@ impl ReadIndexes {
         ids
     }
 }
+
+#[cfg(test)]
+mod tests;

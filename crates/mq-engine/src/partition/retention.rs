@@ -82,3 +82,6 @@ pub(crate) fn segment_bytes_max(config: &TopicConfig, segment_bytes: u64) -> u64
     let part_bytes = |keep_bytes: u64| (keep_bytes / SEGMENTS_PER_RETENTION as u64).max(SEGMENT_BYTES_MIN);
     config.retention_bytes.map_or(segment_bytes, |keep| segment_bytes.min(part_bytes(keep)))
 }
+
+#[cfg(test)]
+mod tests;

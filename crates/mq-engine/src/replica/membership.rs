@@ -1,8 +1,8 @@
 //! Changes the members of a quorum to those that the controller has decided on. The quorum's leader does this, one
 //! membership change at a time.
 //!
-//! A new replica first becomes a learner. Once all new replicas have caught up, one joint change makes them voters and
-//! removes the replicas that they replace. A member is removed only if the metadata lists it as being removed, or if it
+//! A new replica first becomes a learner. It gets a vote when it has caught up. The change that gives the last vote
+//! removes the replicas that are replaced. A member is removed only if the metadata lists it as being removed, or if it
 //! was removed before and a leader with stale metadata has added it again. A member that is newer than the metadata
 //! stays. A leader that is being removed transfers leadership first, so that clients need not wait for an election.
 

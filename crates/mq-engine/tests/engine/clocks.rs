@@ -253,3 +253,35 @@ fn requests_are_served_while_the_clock_is_not_believed() {
     append(&mut broker, quorum, 1);
     assert_eq!(broker.views[&quorum].high_watermark, Offset(200));
 }
+
+#[test]
+fn the_right_time_is_appended_once_before_the_records_of_a_clock_that_was_set_back() {
+    let (mut broker, quorum) = started_at(400 * DAY_MS);
+    let before = broker.stored(quorum).entries.len();
+    for day in [370, 370, 400, 380] {
+        broker.now.wall_ms = day * DAY_MS;
+        broker.produce(quorum, 1, Acks::Majority);
+        broker.settle();
+    }
+    let entries = broker.stored(quorum).entries[before..].iter();
+    let days_and_records: Vec<_> =
+        entries.map(|entry| (entry.appended_at_ms / DAY_MS, entry.body.span())).collect();
+    assert_eq!(days_and_records, [(400, 0), (370, 1), (370, 1), (400, 1), (400, 0), (380, 1)]);
+}
+
+#[test]
+fn a_jump_forward_appends_nothing_to_an_empty_partition() {
+    let (mut broker, quorum) = started_at(400 * DAY_MS);
+    broker.now.wall_ms += 30 * DAY_MS;
+    broker.settle();
+    assert_eq!(broker.stored(quorum).controls().len(), 0);
+}
+
+#[test]
+fn a_write_tells_the_log_that_times_more_than_two_days_after_the_expected_one_are_wrong() {
+    let (mut broker, quorum) = started_at(400 * DAY_MS);
+    broker.now.wall_ms += 30 * DAY_MS;
+    broker.produce(quorum, 1, Acks::Majority);
+    broker.turn();
+    assert_eq!(broker.shards[0].writes[0].1.latest_time_ms, 402 * DAY_MS);
+}

@@ -1,5 +1,8 @@
 //! A partition with replicas on three brokers. There is no controller: the tests make the image themselves.
 
+mod replicas;
+mod requests;
+
 use crate::disk::Disk;
 use crate::shell::{Broker, DIRECTORY, base_offset, options, produced};
 use mq_engine::api::{Acks, Durability, Error, Outcome, Reply, Request};
@@ -20,6 +23,8 @@ struct Cluster {
     image: Image,
     /// Brokers that neither receive nor send messages.
     isolated: BTreeSet<usize>,
+    /// The commands that brokers have sent, except those to accept a replica, which take effect at once.
+    commands: Vec<Command>,
 }
 
 impl Cluster {
@@ -51,6 +56,7 @@ impl Cluster {
             brokers: (1..=3).map(info).collect(),
             names: [("a".to_owned(), topic.id)].into(),
             topics: [(topic.id, Arc::new(topic))].into(),
+            next_allocation: (1..=3).map(|broker| (BrokerId(broker), 3)).collect(),
             ..Image::default()
         };
         let broker = |broker| {
@@ -60,8 +66,12 @@ impl Cluster {
             broker.leads_controller = false;
             broker
         };
-        let mut cluster =
-            Cluster { brokers: (1..=3).map(broker).collect(), image, isolated: BTreeSet::new() };
+        let mut cluster = Cluster {
+            brokers: (1..=3).map(broker).collect(),
+            image,
+            isolated: BTreeSet::new(),
+            commands: Vec::new(),
+        };
         cluster.publish_image();
         cluster
     }
@@ -102,10 +112,17 @@ impl Cluster {
                     PeerMessage::Command(Command::AcceptReplica { replica, directory, .. }) => {
                         self.accept_replica(replica, directory);
                     }
-                    _ => {}
+                    PeerMessage::Command(command) => self.commands.push(command),
+                    PeerMessage::Joined { .. } => {}
                 }
             }
         }
+    }
+
+    /// Applies a command, as the controller does. The brokers learn of it in their next turn.
+    fn decide(&mut self, command: &Command) {
+        self.image.apply(command, self.image.revision.next(), 0).expect("the command is valid");
+        self.publish_image();
     }
 
     /// Accepts a replica, as the controller does.

@@ -10,7 +10,7 @@ use mq_types::message::{Message, MessageKind};
 use mq_types::{Body, Entry, Index, Offset, QuorumId, Term};
 
 /// An append of one entry with this body, from a leader of a later term.
-fn append(broker: &Broker, quorum: QuorumId, body: Body) -> Message {
+pub(crate) fn append(broker: &Broker, quorum: QuorumId, body: Body) -> Message {
     let stored = broker.stored(quorum);
     let last = stored.entries.last().expect("a leader's first entry");
     let (index, log_term, term) = (last.index, last.term, Term(50));

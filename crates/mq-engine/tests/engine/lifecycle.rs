@@ -317,3 +317,36 @@ fn topics_that_are_created_at_the_same_time_stay_within_the_limit_of_the_cluster
     let repeated = broker.control(create(4, 1));
     assert!(matches!(repeated, Err(Error::TopicExists { .. })), "{repeated:?}");
 }
+
+#[test]
+fn the_first_tick_after_the_grace_period_purges_a_topic() {
+    let mut broker = Broker::founded(1);
+    broker.create_topic("a", 1, &[]);
+    broker.control(delete("a", false)).unwrap();
+    broker.now.wall_ms += 59_800;
+    for topic_count in [1, 0] {
+        broker.pass(100);
+        assert_eq!(broker.image.topics.len(), topic_count);
+    }
+}
+
+#[test]
+fn of_two_requests_for_the_last_partition_of_the_cluster_the_second_is_refused() {
+    let mut options = options(1, 1);
+    options.controller.partitions_per_cluster_max = 3;
+    let mut broker = Broker::start(options, vec![Disk::default()]);
+    broker.settle();
+    let [first, second] = ["a", "b"].map(|name| {
+        broker.create_topic(name, 1, &[]);
+        Request::AddPartitions {
+            name: name.to_owned(),
+            topic_id: None,
+            partition_count: 2,
+            validate_only: false,
+        }
+    });
+    broker.ask(mq_engine::api::Request::Controller(first));
+    let second = broker.control(second);
+    assert!(matches!(second, Err(Error::Overloaded { .. })), "{second:?}");
+    assert_eq!(broker.image.partition_count(), 3);
+}

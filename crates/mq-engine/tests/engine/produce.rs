@@ -1,9 +1,11 @@
 //! Produce requests to one partition: order, acknowledgements, conditions and limits.
 
+use crate::control_entries::append;
 use crate::shell::{Broker, base_offset, batch, produced, topic_of};
 use mq_engine::api::{Acks, Durability, Error, Produce, Reply, Request};
-use mq_engine::{Input, RequestId, controller};
-use mq_types::{Offset, QuorumId, TopicId};
+use mq_engine::partition::Control;
+use mq_engine::{Input, PeerMessage, RequestId, controller};
+use mq_types::{Body, Offset, QuorumId, TopicId};
 use std::collections::BTreeMap;
 
 fn with_partition(configs: &[(&str, &str)]) -> (Broker, QuorumId) {
@@ -188,7 +190,7 @@ fn append_times_stay_the_same_while_the_wall_clock_is_a_little_behind() {
     broker.settle();
     let last = broker.stored(quorum).entries.last().unwrap().clone();
     assert_eq!(last.appended_at_ms, before_ms);
-    let mq_types::Body::Data(batch) = last.body else { panic!("a batch was appended last") };
+    let Body::Data(batch) = last.body else { panic!("a batch was appended last") };
     assert_eq!(batch.max_timestamp_ms(), before_ms);
     assert!(batch.checksum_matches());
     assert_eq!((batch.base_offset(), batch.leader_epoch()), (Offset(1), last.term.0 as i32));
@@ -220,4 +222,36 @@ fn a_read_index_waits_for_the_first_commit_of_the_term() {
     broker.settle();
     broker.pass(600);
     assert!(matches!(broker.replies[&id], Ok(Reply::ReadIndex { .. })));
+}
+
+#[test]
+fn batches_of_several_turns_may_reach_both_size_limits_exactly() {
+    let size_bytes = batch(10).batch().len_bytes();
+    let (mut broker, quorum) = with_partition(&[("max.message.bytes", &size_bytes.to_string())]);
+    broker.options.partition_inflight_bytes_max = 2 * size_bytes;
+    let mut broker = broker.crash();
+    broker.settle();
+    let ids = [10, 10, 1].map(|records| {
+        let id = broker.produce(quorum, records, Acks::Majority);
+        broker.turn();
+        id
+    });
+    broker.settle();
+    let outcomes = ids.map(|id| &broker.replies[&id]);
+    assert!(matches!(outcomes, [Ok(_), Ok(_), Err(Error::Overloaded { .. })]), "{outcomes:?}");
+}
+
+#[test]
+fn batches_that_another_leader_has_overwritten_take_no_room_in_the_next_term() {
+    let (mut broker, quorum) = with_partition(&[]);
+    for _ in 0..10 {
+        broker.produce(quorum, 1, Acks::Majority);
+    }
+    broker.turn();
+    let control = Body::Control(Control::SetLogStart { offset: Offset(0) }.encode());
+    broker.receive(PeerMessage::Raft(append(&broker, quorum, control)));
+    broker.pass(6_000);
+    let above_the_limit = broker.produce(quorum, 100, Acks::Majority);
+    broker.settle();
+    assert_eq!(base_offset(&broker.replies[&above_the_limit]), Offset(0));
 }

@@ -244,3 +244,53 @@ fn a_changed_segment_size_reaches_the_log() {
         "without a value the broker's default applies"
     );
 }
+
+/// Lets retention run after this much time, while no write becomes durable.
+fn run_retention_after(broker: &mut Broker, ms: i64) {
+    skip(broker, ms);
+    broker.shards[0].inputs.push(Input::Tick);
+    broker.turn();
+}
+
+#[test]
+fn a_segment_ages_from_its_first_record_and_is_sealed_once_however_slow_the_disk_is() {
+    let (mut broker, _) = with_records(1, &[("segment.ms", "60000")]);
+    let rolls = [60_000, 1_000, 1_000].map(|ms| {
+        run_retention_after(&mut broker, ms);
+        broker.shards[0].writes.iter().filter(|(_, write)| write.roll).count()
+    });
+    assert_eq!(rolls, [0, 1, 1]);
+}
+
+#[test]
+fn the_last_segment_of_an_emptied_log_is_trimmed_once_however_slow_the_disk_is() {
+    let (mut broker, quorum) = with_records(1, &[]);
+    broker.call(delete_before(quorum, None)).unwrap();
+    for expected_writes in [1, 0] {
+        run_retention_after(&mut broker, 1_000);
+        run_retention_after(&mut broker, 1_000);
+        assert_eq!(broker.shards[0].writes.len(), expected_writes);
+        broker.settle();
+        assert_eq!(broker.stored(quorum).record_count(), 0);
+    }
+}
+
+#[test]
+fn a_deletion_is_not_acknowledged_by_the_write_before_its_trim() {
+    let (mut broker, quorum) = with_records(1, &[]);
+    let id = broker.ask(delete_before(quorum, Some(50)));
+    broker.turn();
+    broker.sync();
+    let control_is_durable = broker.shards[0].inputs.remove(0);
+    broker.produce(quorum, 1, Acks::Majority);
+    broker.turn();
+    broker.sync();
+    let records_are_durable = broker.shards[0].inputs.remove(0);
+    for input in [control_is_durable, records_are_durable] {
+        broker.shards[0].inputs.push(input);
+        broker.turn();
+        assert!(!broker.replies.contains_key(&id));
+    }
+    broker.settle();
+    assert!(matches!(broker.replies[&id], Ok(Reply::Deleted { log_start: Offset(50) })));
+}

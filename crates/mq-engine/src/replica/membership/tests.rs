@@ -313,3 +313,10 @@ fn only_a_read_index_from_after_the_last_assignment_confirms_a_leader() {
         }
     }
 }
+
+#[test]
+fn an_old_voter_stays_while_its_replacement_on_another_broker_is_not_accepted() {
+    let (a, old, new) = (id(1, 2), id(2, 2), id(3, 2));
+    let unaccepted = ReplicaInfo { accepted_in: None, ..info(new) };
+    assert_eq!(step(&desired(&[info(a), unaccepted], &[old]), &[a, old], &[], &[peer(old, LAST)]), None);
+}

@@ -1,15 +1,9 @@
 //! The configs of topics: names, defaults, bounds and errors.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
-
+use crate::images::configs;
 use mq_engine::controller::{ConfigError, Topic, TopicConfig};
 use mq_types::TopicId;
 use mq_types::compression::Compression;
-use std::collections::BTreeMap;
-
-fn configs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-}
 
 fn topic(pairs: &[(&str, &str)]) -> Topic {
     Topic {

@@ -1,32 +1,17 @@
 //! The placement of new partitions on brokers.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
-
-use mq_engine::controller::{BrokerInfo, Command, Image, PlacementError, place_replicas};
+use crate::images::{apply, in_racks, register, three_brokers};
+use mq_engine::controller::{Command, Image, PlacementError, place_replicas};
 use mq_types::{BrokerId, TopicId};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// An image with a broker in each of these racks, numbered from 1.
-fn image(racks: &[&str]) -> Image {
-    let mut image = Image::default();
-    for (id, rack) in (1..).zip(racks) {
-        let info = BrokerInfo { rack: (*rack).to_owned(), ..BrokerInfo::default() };
-        apply(&mut image, &Command::RegisterBroker { broker: BrokerId(id), info });
-    }
-    image
-}
-
-fn apply(image: &mut Image, command: &Command) {
-    image.apply(command, image.revision.next(), 0).unwrap();
-}
 
 /// Places a topic's replicas and creates the topic. Returns the brokers of each partition.
 fn create(image: &mut Image, id: u8, partition_count: u32, replication_factor: u32) -> Vec<Vec<u32>> {
     let placement = place_replicas(image, &BTreeSet::new(), partition_count, replication_factor).unwrap();
     let numbers = placement.iter().map(|brokers| brokers.iter().map(|b| b.0).collect()).collect();
     let (topic_id, name) = (TopicId([id; 16]), format!("topic-{id}"));
-    apply(image, &Command::CreateTopic { topic_id, name, configs: BTreeMap::new(), placement });
+    apply(image, &Command::CreateTopic { topic_id, name, configs: BTreeMap::new(), placement }).unwrap();
     numbers
 }
 
@@ -42,7 +27,7 @@ fn counts(placement: &[Vec<u32>], first_only: bool) -> BTreeMap<u32, usize> {
 
 #[test]
 fn more_replicas_than_brokers_are_refused_with_both_numbers() {
-    let error = place_replicas(&image(&["", ""]), &BTreeSet::new(), 1, 3).unwrap_err();
+    let error = place_replicas(&in_racks(&["", ""]), &BTreeSet::new(), 1, 3).unwrap_err();
     assert_eq!(error, PlacementError::TooFewBrokers { replication_factor: 3, broker_count: 2 });
     assert_eq!(
         error.to_string(),
@@ -52,12 +37,12 @@ fn more_replicas_than_brokers_are_refused_with_both_numbers() {
 
 #[test]
 fn a_single_broker_gets_all_replicas() {
-    assert_eq!(create(&mut image(&[""]), 1, 3, 1), [[1], [1], [1]]);
+    assert_eq!(create(&mut in_racks(&[""]), 1, 3, 1), [[1], [1], [1]]);
 }
 
 #[test]
 fn leaders_and_replicas_are_spread_over_the_brokers() {
-    let mut image = image(&["", "", ""]);
+    let mut image = three_brokers();
     let placement = create(&mut image, 1, 6, 2);
     assert_eq!(counts(&placement, false), BTreeMap::from([(1, 4), (2, 4), (3, 4)]));
     let everywhere = create(&mut image, 2, 6, 3);
@@ -66,22 +51,22 @@ fn leaders_and_replicas_are_spread_over_the_brokers() {
 
 #[test]
 fn topics_with_one_partition_have_different_preferred_leaders() {
-    let mut image = image(&["", "", ""]);
+    let mut image = three_brokers();
     let placement: Vec<Vec<u32>> = (1..=6).flat_map(|id| create(&mut image, id, 1, 3)).collect();
     assert_eq!(counts(&placement, true), BTreeMap::from([(1, 2), (2, 2), (3, 2)]));
 }
 
 #[test]
 fn a_new_broker_gets_replicas_first() {
-    let mut image = image(&["", ""]);
+    let mut image = in_racks(&["", ""]);
     create(&mut image, 1, 4, 1);
-    apply(&mut image, &Command::RegisterBroker { broker: BrokerId(3), info: BrokerInfo::default() });
+    apply(&mut image, &register(3, "")).unwrap();
     assert_eq!(create(&mut image, 2, 2, 1), [[3], [3]]);
 }
 
 #[test]
 fn replicas_of_a_partition_are_in_different_racks_if_possible() {
-    let mut image = image(&["a", "a", "a", "b"]);
+    let mut image = in_racks(&["a", "a", "a", "b"]);
     for brokers in create(&mut image, 1, 9, 2) {
         assert!(brokers.contains(&4), "{brokers:?} lie all in rack a");
     }
@@ -99,7 +84,7 @@ proptest! {
         let racks: Vec<&str> = racks.iter().map(String::as_str).collect();
         prop_assume!(replication_factor as usize <= racks.len());
         let rack_count = racks.iter().collect::<BTreeSet<_>>().len();
-        let mut image = image(&racks);
+        let mut image = in_racks(&racks);
         for (id, partition_count) in (0..).zip(counts) {
             let again = place_replicas(&image, &BTreeSet::new(), partition_count, replication_factor);
             prop_assert_eq!(&again, &place_replicas(&image, &BTreeSet::new(), partition_count, replication_factor));
@@ -121,7 +106,7 @@ proptest! {
         partition_counts in prop::collection::vec(1..5_u32, 1..5),
     ) {
         prop_assume!(replication_factor as usize <= brokers);
-        let mut image = image(&vec![""; brokers]);
+        let mut image = in_racks(&vec![""; brokers]);
         let mut all = Vec::new();
         for (id, partition_count) in (0..).zip(partition_counts) {
             all.extend(create(&mut image, id, partition_count, replication_factor));
@@ -136,7 +121,7 @@ proptest! {
 
 #[test]
 fn a_broker_that_does_not_answer_gets_no_replicas() {
-    let (image, unresponsive) = (image(&["", "", ""]), BTreeSet::from([BrokerId(2)]));
+    let (image, unresponsive) = (three_brokers(), BTreeSet::from([BrokerId(2)]));
     let placed = place_replicas(&image, &unresponsive, 4, 2).unwrap();
     assert!(placed.iter().flatten().all(|broker| *broker != BrokerId(2)), "{placed:?}");
     let error = PlacementError::TooFewBrokers { replication_factor: 3, broker_count: 2 };
@@ -145,8 +130,32 @@ fn a_broker_that_does_not_answer_gets_no_replicas() {
 
 #[test]
 fn leaders_are_spread_even_if_one_broker_always_has_the_fewest_replicas() {
-    let mut image = image(&["", "", ""]);
+    let mut image = three_brokers();
     let mut placement = create(&mut image, 1, 2, 1);
     placement.extend(create(&mut image, 2, 7, 3));
     assert_eq!(counts(&placement, true), BTreeMap::from([(1, 3), (2, 3), (3, 3)]));
+}
+
+#[test]
+fn among_equal_brokers_the_choice_rotates_with_the_quorum_id() {
+    for (next_quorum, expected) in [(1024, [2, 3]), (1025, [3, 1]), (1026, [1, 2])] {
+        assert_eq!(create(&mut Image { next_quorum, ..three_brokers() }, 1, 1, 2), [expected]);
+    }
+}
+
+#[test]
+fn a_broker_that_is_a_preferred_leader_already_comes_last() {
+    for (existing, expected) in [([1, 2], [2, 1]), ([2, 1], [1, 2])] {
+        let mut image = in_racks(&["", ""]);
+        apply(&mut image, &crate::images::create(1, "a", &[&existing])).unwrap();
+        assert_eq!(create(&mut image, 2, 1, 2), [expected]);
+    }
+}
+
+#[test]
+fn a_new_broker_is_preferred_only_until_it_has_as_many_replicas_as_the_others() {
+    let mut image = in_racks(&[""]);
+    create(&mut image, 1, 2, 1);
+    apply(&mut image, &register(2, "")).unwrap();
+    assert_eq!(create(&mut image, 2, 4, 1), [[2], [2], [1], [2]]);
 }

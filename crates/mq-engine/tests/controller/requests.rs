@@ -1,18 +1,12 @@
 //! Planning clients' requests: each leads to a command, an immediate answer, or an error.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
-
+use crate::images::{self, AT_MS, configs, register, topic_id};
+use crate::log::{Log, meta};
 use bytes::Bytes;
 use mq_engine::api::Error;
-use mq_engine::controller::{BrokerInfo, Command, Controller, Options, Plan, Reply, Request};
-use mq_types::{BrokerId, EntryKind, EntryMeta, Index, Offset, Term, TopicId};
+use mq_engine::controller::{Command, Options, Plan, Reply, Request};
+use mq_types::{BrokerId, EntryKind, TopicId};
 use std::collections::BTreeMap;
-
-const NOW_MS: i64 = 1_700_000_000_000;
-
-fn id(n: u8) -> TopicId {
-    TopicId([n; 16])
-}
 
 fn options() -> Options {
     Options {
@@ -24,37 +18,25 @@ fn options() -> Options {
     }
 }
 
-fn apply(controller: &mut Controller, command: &Command) {
-    let meta = EntryMeta {
-        kind: EntryKind::Command,
-        index: controller.image().revision.next().max(Index(2)),
-        term: Term(1),
-        span: 0,
-        base_offset: Offset(0),
-        appended_at_ms: NOW_MS,
-    };
-    assert!(controller.apply(&meta, &command.encode()).is_none(), "no request waits");
-}
-
 /// A controller with one broker and two topics of two partitions: topic 1, "live", and topic 2, "gone", in the trash.
-fn controller() -> Controller {
-    let mut controller = Controller::recover(&Controller::new_cluster_snapshot(), options()).unwrap();
-    apply(&mut controller, &Command::RegisterBroker { broker: BrokerId(1), info: BrokerInfo::default() });
+fn two_topics() -> Log {
+    let mut log = Log::new(options());
     for (n, name) in [(1, "live"), (2, "gone")] {
-        let configs = BTreeMap::from([("retention.ms".to_owned(), "1000".to_owned())]);
+        let configs = configs(&[("retention.ms", "1000")]);
         let placement = vec![vec![BrokerId(1)]; 2];
-        let create = Command::CreateTopic { topic_id: id(n), name: name.to_owned(), configs, placement };
-        apply(&mut controller, &create);
+        let create =
+            Command::CreateTopic { topic_id: topic_id(n), name: name.to_owned(), configs, placement };
+        log.apply(&create, 1, AT_MS);
     }
-    apply(&mut controller, &Command::DeleteTopic { topic_id: id(2) });
-    controller
+    log.apply(&Command::DeleteTopic { topic_id: topic_id(2) }, 1, AT_MS);
+    log
 }
 
 fn plan(request: Request) -> Result<Plan, Error> {
-    let controller = controller();
-    let before = controller.image().clone();
-    let planned = controller.plan(NOW_MS, request);
-    assert_eq!(*controller.image(), before, "planning changes nothing");
+    let log = two_topics();
+    let before = log.controller.image().clone();
+    let planned = log.controller.plan(AT_MS, request);
+    assert_eq!(*log.controller.image(), before, "planning changes nothing");
     planned
 }
 
@@ -86,7 +68,7 @@ fn invalid(request: Request) -> (&'static str, String) {
 fn create(name: &str) -> Request {
     Request::CreateTopic {
         name: name.to_owned(),
-        topic_id: id(9),
+        topic_id: topic_id(9),
         partition_count: None,
         replication_factor: None,
         configs: BTreeMap::new(),
@@ -107,13 +89,13 @@ fn create_with(
         topic_id,
         partition_count: partitions,
         replication_factor: replicas,
-        configs: config.map(|(key, value)| (key.to_owned(), value.to_owned())).into_iter().collect(),
+        configs: configs(config.as_slice()),
         validate_only: check,
     }
 }
 
 fn alter(name: &str, set: &[(&str, &str)], unset: &[&str], validate_only: bool) -> Request {
-    let set = set.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let set = configs(set);
     let unset = unset.iter().map(|key| (*key).to_owned()).collect();
     Request::AlterTopicConfigs { name: name.to_owned(), set, unset, validate_only }
 }
@@ -129,7 +111,7 @@ fn delete(name: &str, topic_id: Option<TopicId>, purge: bool) -> Request {
 #[test]
 fn a_topic_without_settings_gets_the_defaults() {
     let expected = Command::CreateTopic {
-        topic_id: id(9),
+        topic_id: topic_id(9),
         name: "new".to_owned(),
         configs: BTreeMap::new(),
         placement: vec![vec![BrokerId(1)]; 3],
@@ -151,7 +133,7 @@ fn an_invalid_name_is_refused() {
 fn the_name_of_a_live_topic_is_refused_and_that_of_one_in_the_trash_is_free() {
     assert_eq!(
         plan(create("live")).unwrap_err(),
-        Error::TopicExists { topic: "live".to_owned(), topic_id: id(1) }
+        Error::TopicExists { topic: "live".to_owned(), topic_id: topic_id(1) }
     );
     assert!(matches!(command(create("gone")), Command::CreateTopic { .. }));
 }
@@ -170,17 +152,17 @@ fn the_number_of_partitions_is_limited() {
     );
     assert!(matches!(command(create_with(Some(10), None, None, false)), Command::CreateTopic { .. }));
 
-    let mut controller = controller();
-    let planned = controller.plan(NOW_MS, create_with(Some(10), None, None, false));
+    let mut log = two_topics();
+    let planned = log.controller.plan(AT_MS, create_with(Some(10), None, None, false));
     let Ok(Plan::Propose(command)) = planned else { panic!("{planned:?}") };
-    apply(&mut controller, &command); // 14 of 15, the trash included
-    let error = controller.plan(NOW_MS, add("live", None, 4)).unwrap_err().to_string();
+    log.apply(&command, 1, AT_MS); // 14 of 15, the trash included
+    let error = log.controller.plan(AT_MS, add("live", None, 4)).unwrap_err().to_string();
     assert_eq!(
         error,
         "partition_count: 2 more is too many: the cluster has 14 partitions (those in the trash included) of at \
          most 15; purge topics, or raise limits.cluster_partitions_max"
     );
-    assert!(matches!(controller.plan(NOW_MS, add("live", None, 3)), Ok(Plan::Propose(_))));
+    assert!(matches!(log.controller.plan(AT_MS, add("live", None, 3)), Ok(Plan::Propose(_))));
 }
 
 #[test]
@@ -216,11 +198,11 @@ fn no_topic_allows_batches_larger_than_a_request() {
 #[test]
 fn a_request_that_only_checks_is_answered_with_the_result_it_would_have() {
     let Reply::Topic(topic) = answer(create_with(Some(2), None, None, true)) else { panic!("no topic") };
-    assert_eq!((topic.name.as_str(), topic.partitions.len(), topic.id), ("new", 2, id(9)));
+    assert_eq!((topic.name.as_str(), topic.partitions.len(), topic.id), ("new", 2, topic_id(9)));
     let Reply::Topic(topic) = answer(alter("live", &[("segment.ms", "5")], &["retention.ms"], true)) else {
         panic!("no topic")
     };
-    assert_eq!(topic.configs, BTreeMap::from([("segment.ms".to_owned(), "5".to_owned())]));
+    assert_eq!(topic.configs, configs(&[("segment.ms", "5")]));
     let check =
         Request::DeleteTopic { name: "live".to_owned(), topic_id: None, purge: true, validate_only: true };
     assert!(matches!(answer(check), Reply::Deleted));
@@ -232,37 +214,40 @@ fn requests_that_change_nothing_are_answered_at_once() {
         alter("live", &[("retention.ms", "1000")], &["segment.ms"], false),
         alter("live", &[], &[], false),
         add("live", None, 2),
-        Request::RestoreTopic { topic_id: id(1) },
+        Request::RestoreTopic { topic_id: topic_id(1) },
     ] {
         let Reply::Topic(topic) = answer(request) else { panic!("no topic") };
-        assert_eq!(*topic, **controller().image().topic("live").unwrap());
+        assert_eq!(*topic, **two_topics().controller.image().topic("live").unwrap());
     }
-    assert!(matches!(answer(delete("", Some(id(2)), false)), Reply::Deleted));
+    assert!(matches!(answer(delete("", Some(topic_id(2)), false)), Reply::Deleted));
 }
 
 #[test]
 fn requests_for_changes_become_commands() {
-    let set = BTreeMap::from([("segment.ms".to_owned(), "5".to_owned())]);
+    let set = configs(&[("segment.ms", "5")]);
     let unset = vec!["retention.ms".to_owned()];
     assert_eq!(
         command(alter("live", &[("segment.ms", "5")], &["retention.ms"], false)),
-        Command::AlterTopicConfigs { topic_id: id(1), set, unset }
+        Command::AlterTopicConfigs { topic_id: topic_id(1), set, unset }
     );
     let placement = vec![vec![BrokerId(1)]; 3];
     assert_eq!(
-        command(add("live", Some(id(1)), 5)),
-        Command::AddPartitions { topic_id: id(1), first_partition: 2, placement }
+        command(add("live", Some(topic_id(1)), 5)),
+        Command::AddPartitions { topic_id: topic_id(1), first_partition: 2, placement }
     );
-    assert_eq!(command(delete("live", None, false)), Command::DeleteTopic { topic_id: id(1) });
+    assert_eq!(command(delete("live", None, false)), Command::DeleteTopic { topic_id: topic_id(1) });
     assert_eq!(
-        command(delete("live", Some(id(1)), true)),
-        Command::PurgeTopic { topic_id: id(1), in_trash_since_ms: None }
+        command(delete("live", Some(topic_id(1)), true)),
+        Command::PurgeTopic { topic_id: topic_id(1), in_trash_since_ms: None }
     );
     assert_eq!(
-        command(delete("", Some(id(2)), true)),
-        Command::PurgeTopic { topic_id: id(2), in_trash_since_ms: Some(NOW_MS) }
+        command(delete("", Some(topic_id(2)), true)),
+        Command::PurgeTopic { topic_id: topic_id(2), in_trash_since_ms: Some(AT_MS) }
     );
-    assert_eq!(command(Request::RestoreTopic { topic_id: id(2) }), Command::RestoreTopic { topic_id: id(2) });
+    assert_eq!(
+        command(Request::RestoreTopic { topic_id: topic_id(2) }),
+        Command::RestoreTopic { topic_id: topic_id(2) }
+    );
 }
 
 #[test]
@@ -280,21 +265,22 @@ fn the_error_for_an_unknown_topic_names_it() {
         assert_eq!(plan(add(name, None, 3)).unwrap_err(), unknown);
         assert_eq!(plan(delete(name, None, false)).unwrap_err(), unknown);
     }
-    let unknown = Error::UnknownTopic { topic: id(7).to_string() };
-    assert_eq!(plan(Request::RestoreTopic { topic_id: id(7) }).unwrap_err(), unknown);
-    assert_eq!(plan(delete("", Some(id(7)), true)).unwrap_err(), unknown);
+    let unknown = Error::UnknownTopic { topic: topic_id(7).to_string() };
+    assert_eq!(plan(Request::RestoreTopic { topic_id: topic_id(7) }).unwrap_err(), unknown);
+    assert_eq!(plan(delete("", Some(topic_id(7)), true)).unwrap_err(), unknown);
 }
 
 #[test]
 fn a_topic_with_another_id_than_the_request_names_is_not_changed() {
-    let mismatch = Error::TopicIdMismatch { topic: "live".to_owned(), asked: id(7), found: id(1) };
-    assert_eq!(plan(add("live", Some(id(7)), 3)).unwrap_err(), mismatch);
-    assert_eq!(plan(delete("live", Some(id(7)), true)).unwrap_err(), mismatch);
+    let mismatch =
+        Error::TopicIdMismatch { topic: "live".to_owned(), asked: topic_id(7), found: topic_id(1) };
+    assert_eq!(plan(add("live", Some(topic_id(7)), 3)).unwrap_err(), mismatch);
+    assert_eq!(plan(delete("live", Some(topic_id(7)), true)).unwrap_err(), mismatch);
 }
 
 #[test]
 fn a_live_topic_is_not_deleted_by_its_id_alone() {
-    let (field, problem) = invalid(delete("", Some(id(1)), true));
+    let (field, problem) = invalid(delete("", Some(topic_id(1)), true));
     assert_eq!(field, "topic");
     assert!(problem.contains("\"live\""), "{problem}");
     assert_eq!(invalid(delete("", None, true)).0, "topic");
@@ -302,63 +288,38 @@ fn a_live_topic_is_not_deleted_by_its_id_alone() {
 
 #[test]
 fn a_topic_is_not_restored_if_another_has_its_name() {
-    let mut controller = controller();
-    let placement = vec![vec![BrokerId(1)]];
-    let create = Command::CreateTopic {
-        topic_id: id(3),
-        name: "gone".to_owned(),
-        configs: BTreeMap::new(),
-        placement,
-    };
-    apply(&mut controller, &create);
-    let error = controller.plan(NOW_MS, Request::RestoreTopic { topic_id: id(2) }).unwrap_err();
-    assert_eq!(error, Error::TopicExists { topic: "gone".to_owned(), topic_id: id(3) });
+    let mut log = two_topics();
+    log.apply(&images::create(3, "gone", &[&[1]]), 1, AT_MS);
+    let error = log.controller.plan(AT_MS, Request::RestoreTopic { topic_id: topic_id(2) }).unwrap_err();
+    assert_eq!(error, Error::TopicExists { topic: "gone".to_owned(), topic_id: topic_id(3) });
 }
 
 #[test]
 fn a_config_that_another_version_has_set_can_be_unset() {
-    let mut controller = controller();
-    let set = BTreeMap::from([("from.the.future".to_owned(), "1".to_owned())]);
-    apply(&mut controller, &Command::AlterTopicConfigs { topic_id: id(1), set, unset: Vec::new() });
-    let planned = controller.plan(NOW_MS, alter("live", &[], &["from.the.future"], false));
+    let mut log = two_topics();
+    let set = configs(&[("from.the.future", "1")]);
+    log.apply(&Command::AlterTopicConfigs { topic_id: topic_id(1), set, unset: Vec::new() }, 1, AT_MS);
+    let planned = log.controller.plan(AT_MS, alter("live", &[], &["from.the.future"], false));
     assert!(matches!(planned, Ok(Plan::Propose(_))), "{planned:?}");
 }
 
 #[test]
 fn only_the_bodies_of_commands_are_decoded() {
-    let mut controller = controller();
-    let before = controller.image().clone();
-    let meta = EntryMeta {
-        kind: EntryKind::Membership,
-        index: Index(100),
-        term: Term(1),
-        span: 0,
-        base_offset: Offset(0),
-        appended_at_ms: NOW_MS,
-    };
-    assert!(controller.apply(&meta, &Bytes::from_static(b"no command")).is_none());
-    assert_eq!(*controller.image(), before);
+    let mut log = two_topics();
+    let before = log.controller.image().clone();
+    let meta = meta(EntryKind::Membership, 100, 1, AT_MS);
+    assert!(log.controller.apply(&meta, &Bytes::from_static(b"no command")).is_none());
+    assert_eq!(*log.controller.image(), before);
 }
 
 #[test]
 fn a_topic_gets_the_default_replication_factor_of_the_broker() {
-    let options = Options { replication_factor_default: 2, ..options() };
-    let mut controller = Controller::recover(&Controller::new_cluster_snapshot(), options).unwrap();
-    let create = || Request::CreateTopic {
-        name: "new".to_owned(),
-        topic_id: id(3),
-        partition_count: None,
-        replication_factor: None,
-        configs: BTreeMap::new(),
-        validate_only: false,
-    };
-    for number in [1, 2] {
-        let refused = controller.plan(NOW_MS, create()).unwrap_err();
-        assert!(matches!(refused, Error::InvalidRequest { field: "replication_factor", .. }), "{refused}");
-        let broker = BrokerId(number);
-        apply(&mut controller, &Command::RegisterBroker { broker, info: BrokerInfo::default() });
-    }
-    let Plan::Propose(Command::CreateTopic { placement, .. }) = controller.plan(NOW_MS, create()).unwrap()
+    let mut log = Log::new(Options { replication_factor_default: 2, ..options() });
+    let refused = log.controller.plan(AT_MS, create("new")).unwrap_err();
+    assert!(matches!(refused, Error::InvalidRequest { field: "replication_factor", .. }), "{refused}");
+    log.apply(&register(2, ""), 1, AT_MS);
+    let Plan::Propose(Command::CreateTopic { placement, .. }) =
+        log.controller.plan(AT_MS, create("new")).unwrap()
     else {
         panic!("a new topic is proposed")
     };

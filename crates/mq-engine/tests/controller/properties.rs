@@ -1,7 +1,5 @@
 //! Properties of the image that hold after any sequence of commands.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
-
 use mq_engine::controller::{BrokerInfo, Command, Image, ReportedHealth};
 use mq_types::{BrokerId, DirectoryId, Index, QuorumId, ReplicaId, TopicId};
 use proptest::collection::{btree_map, vec};

@@ -1,85 +1,15 @@
 //! Commands applied to the image: their results, and when they are refused.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
-
-use mq_engine::controller::{BrokerInfo, Command, CommandOutput, Image, Rejection, Topic};
-use mq_types::{BrokerId, DirectoryId, Index, PartitionId, QuorumId, ReplicaId, TopicId};
+use crate::images::{
+    AT_MS, add, apply, brokers, change_topic, configs, create, delete, directory, refused, replica, restore,
+    three_brokers, topic_id,
+};
+use mq_engine::controller::{BrokerInfo, Command, CommandOutput, Image, Rejection};
+use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId};
 use std::collections::BTreeMap;
-use std::sync::Arc;
-
-const AT_MS: i64 = 1_700_000_000_000;
-
-fn topic_id(n: u8) -> TopicId {
-    TopicId([n; 16])
-}
-
-fn directory(n: u8) -> DirectoryId {
-    DirectoryId([n; 16])
-}
-
-fn brokers(ids: &[u32]) -> Vec<BrokerId> {
-    ids.iter().copied().map(BrokerId).collect()
-}
-
-/// Applies a command at the next index, and checks the invariants of the image.
-fn apply(image: &mut Image, command: &Command) -> Result<CommandOutput, Rejection> {
-    let applied = image.apply(command, image.revision.next(), AT_MS);
-    assert_eq!(image.check(), Ok(()));
-    applied
-}
-
-/// Applies a command that creates or changes a topic, and returns the topic.
-fn change_topic(image: &mut Image, command: &Command) -> Arc<Topic> {
-    match apply(image, command) {
-        Ok(CommandOutput::Topic(topic)) => topic,
-        other => panic!("{command:?} gave {other:?}"),
-    }
-}
-
-/// Asserts that a command is refused for this reason and changes nothing but the revision.
-#[track_caller]
-fn refused(image: &mut Image, command: &Command, reason: &Rejection) {
-    let before = image.clone();
-    assert_eq!(apply(image, command).as_ref(), Err(reason));
-    assert_eq!(image.revision, before.revision.next(), "the revision moves on");
-    image.revision = before.revision;
-    assert_eq!(*image, before, "nothing else changes");
-}
-
-fn create(id: u8, name: &str, placement: &[&[u32]]) -> Command {
-    Command::CreateTopic {
-        topic_id: topic_id(id),
-        name: name.to_owned(),
-        configs: BTreeMap::new(),
-        placement: placement.iter().map(|ids| brokers(ids)).collect(),
-    }
-}
-
-fn add(id: u8, first_partition: u32, placement: &[&[u32]]) -> Command {
-    let placement = placement.iter().map(|ids| brokers(ids)).collect();
-    Command::AddPartitions { topic_id: topic_id(id), first_partition, placement }
-}
-
-fn delete(id: u8) -> Command {
-    Command::DeleteTopic { topic_id: topic_id(id) }
-}
-
-fn restore(id: u8) -> Command {
-    Command::RestoreTopic { topic_id: topic_id(id) }
-}
 
 fn purge(id: u8) -> Command {
     Command::PurgeTopic { topic_id: topic_id(id), in_trash_since_ms: None }
-}
-
-/// An image with brokers 1, 2 and 3.
-fn three_brokers() -> Image {
-    let mut image = Image::default();
-    for id in 1..=3 {
-        let info = BrokerInfo { directory: directory(id as u8), ..BrokerInfo::default() };
-        apply(&mut image, &Command::RegisterBroker { broker: BrokerId(id), info }).unwrap();
-    }
-    image
 }
 
 #[test]
@@ -109,7 +39,6 @@ fn quorum_ids_begin_at_1024_and_allocations_at_2() {
     let mut image = three_brokers();
     let topic = change_topic(&mut image, &create(1, "a", &[&[1, 2], &[2, 3]]));
     let ids: Vec<_> = topic.partitions.iter().map(|p| (p.id, p.quorum, p.replica_ids())).collect();
-    let replica = |broker, allocation| ReplicaId::new(BrokerId(broker), allocation);
     assert_eq!(
         ids,
         [
@@ -182,16 +111,13 @@ fn adding_partitions_that_another_command_has_just_added_changes_nothing() {
 fn altering_configs_changes_only_the_given_ones() {
     let mut image = three_brokers();
     change_topic(&mut image, &create(1, "a", &[&[1]]));
-    let pairs = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
-        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-    };
     let mut alter = |set: &[(&str, &str)], unset: &[&str]| {
         let unset = unset.iter().map(|key| (*key).to_owned()).collect();
-        let command = Command::AlterTopicConfigs { topic_id: topic_id(1), set: pairs(set), unset };
+        let command = Command::AlterTopicConfigs { topic_id: topic_id(1), set: configs(set), unset };
         change_topic(&mut image, &command).configs.clone()
     };
-    assert_eq!(alter(&[("x", "1"), ("y", "2")], &[]), pairs(&[("x", "1"), ("y", "2")]));
-    assert_eq!(alter(&[("z", "3"), ("y", "4")], &["x", "w"]), pairs(&[("y", "4"), ("z", "3")]));
+    assert_eq!(alter(&[("x", "1"), ("y", "2")], &[]), configs(&[("x", "1"), ("y", "2")]));
+    assert_eq!(alter(&[("z", "3"), ("y", "4")], &["x", "w"]), configs(&[("y", "4"), ("z", "3")]));
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! The byte formats of commands and images. Golden bytes make sure that the bytes of older versions can still be read.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
-
 use mq_engine::controller::{BrokerInfo, Command, DecodeError, Image, InvalidImage, ReportedHealth};
 use mq_types::{BrokerId, DirectoryId, Index, QuorumId, ReplicaId, TopicId};
 use std::collections::BTreeMap;
@@ -87,7 +85,7 @@ fn image(count: usize) -> Image {
 #[test]
 fn the_bytes_of_commands_never_change() {
     let found: Vec<String> = commands().iter().map(|command| hex(&command.encode())).collect();
-    let golden: Vec<&str> = include_str!("golden/commands.hex").lines().collect();
+    let golden: Vec<&str> = include_str!("../golden/commands.hex").lines().collect();
     assert_eq!(found, golden);
     for (command, bytes) in commands().iter().zip(golden) {
         assert_eq!(Command::decode(&unhex(bytes)).as_ref(), Ok(command));
@@ -98,7 +96,7 @@ fn the_bytes_of_commands_never_change() {
 fn the_bytes_of_images_never_change() {
     let images = [Image::default(), image(8), image(11), image(18)];
     let found: Vec<String> = images.iter().map(|image| hex(&image.encode())).collect();
-    let golden: Vec<&str> = include_str!("golden/images.hex").lines().collect();
+    let golden: Vec<&str> = include_str!("../golden/images.hex").lines().collect();
     assert_eq!(found, golden);
     for (image, bytes) in images.iter().zip(golden) {
         assert_eq!(Image::decode(&unhex(bytes)).as_ref(), Ok(image));
@@ -212,4 +210,26 @@ fn the_empty_image_is_small_and_valid() {
     assert_eq!((image.revision, image.next_quorum), (Index(0), 1024));
     assert_eq!(image.check(), Ok(()));
     assert!(image.encode().len() < 10, "{} bytes", image.encode().len());
+}
+
+#[test]
+fn the_names_of_an_image_are_exactly_those_of_its_live_topics() {
+    let mut image = image(4);
+    image.names.insert("other".to_owned(), TOPIC);
+    assert_eq!(image.check().unwrap_err().rule, "a name refers to the topic of that name");
+    image.names.clear();
+    assert_eq!(image.check().unwrap_err().rule, "a topic's name is listed exactly while the topic is live");
+}
+
+#[test]
+fn a_quorum_has_one_replica_on_a_broker_and_only_ids_that_were_given_out() {
+    for (broker, allocation, rule) in [
+        (1, 3, "a partition's replicas are on different brokers"),
+        (2, 1, "replica ids are below their counter"),
+    ] {
+        let mut image = image(4);
+        let topic = std::sync::Arc::make_mut(image.topics.get_mut(&TOPIC).unwrap());
+        topic.partitions[0].assignment.replicas[1].replica = ReplicaId::new(BrokerId(broker), allocation);
+        assert_eq!(image.check().unwrap_err().rule, rule);
+    }
 }

@@ -1,16 +1,13 @@
 //! The controller as a state machine: committed entries go in, answers and snapshots come out.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
-
+use crate::images::{self, delete, restore, topic_id};
+use crate::log::{Log, meta};
 use bytes::Bytes;
 use mq_engine::api::{Error, Outcome, Reply as ApiReply};
-use mq_engine::controller::{
-    BrokerInfo, Command, Controller, DecodeError, Image, Options, RecoverError, Reply,
-};
+use mq_engine::controller::{Command, Controller, DecodeError, Image, Options, RecoverError, Reply};
 use mq_engine::{RequestId, api};
 use mq_types::persist::Snapshot;
-use mq_types::{BrokerId, EntryKind, EntryMeta, Index, Offset, Term, TopicId};
-use std::collections::BTreeMap;
+use mq_types::{BrokerId, EntryKind, Index};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -18,54 +15,8 @@ fn options() -> Options {
     Options { snapshot_interval_entries: 5, trash_grace_ms: HOUR_MS as u64, ..Options::default() }
 }
 
-fn meta(kind: EntryKind, index: u64, term: u64, appended_at_ms: i64) -> EntryMeta {
-    EntryMeta { kind, index: Index(index), term: Term(term), span: 0, base_offset: Offset(0), appended_at_ms }
-}
-
-/// A controller and the index of its last entry.
-struct Log {
-    controller: Controller,
-    last: u64,
-}
-
-impl Log {
-    /// A controller with one registered broker.
-    fn new() -> Log {
-        let controller = Controller::recover(&Controller::new_cluster_snapshot(), options()).unwrap();
-        let mut log = Log { controller, last: 1 };
-        let register = Command::RegisterBroker { broker: BrokerId(1), info: BrokerInfo::default() };
-        assert!(log.apply(&register, 1, 0).is_none());
-        log
-    }
-
-    fn apply(&mut self, command: &Command, term: u64, at_ms: i64) -> Option<(RequestId, Outcome)> {
-        self.last += 1;
-        self.controller.apply(&meta(EntryKind::Command, self.last, term, at_ms), &command.encode())
-    }
-
-    fn no_op(&mut self, term: u64) -> Option<(RequestId, Outcome)> {
-        self.last += 1;
-        self.controller.apply(&meta(EntryKind::NoOp, self.last, term, 0), &Bytes::new())
-    }
-
-    /// Registers a request whose command is `ahead` entries after the last applied one.
-    fn add_pending(&mut self, id: u64, ahead: u64, term: u64) {
-        self.controller.add_pending(RequestId(id), Index(self.last + ahead), Term(term));
-    }
-}
-
-fn topic_id(n: u8) -> TopicId {
-    TopicId([n; 16])
-}
-
 fn create(n: u8) -> Command {
-    let placement = vec![vec![BrokerId(1)]];
-    let (topic_id, name) = (topic_id(n), format!("topic-{n}"));
-    Command::CreateTopic { topic_id, name, configs: BTreeMap::new(), placement }
-}
-
-fn delete(n: u8) -> Command {
-    Command::DeleteTopic { topic_id: topic_id(n) }
+    images::create(n, &format!("topic-{n}"), &[&[1]])
 }
 
 fn purge_since(n: u8, deleted_at_ms: i64) -> Command {
@@ -86,7 +37,7 @@ fn failed(answer: Option<(RequestId, Outcome)>) -> (u64, Error) {
 
 #[test]
 fn a_request_is_answered_when_its_command_is_applied() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     log.add_pending(7, 1, 1);
     log.add_pending(8, 2, 1);
     let Some((RequestId(7), Ok(ApiReply::Controller(Reply::Topic(topic))))) = log.apply(&create(1), 1, 0)
@@ -101,7 +52,7 @@ fn a_request_is_answered_when_its_command_is_applied() {
 
 #[test]
 fn a_refused_command_is_answered_with_the_reason() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     log.apply(&create(1), 1, 0);
     log.add_pending(7, 1, 1);
     let Command::CreateTopic { name, configs, placement, .. } = create(1) else { unreachable!() };
@@ -117,7 +68,7 @@ fn when_two_requests_add_partitions_the_second_succeeds_is_retried_or_asks_for_t
         first_partition: 1,
         placement: vec![vec![BrokerId(1)]; count],
     };
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     log.apply(&create(1), 1, 0);
     log.apply(&add(2), 1, 0);
     log.add_pending(7, 1, 1);
@@ -137,7 +88,7 @@ fn when_two_requests_add_partitions_the_second_succeeds_is_retried_or_asks_for_t
 #[test]
 fn an_entry_of_another_term_at_the_index_of_a_command_means_that_it_was_not_appended() {
     for entry in [EntryKind::Command, EntryKind::NoOp] {
-        let mut log = Log::new();
+        let mut log = Log::new(options());
         log.add_pending(7, 1, 1);
         let answer = if entry == EntryKind::Command { log.apply(&create(1), 2, 0) } else { log.no_op(2) };
         let (id, error) = failed(answer);
@@ -149,7 +100,7 @@ fn an_entry_of_another_term_at_the_index_of_a_command_means_that_it_was_not_appe
 
 #[test]
 fn pending_requests_have_an_unknown_outcome_when_leadership_is_lost() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     log.add_pending(7, 1, 1);
     log.add_pending(8, 2, 1);
     let lost = log.controller.leadership_lost();
@@ -163,7 +114,7 @@ fn pending_requests_have_an_unknown_outcome_when_leadership_is_lost() {
 
 #[test]
 fn a_topic_is_purged_when_its_grace_period_is_over_and_not_earlier() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     log.apply(&create(1), 1, 0);
     log.apply(&create(2), 1, 0);
     assert!(log.controller.tick(i64::MAX).is_empty(), "the trash is empty");
@@ -174,7 +125,7 @@ fn a_topic_is_purged_when_its_grace_period_is_over_and_not_earlier() {
 
 #[test]
 fn the_grace_period_of_a_topic_deleted_in_the_future_restarts_now() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     log.apply(&create(1), 1, 0);
     log.apply(&delete(1), 1, 100 * HOUR_MS);
     let restart =
@@ -191,14 +142,14 @@ fn the_grace_period_of_a_topic_deleted_in_the_future_restarts_now() {
     log.apply(&restart(100 * HOUR_MS), 1, HOUR_MS);
     assert!(log.controller.tick(2 * HOUR_MS - 1).is_empty());
     assert_eq!(log.controller.tick(2 * HOUR_MS), [purge_since(1, HOUR_MS)]);
-    log.apply(&Command::RestoreTopic { topic_id: topic_id(1) }, 1, 2 * HOUR_MS);
+    log.apply(&restore(1), 1, 2 * HOUR_MS);
     log.apply(&restart(HOUR_MS), 1, 2 * HOUR_MS);
     assert!(log.controller.image().topic("topic-1").is_some(), "a restored topic is kept");
 }
 
 #[test]
 fn a_purge_in_flight_is_not_proposed_again_at_once() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     log.apply(&create(1), 1, 0);
     log.apply(&delete(1), 1, 0);
     assert_eq!(log.controller.tick(HOUR_MS), [purge(1)]);
@@ -212,17 +163,17 @@ fn a_purge_in_flight_is_not_proposed_again_at_once() {
 
 #[test]
 fn a_topic_that_is_restored_before_its_purge_is_applied_is_kept() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     log.apply(&create(1), 1, 0);
     log.apply(&delete(1), 1, 0);
     let purges = log.controller.tick(HOUR_MS);
-    log.apply(&Command::RestoreTopic { topic_id: topic_id(1) }, 1, HOUR_MS);
+    log.apply(&restore(1), 1, HOUR_MS);
     log.apply(&purges[0], 1, HOUR_MS);
     assert!(log.controller.image().topic("topic-1").is_some());
 
     log.apply(&delete(1), 1, HOUR_MS);
     log.add_pending(7, 2, 1);
-    log.apply(&Command::RestoreTopic { topic_id: topic_id(1) }, 1, HOUR_MS);
+    log.apply(&restore(1), 1, HOUR_MS);
     let (id, error) = failed(log.apply(&purge_since(1, HOUR_MS), 1, HOUR_MS));
     assert_eq!(id, 7);
     let message = error.to_string();
@@ -231,7 +182,7 @@ fn a_topic_that_is_restored_before_its_purge_is_applied_is_kept() {
 
 #[test]
 fn a_large_trash_is_emptied_in_portions() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     for n in 0..40 {
         log.apply(&create(n), 1, 0);
         log.apply(&delete(n), 1, 0);
@@ -242,7 +193,7 @@ fn a_large_trash_is_emptied_in_portions() {
 
 #[test]
 fn a_snapshot_is_due_after_a_number_of_entries_of_any_kind() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     let mut taken = Vec::new();
     for n in 0..10 {
         if n % 2 == 0 {
@@ -262,7 +213,7 @@ fn a_snapshot_is_due_after_a_number_of_entries_of_any_kind() {
 
 #[test]
 fn a_controller_restarts_from_its_snapshot() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     for n in 0..4 {
         log.apply(&create(n), 1, 0);
     }
@@ -292,7 +243,7 @@ fn a_snapshot_that_is_not_an_image_is_refused() {
 
 #[test]
 fn an_image_that_was_handed_out_does_not_change() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     let held = log.controller.image().clone();
     log.apply(&create(1), 1, 0);
     assert!(held.topics.is_empty());
@@ -302,7 +253,7 @@ fn an_image_that_was_handed_out_does_not_change() {
 #[test]
 #[should_panic(expected = "the committed command at index 3 cannot be read")]
 fn a_committed_command_that_cannot_be_decoded_stops_the_broker() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     let _: Option<(RequestId, api::Outcome)> =
         log.controller.apply(&meta(EntryKind::Command, 3, 1, 0), &Bytes::from_static(b"\xff"));
 }
@@ -310,8 +261,18 @@ fn a_committed_command_that_cannot_be_decoded_stops_the_broker() {
 #[test]
 #[should_panic(expected = "no entry was left out before 4")]
 fn skipping_the_entry_of_a_pending_request_panics() {
-    let mut log = Log::new();
+    let mut log = Log::new(options());
     log.add_pending(7, 1, 1);
     log.last += 1;
     log.apply(&create(1), 1, 0);
+}
+
+#[test]
+fn a_time_of_deletion_may_lie_a_minute_ahead_of_the_leaders_clock() {
+    let mut log = Log::new(options());
+    log.apply(&create(1), 1, 0);
+    log.apply(&delete(1), 1, 70_000);
+    assert_eq!(log.controller.tick(10_000), []);
+    let restart = Command::RestartTrashGrace { topic_id: topic_id(1), in_trash_since_ms: 70_000 };
+    assert_eq!(log.controller.tick(9_999), [restart]);
 }

@@ -1,0 +1,14 @@
+//! Tests of the controller without an engine around it: requests, commands, the image and their bytes.
+
+#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
+
+mod assignments;
+mod commands;
+mod formats;
+mod images;
+mod log;
+mod machine;
+mod placement;
+mod properties;
+mod requests;
+mod topic_config;
