@@ -59,13 +59,22 @@ impl Inner {
         let deadline = Instant::now() + produce.timeout.min(TIMEOUT_MAX);
         self.check_running()?;
         let partition = routing::resolve(&self.images.current(), &produce.to)?;
-        let batch = self.validate_and_compress(&produce.batch, &TopicConfig::of(&partition.topic))?;
+        let config = TopicConfig::of(&partition.topic);
+        let batch = self.validate_and_compress(&produce.batch, &config)?;
+        let (quorum, size_bytes) = (partition.quorum, batch.batch().len_bytes());
         // Nothing awaits between acquiring the permits and submitting, so the batches of one caller keep their order.
-        let permits = self.permits(partition.quorum, batch.batch().len_bytes(), when_full);
-        let permits = timeout_at(deadline, permits).await.unwrap_or_else(|_| {
-            let problem = "there was no room for this batch before its timeout".to_owned();
-            Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS })
-        })?;
+        let (permits, batch) = match self.permits(quorum, size_bytes, WhenFull::Refuse).await {
+            Err(_) if when_full == WhenFull::Wait => {
+                // Only the client's bytes are counted while they wait. A batch that has grown is built again later.
+                let kept = Some(batch).filter(|_| size_bytes <= produce.batch.len_bytes());
+                let permits = timeout_at(deadline, self.permits(quorum, size_bytes, when_full)).await;
+                let problem = "there was no room for this batch before its timeout".to_owned();
+                let permits =
+                    permits.unwrap_or(Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }))?;
+                (permits, kept.map_or_else(|| self.validate_and_compress(&produce.batch, &config), Ok)?)
+            }
+            permits => (permits?, batch),
+        };
         self.check_running()?;
         let request = api::Request::Produce(api::Produce {
             quorum: partition.quorum,

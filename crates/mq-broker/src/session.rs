@@ -162,7 +162,8 @@ impl BrokerSession {
         offset: Offset,
         wait: Duration,
     ) -> Result<(), Error> {
-        self.count_if_error(self.inner.readable_after(partition, offset, wait).await)
+        // A failure is not counted: the read that follows meets it too.
+        self.inner.readable_after(partition, offset, wait).await
     }
 
     /// Finds an offset, with the term and the append time of the record there.

@@ -43,7 +43,7 @@ impl Writer {
         self.writer.push(number, write);
     }
 
-    /// Persists all queued writes in one round. Returns the inputs that tell the engine what is durable.
+    /// Persists the next round of queued writes. Returns the inputs that tell the engine what is durable.
     pub(crate) fn round(&mut self) -> Result<Vec<Input>, PersistError> {
         let now_ms =
             u64::try_from(self.started_at.elapsed().as_millis()).expect("a process lives no 2^64 ms");

@@ -1,11 +1,12 @@
 //! The broker's limits, and a failed disk.
 
-use crate::running::stop;
 use crate::running::{
     LONG, batch, client, create, create_with, directory, options, partition, produce, read_all, request,
 };
+use crate::running::{compressed, resolved, stop};
 use mq_broker::api::Error;
 use mq_broker::{Broker, Limits, Options, Produce, StopError, WhenFull};
+use mq_types::{Batch, Compression};
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -130,4 +131,24 @@ async fn a_failed_disk_is_fatal_and_nothing_is_acknowledged_after_it() {
     let late = create_with(&broker, "late", 1, &[]).await;
     assert!(matches!(late, Err(Error::OutcomeUnknown { .. })), "{late:?}");
     assert!(matches!(broker.stop(LONG).await, Err(StopError::Log(_))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_that_waits_for_room_is_still_stored_with_the_compression_of_its_topic() {
+    let directory = directory();
+    let limits = Limits { shard_requests_max: 1, ..Limits::default() };
+    let broker =
+        Broker::start(Options { limits, ..options(directory.path()) }).await.expect("the broker starts");
+    create_with(&broker, "orders", 1, &[("compression.type", "none")]).await.expect("it is created");
+    let small = compressed(["a".repeat(1_000).as_str()], Compression::Zstd);
+    for _ in 0..20 {
+        let request = request(partition("orders", 0), small.clone());
+        drop(client(&broker).produce(request, WhenFull::Wait).await.expect("there is room in the end"));
+    }
+    produce(&broker, "orders", 0, &["z"]).await;
+    let stored =
+        client(&broker).fetch(&resolved(&broker, "orders", 0), 0, 1 << 20).await.expect("it is readable");
+    let codecs: Vec<_> = stored.batches.iter().flat_map(Batch::compression).collect();
+    assert_eq!(codecs, [Compression::None; 21]);
+    stop(&broker).await;
 }

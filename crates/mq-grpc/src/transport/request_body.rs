@@ -52,6 +52,7 @@ pub(crate) fn meter(
         left_bytes: 0,
         memory: Memory::None,
         too_large: None,
+        held_back: None,
     })
 }
 
@@ -82,6 +83,9 @@ struct RequestBody {
     memory: Memory,
     /// The next message is rejected, and with it all that follows.
     too_large: Option<TooLarge>,
+    /// Data that came together with the end of a stream's message. It waits until the reader is done with that message,
+    /// whose permit would otherwise be exchanged for that of the next one, however small.
+    held_back: Option<Bytes>,
 }
 
 /// A message that is not read.
@@ -92,6 +96,28 @@ struct TooLarge {
 }
 
 impl RequestBody {
+    /// The next frame from the client. A message is late only if nothing has arrived: the delay may be the broker's own.
+    fn poll_arrival(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        if let Some(data) = self.held_back.take() {
+            return Poll::Ready(Some(Ok(Frame::data(data))));
+        }
+        let arrival = Pin::new(&mut self.body).poll_frame(context);
+        let (Poll::Pending, Memory::Taken { late, .. }) = (&arrival, &mut self.memory) else {
+            return arrival;
+        };
+        ready!(late.as_mut().poll(context));
+        self.memory = Memory::None;
+        let problem =
+            format!("the rest of this request did not arrive within {} ms", MESSAGE_WAIT.as_millis());
+        let error = Error::Overloaded { problem, retry_after_ms: RETRY_AFTER_MS };
+        Poll::Ready(Some(Err(rejection_status(&self.broker, &error))))
+    }
+
+    /// Whether data has arrived that the reader has not got yet.
+    fn holds_data(&self) -> bool {
+        matches!(self.memory, Memory::Awaited(..)) || self.held_back.is_some()
+    }
+
     /// Follows the frames through the data that arrived. True if the message at the end of the data began in it. Data
     /// behind the beginning of a message that is too large is not looked at.
     fn advance(&mut self, whole: &[u8]) -> bool {
@@ -144,17 +170,6 @@ impl Body for RequestBody {
         if std::mem::take(&mut this.passed_on) {
             this.memory = Memory::None; // the reader is done with the message
         }
-        if let Memory::Taken { late, .. } = &mut this.memory
-            && late.as_mut().poll(context).is_ready()
-        {
-            let waited_ms = MESSAGE_WAIT.as_millis();
-            let problem = format!("the rest of this request did not arrive within {waited_ms} ms");
-            this.memory = Memory::None;
-            return Poll::Ready(Some(Err(rejection_status(
-                &this.broker,
-                &Error::Overloaded { problem, retry_after_ms: RETRY_AFTER_MS },
-            ))));
-        }
         if let Some(TooLarge { size_bytes, .. }) = this.too_large {
             // Reported without the envelope, so that the client sees the configured limit.
             let max_bytes = (this.budget.message_bytes_max() - ENVELOPE_BYTES) as u64;
@@ -162,7 +177,7 @@ impl Body for RequestBody {
             let error = Error::BatchTooLarge { limit, size_bytes, max_bytes };
             return Poll::Ready(Some(Err(rejection_status(&this.broker, &error))));
         }
-        let Some(frame) = ready!(Pin::new(&mut this.body).poll_frame(context)) else {
+        let Some(frame) = ready!(this.poll_arrival(context)) else {
             this.memory = Memory::None;
             return Poll::Ready(None);
         };
@@ -170,6 +185,9 @@ impl Body for RequestBody {
             Ok(data) => data,
             Err(other) => return Poll::Ready(Some(Ok(other))),
         };
+        if this.holds_permits && (1..data.len()).contains(&this.left_bytes) {
+            this.held_back = Some(data.split_off(this.left_bytes));
+        }
         let begun = this.advance(&data);
         if let Some(too_large) = &this.too_large {
             data.truncate(too_large.before);
@@ -193,14 +211,11 @@ impl Body for RequestBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        !matches!(self.memory, Memory::Awaited(..)) && self.too_large.is_none() && self.body.is_end_stream()
+        !self.holds_data() && self.too_large.is_none() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        match self.memory {
-            Memory::Awaited(..) => SizeHint::default(),
-            _ => self.body.size_hint(),
-        }
+        if self.holds_data() { SizeHint::default() } else { self.body.size_hint() }
     }
 }
 

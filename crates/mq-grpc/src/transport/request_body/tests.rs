@@ -27,11 +27,13 @@ fn taken(local: &Local, sizes: &[usize], piece_bytes: usize, holds_permits: bool
     let sent = messages(sizes);
     let (mut body, connection) = metered(local, body_of(&sent, piece_bytes), holds_permits);
     let mut taken = Vec::new();
-    for piece in sent.chunks(piece_bytes) {
+    let mut received = Vec::new();
+    while received.len() < sent.len() {
         assert!(!body.is_end_stream());
-        assert_eq!(next_data(&mut body).expect("there is room").expect("it is good"), piece);
+        received.extend(next_data(&mut body).expect("there is room").expect("it is good"));
         taken.push(LARGEST_BYTES - connection.request_share.available_permits());
     }
+    assert_eq!(received, sent);
     assert!(next_data(&mut body).is_none() && body.is_end_stream());
     assert_eq!(connection.request_share.available_permits(), LARGEST_BYTES, "all has come back");
     taken
@@ -61,11 +63,12 @@ async fn a_message_takes_memory_for_its_missing_bytes_until_it_is_complete() {
 #[tokio::test]
 async fn a_large_or_cut_message_of_a_stream_keeps_its_memory_until_the_next_one_is_asked_for() {
     let local = Local::start().await;
-    let cases: [(&[usize], usize, &[usize]); 5] = [
+    let cases: [(&[usize], usize, &[usize]); 6] = [
         (&[16_379], 16_384, &[0]),
         (&[16_380, 1], 16_385, &[16_385, 0]),
         (&[100], 40, &[105, 105, 105]),
-        (&[50, 90], 40, &[55, 110, 110, 110]),
+        (&[50, 90], 40, &[55, 55, 95, 95, 95]),
+        (&[60_000, 1], 60_000, &[60_005, 60_005, 0]),
         (&[7, 0], 4, &[0, 8, 8, 0, 0]),
     ];
     for (sizes, piece_bytes, expected) in cases {
