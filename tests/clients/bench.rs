@@ -1,5 +1,5 @@
-//! `mqctl bench` against a running mqd: its numbers are consistent, consumed records are verified, and an interrupted
-//! bench still prints its results.
+//! `mqctl bench` against a running mqd: its numbers are consistent, consumed records are verified, and the errors of
+//! a dying broker are counted.
 
 use std::{
     io::{BufRead, BufReader},
@@ -64,59 +64,6 @@ fn the_records_of_a_bench_are_consumed_and_verified() {
     }
     assert_eq!(ok(&mqd, &["consume", "b", "--records", "777"])["received"], 777);
     assert_eq!(ok(&mqd, &["consume", "b", "--from", "end"])["received"], 0);
-}
-
-#[test]
-fn end_to_end_verifies_each_record_and_times_it_from_when_it_was_due() {
-    let dir = scratch();
-    let mqd = Mqd::start(&dir.path().join("data"));
-    let bench = ok(&mqd, &["e2e", "b", "--create", "-p", "2", "--records", "300", "--rate", "1000"]);
-    for field in ["sent", "acknowledged", "received", "verified"] {
-        assert_eq!(bench[field], 300, "{bench}");
-    }
-    // The 300th record was due 299 ms after the first.
-    assert!(bench["seconds"].as_f64().is_some_and(|seconds| seconds >= 0.299), "{bench}");
-    check_latency(&bench["ack_latency"]);
-    check_latency(&bench["end_to_end_latency"]);
-}
-
-#[test]
-fn a_topic_that_does_not_exist_is_answered_with_what_to_type() {
-    let dir = scratch();
-    let mqd = Mqd::start(&dir.path().join("data"));
-    for (bench, hint) in
-        [("produce", "--create"), ("consume", "bench produce b --create"), ("e2e", "--create")]
-    {
-        let ran = run(&mqd, &[bench, "b"]);
-        let said = String::from_utf8_lossy(&ran.stderr);
-        assert_eq!(ran.status.code(), Some(1), "{said}");
-        assert!(said.contains("no topic \"b\"") && said.contains(hint), "{said}");
-    }
-}
-
-#[test]
-fn ctrl_c_ends_a_bench_early_and_the_summary_is_printed() {
-    let dir = scratch();
-    let mqd = Mqd::start(&dir.path().join("data"));
-    ok(&mqd, &["produce", "b", "--create", "--records", "1"]);
-    for bench in
-        [["produce", "b", "--rate=100"], ["e2e", "b", "--rate=100"], ["consume", "b", "--records=9999999"]]
-    {
-        let mut command = command(&mqd, &bench);
-        let child = command.args(["--for", "1h", "-o", "json"]).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = child.spawn().expect("mqctl starts");
-        // The first line of progress shows that the bench has started.
-        let mut told = BufReader::new(child.stderr.take().expect("it is piped")).lines();
-        told.next().expect("it tells of its progress").expect("in text");
-        let interrupted = Command::new("kill").args(["-INT", &child.id().to_string()]).status();
-        assert!(interrupted.expect("kill is there").success());
-        let ran = child.wait_with_output().expect("it ends by itself");
-        let summary: Value = serde_json::from_slice(&ran.stdout).expect("the summary is JSON");
-        assert_eq!(summary["interrupted"], true, "{summary}");
-        assert!(summary["records"].as_u64().is_some_and(|records| records > 0), "{summary}");
-        assert_eq!(summary["errors"], Value::Array(vec![]));
-        assert_eq!(ran.status.code(), Some(0));
-    }
 }
 
 #[test]

@@ -1,7 +1,6 @@
-//! mqctl against a running mqd, as people use them, typing mistakes included.
+//! mqctl against a running mqd, which is killed, restarted and damaged. `crates/mqctl/tests` has the other tests.
 
 use mq_tests::process::{Mqd, pause, program, scratch};
-use serde_json::json;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -133,79 +132,6 @@ fn records_that_are_too_large_are_named_and_nothing_around_them_is_lost() {
 }
 
 #[test]
-fn a_deleted_topic_comes_back_from_the_trash_or_is_purged() {
-    let dir = scratch();
-    let mqd = Mqd::start(&dir.path().join("data"));
-    ok(&mqd, &["topic", "create", "t"], b"");
-    ok(&mqd, &["produce", "t", "kept"], b"");
-    let unasked = fails(&mqd, 2, &["topic", "delete", "t"]);
-    assert!(unasked.contains("--yes"), "{unasked}");
-    ok(&mqd, &["topic", "delete", "t", "--yes"], b"");
-    ok(&mqd, &["topic", "trash", "restore", "t"], b"");
-    assert_eq!(ok(&mqd, &["consume", "t", "-o", "start:end"], b""), "kept\n");
-    let deleted = ok(&mqd, &["topic", "delete", "t", "--yes", "-o", "json"], b"");
-    assert!(deleted.contains("\"t\""), "{deleted}");
-    ok(&mqd, &["topic", "trash", "purge", "t", "--dry-run"], b"");
-    ok(&mqd, &["topic", "trash", "purge", "t", "--yes"], b"");
-    let gone = fails(&mqd, 1, &["topic", "trash", "restore", "t"]);
-    assert!(gone.contains("not in the trash"), "{gone}");
-}
-
-#[test]
-fn an_altered_topic_is_printed_as_it_is_after_the_change() {
-    let dir = scratch();
-    let mqd = Mqd::start(&dir.path().join("data"));
-    ok(&mqd, &["topic", "create", "t", "--partitions", "1", "-c", "segment.ms=5000"], b"");
-    let alter = |args: &[&str]| {
-        let printed = ok(&mqd, &[&["topic", "alter", "t", "-o", "json"], args].concat(), b"");
-        let topics: serde_json::Value = serde_json::from_str(&printed).expect("it is JSON");
-        (topics[0]["partition_count"].clone(), topics[0]["configs"].clone())
-    };
-    let (before, after) = (json!({ "segment.ms": "5000" }), json!({ "retention.ms": "7000" }));
-    assert_eq!(alter(&["--partitions", "3"]), (json!(3), before));
-    let change = ["--set", "retention.ms=7000", "--unset", "segment.ms"];
-    assert_eq!(
-        alter(&[&change[..], &["--partitions", "4", "--dry-run"]].concat()),
-        (json!(4), after.clone())
-    );
-    assert_eq!(alter(&change), (json!(3), after));
-}
-
-#[test]
-fn a_directory_without_a_log_is_not_clean() {
-    let dir = scratch();
-    let output = Command::new(program("mqctl")).args(["log", "verify"]).arg(dir.path()).output();
-    let output = output.expect("mqctl starts");
-    assert_eq!(output.status.code(), Some(1));
-    assert!(text(&output.stderr).contains("holds no log"), "{}", text(&output.stderr));
-}
-
-#[test]
-fn typing_mistakes_are_answered_with_a_suggestion() {
-    let dir = scratch();
-    let mqd = Mqd::start(&dir.path().join("data"));
-    ok(&mqd, &["topic", "create", "orders"], b"");
-    let unknown = fails(&mqd, 1, &["topic", "describe", "ordes"]);
-    assert!(unknown.contains("orders"), "{unknown}");
-    let unknown = fails(&mqd, 1, &["consume", "ordes", "-o", "start:end"]);
-    assert!(unknown.contains("orders"), "{unknown}");
-    fails(&mqd, 2, &["topic", "describe"]);
-    fails(&mqd, 2, &["topik", "list"]);
-    let illegal = fails(&mqd, 1, &["topic", "create", "no spaces"]);
-    assert!(illegal.contains("topic name") && illegal.contains("byte 2"), "{illegal}");
-    let exists = fails(&mqd, 1, &["topic", "create", "orders"]);
-    assert!(exists.contains("exists"), "{exists}");
-    let exists = mqctl(&mqd, &["-q", "topic", "create", "new", "orders", "-o", "json"], b"");
-    let (said, answered) = (text(&exists.stderr), text(&exists.stdout));
-    assert!(said.starts_with("mqctl: created new, then: ") && said.contains("exists"), "{said}");
-    assert!(answered.contains("\"reason\": \"TOPIC_EXISTS\""), "{answered}");
-    let json = fails(&mqd, 2, &["consume", "orders", "-o", "json"]);
-    assert!(json.contains("--output json"), "{json}");
-    let config = fails(&mqd, 1, &["topic", "alter", "orders", "--set", "retention.sm=5"]);
-    assert!(config.contains("retention.ms"), "{config}");
-}
-
-#[test]
 fn an_unreachable_broker_is_reported_in_words() {
     let nobody = mq_tests::process::free_address();
     let output = Command::new(program("mqctl"))
@@ -215,32 +141,6 @@ fn an_unreachable_broker_is_reported_in_words() {
     assert_eq!(output.status.code(), Some(1));
     let said = text(&output.stderr);
     assert!(said.contains(&nobody.to_string()) && said.contains("mqd"), "{said}");
-}
-
-#[test]
-fn a_copy_has_everything_and_times_are_told_apart() {
-    let dir = scratch();
-    let mqd = Mqd::start(&dir.path().join("data"));
-    ok(&mqd, &["topic", "create", "t", "copy", "--partitions", "3"], b"");
-    let input = concat!(
-        r#"{"partition":2,"timestamp_ms":1000000000123,"key":"k","value":null,"headers":[{"key":"a","value":"1"}]}"#,
-        "\n",
-        r#"{"partition":2,"timestamp_ms":1000000000124,"key_hex":"ff","value":"","headers":[]}"#,
-    );
-    ok(&mqd, &["produce", "t", "-f", "json"], input.as_bytes());
-    let all = |topic| ok(&mqd, &["consume", topic, "-o", "start:end", "-f", "json"], b"");
-    let original = all("t");
-    assert_eq!(original.lines().count(), 2, "{original}");
-    ok(&mqd, &["produce", "copy", "-f", "json"], original.as_bytes());
-    assert_eq!(all("copy"), original.replace("\"topic\":\"t\"", "\"topic\":\"copy\""));
-
-    let times = ok(&mqd, &["consume", "t", "-o", "@-1h:end", "-f", "%d %a\n"], b"");
-    let times: Vec<i64> =
-        times.split_whitespace().map(|time| time.parse().expect("a number of ms")).collect();
-    assert_eq!((times.len(), times[0], times[2]), (4, 1_000_000_000_123, 1_000_000_000_124));
-    assert!(times[1] > 1_700_000_000_000 && times[3] >= times[1], "{times:?}");
-    // The records' own timestamps are from 2001, but they were appended now.
-    assert_eq!(ok(&mqd, &["consume", "t", "-o", "start:@2002-01-01"], b""), "");
 }
 
 #[test]

@@ -305,3 +305,6 @@ fn cut_json(dir: &Path, cut: &Cut) -> Value {
         "set_aside": cut.quarantined_files.iter().map(|file| dir.join(file)).collect::<Vec<_>>(),
     })
 }
+
+#[cfg(test)]
+mod tests;

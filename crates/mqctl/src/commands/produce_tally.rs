@@ -246,3 +246,6 @@ impl Tally {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -244,7 +244,7 @@ impl Connection {
 /// Whether all further records would fail in the same way.
 fn is_permanent(error: &ClientError) -> bool {
     match error {
-        ClientError::RecordTooLarge { .. } => true,
+        ClientError::RecordTooLarge { .. } | ClientError::BatchTooLarge { .. } => true,
         error => error.failure().is_some() && !error.retriable() && !error.outcome_unknown(),
     }
 }
@@ -263,3 +263,6 @@ fn wait_until(due: Instant, stop: &CancellationToken) -> bool {
         std::thread::sleep(left.min(SLEEP_MAX));
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,6 +9,7 @@ use std::{
 use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 
 use super::{report::milliseconds, tally::Tally};
+use crate::output::print_message;
 
 /// How often the line on a terminal is updated, and the delay of the first line elsewhere.
 const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,7 +45,7 @@ pub(super) async fn show(tally: &Tally, shown: ShownCount) -> std::convert::Infa
                 bar.set_message(line);
                 bar.tick();
             }
-            None => eprintln!("{line}"),
+            None => print_message(&line),
         }
     }
 }
@@ -84,3 +85,6 @@ fn line(tally: &Tally, shown: ShownCount, (since, records_before): (Instant, u64
     }
     (line, records)
 }
+
+#[cfg(test)]
+mod tests;

@@ -126,3 +126,6 @@ fn text(bench: &Bench) -> String {
 pub(super) fn milliseconds(us: u64) -> String {
     format!("{:.3}", Duration::from_micros(us).as_secs_f64() * 1e3)
 }
+
+#[cfg(test)]
+mod tests;

@@ -85,3 +85,9 @@ fn a_range_that_ends_before_it_begins_is_refused_and_an_empty_one_is_not() {
     assert_eq!("9:5".parse::<OffsetRange>(), Err(OffsetError::Backwards { from: 9, to: 5 }));
     assert_eq!(range("5:5"), ends(OffsetBound::Offset(5), OffsetBound::Offset(5)));
 }
+
+#[test]
+fn a_time_keeps_its_milliseconds() {
+    let at = OffsetBound::Time(5_123).timestamp(SystemTime::UNIX_EPOCH);
+    assert_eq!(at, Some(prost_types::Timestamp { seconds: 5, nanos: 123_000_000 }));
+}

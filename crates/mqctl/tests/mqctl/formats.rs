@@ -1,6 +1,6 @@
 //! The formats of `consume -f` and `produce -f`.
 
-use std::io::{BufReader, Cursor};
+use std::io::{BufReader, Cursor, Read};
 
 use mq_client::{ProducerRecord, v1};
 use mqctl::{
@@ -188,4 +188,37 @@ fn an_ambiguous_input_format_is_refused() {
     assert_eq!(refused(r"%v %v\n"), FormatError::FieldTwice { letter: 'v' });
     assert_eq!(refused(r"\n"), FormatError::NoField);
     assert!(matches!(refused("%o"), FormatError::UnknownField { letter: 'o', .. }));
+}
+
+#[test]
+fn input_that_ends_within_a_record_is_refused() {
+    for (format, input, message) in [
+        (r"%k=%v\n", "k=v\nk", "record 2 of the input has no \"=\" after %k"),
+        (r"> %v\n", "> a\n>", "record 2 of the input does not begin with \"> \""),
+    ] {
+        assert_eq!(read_with(format, input.as_bytes(), 64).expect_err(input).to_string(), message);
+    }
+}
+
+#[test]
+fn a_failure_to_read_is_not_blamed_on_the_input() {
+    let unreadable = std::fs::File::open("/").expect("a directory can be opened");
+    let mut input = BufReader::new(b">".chain(unreadable));
+    let read = InputFormat::parse("> %v").expect("a format").read(&mut input, 1);
+    assert!(matches!(read, Err(InputError::Read(_))), "{read:?}");
+}
+
+#[test]
+fn input_without_its_separator_does_not_fill_the_memory() {
+    let mut input = BufReader::with_capacity(1 << 20, std::io::repeat(b'x').take(100 << 20));
+    let read = InputFormat::parse(r"%v\n").expect("a format").read(&mut input, 1);
+    assert!(matches!(read, Err(InputError::TooLarge { record: 1 })));
+    assert_eq!(input.get_ref().limit(), 35 << 20, "it stops with the first buffer beyond 64 MiB");
+}
+
+#[test]
+fn append_times_are_looked_up_only_for_a_format_that_prints_them() {
+    for (format, expected) in [("%v %a", true), ("%d %%a", false)] {
+        assert_eq!(RecordFormat::parse(format).expect(format).has_append_time(), expected, "{format}");
+    }
 }

@@ -9,6 +9,8 @@ use std::{
 use clap::CommandFactory;
 use mqctl::cli::Cli;
 
+use crate::{broker::refusing, program::text};
+
 fn mqctl(args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqctl"));
     let ran = command.args(args).env_remove("MQ_BROKERS").stdin(Stdio::null()).output();
@@ -22,14 +24,9 @@ fn mqctl_at(brokers: &str, args: &[&str]) -> Output {
     ran.expect("the program was built")
 }
 
-fn text(bytes: &[u8]) -> &str {
-    std::str::from_utf8(bytes).expect("messages are UTF-8")
-}
-
-/// An address on loopback whose port was free a moment ago.
+/// An address on loopback at which nobody listens, as long as the tests run.
 fn free_endpoint() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("loopback is there");
-    listener.local_addr().expect("it is bound").to_string()
+    std::mem::ManuallyDrop::new(refusing("127.0.0.1:0")).local_addr().expect("it is bound").to_string()
 }
 
 fn leaves(command: &clap::Command, path: &str, found: &mut Vec<(String, String)>) {
@@ -170,7 +167,14 @@ fn a_healthcheck_without_a_broker_is_unhealthy() {
 
 #[test]
 fn invalid_arguments_are_usage_errors() {
-    let calls: [(&[&str], &str); 11] = [
+    let calls: [(&[&str], &str); 18] = [
+        (&["topic", "describe"], "TOPIC"),
+        (&["topik", "list"], "'topic'"),
+        (&["consume", "t", "-o", "json"], "write --output json"),
+        (&["produce", "t", "-H", "=1"], "write key=value"),
+        (&["produce", "t", "-p", "0", "-f", "%p %v"], "%p in the format and -p say the same"),
+        (&["healthcheck", "-X", "connect.timeout.ms=1s"], "write a number of milliseconds"),
+        (&["healthcheck", "-X", "a=b"], "no such setting; there are client.id"),
         (&["produce", "t", "-p", "-1"], "-1 is not in 0..="),
         (&["consume", "t", "-p", "0,-1"], "-1 is not in 0..="),
         (&["topic", "trim", "t", "--to", "end", "-p", "-1"], "-1 is not in 0..="),
@@ -219,6 +223,8 @@ fn the_nearest_word_is_suggested_and_no_other() {
     assert_eq!(nearest("ordesr", ["orders", "payments"]), Some("orders"));
     assert_eq!(nearest("Orders", ["orders", "payments"]), Some("orders"));
     assert_eq!(nearest("invoices", ["orders", "payments"]), None);
+    assert_eq!(nearest("ordxxs", ["orders"]), Some("orders"), "one mistake in three letters");
+    assert_eq!(nearest("orxxxs", ["orders"]), None);
     assert_eq!(nearest("a", []), None);
     assert_eq!(nearest("", ["a"]), None);
     assert_eq!(nearest("x", ["a"]), None);

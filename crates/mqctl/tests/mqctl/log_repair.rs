@@ -1,73 +1,24 @@
 //! `mqctl log repair` on a real directory: the plan it prints, the confirmation, and the exit code.
 
-use bytes::Bytes;
-use mq_log::inspect::{Item, inspect};
-use mq_log::{Options, OsDisk, ShardStore};
-use mq_types::persist::{Membership, NewReplica, ReplicaWrite, TrimPoint};
-use mq_types::{Body, BrokerId, Entry, Index, Offset, QuorumId, ReplicaId, Term};
+use mq_log::OsDisk;
+use mq_types::Index;
 use std::{
     fs::{self, File},
     os::unix::fs::{MetadataExt, chown},
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
 };
-use tempfile::TempDir;
 
-const QUORUM: QuorumId = QuorumId(1024);
+use crate::{
+    broker::scratch,
+    data_directory::{damage, directory, directory_of, mqctl_in, options},
+    program::{outcome, text},
+};
 
 fn mqctl(args: &[&str], dir: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqctl"));
     command.args(["log", "repair"]).arg(dir).args(args).stdin(Stdio::null());
     command.output().expect("the program was built")
-}
-
-fn text(bytes: &[u8]) -> &str {
-    std::str::from_utf8(bytes).expect("messages are UTF-8")
-}
-
-fn options() -> Options {
-    Options::new(1, [1; 32])
-}
-
-/// A directory of a cleanly stopped broker, with one partition of five entries. Also returns the path of its segment.
-fn directory() -> (TempDir, PathBuf) {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it can be made");
-    let replica = ReplicaId::new(BrokerId(1), 2);
-    let mut store: ShardStore<OsDisk> =
-        mq_log::open(OsDisk::new(dir.path()), options()).expect("it is empty").remove(0).store;
-    let membership = Membership { conf_index: Index(1), voters: vec![replica], ..Membership::default() };
-    let create = NewReplica { start: TrimPoint::INITIAL, membership, accepted: true, snapshot: None };
-    let create = ReplicaWrite { create: Some(create), ..ReplicaWrite::new(QUORUM, replica) };
-    store.persist_round(vec![create]).expect("nothing fails");
-    for index in 2..7 {
-        let entry = Entry {
-            index: Index(index),
-            term: Term(2),
-            base_offset: Offset(0),
-            appended_at_ms: 7,
-            body: Body::Command(Bytes::from(vec![b'x'; 100])),
-        };
-        let write = ReplicaWrite { entries: vec![entry], ..ReplicaWrite::new(QUORUM, replica) };
-        store.persist_round(vec![write]).expect("nothing fails");
-    }
-    store.close().expect("nothing fails");
-    let segment = dir.path().join(format!("quorums/{QUORUM}-{replica}/00000000000000000002-1.seg"));
-    (dir, segment)
-}
-
-/// Cuts off the last bytes of the last entry, which is known to be durable, so that the log counts as lost.
-fn damage(segment: &Path) {
-    let directory = OsDisk::read_only(segment.parent().expect("it is in a directory"));
-    let mut end = 0;
-    let mut take = |item| {
-        if let Item::Entry { position, len_bytes, .. } = item {
-            end = position.0 as usize + 64 + len_bytes as usize;
-        }
-    };
-    let name = Path::new(segment.file_name().expect("it has a name"));
-    inspect(&directory, name, &mut take).expect("it can be read");
-    let bytes = fs::read(segment).expect("it exists");
-    fs::write(segment, &bytes[..end - 10]).expect("it can be written");
 }
 
 #[test]
@@ -186,4 +137,36 @@ fn a_state_that_cannot_be_read_is_an_error_that_says_so_once() {
     let ran = mqctl(&["--dry-run"], dir.path());
     assert_eq!(ran.status.code(), Some(1), "{}", text(&ran.stderr));
     assert_eq!(text(&ran.stderr).matches("os error").count(), 1, "{}", text(&ran.stderr));
+}
+
+#[test]
+fn a_log_that_must_not_be_cut_is_left_and_the_directory_stays_unhealthy() {
+    let (dir, segment) = directory_of(&[1024, 0]);
+    damage(&segment);
+    damage(&dir.path().join("quorums/0-4294967299/00000000000000000002-1.seg"));
+    let ran = mqctl(&["--yes"], dir.path());
+    assert!(text(&ran.stdout).contains("  not repaired: it holds the cluster's metadata"), "{ran:?}");
+    let said = "repaired: 1 cut, 1 left as they are\nnot sound: quorum 0 is lost: entries that were on the disk are \
+                missing or corrupt\n";
+    assert_eq!((ran.status.code(), text(&ran.stderr)), (Some(10), said));
+    let again = mqctl(&[], dir.path());
+    assert_eq!((again.status.code(), text(&again.stderr)), (Some(10), "nothing was changed: see above\n"));
+}
+
+#[test]
+fn a_file_named_like_the_directory_of_the_logs_is_no_log() {
+    let dir = scratch();
+    File::create(dir.path().join("quorums")).expect("it can be made");
+    let said = "mqctl: . holds no log: name a broker's data directory\n";
+    assert_eq!(outcome(&mqctl_in(&dir, "log repair . --yes")), (1, "", said));
+}
+
+#[test]
+fn nothing_is_planned_or_repaired_if_the_lock_cannot_be_opened() {
+    for (target, option) in [("lock", "--dry-run"), ("missing/lock", "--yes")] {
+        let (dir, _) = directory();
+        std::os::unix::fs::symlink(target, dir.path().join("lock")).expect("it can be made");
+        let ran = mqctl_in(&dir, &format!("log repair . {option}"));
+        assert!(text(&ran.stderr).starts_with("mqctl: could not open ./lock: "), "{ran:?}");
+    }
 }

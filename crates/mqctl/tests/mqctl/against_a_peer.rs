@@ -1,8 +1,5 @@
 //! `mqctl` against a fake broker with fixed answers: what it prints, where, and its exit code.
 
-#[path = "../../mq-client/tests/peer/mod.rs"]
-mod peer;
-
 use std::{
     io::{BufRead, BufReader, Read, Write},
     process::{Child, ChildStdout, Command, Output, Stdio},
@@ -10,34 +7,20 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicI64, Ordering},
     },
-    time::Duration,
 };
 
 use mq_client::v1;
-use peer::Peer;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tonic::Status;
 
-/// Ends a test that hangs. No command takes this long.
-const DEADLINE: Duration = Duration::from_secs(30);
+use crate::{
+    peer::Peer,
+    program::{DEADLINE, Mqctl, text},
+};
 
 /// Runs `mqctl` against the peer with this stdin.
-async fn mqctl(peer: Peer, args: &[&str], stdin: impl Into<Vec<u8>>) -> Output {
-    let stdin = stdin.into();
-    let endpoint = peer.connect().await.endpoint();
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_mqctl"));
-    command.args(args).env("MQ_BROKERS", endpoint).kill_on_drop(true);
-    let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = pipes.spawn().expect("the program was built");
-    let mut input = child.stdin.take().expect("it is piped");
-    let writing = async move { input.write_all(&stdin).await.expect("it is read") };
-    let ran = async { tokio::join!(writing, child.wait_with_output()).1 };
-    let ended = tokio::time::timeout(DEADLINE, ran).await;
-    ended.unwrap_or_else(|_| panic!("mqctl {args:?} does not end")).expect("it is our child")
-}
-
-fn text(bytes: &[u8]) -> &str {
-    std::str::from_utf8(bytes).expect("messages are UTF-8")
+async fn mqctl(peer: Peer, args: &[&str], stdin: impl AsRef<[u8]>) -> Output {
+    Mqctl::against(peer).await.run_with_input(&args.join(" "), stdin).await
 }
 
 /// A peer that appends all records to `kept`.
@@ -413,4 +396,18 @@ async fn ctrl_c_says_what_was_acknowledged_although_stdin_is_still_open() {
         ["1 record, 1 byte to t (partition 0: offset 0)", "interrupted after record 1 of the input"]
     );
     assert_eq!(code, Some(1));
+}
+
+#[tokio::test]
+async fn the_client_id_is_mqctl_unless_another_is_set() {
+    let (seen, mut ids) = tokio::sync::watch::channel(None);
+    let peer = Peer::new().on_describe(move |request| {
+        seen.send_replace(request.metadata().get("mq-client-id").cloned());
+        Err(refusal("UNKNOWN_TOPIC", "false"))
+    });
+    let mqctl = Mqctl::against(peer).await;
+    for (options, id) in [("", "mqctl"), ("-X client.id=a=b", "a=b")] {
+        mqctl.fails(1, &format!("topic describe t {options}")).await;
+        assert_eq!(ids.borrow_and_update().as_ref().expect("it has sent one"), id);
+    }
 }

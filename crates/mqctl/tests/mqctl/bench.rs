@@ -1,12 +1,7 @@
-//! `mqctl bench`: damaged values and records out of order are detected. The program itself runs against a fake broker.
+//! `mqctl bench`: damaged values and records out of order are detected. Its arguments are checked.
 
-#[path = "../../mq-client/tests/peer/mod.rs"]
-mod peer;
+use std::process::Command;
 
-use std::process::{Command, Output, Stdio};
-
-use bytes::{Bytes, BytesMut};
-use mq_client::v1;
 use mq_types::{
     Compression,
     batch::{BatchBuilder, NewRecord},
@@ -14,14 +9,12 @@ use mq_types::{
 use mqctl::{
     cli::bench::Payload,
     commands::bench::{
-        payload::{RECORD_BYTES_MIN, Stamp},
+        payload::{DamagedRecord, RECORD_BYTES_MIN, Stamp},
         sequences::{Arrival, Sequences},
     },
 };
-use peer::Peer;
-use serde_json::Value;
 
-fn stamp(sequence: u64) -> Stamp {
+pub(crate) fn stamp(sequence: u64) -> Stamp {
     Stamp { run: 7, connection: 3, partition: 0, sequence, due_us: 1_000_000, payload: Payload::Random }
 }
 
@@ -124,100 +117,62 @@ fn memory_stays_bounded_when_every_second_record_is_missing() {
     assert_eq!(sequences.missing(), 9_999);
 }
 
-async fn mqctl(peer: Peer, args: &'static [&'static str]) -> Output {
-    let endpoint = peer.connect().await.endpoint();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mqctl"));
-    command.args(args).env("MQ_BROKERS", endpoint).stdin(Stdio::null());
-    let ran = tokio::task::spawn_blocking(move || command.output().expect("the program was built"));
-    ran.await.expect("it ran")
-}
-
-fn json(ran: &Output) -> Value {
-    let said = String::from_utf8_lossy(&ran.stderr);
-    serde_json::from_slice(&ran.stdout).unwrap_or_else(|error| panic!("{error}: {said}"))
-}
-
-/// A peer with one batch of these values. Its partition ends at offset 3, whatever it contains.
-fn holding(values: &[Bytes]) -> Peer {
-    let mut builder = BatchBuilder::new();
-    for value in values {
-        builder.push(&NewRecord { value: Some(value), ..NewRecord::default() }).expect("it is small");
+#[test]
+fn a_gap_is_filled_in_any_order_and_each_of_its_numbers_once() {
+    for order in [[1, 2, 3, 4], [4, 3, 2, 1], [2, 4, 1, 3]] {
+        let mut sequences = Sequences::new(true);
+        sequences.arrived(&stamp(0));
+        sequences.arrived(&stamp(5));
+        assert_eq!(sequences.arrived(&stamp(5)), Arrival::Repeated);
+        for sequence in order {
+            assert_eq!(sequences.arrived(&stamp(sequence)), Arrival::Late, "{sequence} of {order:?}");
+            assert_eq!(sequences.arrived(&stamp(sequence)), Arrival::Repeated, "{sequence} of {order:?}");
+        }
     }
-    let mut batches = BytesMut::new();
-    builder.finish(Compression::None).write_to(&mut batches);
-    let batches = batches.freeze();
-    Peer::new().on_fetch(move |_| {
-        let fetched = v1::FetchedPartition {
-            topic_partition: Some(v1::TopicPartition { topic: "t".to_owned(), ..Default::default() }),
-            kafka_batches: batches.clone(),
-            next_offset: 3,
-            ..Default::default()
-        };
-        (vec![fetched], None)
-    })
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn consume_verifies_what_a_bench_made_and_counts_the_rest() {
-    let peer = holding(&[stamp(4).value(100), "hello".into(), stamp(5).value(50)]);
-    let ran = mqctl(peer, &["bench", "consume", "t", "-o", "json"]).await;
-    let bench = json(&ran);
-    assert_eq!((&bench["received"], &bench["verified"]), (&Value::from(3), &Value::from(2)), "{bench}");
-    assert_eq!(bench["bytes"], 155);
-    assert_eq!(bench["errors"], Value::Array(vec![]));
-    assert_eq!(ran.status.code(), Some(0));
+#[test]
+fn the_newest_1024_open_gaps_are_remembered() {
+    let mut sequences = Sequences::new(true);
+    // 0 stays open, 2 is filled at once, and 1023 more gaps follow.
+    for sequence in [1, 3, 2, 4, 5].into_iter().chain((7..).step_by(2).take(1_023)) {
+        sequences.arrived(&stamp(sequence));
+    }
+    assert_eq!(sequences.missing(), 1_024);
+    assert_eq!(sequences.arrived(&stamp(0)), Arrival::Late);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn consume_tells_missing_repeated_and_damaged_records_by_their_names() {
-    let mut damaged = stamp(6).value(100).to_vec();
-    damaged[99] ^= 1;
-    let peer = holding(&[stamp(4).value(100), damaged.into(), stamp(4).value(100)]);
-    let ran = mqctl(peer, &["bench", "consume", "t", "-o", "json"]).await;
-    let bench = json(&ran);
-    let errors = bench["errors"].as_array().expect("a list");
-    let reasons: Vec<&Value> = errors.iter().map(|error| &error["reason"]).collect();
-    assert_eq!(reasons, ["DAMAGED", "REPEATED"], "{bench}");
-    assert_eq!(errors[0]["example"], "t/0 @ 1: byte 96 of its value is not as it was sent");
-    assert_eq!(ran.status.code(), Some(1));
-
-    let peer = holding(&[stamp(4).value(100), stamp(9).value(100), stamp(8).value(100)]);
-    let bench = json(&mqctl(peer, &["bench", "consume", "t", "-o", "json"]).await);
-    let counts: Vec<(&str, u64)> = bench["errors"]
-        .as_array()
-        .expect("a list")
-        .iter()
-        .map(|error| (error["reason"].as_str().expect("text"), error["count"].as_u64().expect("a number")))
-        .collect();
-    assert_eq!(counts, [("MISSING", 3), ("OUT_OF_ORDER", 1)], "{bench}");
+#[test]
+fn a_sequence_is_forgotten_only_to_make_room_for_the_65537th() {
+    let mut sequences = Sequences::new(true);
+    let mut first_of = |run| sequences.arrived(&Stamp { run, ..stamp(0) });
+    assert!((0..65_536).all(|run| first_of(run) == Arrival::InOrder));
+    assert_eq!([0, 65_536, 0].map(first_of), [Arrival::Repeated, Arrival::InOrder, Arrival::InOrder]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_bench_whose_records_are_not_acknowledged_counts_them_by_reason_and_fails() {
-    let peer = Peer::new().on_produce(|_| Err(tonic::Status::unavailable("gone")));
-    let ran = mqctl(peer, &["bench", "produce", "t", "--records", "10", "-o", "json"]).await;
-    let bench = json(&ran);
-    assert_eq!((&bench["sent"], &bench["acknowledged"]), (&Value::from(10), &Value::from(0)), "{bench}");
-    assert_eq!(bench["errors"][0]["reason"], "TRANSPORT", "{bench}");
-    assert_eq!(bench["errors"][0]["count"], 10, "{bench}");
-    assert_eq!(bench["ack_latency"], Value::Null);
-    assert_eq!(ran.status.code(), Some(1));
+#[test]
+fn damage_is_located_to_the_word_even_if_the_next_word_has_the_same() {
+    let mut value = stamp(5).value(1_024).to_vec();
+    value[603] ^= 1;
+    value[611] ^= 1;
+    assert_eq!(Stamp::read(&value), Some(Err(DamagedRecord::Body { position: 600 })));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_record_larger_than_the_topic_takes_ends_the_bench_at_once() {
-    let peer = Peer { message_bytes_max: Some(1000), ..Peer::new() };
-    let ran =
-        mqctl(peer, &["bench", "produce", "t", "--for", "1h", "--outstanding", "1", "-o", "json"]).await;
-    let bench = json(&ran);
-    assert_eq!(bench["errors"][0]["reason"], "RECORD_TOO_LARGE", "{bench}");
-    assert_eq!(ran.status.code(), Some(1));
+/// Records stay in their topic, where a later version of `mqctl` must still find them intact.
+#[test]
+fn the_bytes_of_a_value_do_not_change() {
+    let stamp = Stamp { partition: 2, payload: Payload::Text, ..stamp(5) };
+    let value = stamp.value(60);
+    assert_eq!(value[..32], *b"mqb1\x03\0\x01\0\x07\0\0\0\x02\0\0\0\x05\0\0\0\0\0\0\0\x40\x42\x0f\0\0\0\0\0");
+    assert_eq!(value[32..40], 0x03fd_9457_1785_5539_u64.to_le_bytes());
+    assert_eq!(value[40..], *b"khhkajekbpdadpmgkpdb");
+    assert_eq!(Stamp::read(&value), Some(Ok(stamp)));
 }
 
 #[test]
 fn arguments_that_make_no_sense_are_usage_errors_that_say_what_to_write() {
     let calls: [(&[&str], &str); 8] = [
-        (&["produce", "t", "--record-size", "39B"], "write 40 B to"),
+        (&["produce", "t", "--record-size", "39B"], "write 40 B to 16.0 MiB"),
         (&["produce", "t", "--record-size", "much"], "is no size: write e.g."),
         (&["produce", "t", "--for", "0s"], "write more than nothing"),
         (&["produce", "t", "--for", "ten"], "write e.g. 10s"),

@@ -1,0 +1,61 @@
+//! A real broker in the process of the test.
+
+use std::{path::Path, sync::Arc};
+
+use tempfile::TempDir;
+use tokio::{
+    net::{TcpListener, TcpSocket},
+    task::JoinHandle,
+};
+
+use crate::program::{DEADLINE, Mqctl, in_time};
+
+pub(crate) struct Broker {
+    broker: mq_broker::Broker,
+    server: JoinHandle<()>,
+}
+
+impl Broker {
+    pub(crate) async fn start(directory: &Path, endpoint: &str) -> (Broker, Mqctl) {
+        let mut options = mq_broker::Options {
+            shards: 1,
+            preallocate_step_bytes: 64 << 10,
+            fatal: Arc::new(|error| panic!("{error}")),
+            ..mq_broker::Options::new(directory, mq_types::BrokerId(1))
+        };
+        options.limits.disk_ballast_bytes = 0;
+        let broker = mq_broker::Broker::start(options).await.expect("the broker starts");
+        let listener = TcpListener::bind(endpoint).await.expect("the port is free");
+        let endpoint = listener.local_addr().expect("it is bound").to_string();
+        let server = mq_grpc::Server::new(broker.clone(), mq_grpc::Options::default());
+        let server = tokio::spawn(server.serve(listener, broker.stopping()));
+        (Broker { broker, server }, Mqctl { endpoint })
+    }
+
+    pub(crate) async fn stop(self) {
+        self.broker.stop(DEADLINE).await.expect("the broker stops");
+        in_time(self.server).await.expect("the server stops");
+    }
+}
+
+/// Refuses connections to this address, and keeps other tests from getting its port until the socket is dropped.
+pub(crate) fn refusing(endpoint: &str) -> TcpSocket {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("every socket has this option");
+    socket.bind(endpoint.parse().expect("an address")).expect("the port is free");
+    socket
+}
+
+pub(crate) fn scratch() -> TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory")
+}
+
+/// Starts a broker and runs these commands against it. The broker works until the directory is dropped.
+pub(crate) async fn broker_after(lines: &[&str]) -> (Mqctl, TempDir) {
+    let directory = scratch();
+    let (_, mqctl) = Broker::start(directory.path(), "127.0.0.1:0").await;
+    for line in lines {
+        mqctl.ok(line).await;
+    }
+    (mqctl, directory)
+}

@@ -1,0 +1,213 @@
+//! `mqctl cluster`, `partition` and `healthcheck` against a fake cluster, which has the troubles that a single broker
+//! cannot have.
+
+use std::{collections::VecDeque, sync::Mutex};
+
+use mq_proto::v1::{
+    self,
+    cluster_service_server::{ClusterService, ClusterServiceServer},
+};
+use serde_json::json;
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::{Request, Response, Status};
+
+use crate::program::{Mqctl, json_of, outcome, rows, text};
+
+/// Two brokers, of which the second is down, and a topic with a good, a lagging and a leaderless partition.
+#[derive(Default)]
+pub(crate) struct Cluster {
+    /// The answers to health checks, in turn. Further checks fail.
+    health: Mutex<VecDeque<v1::CheckHealthResponse>>,
+    /// DescribeCluster is never answered.
+    hangs: bool,
+}
+
+impl Cluster {
+    /// A cluster whose health checks have one finding of each of these severities, or none.
+    pub(crate) fn finding(severities: &[Option<v1::Severity>]) -> Cluster {
+        let finding = |&severity: &v1::Severity| v1::HealthFinding {
+            code: "LEADERLESS".to_owned(),
+            subject: "t/2".to_owned(),
+            message: "no leader".to_owned(),
+            severity: severity.into(),
+        };
+        let health = severities.iter().map(|severity| v1::CheckHealthResponse {
+            healthy: severity.is_none(),
+            findings: severity.iter().map(finding).collect(),
+        });
+        Cluster { health: Mutex::new(health.collect()), hangs: false }
+    }
+
+    pub(crate) async fn start(self) -> Mqctl {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("loopback is there");
+        let endpoint = listener.local_addr().expect("it is bound").to_string();
+        let server = tonic::transport::Server::builder().add_service(ClusterServiceServer::new(self));
+        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+        Mqctl { endpoint }
+    }
+}
+
+fn description() -> v1::DescribeClusterResponse {
+    let broker = |broker_id, state: v1::BrokerState| v1::Broker {
+        broker_id,
+        grpc_endpoint: format!("b{broker_id}:9650"),
+        rack: "east".to_owned(),
+        version: "1.2.3".to_owned(),
+        state: state.into(),
+        ..Default::default()
+    };
+    let brokers = vec![broker(1, v1::BrokerState::Up), broker(2, v1::BrokerState::Down)];
+    v1::DescribeClusterResponse {
+        cluster_id: "c".to_owned(),
+        metadata_revision: 7,
+        brokers,
+        ..Default::default()
+    }
+}
+
+fn partition(id: i32, leader_id: i32, second_is_in_sync: bool) -> v1::PartitionStatus {
+    let replica = |broker_id, in_sync| v1::Replica { broker_id, voter: true, in_sync };
+    let replicas = vec![replica(1, true), replica(2, second_is_in_sync)];
+    let [log_start_offset, high_watermark, size_bytes] = if leader_id > 0 { [2, 9, 100] } else { [-1; 3] };
+    v1::PartitionStatus {
+        topic_partition: Some(v1::TopicPartition {
+            topic: "t".to_owned(),
+            partition: id,
+            ..Default::default()
+        }),
+        partition: Some(v1::Partition { id, leader_id, leader_epoch: 4, replicas }),
+        log_start_offset,
+        high_watermark,
+        size_bytes,
+        moving: None,
+    }
+}
+
+type Answer<T> = Result<Response<T>, Status>;
+
+/// Implements the service. The calls listed are those that `mqctl` does not make.
+macro_rules! service_without {
+    ($($name:ident($request:ident) -> $response:ident;)*) => {
+        #[tonic::async_trait]
+        impl ClusterService for Cluster {
+            async fn describe_cluster(
+                &self,
+                _: Request<v1::DescribeClusterRequest>,
+            ) -> Answer<v1::DescribeClusterResponse> {
+                if self.hangs { std::future::pending().await } else { Ok(Response::new(description())) }
+            }
+
+            async fn check_health(&self, _: Request<v1::CheckHealthRequest>) -> Answer<v1::CheckHealthResponse> {
+                let next = self.health.lock().expect("no panic while it is held").pop_front();
+                next.map(Response::new).ok_or_else(|| Status::internal("gone"))
+            }
+
+            async fn list_partitions(
+                &self,
+                _: Request<v1::ListPartitionsRequest>,
+            ) -> Answer<v1::ListPartitionsResponse> {
+                let partitions = vec![partition(0, 1, true), partition(1, 1, false), partition(2, 0, true)];
+                Ok(Response::new(v1::ListPartitionsResponse { partitions, ..Default::default() }))
+            }
+
+            $(async fn $name(&self, _: Request<v1::$request>) -> Answer<v1::$response> {
+                Err(Status::unimplemented("not in this test"))
+            })*
+        }
+    };
+}
+
+service_without! {
+    explain(ExplainRequest) -> ExplainResponse;
+    move_partition(MovePartitionRequest) -> MovePartitionResponse;
+    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
+    drain_broker(DrainBrokerRequest) -> DrainBrokerResponse;
+    undrain_broker(UndrainBrokerRequest) -> UndrainBrokerResponse;
+    remove_broker(RemoveBrokerRequest) -> RemoveBrokerResponse;
+    rebalance(RebalanceRequest) -> RebalanceResponse;
+}
+
+const FINDINGS: &str = "SEVERITY  SUBJECT  CODE        MESSAGE\nerror     t/2      LEADERLESS  no leader\n";
+
+#[tokio::test]
+async fn the_cluster_is_printed_with_its_brokers() {
+    let mqctl = Cluster::default().start().await;
+    assert_eq!(
+        rows(&mqctl.ok("cluster info").await),
+        [
+            "cluster c",
+            "revision 7",
+            "features none",
+            "",
+            "BROKER STATE ENDPOINT",
+            "1 up b1:9650",
+            "2 down b2:9650"
+        ]
+    );
+    assert_eq!(
+        rows(&mqctl.ok("cluster brokers -o wide").await),
+        ["BROKER STATE ENDPOINT RACK VERSION", "1 up b1:9650 east 1.2.3", "2 down b2:9650 east 1.2.3"]
+    );
+    assert_eq!(mqctl.json("cluster info").await["cluster_id"], "c");
+}
+
+#[tokio::test]
+async fn partitions_are_chosen_by_what_is_wrong_with_them() {
+    let mqctl = Cluster::default().start().await;
+    let (good, lagging) = ("t 0 1 2 9 7 100 4 1,2 1,2", "t 1 1 2 9 7 100 4 1,2 1");
+    let leaderless = "t 2 none - - - - 4 1,2 1,2";
+    for (options, expected) in [
+        ("", vec![good, lagging, leaderless]),
+        ("--leaderless", vec![leaderless]),
+        ("--under-replicated", vec![lagging]),
+        ("--leaderless --under-replicated", vec![lagging, leaderless]),
+    ] {
+        assert_eq!(
+            rows(&mqctl.ok(&format!("partition list -o wide {options}")).await)[1..],
+            expected,
+            "{options}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_unhealthy_cluster_has_its_findings_printed_and_exit_code_10() {
+    let mqctl = Cluster::finding(&[None, Some(v1::Severity::Error)]).start().await;
+    assert_eq!(outcome(&mqctl.run("cluster health").await), (0, "healthy\n", ""));
+    assert_eq!(outcome(&mqctl.run("cluster health").await), (10, FINDINGS, ""));
+}
+
+#[tokio::test]
+async fn a_watch_prints_changes_only_and_outlives_the_broker() {
+    let mut watch = Cluster::finding(&[None, None]).start().await.start("cluster health -w");
+    let printed = watch.printed_until("NO_ANSWER").await;
+    assert_eq!(rows(&printed), ["healthy", "SEVERITY SUBJECT CODE MESSAGE", "error cluster NO_ANSWER"]);
+    watch.interrupt().await;
+    assert_eq!(watch.finish().await.status.code(), Some(10));
+}
+
+#[tokio::test]
+async fn a_command_that_waits_says_what_is_wrong_with_the_cluster() {
+    let cluster = Cluster { hangs: true, ..Cluster::finding(&[Some(v1::Severity::Error); 3]) };
+    cluster.start().await.start("cluster info").said_until("still waiting: t/2: no leader\n").await;
+}
+
+#[tokio::test]
+async fn a_healthcheck_passes_although_another_broker_is_down() {
+    let mqctl = Cluster::default().start().await;
+    assert_eq!(mqctl.says("healthcheck --timeout 1m").await, format!("{} answers", mqctl.endpoint));
+    let ran = mqctl.run("healthcheck --timeout 1m -q -o json").await;
+    assert_eq!(json_of(&ran), json!({ "answers": true, "endpoint": mqctl.endpoint, "error": null }));
+    assert_eq!(text(&ran.stderr), "");
+}
+
+#[tokio::test]
+async fn a_broker_that_hangs_is_given_up_after_the_time_asked_for() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback is there");
+    let mqctl = Mqctl { endpoint: silent.local_addr().expect("it is bound").to_string() };
+    let said = mqctl.fails(10, "healthcheck --timeout 50ms").await;
+    assert_eq!(said, format!("mqctl: no answer from {} within 0.05 s", mqctl.endpoint));
+    let ran = mqctl.run("cluster info -X connect.timeout.ms=60000 -X request.timeout.ms=50 -o json").await;
+    assert_eq!(json_of(&ran)["reason"], "TIMED_OUT", "{ran:?}");
+    assert!(text(&ran.stderr).contains("within 0.05 s"), "{ran:?}");
+}

@@ -1,0 +1,100 @@
+//! `mqctl consume` against a real broker: where it begins, what it follows, and how it ends.
+
+use crate::{
+    broker::{Broker, broker_after, refusing, scratch},
+    program::{outcome, text},
+};
+
+#[tokio::test]
+async fn a_trimmed_offset_is_refused_for_one_partition_and_moved_for_several() {
+    let (mqctl, _data) = broker_after(&[
+        "topic create t -p 2",
+        "produce t -p 0 a b c",
+        "produce t -p 1 x",
+        "topic trim t --to 1 -y",
+    ])
+    .await;
+    let said = mqctl.fails(1, "consume t -p 0 -o 0:end").await;
+    assert!(said.ends_with("(OFFSET_OUT_OF_RANGE)"), "{said}");
+    let moved = "t: not every partition has offset 0; reading from the nearest: partition 0 begins at 1, partition 1 \
+                 begins at 1\n";
+    for (range, printed, said) in [("0:end", "b\nc\n", moved), ("1:end", "b\nc\n", ""), ("-9:2", "b\n", "")] {
+        assert_eq!(
+            outcome(&mqctl.run(&format!("consume t -o {range}")).await),
+            (0, printed, said),
+            "{range}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn at_most_five_partitions_that_lack_an_offset_are_named() {
+    let (mqctl, _data) = broker_after(&["topic create t -p 7"]).await;
+    let said = mqctl.says("consume t -o 1:end").await;
+    assert!(said.ends_with("partition 4 ends at 0, and so on for 2 more"), "{said}");
+}
+
+#[tokio::test]
+async fn each_of_several_topics_is_read_to_its_own_end() {
+    let (mqctl, _data) = broker_after(&["topic create t u", "produce t a", "produce u x y"]).await;
+    let printed = mqctl.ok(r"consume t u -o start:end -f %t@%o=%v\n").await;
+    let mut lines: Vec<&str> = printed.lines().collect();
+    lines.sort_unstable();
+    assert_eq!(lines, ["t@0=a", "u@0=x", "u@1=y"]);
+}
+
+#[tokio::test]
+async fn a_copy_has_everything_and_times_are_told_apart() {
+    let (mqctl, _data) = broker_after(&["topic create t copy -p 3"]).await;
+    let input = concat!(
+        r#"{"partition":2,"timestamp_ms":1000000000123,"key":"k","value":null,"headers":[{"key":"a","value":"1"}]}"#,
+        "\n",
+        r#"{"partition":2,"timestamp_ms":1000000000124,"key_hex":"ff","value":"","headers":[]}"#,
+    );
+    assert!(mqctl.run_with_input("produce t -f json", input).await.status.success());
+    let original = mqctl.ok("consume t -o start:end -f json").await;
+    assert_eq!(original.lines().count(), 2, "{original}");
+    assert!(mqctl.run_with_input("produce copy -f json", &original).await.status.success());
+    let copy = mqctl.ok("consume copy -o start:end -f json").await;
+    assert_eq!(copy, original.replace("\"topic\":\"t\"", "\"topic\":\"copy\""));
+
+    let times = mqctl.ok(r"consume t -o @-1h:end -f %d\n%a\n").await;
+    let times: Vec<i64> = times.lines().map(|time| time.parse().expect("a number of ms")).collect();
+    assert_eq!((times.len(), times[0], times[2]), (4, 1_000_000_000_123, 1_000_000_000_124));
+    assert!(times[1] > 1_700_000_000_000 && times[3] >= times[1], "{times:?}");
+    // The records' own timestamps are from 2001, but they were appended now.
+    assert_eq!(mqctl.ok("consume t -o start:@2002-01-01").await, "");
+}
+
+#[tokio::test]
+async fn ctrl_c_is_a_failure_only_if_an_end_was_asked_for() {
+    let (mqctl, _data) = broker_after(&["topic create t", "produce t a"]).await;
+    for (line, code, said) in
+        [("consume t --follow", 0, ""), ("consume t -n 2", 1, "interrupted before the end\n")]
+    {
+        let mut consume = mqctl.start(line);
+        assert_eq!(consume.printed_until("\n").await, "a\n");
+        consume.interrupt().await;
+        assert_eq!(outcome(&consume.finish().await), (code, "", said), "{line}");
+    }
+}
+
+#[tokio::test]
+async fn a_consume_reports_an_outage_and_goes_on_where_it_was() {
+    let data = scratch();
+    let (broker, mqctl) = Broker::start(data.path(), "127.0.0.1:0").await;
+    mqctl.ok("topic create t").await;
+    mqctl.ok("produce t before").await;
+    let mut consume = mqctl.start("consume t -n 2");
+    assert_eq!(consume.printed_until("\n").await, "before\n");
+    broker.stop().await;
+    let port = refusing(&mqctl.endpoint);
+    let said = consume.said_until("\n").await;
+    assert!(said.ends_with("connection refused; is mqd running? Trying again.\n"), "{said}");
+
+    drop(port);
+    let _restarted = Broker::start(data.path(), &mqctl.endpoint).await;
+    assert_eq!(consume.said_until("\n").await, format!("{} answers again\n", mqctl.endpoint));
+    mqctl.ok("produce t after").await;
+    assert_eq!(text(&consume.finish().await.stdout), "after\n");
+}

@@ -1,0 +1,27 @@
+//! The tests of `mqctl`, in one program: each further one would cost the time to link it.
+
+// What the tests run, and what they run it against.
+mod broker;
+mod data_directory;
+#[path = "../../../mq-client/tests/peer/mod.rs"]
+mod peer;
+mod program;
+
+mod against_a_peer;
+mod bench;
+mod bench_reading;
+mod bench_sending;
+mod cluster;
+mod command_line;
+mod consume;
+mod endpoints;
+mod formats;
+mod json_shapes;
+mod log;
+mod log_repair;
+mod offset_range;
+mod produce;
+#[cfg(target_os = "linux")]
+mod terminal;
+mod times;
+mod topics;
