@@ -133,7 +133,9 @@ impl<D: Disk> Log<D> {
             position: self.active.position,
             is_empty: self.active.is_empty(),
             number: self.next_number,
-            terms_max: self.term_history.runs().len() + write.entries.len() + 1,
+            terms_max: self.term_history.runs().len()
+                + write.entries.chunk_by(|a, b| a.term == b.term).count()
+                + 1,
         };
         if let Some((start, _)) = &write.install {
             planner.roll(PrevEntry::of_start(start), None, Some(*start));

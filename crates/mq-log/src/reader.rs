@@ -309,7 +309,7 @@ impl<D: Disk> Reader<D> {
             for (time_ms, segments_before) in [(first_appended_at_ms, at), (last_appended_at_ms, at + 1)] {
                 match times.add_segment(None, time_ms) {
                     Some(time) if time < appended_at_ms => {
-                        (count, certain_ms) = (segments_before, Some(time))
+                        (count, certain_ms) = (segments_before, Some(time));
                     }
                     Some(_) => break 'search,
                     None => {}

@@ -430,3 +430,6 @@ impl SyncedIndexMessage {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

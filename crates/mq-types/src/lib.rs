@@ -24,6 +24,7 @@
 //! - **trim**: to delete the oldest entries of a log, in whole segments. The log then begins at a
 //!   [`persist::TrimPoint`].
 //! - **cut**: to discard the newest entries of a log, mostly because the leader has other entries at their indexes.
+//! - **dead** frame: a frame that was cut. It is still in its file, but no longer part of the log.
 //! - **compaction**: to delete records whose key has a newer value. Not built yet, but the batch format allows for it.
 //! - **log start**: the first offset that can still be read (Kafka's log start offset).
 //! - **high watermark**: the offset after the last committed record. Consumers read up to it.

@@ -6,7 +6,7 @@ use mq_types::persist::ReplicaWrite;
 use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};
 
-/// A write and its number within its quorum.
+/// A write and its number within its replica.
 #[derive(Debug)]
 pub struct QueuedWrite {
     /// The number of the write; that of the latest one if several were merged.

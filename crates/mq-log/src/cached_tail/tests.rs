@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 fn push(tail: &mut CachedTail<MemFile>, disk: &MemDisk, number: usize, bytes: u64) {
     let path = PathBuf::from(number.to_string());
     let file = disk.create(&path).expect("it is new");
-    tail.push(path, file, 0..bytes);
+    tail.push(path, file, 136..136 + bytes);
 }
 
 #[test]

@@ -295,7 +295,7 @@ impl<D: Disk> Inspection<'_, D> {
                 found.synced_indexes.get(&(state.quorum, state.replica, listed.number)).copied();
             let known = synced_index
                 .unwrap_or(Index(0))
-                .max(state.membership.conf_index)
+                .max(state.members_index())
                 .max(state.snapshot_index.unwrap_or(Index(0)));
             let expected = Expected {
                 owner: Some((state.quorum, state.replica)),

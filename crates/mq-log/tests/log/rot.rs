@@ -3,9 +3,7 @@
 //! Other tests cover flipped bits in frames (`src/walk/tests.rs`), in a whole data directory (`inspect.rs`) and in
 //! state files (`state_recovery.rs`).
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
 use mq_log::disk::Disk;
 use mq_log::inspect::{Item, Problem, inspect};
 use mq_log::{MemDisk, OpenedShard, Options, ReadError};

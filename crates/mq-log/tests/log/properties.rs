@@ -1,8 +1,6 @@
 //! Random writes, crashes and restarts, checked against the model.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
 use mq_log::disk::Crash;
 use mq_log::{MemDisk, ShardStore};
 use mq_types::persist::{ReplicaWrite, Snapshot, Trim, TrimPoint, Vote};

@@ -1,8 +1,7 @@
 //! The scrub: it reads everything that is durable, reports all corruption, and keeps to its rate.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
+use crate::sized_log::*;
 use mq_log::disk::{Disk, DiskFile};
 use mq_log::{CorruptRange, MemDisk, OsDisk, Reader, ScrubOptions, ScrubStep, Scrubber};
 use mq_types::persist::{NewReplica, ReplicaWrite, Trim, TrimPoint};
@@ -302,4 +301,14 @@ fn a_scan_reads_the_file_and_leaves_nothing_new_in_the_page_cache() {
     assert_eq!(scanned.read_at(10, 700_000).expect("it can be read"), bytes[10..700_010]);
     assert_eq!(scanned.read_at(1 << 19, 1 << 20).expect("it can be read"), bytes[1 << 19..]);
     assert!(!is_cached(), "what came from the disk was let go");
+}
+
+#[test]
+fn a_step_ends_when_it_has_read_its_bytes_or_found_sixty_four_ranges() {
+    let log = SizedLog::of(&[1_000; 70]);
+    assert_eq!(log.reader().scrub(None, 2_136).expect("it is sound").read_bytes, 2_136);
+    log.damage(&first_segment(), |bytes| bytes[500..].iter_mut().step_by(1_000).for_each(|byte| *byte ^= 1));
+    let first = log.reader().scrub(None, 1 << 20).expect("the disk answers");
+    let second = log.reader().scrub(first.next, 1 << 20).expect("the disk answers");
+    assert_eq!((first.bad.len(), second.bad.len()), (64, 6));
 }

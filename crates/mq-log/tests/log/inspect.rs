@@ -1,12 +1,11 @@
 //! Offline inspection: a sound directory has no findings, every flipped bit causes one, and nothing is written.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
+use crate::sized_log::*;
 use mq_log::disk::Disk;
 use mq_log::inspect::{Finding, Item, Problem, Summary, inspect};
 use mq_log::{MemDisk, OsDisk};
-use mq_types::persist::{ReplicaWrite, Snapshot, Trim};
+use mq_types::persist::{ReplicaWrite, Snapshot, Trim, TrimPoint};
 use mq_types::{Index, Offset, Position};
 use std::path::Path;
 
@@ -190,4 +189,67 @@ fn missing_files_and_bad_state_are_findings() {
         disk.unlink(copy).expect("it exists");
     }
     assert_eq!(findings(&look(&disk, Path::new("")).1)[0].problem, Problem::StateMissing);
+}
+
+#[test]
+fn the_summary_counts_headers_and_frames_and_a_missing_index_is_no_finding() {
+    let log = SizedLog::four_segments();
+    log.remove(&first_index_file());
+    log.disk.create_dir(&partition_dir().join("notes")).expect("it is new");
+    let expected = Summary { segments: 4, entries: 12, records: 12, bytes: 12_688, findings: 0 };
+    assert_eq!(look(&log.disk, Path::new("")).0, expected);
+    assert_eq!(look(&log.disk, &partition_dir()).0, expected);
+}
+
+#[test]
+fn a_log_that_ends_between_two_frames_before_its_synced_index_is_a_finding() {
+    let mut log = SizedLog::of(&[1_000; 3]);
+    log.store.idle().expect("nothing fails");
+    log.damage(&first_segment(), |bytes| bytes.truncate(3_136));
+    assert_eq!(log.problems(""), []);
+    log.damage(&first_segment(), |bytes| bytes.truncate(2_136));
+    assert_eq!(log.problems(""), [(2_136, Problem::EndsEarly { known: Index(4) })]);
+}
+
+#[test]
+fn members_that_are_ahead_of_the_log_after_an_install_snapshot_are_no_finding() {
+    let mut log = SizedLog::empty();
+    let start = TrimPoint { prev_index: Index(10), ..TrimPoint::INITIAL };
+    log.change(|write| write.install = Some((start, membership(20, &[1, 2]))));
+    assert_eq!(log.problems(""), []);
+}
+
+#[test]
+fn a_sealed_segment_without_its_last_frame_is_a_finding_with_and_without_the_state() {
+    let log = SizedLog::four_segments();
+    log.damage(&first_segment(), |bytes| bytes.truncate(2_136));
+    for path in [Path::new(""), &partition_dir()] {
+        assert_eq!(log.problems(path), [(2_136, Problem::NotAFrame), (0, Problem::BrokenChain)]);
+    }
+}
+
+#[test]
+fn frames_and_segments_that_a_cut_has_replaced_are_not_inspected() {
+    for (index, segments, entries) in [(12, 5, 11), (11, 4, 10)] {
+        let mut log = SizedLog::four_segments();
+        log.cut(index);
+        // A crash may leave the file of a replaced segment behind.
+        drop(log.disk.create(&segment(11, 4)));
+        for path in [Path::new(""), &partition_dir()] {
+            let (summary, _) = look(&log.disk, path);
+            assert_eq!((summary.segments, summary.entries, summary.findings), (segments, entries, 0));
+        }
+    }
+}
+
+#[test]
+fn a_torn_state_file_is_listed_and_a_missing_state_directory_is_a_finding() {
+    let log = SizedLog::empty();
+    let file = state_copies()[0];
+    assert!(matches!(log.items("")[..], [Item::Replica { .. }, Item::Segment { .. }]));
+    let position = Position(log.len_bytes(file));
+    log.damage(file, |bytes| bytes.extend([0xAB; 10]));
+    assert_eq!(log.items("")[0], Item::Torn { file: file.to_owned(), position, len_bytes: 10 });
+    log.disk.rename(Path::new("state"), Path::new("elsewhere")).expect("it exists");
+    assert_eq!(log.problems(""), [(0, Problem::StateMissing)]);
 }

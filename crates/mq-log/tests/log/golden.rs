@@ -1,9 +1,7 @@
 //! Pins the bytes of every file format. A failure here means that a format has changed, which needs a new version
 //! number and a reader for the old one.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
 use mq_log::MemDisk;
 use mq_types::persist::{ReplicaWrite, Snapshot};
 use mq_types::{Index, Offset};

@@ -1,8 +1,6 @@
 //! What the store still does on a full disk, and what it catches up on when there is space again.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
 use mq_log::disk::{Crash, Fault};
 use mq_log::{MemDisk, ShardStore, deletion};
 use mq_types::persist::{NewReplica, ReplicaWrite, TrimPoint};

@@ -1,12 +1,11 @@
 //! What a reader returns and refuses, and that it can read while the writer writes.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
+use crate::sized_log::*;
 use mq_log::disk::Disk;
-use mq_log::{MemDisk, OsDisk, ReadError, ShardStore};
+use mq_log::{CorruptRange, MemDisk, OsDisk, ReadError, ShardStore};
 use mq_types::persist::{ReplicaWrite, Trim};
-use mq_types::{Index, Offset, Position, Term};
+use mq_types::{Body, Index, Offset, Position, Term};
 use std::path::Path;
 
 /// The number of rounds that fill a log.
@@ -286,4 +285,37 @@ fn a_reader_reads_while_the_writer_appends_and_trims() {
     assert!(from > first_end.min(Offset(1)));
     let end = model.next_offset();
     assert_eq!(read_batches(&reader, from, end).expect("it is sound"), batches_of(&model, from, end));
+}
+
+#[test]
+fn a_reader_names_its_replica() {
+    let reader = SizedLog::empty().reader();
+    assert_eq!((reader.quorum(), reader.replica()), (PARTITION, replica(1)));
+}
+
+#[test]
+fn a_corrupt_range_says_which_offsets_cannot_be_read() {
+    for (end, text) in [
+        (7, "an entry without records, before offset 7"),
+        (8, "offset 7 cannot be read from it"),
+        (10, "offsets 7 to 9 cannot be read from it"),
+    ] {
+        let range = CorruptRange {
+            file: "a.seg".into(),
+            position: Position(136),
+            offset: Offset(7),
+            end_offset: Offset(end),
+        };
+        assert_eq!(range.to_string(), format!("a.seg is damaged at byte 136: {text}"));
+    }
+}
+
+#[test]
+fn after_a_bad_frame_a_command_is_found_only_up_to_sixty_four_kibibytes() {
+    for (bytes, is_found) in [(65_536, true), (65_537, false)] {
+        let mut log = SizedLog::of(&[1_000]);
+        log.append_body(Body::Command(vec![7; bytes].into()));
+        log.damage_frame(2);
+        assert_eq!(log.reader().entries(Index(3), Index(4), 1).is_ok(), is_found, "{bytes}");
+    }
 }

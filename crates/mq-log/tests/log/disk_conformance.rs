@@ -1,9 +1,10 @@
 //! A conformance suite for `Disk`, run against every disk, and tests of the faults that only the in-memory disk can
 //! inject.
 
-use mq_log::disk::{ChangedPart, Crash, Disk, DiskFile, Fault};
+use mq_log::disk::{ChangedPart, Crash, Disk, DiskFile, Fault, MemFile};
 use mq_log::{MemDisk, OsDisk};
 use std::io::{ErrorKind, IoSlice};
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 
 fn path(text: &str) -> &Path {
@@ -325,4 +326,140 @@ fn a_flipped_bit_is_in_every_version_that_a_crash_may_leave() {
     assert!(left.iter().all(|bytes| bytes[20] & 1 == 1 && bytes[599] == 0x80));
     assert_eq!(disk.bytes(path("file")).expect("it exists"), read(&disk, "file"));
     assert_eq!(disk.names(path("")).expect("it exists"), ["file"]);
+}
+
+/// A disk with one durable file of these bytes.
+fn with_file(bytes: &[u8]) -> (MemDisk, MemFile) {
+    let disk = MemDisk::new();
+    let file = disk.create(path("file")).expect("it is new");
+    write(&file, 0, bytes);
+    disk.sync_all().expect("nothing fails");
+    (disk, file)
+}
+
+#[test]
+fn a_failed_write_ends_at_any_border_of_a_block_or_is_done_as_a_whole() {
+    let (disk, file) = with_file(b"");
+    let mut lengths = std::collections::BTreeSet::new();
+    for _ in 0..1_103 {
+        disk.plan_fault(disk.operations(), Fault::Io);
+        file.write_at(100, &mut [IoSlice::new(&[7; 1_102])]).expect_err("it was planned");
+        lengths.insert(file.len_bytes().expect("it is open"));
+        file.set_len(0).expect("nothing fails");
+    }
+    assert_eq!(Vec::from_iter(lengths), [0, 512, 1_024, 1_202]);
+}
+
+#[test]
+fn forgotten_faults_do_not_happen() {
+    let (disk, file) = with_file(b"");
+    disk.plan_fault(disk.operations(), Fault::Io);
+    disk.plan_read_error(disk.reads());
+    disk.forget_faults();
+    write(&file, 0, b"fine");
+    assert_eq!(read(&disk, "file"), b"fine");
+}
+
+#[test]
+fn an_unsynced_change_names_its_operation_and_each_block_that_it_touches() {
+    let (disk, file) = with_file(&[1; 1_024]);
+    write(&file, 500, &[2; 20]);
+    file.set_len(1_000).expect("nothing fails");
+    let changes: Vec<_> = disk.unsynced().into_iter().map(|change| (change.operation, change.part)).collect();
+    assert_eq!(
+        changes,
+        [
+            (3, ChangedPart::Block(0)),
+            (3, ChangedPart::Block(1)),
+            (4, ChangedPart::Block(1)),
+            (4, ChangedPart::Length)
+        ]
+    );
+}
+
+#[test]
+fn bytes_that_a_crash_has_lost_do_not_come_back_when_the_file_grows() {
+    let (disk, file) = with_file(&[1; 3]);
+    write(&file, 0, &[3; 6]);
+    disk.flip_bit(path("file"), 0).expect("it exists");
+    let disk = disk.crash_keeping([]);
+    disk.open(path("file")).expect("it exists").set_len(6).expect("nothing fails");
+    assert_eq!(read(&disk, "file"), [0, 1, 1, 0, 0, 0]);
+}
+
+#[test]
+fn a_directory_has_one_name_after_a_crash_in_its_rename() {
+    let disk = MemDisk::new();
+    disk.create_dir(path("b")).expect("it is new");
+    disk.sync_all().expect("nothing fails");
+    disk.rename(path("b"), path("a")).expect("it exists");
+    assert_eq!(names(&disk.crash_keeping(&disk.unsynced()[..1]), ""), ["a"]);
+}
+
+#[test]
+fn the_real_disk_allocates_blocks_and_takes_none_for_more_than_it_has() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it can be made");
+    let file = OsDisk::new(directory.path()).create(path("file")).expect("it is new");
+    let blocks = || directory.path().join("file").metadata().expect("it exists").blocks();
+    let before = blocks();
+    assert_eq!(file.allocate(1 << 62).expect_err("no disk has that").kind(), ErrorKind::StorageFull);
+    assert_eq!(blocks(), before);
+    file.allocate(1 << 20).expect("there is room");
+    assert!(blocks() >= 2_048, "{} blocks of 512 bytes", blocks());
+}
+
+#[test]
+fn the_real_disk_reports_a_sync_that_is_impossible() {
+    let device = OsDisk::read_only("/dev").open(path("null")).expect("Linux has it");
+    assert_eq!(device.sync_data().expect_err("it stores nothing").kind(), ErrorKind::InvalidInput);
+    assert_eq!(
+        OsDisk::new("/proc/missing").sync_all().expect_err("it has no root").kind(),
+        ErrorKind::NotFound
+    );
+}
+
+#[test]
+fn an_unknown_file_system_is_not_trusted_to_sync_everything_at_once() {
+    assert!(!OsDisk::read_only("/proc").can_sync_all());
+}
+
+#[test]
+fn a_scan_returns_the_same_bytes_from_the_page_cache_and_from_the_disk() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it can be made");
+    let disk = OsDisk::new(directory.path());
+    let bytes: Vec<u8> = (1..=251).cycle().take(20_000).collect();
+    let file = disk.create(path("file")).expect("it is new");
+    (0..).step_by(4_096).zip(bytes.chunks(4_096)).for_each(|(position, page)| write(&file, position, page));
+    file.sync_data().expect("nothing fails");
+    let scan = disk.open_for_scan(path("file")).expect("it exists");
+    for cached_bytes in [20_000, 8_192, 0] {
+        file.drop_cached(cached_bytes..1 << 20).expect("it is open");
+        assert!(scan.read_at(10, usize::MAX).expect("it can be read") == bytes[10..], "{cached_bytes}");
+    }
+}
+
+#[test]
+fn a_tool_gives_what_it_creates_to_the_owner_of_the_directory() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it can be made");
+    // Only root can give the directory away. Other users test the case that they own it themselves.
+    drop(chown(directory.path(), Some(4_321), Some(4_322)));
+    let disk = OsDisk::for_tool(directory.path()).expect("it exists").for_writer();
+    disk.create_dir(path("dir")).expect("it is new");
+    disk.create(path("dir/file")).expect("it is new");
+    let owner = |name| {
+        let found = directory.path().join(name).metadata().expect("it exists");
+        (found.uid(), found.gid())
+    };
+    assert_eq!([owner("dir"), owner("dir/file")], [owner(""); 2]);
+}
+
+#[test]
+fn dropped_files_do_not_count_towards_the_limit_of_open_files() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it can be made");
+    let disk = OsDisk::with_open_files_max(directory.path(), 2);
+    let _kept = disk.create(path("kept")).expect("it is new");
+    for name in ["a", "b", "c"] {
+        disk.create(path(name)).expect("it is new");
+    }
+    assert_eq!(open_below(directory.path()), 1);
 }

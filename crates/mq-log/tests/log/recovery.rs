@@ -1,8 +1,6 @@
 //! Recovery after a crash or disk failure: torn ends are cut off, and corruption is never mistaken for a torn end.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
 use mq_log::disk::{Crash, Disk, Fault};
 use mq_log::{MemDisk, OpenError};
 use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth, ReplicaWrite, Snapshot, TrimPoint};

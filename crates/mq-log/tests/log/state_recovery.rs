@@ -1,8 +1,7 @@
 //! Recovery with damaged state files: one good copy is enough, and damage in both copies is never ignored.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
+use crate::sized_log::*;
 use mq_log::disk::Disk;
 use mq_log::{MemDisk, OpenError};
 use mq_types::persist::ReplicaWrite;
@@ -89,11 +88,12 @@ fn replicas_without_any_state_are_never_taken_for_an_empty_directory() {
 }
 
 /// Replaces both copies of the state file with a single block that has a valid checksum.
-fn forge_state(disk: &MemDisk, payload: &[u8]) {
+fn forge_state(disk: &MemDisk, version: u8, payload: &[u8]) {
     for path in state_files(disk) {
         let name = path.file_stem().and_then(|name| name.to_str()).expect("it has a name");
         let generation: u64 = name.parse().expect("it begins with its generation");
         let mut header = *b"mqst\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+        header[4] = version;
         header[8..12].copy_from_slice(&(payload.len() as u32).to_le_bytes());
         let shard = 0_u16.to_le_bytes();
         let covered = [&shard[..], &generation.to_le_bytes(), &header[..12], &header[16..], payload].concat();
@@ -109,7 +109,7 @@ fn a_set_of_zero_state_files_is_refused() {
     several_blocks(&disk);
     let disk = crash_process(&disk);
     // StateFileSet { shards: 0, set: 99 }
-    forge_state(&disk, &[0x0a, 2, 0x10, 99]);
+    forge_state(&disk, 1, &[0x0a, 2, 0x10, 99]);
     let refused = mq_log::open(disk.clone(), small_options(1, 9));
     assert!(matches!(refused, Err(OpenError::StateMissing { replicas: 1, .. })), "{refused:?}");
     assert!(!partition_files(&disk, ".seg").is_empty());
@@ -128,9 +128,53 @@ fn two_replicas_of_a_quorum_are_refused_by_their_names() {
     for replica in [7, 8] {
         payload.extend([0x12, 15, 8, 0x80, 8, 0x10, replica, 0x42, 0, 0x4a, 0, 0x52, 4, 8, 1, 0x10, 1]);
     }
-    forge_state(&disk, &payload);
+    forge_state(&disk, 1, &payload);
     let before = state_files(&disk);
     let refused = mq_log::open(disk.clone(), small_options(1, 9));
     assert!(matches!(refused, Err(OpenError::TwoReplicas { quorum: PARTITION, .. })), "{refused:?}");
     assert_eq!(state_files(&disk), before);
+}
+
+#[test]
+fn a_state_file_of_a_newer_format_is_refused_with_its_version() {
+    let disk = SizedLog::empty().disk;
+    forge_state(&disk, 2, &[]);
+    let refused = mq_log::open(disk, defaults());
+    assert!(matches!(refused, Err(OpenError::NewerFormat { version: 2, known: 1, .. })), "{refused:?}");
+}
+
+#[test]
+fn a_bad_block_that_was_never_synced_is_a_torn_end_even_before_a_good_one() {
+    let mut log = SizedLog::empty();
+    let position = log.len_bytes(state_copies()[0]);
+    for _ in 0..2 {
+        log.append(2, &[1_000]);
+        log.store.idle().expect("nothing fails");
+    }
+    log.damage_state(position);
+    recover(&log.disk, &log.model);
+}
+
+#[test]
+fn other_files_beside_the_state_files_are_left_alone() {
+    let mut log = SizedLog::empty();
+    for name in ["state/0/01.a", "state/0/1.bak"] {
+        log.disk.create(Path::new(name)).expect("it is new");
+    }
+    log.restart();
+    assert_eq!(log.disk.names(Path::new("state/0")).expect("it exists"), ["01.a", "1.bak", "2.a", "2.b"]);
+}
+
+#[test]
+fn the_state_files_of_all_shards_are_read_and_needed() {
+    let disk = MemDisk::new();
+    for (number, mut shard) in (0..).zip(open(&disk, small_options(2, 1))) {
+        assert_eq!(shard.store.shard().0, number);
+        shard.store.persist_round(vec![creation(1024 + u64::from(number))]).expect("nothing fails");
+    }
+    let (_, found) = reopen(&disk.fork(), 2);
+    assert_eq!(found.iter().map(|replica| replica.quorum.0).collect::<Vec<_>>(), [1024, 1025]);
+    disk.rename(Path::new("state/1"), Path::new("elsewhere")).expect("it exists");
+    let refused = mq_log::open(disk, small_options(2, 2));
+    assert!(matches!(refused, Err(OpenError::StateMissing { replicas: 2, .. })), "{refused:?}");
 }

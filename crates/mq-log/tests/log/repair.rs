@@ -1,14 +1,13 @@
 //! Offline repair. A plan changes nothing and reports the loss, applying it keeps everything else, and a crash at any
 //! point leaves the directory either as it was or repaired.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
+use crate::sized_log::*;
 use mq_log::disk::{Crash, Disk, Fault};
 use mq_log::repair::{self, Cut, Plan, Refusal, RepairAction, RepairError, StateVerdict};
 use mq_log::{MemDisk, ShardStore};
 use mq_types::persist::{LostReason, NewReplica, ReplicaHealth, ReplicaWrite, Snapshot, TrimPoint};
-use mq_types::{Index, Offset, Position, QuorumId, Term};
+use mq_types::{Body, Index, Offset, Position, QuorumId, Term};
 use std::path::{Path, PathBuf};
 
 fn plan(disk: &MemDisk) -> Plan {
@@ -506,4 +505,112 @@ fn a_crash_at_any_operation_of_a_state_repair_leaves_it_undone_or_complete() {
     let (models, blocks) = several_records(&disk);
     damage_block(&disk, blocks[1]);
     crash_everywhere(&disk, &models[1]);
+}
+
+#[test]
+fn the_state_record_alone_proves_entries_terms_and_numbers_of_missing_segments() {
+    let mut log = SizedLog::four_segments();
+    for file in [segment(5, 2), segment(8, 3), segment(11, 4)] {
+        log.remove(&file);
+        log.remove(&file.with_extension("idx"));
+    }
+    let plan = plan(&log.disk);
+    let loss = cut_of(&plan).loss;
+    assert_eq!(
+        (loss.last_index, loss.synced, loss.end_offset, loss.term),
+        (Index(10), Index(10), Offset(9), Term(4))
+    );
+    assert_eq!(log.versions(), [4]);
+    apply(&log.disk, &plan);
+    assert_eq!(log.versions(), [5]);
+    assert_eq!(partition_files(&log.disk, ".seg"), [segment(2, 1), segment(5, 5)]);
+    assert_eq!(log.restart().vote.term, Term(4));
+}
+
+#[test]
+fn a_cut_keeps_the_vote_and_does_not_count_frames_that_were_replaced_before() {
+    let mut log = SizedLog::of(&[1_000; 6]);
+    log.change(|write| write.vote = Some(vote(9)));
+    log.cut(4);
+    log.remove(&segment(4, 2));
+    let plan = plan(&log.disk);
+    assert_eq!((cut_of(&plan).last_index, cut_of(&plan).lost_entries()), (Index(3), 1));
+    apply(&log.disk, &plan);
+    assert_eq!(log.restart().vote, vote(9));
+}
+
+#[test]
+fn a_cut_drops_a_snapshot_only_if_it_cuts_off_its_index() {
+    for (index, is_dropped) in [(3, false), (4, false), (5, true)] {
+        let mut log = SizedLog::four_segments();
+        log.change(snapshot_at(index, "image"));
+        log.remove(&segment(5, 2));
+        let plan = plan(&log.disk);
+        assert_eq!(cut_of(&plan).drops_snapshot, is_dropped, "index {index}");
+        assert_eq!(apply(&log.disk, &plan), [ReplicaHealth::Sound]);
+        let disk = log.disk.crash_keeping([]);
+        assert!(
+            names(&disk, &quarantine()).contains(&"00000000000000000008-3.seg".to_owned()),
+            "it is durable"
+        );
+        assert_eq!(reopen(&disk, 2).1[0].snapshot.is_none(), is_dropped, "index {index}");
+    }
+}
+
+/// Leaves a hole in the state file after all records so far, followed by a record of quorum 2000. Returns the verdicts.
+fn verdicts_after_a_hole(log: &mut SizedLog) -> Vec<StateVerdict> {
+    let position = log.len_bytes(state_copies()[0]);
+    let accept = ReplicaWrite { create: None, accept: true, ..creation(2000) };
+    for write in [creation(2000), accept] {
+        log.store.persist_round(vec![write]).expect("nothing fails");
+    }
+    log.damage_state(position);
+    plan(&log.disk).state.expect("it is bad").verdicts.iter().map(|verdict| verdict.2).collect()
+}
+
+#[test]
+fn a_record_before_a_hole_is_not_confirmed_if_the_log_has_newer_members() {
+    let confirmed = StateVerdict::Confirmed { term: Term(3) };
+    for (recorded, verdict) in [(2, StateVerdict::Lost), (3, confirmed)] {
+        let mut log = SizedLog::of(&[1_000]);
+        log.append_body(Body::Membership("members".into()));
+        log.append(2, &[1_000]);
+        log.change(|write| (write.commit, write.membership) = (Index(3), Some(membership(recorded, &[1]))));
+        log.vote();
+        assert_eq!(verdicts_after_a_hole(&mut log), [verdict, StateVerdict::Current]);
+        apply(&log.disk, &plan(&log.disk));
+        assert_eq!(log.versions(), [4, 2], "only the record that has changed gets a new version");
+    }
+}
+
+#[test]
+fn a_record_before_a_hole_is_not_confirmed_if_the_replica_is_corrupt_or_was_not_accepted() {
+    let mut log = SizedLog::of(&[1_000; 2]);
+    log.damage_frame(3);
+    log.store.persist_round(vec![creation(1025)]).expect("nothing fails");
+    assert_eq!(
+        verdicts_after_a_hole(&mut log),
+        [StateVerdict::Lost, StateVerdict::Lost, StateVerdict::Current]
+    );
+}
+
+#[test]
+fn a_record_before_a_hole_without_a_directory_counts_as_deleted() {
+    let mut log = SizedLog::empty();
+    log.remove_directory();
+    assert_eq!(verdicts_after_a_hole(&mut log), [StateVerdict::Current]);
+}
+
+#[test]
+fn a_quarantined_directory_does_not_replace_earlier_ones_of_its_name() {
+    let mut log = SizedLog::empty();
+    for directory in ["quorums/7-7", "quarantine", "quarantine/7-7", "quarantine/7-7.2"] {
+        log.disk.create_dir(Path::new(directory)).expect("it is new");
+    }
+    assert_eq!(verdicts_after_a_hole(&mut log)[2], StateVerdict::Quarantined);
+    apply(&log.disk, &plan(&log.disk));
+    assert_eq!(
+        names(&log.disk, Path::new("quarantine")),
+        ["7-7", "7-7.2", "7-7.3", "state-0-1.a", "state-0-1.b"]
+    );
 }

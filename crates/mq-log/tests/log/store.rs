@@ -1,9 +1,7 @@
 //! What a store guarantees its writer: the cost of a round, the effects of full and failing disks, and what is kept,
 //! trimmed and deleted.
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
 use mq_log::disk::{Crash, Disk, DiskFile, Fault};
 use mq_log::{MemDisk, Options, OsDisk, PersistError, ReadError, ShardStore, deletion};
 use mq_types::persist::{NewReplica, ReplicaHealth, ReplicaWrite, Snapshot, Trim, TrimPoint};

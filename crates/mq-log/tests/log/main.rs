@@ -1,0 +1,26 @@
+//! The tests of the public interface, in one binary. Crashes at every point are in `tests/crash`.
+
+mod damage;
+#[path = "../fixture/mod.rs"]
+mod fixture;
+mod sized_log;
+mod watched_disk;
+
+mod disk_conformance;
+mod disk_errors;
+mod forgeries;
+mod full_disk;
+mod golden;
+mod inspect;
+mod log_end;
+mod properties;
+mod read_cost;
+mod reader;
+mod recovery;
+mod repair;
+mod rot;
+mod scrub;
+mod state_recovery;
+mod store;
+mod write_cost;
+mod writes;
