@@ -41,7 +41,7 @@ pub use metrics::Metrics;
 pub use mq_engine::{PartitionView, api, controller};
 pub use mq_log::ScrubOptions;
 pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError};
-pub use produce::AcceptedBatch;
+pub use produce::QueuedBatch;
 pub use session::{BrokerSession, Principal, Session};
 pub use unsent_records::FetchedRecords;
 

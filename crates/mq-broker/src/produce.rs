@@ -20,16 +20,16 @@ use tokio::time::{Instant, timeout_at};
 /// The longest time until a batch must be acknowledged.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A batch that was handed to its shard. [`AcceptedBatch::outcome`] waits for the acknowledgement.
+/// A batch that was handed to its shard. [`QueuedBatch::outcome`] waits for the acknowledgement.
 #[must_use = "the outcome says whether the records were appended"]
-pub struct AcceptedBatch {
+pub struct QueuedBatch {
     outcome: oneshot::Receiver<api::Outcome>,
     deadline: Instant,
     session: Session,
     metrics: Arc<Metrics>,
 }
 
-impl AcceptedBatch {
+impl QueuedBatch {
     /// Waits until the batch is acknowledged or has failed.
     ///
     /// # Errors
@@ -55,7 +55,7 @@ impl Inner {
         session: &Session,
         produce: Produce,
         when_full: WhenFull,
-    ) -> Result<AcceptedBatch, Error> {
+    ) -> Result<QueuedBatch, Error> {
         let deadline = Instant::now() + produce.timeout.min(TIMEOUT_MAX);
         self.check_running()?;
         let partition = routing::resolve(&self.images.current(), &produce.to)?;
@@ -83,7 +83,7 @@ impl Inner {
             expected_next_offset: produce.expected_next_offset,
         });
         let outcome = self.submit(partition.quorum, request, permits);
-        Ok(AcceptedBatch { outcome, deadline, session: session.clone(), metrics: Arc::clone(&self.metrics) })
+        Ok(QueuedBatch { outcome, deadline, session: session.clone(), metrics: Arc::clone(&self.metrics) })
     }
 
     /// Validates a batch, and compresses it as the topic's `compression.type` says. This runs on the client's task, so

@@ -7,7 +7,7 @@ use crate::broker::{Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
 use crate::broker::{ResolvedPartition, TopicPartition, WhenFull};
 use crate::health::{self, Finding};
 use crate::metrics::Metrics;
-use crate::produce::AcceptedBatch;
+use crate::produce::QueuedBatch;
 use crate::routing;
 use crate::unsent_records::FetchedRecords;
 use mq_engine::PartitionView;
@@ -114,7 +114,7 @@ impl BrokerSession {
     ///
     /// # Errors
     /// Nothing was appended, and nothing will be.
-    pub async fn produce(&self, produce: Produce, when_full: WhenFull) -> Result<AcceptedBatch, Error> {
+    pub async fn produce(&self, produce: Produce, when_full: WhenFull) -> Result<QueuedBatch, Error> {
         self.count_if_error(self.inner.produce(&self.session, produce, when_full).await)
     }
 

@@ -119,13 +119,13 @@ impl ClockGuard {
     }
 
     /// The latest plausible append time, in ms since the Unix epoch.
-    pub(crate) fn latest_time_ms(&self, now: Now) -> i64 {
+    pub(crate) fn plausible_time_ms_max(&self, now: Now) -> i64 {
         let expected_ms = self.note.map_or(now.wall_ms, |note| note.expected_ms);
         expected_ms.saturating_add(APPEND_TIME_AHEAD_MS_MAX)
     }
 
     /// The expected time, if the wall clock was set back and is not believed; `None` otherwise.
-    pub(crate) fn set_back_from_ms(&self) -> Option<i64> {
+    pub(crate) fn expected_wall_ms(&self) -> Option<i64> {
         self.note.filter(|note| note.ahead_ms() < 0).map(|note| note.expected_ms)
     }
 }

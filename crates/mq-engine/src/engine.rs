@@ -128,8 +128,8 @@ impl Engine {
         let options = Arc::clone(&self.options);
         let jump = self.clock.observe(now);
         let mut turn = Turn::new(now, options, Arc::clone(&self.image), self.admission);
-        turn.set_back_from_ms = self.clock.set_back_from_ms();
-        turn.latest_time_ms = self.clock.latest_time_ms(now);
+        turn.expected_wall_ms = self.clock.expected_wall_ms();
+        turn.plausible_time_ms_max = self.clock.plausible_time_ms_max(now);
         if !std::mem::replace(&mut self.is_started, true) {
             self.start(&mut turn);
         }

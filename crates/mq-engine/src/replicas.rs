@@ -129,9 +129,9 @@ impl Engine {
             if let Some(replica) = self.touch(partition.quorum) {
                 // The controller may have accepted a replica before it decided to remove it. The replica must still
                 // learn of that: the quorum may need its vote to elect the leader that removes it.
-                match partition.assignment.accepted_in(replica.id()) {
+                match partition.assignment.accepted_directory(replica.id()) {
                     None => {}
-                    Some(accepted_in) if accepted_in == directory => replica.accepted(),
+                    Some(accepted_directory) if accepted_directory == directory => replica.accepted(),
                     Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => replica.accepted(),
                     Some(_) => replica.mark_lost(LostReason::AcceptedElsewhere),
                 }
@@ -150,7 +150,7 @@ impl Engine {
         let Some(here) = self.touch(quorum) else {
             let TrimPoint { log_start, base_offset, .. } = TrimPoint::INITIAL;
             let machine = Machine::Partition(Box::new(Partition::new(log_start, base_offset)));
-            match own.accepted_in {
+            match own.accepted_directory {
                 None => {
                     let (start, membership) = start_and_membership(partition, own);
                     let create = NewReplica { start, membership, accepted: false, snapshot: None };

@@ -31,9 +31,9 @@ pub(crate) struct Turn {
     pub(crate) now: Now,
     /// If the wall clock was set back by more than a day: what it would show now if it had not been
     /// ([`crate::ClockNote::expected_ms`]).
-    pub(crate) set_back_from_ms: Option<i64>,
+    pub(crate) expected_wall_ms: Option<i64>,
     /// The latest plausible append time, in ms since the Unix epoch.
-    pub(crate) latest_time_ms: i64,
+    pub(crate) plausible_time_ms_max: i64,
     /// How the engine is set up.
     pub(crate) options: Arc<Options>,
     /// The cluster's metadata; empty until any has arrived.
@@ -52,11 +52,11 @@ impl Turn {
     pub(crate) fn new(now: Now, options: Arc<Options>, image: Arc<Image>, admission: Admission) -> Turn {
         let (effects, images, published) = (Vec::new(), Vec::new(), Vec::new());
         let (replies, last_effects) = (Vec::new(), Vec::new());
-        let (set_back_from_ms, latest_time_ms) = (None, i64::MAX);
+        let (expected_wall_ms, plausible_time_ms_max) = (None, i64::MAX);
         Turn {
             now,
-            set_back_from_ms,
-            latest_time_ms,
+            expected_wall_ms,
+            plausible_time_ms_max,
             options,
             image,
             admission,

@@ -21,7 +21,7 @@ pub(crate) struct Writes {
     /// after a restart, from its snapshot on.
     commit: Index,
     /// The latest plausible append time, in ms since the Unix epoch. A trim ignores later ones.
-    latest_time_ms: i64,
+    plausible_time_ms_max: i64,
     /// The next write, as far as it is known. Raft's part is added when it is issued.
     next: ReplicaWrite,
     /// Whether `next` must be issued at the end of this turn even if Raft has nothing to write.
@@ -76,7 +76,7 @@ impl Writes {
         Writes {
             last: WriteNumber(0),
             commit,
-            latest_time_ms: i64::MAX,
+            plausible_time_ms_max: i64::MAX,
             next: ReplicaWrite::new(quorum, replica),
             is_due: false,
             in_flight: VecDeque::new(),
@@ -102,8 +102,8 @@ impl Writes {
     }
 
     /// Sets the latest plausible append time, in ms since the Unix epoch. Every write carries it.
-    pub(crate) fn set_latest_time(&mut self, latest_time_ms: i64) {
-        self.latest_time_ms = latest_time_ms;
+    pub(crate) fn set_plausible_time_max(&mut self, plausible_time_ms_max: i64) {
+        self.plausible_time_ms_max = plausible_time_ms_max;
     }
 
     /// Turns the next write into the deletion of the replica. It carries nothing else: on a full disk earlier writes
@@ -199,7 +199,7 @@ impl Writes {
         self.is_due = false;
         self.last = WriteNumber(self.last.0 + 1);
         self.commit = self.next_commit(applied);
-        write.latest_time_ms = self.latest_time_ms;
+        write.plausible_time_ms_max = self.plausible_time_ms_max;
         if !write.delete {
             write.commit = self.commit;
         }

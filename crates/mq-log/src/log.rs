@@ -298,9 +298,9 @@ impl<D: Disk> Log<D> {
         Ok(bytes)
     }
 
-    /// Drops the segments that lie wholly below the new start, and returns them. Append times after `latest_time_ms`
+    /// Drops the segments that lie wholly below the new start, and returns them. Append times after `plausible_time_ms_max`
     /// are implausible and are ignored.
-    pub(crate) fn trim(&mut self, trim: Trim, latest_time_ms: i64) -> Vec<Arc<Segment<D::File>>> {
+    pub(crate) fn trim(&mut self, trim: Trim, plausible_time_ms_max: i64) -> Vec<Arc<Segment<D::File>>> {
         let is_below = |segment: &Segment<_>| match trim {
             Trim::Offset(offset) => segment.end.end_offset <= offset,
             Trim::Index(index) => segment.end.last_index <= index,
@@ -322,7 +322,8 @@ impl<D: Disk> Log<D> {
             [segment.end.first_appended_at_ms, segment.end.last_appended_at_ms].into_iter().flatten()
         });
         let times = dropped_ms.chain([self.start.prev_appended_at_ms, before_first.appended_at_ms]);
-        self.start.prev_appended_at_ms = times.filter(|time| *time <= latest_time_ms).max().unwrap_or(0);
+        self.start.prev_appended_at_ms =
+            times.filter(|time| *time <= plausible_time_ms_max).max().unwrap_or(0);
         self.start.base_offset = before_first.base_offset;
         let log_start = match trim {
             Trim::Offset(offset) => {

@@ -57,7 +57,7 @@ fn merge(earlier: &mut ReplicaWrite, later: ReplicaWrite) {
     earlier.snapshot = later.snapshot.or(earlier.snapshot.take());
     earlier.roll |= later.roll;
     earlier.trim = Trim::merge(earlier.trim, later.trim);
-    earlier.latest_time_ms = later.latest_time_ms;
+    earlier.plausible_time_ms_max = later.plausible_time_ms_max;
     earlier.segment_size_bytes_max = later.segment_size_bytes_max.or(earlier.segment_size_bytes_max);
     earlier.delete |= later.delete;
 }

@@ -91,7 +91,7 @@ impl<D: Disk> ShardStore<D> {
 
         let mut records = Vec::new();
         for write in &writes {
-            records.extend(self.next_record(write, &mut pending));
+            records.extend(self.next_state_record(write, &mut pending));
         }
         if mq_types::planted!("files_deleted_before_state_record") {
             pending.unlisted.drain(..).for_each(|(path, _)| drop(self.disk.unlink(&path)));
@@ -249,7 +249,7 @@ impl<D: Disk> ShardStore<D> {
 
     /// The replica's next state record; `None` if nothing in it changed. Everything that the record names is durable
     /// now.
-    fn next_record(
+    fn next_state_record(
         &mut self,
         write: &ReplicaWrite,
         pending: &mut PendingRound<D::File>,
@@ -265,7 +265,7 @@ impl<D: Disk> ShardStore<D> {
         let mut next = replica.state.clone();
         if let Some(log) = &mut replica.log {
             if let Some(trim) = write.trim {
-                pending.drop_segments(write, &log.trim(trim, write.latest_time_ms));
+                pending.drop_segments(write, &log.trim(trim, write.plausible_time_ms_max));
             }
             if log.start != next.start {
                 pending.changed.insert(write.quorum);
@@ -413,7 +413,7 @@ fn has_only_entries(write: &ReplicaWrite) -> bool {
         quorum: _,
         replica: _,
         entries: _,
-        latest_time_ms: _,
+        plausible_time_ms_max: _,
         commit: _,
         segment_size_bytes_max: _,
         create,

@@ -108,7 +108,7 @@ pub(crate) fn check_quorum(
             ReportedHealth::Damaged => has_flipped_bits(brokers, quorum, info.replica),
             ReportedHealth::Lost => false,
         };
-        if info.accepted_in != Some(directory) || !is_as_it_should {
+        if info.accepted_directory != Some(directory) || !is_as_it_should {
             return Err(format!("replica is not sound, or not accepted in directory {directory}: {info:?}"));
         }
         let known = history.membership(quorum, info.replica).ok_or("a replica has no stored membership")?;

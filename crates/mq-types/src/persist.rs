@@ -201,7 +201,7 @@ pub struct ReplicaWrite {
     pub trim: Option<Trim>,
     /// The upper limit of plausible append times, in ms since the Unix epoch. `trim` ignores later times, which come
     /// from a clock that was ahead, when it sets [`TrimPoint::prev_appended_at_ms`].
-    pub latest_time_ms: i64,
+    pub plausible_time_ms_max: i64,
     /// The size at which segments are full from now on, in bytes. Not durable: the engine sets it again after a
     /// restart.
     pub segment_size_bytes_max: Option<u64>,
@@ -226,7 +226,7 @@ impl ReplicaWrite {
             snapshot: None,
             roll: false,
             trim: None,
-            latest_time_ms: i64::MAX,
+            plausible_time_ms_max: i64::MAX,
             segment_size_bytes_max: None,
             delete: false,
         }
@@ -261,7 +261,7 @@ impl ReplicaWrite {
         self.health = next.health.or(self.health);
         self.snapshot = next.snapshot.or(self.snapshot.take());
         self.trim = Trim::merge(self.trim, next.trim);
-        self.latest_time_ms = next.latest_time_ms;
+        self.plausible_time_ms_max = next.plausible_time_ms_max;
         self.segment_size_bytes_max = next.segment_size_bytes_max.or(self.segment_size_bytes_max);
         Ok(())
     }

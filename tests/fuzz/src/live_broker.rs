@@ -134,7 +134,7 @@ fn options() -> Options {
 fn image() -> Arc<Image> {
     let replica = |replica| ReplicaInfo {
         replica,
-        accepted_in: Some(DIRECTORY),
+        accepted_directory: Some(DIRECTORY),
         begins_empty: false,
         health: ReportedHealth::Sound,
     };

@@ -18,7 +18,10 @@ async fn a_created_topic_is_served_at_once() {
     assert_eq!(client(&broker).image().topic("orders").map(|found| found.id), Some(topic.id));
     assert!(client(&broker).image_after(before).await.revision > before);
     let mut replicas = topic.partitions.iter().flat_map(|partition| &partition.assignment.replicas);
-    assert!(replicas.all(|replica| replica.accepted_in.is_some()), "the response is the topic as it is then");
+    assert!(
+        replicas.all(|replica| replica.accepted_directory.is_some()),
+        "the response is the topic as it is then"
+    );
     for number in 0..5 {
         assert!(
             client(&broker).view(resolved(&broker, "orders", number).quorum).expect("it is here").serving

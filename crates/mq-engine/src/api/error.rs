@@ -160,12 +160,12 @@ pub enum Error {
     },
     /// A produce request for several partitions has failed for some of them.
     #[error(
-        "{appended} of the request's partitions were appended, {failed} were not; the response says which"
+        "{appended} of the request's partitions were appended, {failed} have errors; the response says which"
     )]
     PartlyAppended {
         /// How many partitions were appended to.
         appended: usize,
-        /// How many partitions were not appended to.
+        /// How many partitions have an error, which may be that their outcome is unknown.
         failed: usize,
     },
     /// The broker has a bug.

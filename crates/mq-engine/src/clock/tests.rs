@@ -19,7 +19,7 @@ fn restarted() -> ClockGuard {
 #[test]
 fn a_clock_that_moves_by_more_than_a_day_is_not_believed() {
     let jump = |ahead_ms, went_forward| Some(ClockJump { ahead_ms, went_forward });
-    for (ahead_ms, jumped, believed_ms, set_back_from_ms) in [
+    for (ahead_ms, jumped, believed_ms, expected_wall_ms) in [
         (DAY_MS, None, Some(101 * DAY_MS), None),
         (-DAY_MS, None, Some(99 * DAY_MS), None),
         (DAY_MS + 1, jump(DAY_MS + 1, true), None, None),
@@ -28,7 +28,7 @@ fn a_clock_that_moves_by_more_than_a_day_is_not_believed() {
         let mut guard = restarted();
         assert_eq!(guard.observe(at(0, 0)), None);
         assert_eq!(guard.observe(at(0, ahead_ms)), jumped);
-        assert_eq!((guard.believed_ms(), guard.set_back_from_ms()), (believed_ms, set_back_from_ms));
+        assert_eq!((guard.believed_ms(), guard.expected_wall_ms()), (believed_ms, expected_wall_ms));
         assert_eq!(guard.observe(at(1, ahead_ms)), None, "a jump is reported once");
     }
 }

@@ -93,7 +93,7 @@ impl Image {
         cluster_id.clone_into(&mut self.cluster_id);
         let first_replica = first_replica.map(|(replica, directory)| ReplicaInfo {
             replica,
-            accepted_in: Some(directory),
+            accepted_directory: Some(directory),
             begins_empty: false,
             health: ReportedHealth::Sound,
         });
@@ -107,10 +107,11 @@ impl Image {
         self.register_broker(broker, info)?;
         let here = Some(info.directory);
         let own = self.controller_assignment.on(broker).copied();
-        if own.is_some_and(|own| own.accepted_in == here && own.health != ReportedHealth::Lost) {
+        if own.is_some_and(|own| own.accepted_directory == here && own.health != ReportedHealth::Lost) {
             return Ok(CommandOutput::Done);
         }
-        let new = ReplicaInfo { accepted_in: here, begins_empty: true, ..self.allocate_replica(broker) };
+        let new =
+            ReplicaInfo { accepted_directory: here, begins_empty: true, ..self.allocate_replica(broker) };
         match own {
             Some(own) => self.controller_assignment.replace(own.replica, new),
             None => self.controller_assignment.replicas.push(new),
@@ -255,12 +256,14 @@ impl Image {
         directory: DirectoryId,
     ) -> Result<CommandOutput, Rejection> {
         let info = self.replica_mut(quorum, replica)?;
-        match info.accepted_in {
+        match info.accepted_directory {
             // The broker repeats the command until the image shows that it was applied.
-            Some(accepted_in) if accepted_in == directory => Ok(CommandOutput::Done),
-            Some(accepted_in) => Err(Rejection::AcceptedElsewhere { replica, accepted_in, asked: directory }),
+            Some(accepted_directory) if accepted_directory == directory => Ok(CommandOutput::Done),
+            Some(accepted_directory) => {
+                Err(Rejection::AcceptedElsewhere { replica, accepted_directory, asked: directory })
+            }
             None => {
-                info.accepted_in = Some(directory);
+                info.accepted_directory = Some(directory);
                 Ok(CommandOutput::Done)
             }
         }
@@ -423,7 +426,7 @@ impl Image {
         let allocation = *next;
         *next = allocation.checked_add(1).expect("a broker gets fewer than 2^32 replicas in its life");
         let replica = ReplicaId::new(broker, allocation);
-        ReplicaInfo { replica, accepted_in: None, begins_empty: false, health: ReportedHealth::Sound }
+        ReplicaInfo { replica, accepted_directory: None, begins_empty: false, health: ReportedHealth::Sound }
     }
 
     fn live_topic_mut(&mut self, topic_id: TopicId) -> Result<&mut Topic, Rejection> {

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 pub struct Assignment {
     /// The assigned replicas, the preferred leader first.
     pub replicas: Vec<ReplicaInfo>,
-    /// The replicas that are being removed and may still be members. Their `accepted_in` is kept: the quorum may need
+    /// The replicas that are being removed and may still be members. Their `accepted_directory` is kept: the quorum may need
     /// the vote of such a replica to remove it, and the replica votes only once its broker knows that it was accepted.
     pub removing: Vec<ReplicaInfo>,
 }
@@ -24,7 +24,7 @@ pub struct ReplicaInfo {
     /// The replica's id, which contains the id of its broker.
     pub replica: ReplicaId,
     /// The data directory for which the controller has accepted the replica; `None`: not accepted yet.
-    pub accepted_in: Option<DirectoryId>,
+    pub accepted_directory: Option<DirectoryId>,
     /// Whether the replica begins empty, without members, if its broker creates it from this image. True for every
     /// replica that was added to an existing quorum, and for initial replicas that were not accepted yet when the
     /// assignment first changed.
@@ -68,9 +68,9 @@ impl Assignment {
 
     /// The data directory for which this replica was accepted, even if it is being removed; `None`: the replica is not
     /// accepted yet, or not listed.
-    pub(crate) fn accepted_in(&self, replica: ReplicaId) -> Option<DirectoryId> {
+    pub(crate) fn accepted_directory(&self, replica: ReplicaId) -> Option<DirectoryId> {
         let mut named = self.replicas.iter().chain(&self.removing);
-        named.find(|info| info.replica == replica).and_then(|info| info.accepted_in)
+        named.find(|info| info.replica == replica).and_then(|info| info.accepted_directory)
     }
 
     /// The quorum's replica on this broker, unless it is being removed.
@@ -82,7 +82,7 @@ impl Assignment {
     /// leader the members cannot be changed.
     pub(super) fn can_elect_leader(&self) -> bool {
         let initial = || self.replicas.iter().filter(|info| !info.begins_empty);
-        let accepted = initial().filter(|info| info.accepted_in.is_some()).count();
+        let accepted = initial().filter(|info| info.accepted_directory.is_some()).count();
         // If no initial replica is left, a majority was accepted before: otherwise none could have been replaced.
         accepted * 2 > initial().count() || initial().next().is_none()
     }
@@ -97,7 +97,7 @@ impl Assignment {
     fn let_unaccepted_begin_empty(&mut self) {
         self.replicas
             .iter_mut()
-            .filter(|info| info.accepted_in.is_none())
+            .filter(|info| info.accepted_directory.is_none())
             .for_each(|info| info.begins_empty = true);
     }
 

@@ -88,7 +88,7 @@ struct ReplicaWire {
     #[prost(uint64, tag = "1")]
     replica: u64,
     #[prost(bytes = "vec", optional, tag = "2")]
-    accepted_in: Option<Vec<u8>>,
+    accepted_directory: Option<Vec<u8>>,
     #[prost(bool, tag = "3")]
     begins_empty: bool,
     #[prost(uint32, tag = "4")]
@@ -168,7 +168,7 @@ impl PartitionWire {
     fn of(quorum: QuorumId, assignment: &Assignment) -> PartitionWire {
         let replica = |info: &ReplicaInfo| ReplicaWire {
             replica: info.replica.0,
-            accepted_in: info.accepted_in.map(|directory| directory.0.to_vec()),
+            accepted_directory: info.accepted_directory.map(|directory| directory.0.to_vec()),
             begins_empty: info.begins_empty,
             health: health_to_wire(info.health),
         };
@@ -230,9 +230,9 @@ impl TryFrom<ReplicaWire> for ReplicaInfo {
     type Error = DecodeError;
 
     fn try_from(wire: ReplicaWire) -> Result<ReplicaInfo, DecodeError> {
-        let accepted_in = wire.accepted_in.map(|bytes| directory_id(&bytes)).transpose()?;
+        let accepted_directory = wire.accepted_directory.map(|bytes| directory_id(&bytes)).transpose()?;
         let (replica, health) = (ReplicaId(wire.replica), health_from_wire(wire.health)?);
-        Ok(ReplicaInfo { replica, accepted_in, begins_empty: wire.begins_empty, health })
+        Ok(ReplicaInfo { replica, accepted_directory, begins_empty: wire.begins_empty, health })
     }
 }
 

@@ -134,12 +134,12 @@ pub enum Rejection {
     },
     /// The replica was accepted in another data directory. A replica with the same id elsewhere does not have what the
     /// accepted one has acknowledged.
-    #[error("replica {replica} was accepted in directory {accepted_in}, not {asked}")]
+    #[error("replica {replica} was accepted in directory {accepted_directory}, not {asked}")]
     AcceptedElsewhere {
         /// The replica.
         replica: ReplicaId,
         /// The data directory that holds the accepted replica.
-        accepted_in: DirectoryId,
+        accepted_directory: DirectoryId,
         /// The data directory in the command.
         asked: DirectoryId,
     },

@@ -92,7 +92,7 @@ impl Partition {
     /// time. Theirs are before it and so are implausible, and retention does not take them for old records. If the
     /// clock was wrong before it was set back, the time of this entry lies in the future, and retention ignores it.
     fn note_set_back(&mut self, builder: &mut EntryBuilder, turn: &Turn) {
-        let Some(set_back_from_ms) = turn.set_back_from_ms else {
+        let Some(expected_wall_ms) = turn.expected_wall_ms else {
             self.has_noted_set_back = false;
             return;
         };
@@ -100,7 +100,7 @@ impl Partition {
             && !mq_types::planted!("clock_set_back_not_noted")
         {
             let nothing_new = Control::SetLogStart { offset: self.log_start };
-            builder.push_at(set_back_from_ms, Body::Control(nothing_new.encode()));
+            builder.push_at(expected_wall_ms, Body::Control(nothing_new.encode()));
         }
     }
 

@@ -50,11 +50,11 @@ impl DesiredMembers {
         let Some(info) = self.assignment.get(replica) else { return true };
         let is_before = |old: &ReplicaInfo| old.replica.broker() == replica.broker();
         let has_predecessor = self.assignment.removing.iter().any(is_before);
-        info.health == ReportedHealth::Lost || (info.accepted_in.is_none() && has_predecessor)
+        info.health == ReportedHealth::Lost || (info.accepted_directory.is_none() && has_predecessor)
     }
 
     fn can_join(info: &ReplicaInfo) -> bool {
-        info.accepted_in.is_some() && info.health != ReportedHealth::Lost
+        info.accepted_directory.is_some() && info.health != ReportedHealth::Lost
     }
 }
 
@@ -117,27 +117,27 @@ impl MembershipContext<'_> {
 
 /// A membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Step {
+enum NextChange {
     /// Leave the joint configuration.
     LeaveJoint,
     /// Change to these members.
     Change(MembershipTarget),
 }
 
-impl Step {
+impl NextChange {
     /// The next change towards the desired members; `None`: there is nothing to change, or a change has to wait.
-    fn next(desired: &DesiredMembers, context: &MembershipContext<'_>) -> Option<Step> {
+    fn next(desired: &DesiredMembers, context: &MembershipContext<'_>) -> Option<NextChange> {
         if !context.current.voters_outgoing.is_empty() {
-            return Some(Step::LeaveJoint);
+            return Some(NextChange::LeaveJoint);
         }
-        next_target(desired, context).map(Step::Change)
+        next_target(desired, context).map(NextChange::Change)
     }
 
     /// Whether the replica votes after this change.
     fn keeps_vote(&self, replica: ReplicaId, current: &Membership) -> bool {
         match self {
-            Step::LeaveJoint => current.voters.contains(&replica),
-            Step::Change(target) => target.voters.contains(&replica),
+            NextChange::LeaveJoint => current.voters.contains(&replica),
+            NextChange::Change(target) => target.voters.contains(&replica),
         }
     }
 
@@ -259,7 +259,7 @@ impl Replica {
             ticks_since_desired_changed: self.ticks_since_desired_changed,
             added_again: &added_again,
         };
-        if let Some(step) = Step::next(&self.desired, &context) {
+        if let Some(step) = NextChange::next(&self.desired, &context) {
             let handoff_step = match step.keeps_vote(self.replica, context.current) {
                 true => HandoffStep::Proceed,
                 false => self.handoff.next(step.transfer_candidate(&self.desired, &context), now_ms),
@@ -269,8 +269,8 @@ impl Replica {
                 (HandoffStep::Wait, _) => {}
                 // Raft refuses a change only if this replica no longer leads, or is transferring leadership. Then the
                 // next leader or a later tick makes the change.
-                (HandoffStep::Proceed, Step::LeaveJoint) => drop(member.leave_joint()),
-                (HandoffStep::Proceed, Step::Change(target)) => drop(member.propose_membership(&target)),
+                (HandoffStep::Proceed, NextChange::LeaveJoint) => _ = member.leave_joint(),
+                (HandoffStep::Proceed, NextChange::Change(target)) => _ = member.propose_membership(&target),
             }
             return;
         }

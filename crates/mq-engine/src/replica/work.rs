@@ -21,10 +21,10 @@ impl Replica {
         self.needs_publish = true;
         let status = self.status();
         let leading = self.member.as_mut().filter(|member| member.is_leader());
-        let wall_ms = match turn.set_back_from_ms {
+        let wall_ms = match turn.expected_wall_ms {
             // With the time of a clock that was set back, a topic that is deleted now would be purged too early once
             // the clock is set right.
-            Some(set_back_from_ms) if self.quorum == QuorumId::CONTROLLER => set_back_from_ms,
+            Some(expected_wall_ms) if self.quorum == QuorumId::CONTROLLER => expected_wall_ms,
             _ => turn.now.wall_ms,
         };
         let mut builder = leading.as_deref().map(|member| EntryBuilder::new(member, wall_ms));
@@ -43,7 +43,7 @@ impl Replica {
 
     /// Carries out Raft's work until there is no more, then publishes the view and replies to requests.
     pub(crate) fn carry_out_work(&mut self, turn: &mut Turn) {
-        self.writes.set_latest_time(turn.latest_time_ms);
+        self.writes.set_plausible_time_max(turn.plausible_time_ms_max);
         let mut works = 0;
         // A replica that is being marked as lost must take no more entries. They could make its log as long again as
         // what it has acknowledged. If the broker then crashed before the mark is durable, nothing would show any more

@@ -232,12 +232,13 @@ fn a_replica_is_accepted_in_one_directory_for_ever() {
     let accept = |directory| Command::AcceptReplica { quorum, replica, directory };
     assert_eq!(apply(&mut image, &accept(directory(2))), Ok(CommandOutput::Done));
     let (_, partition) = image.partition(quorum).unwrap();
-    let accepted_in: Vec<_> =
-        partition.assignment.replicas.iter().map(|replica| replica.accepted_in).collect();
-    assert_eq!(accepted_in, [None, Some(directory(2))]);
+    let accepted_directory: Vec<_> =
+        partition.assignment.replicas.iter().map(|replica| replica.accepted_directory).collect();
+    assert_eq!(accepted_directory, [None, Some(directory(2))]);
 
     assert_eq!(apply(&mut image, &accept(directory(2))), Ok(CommandOutput::Done), "the broker may ask again");
-    let elsewhere = Rejection::AcceptedElsewhere { replica, accepted_in: directory(2), asked: directory(7) };
+    let elsewhere =
+        Rejection::AcceptedElsewhere { replica, accepted_directory: directory(2), asked: directory(7) };
     refused(&mut image, &accept(directory(7)), &elsewhere);
 }
 

@@ -283,5 +283,5 @@ fn a_write_tells_the_log_that_times_more_than_two_days_after_the_expected_one_ar
     broker.now.wall_ms += 30 * DAY_MS;
     broker.produce(quorum, 1, Acks::Majority);
     broker.turn();
-    assert_eq!(broker.shards[0].writes[0].1.latest_time_ms, 402 * DAY_MS);
+    assert_eq!(broker.shards[0].writes[0].1.plausible_time_ms_max, 402 * DAY_MS);
 }

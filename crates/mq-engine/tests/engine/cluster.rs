@@ -31,7 +31,7 @@ impl Cluster {
     fn start() -> Cluster {
         let replica = |broker| ReplicaInfo {
             replica: ReplicaId::new(BrokerId(broker), 2),
-            accepted_in: None,
+            accepted_directory: None,
             begins_empty: false,
             health: ReportedHealth::Sound,
         };
@@ -130,7 +130,7 @@ impl Cluster {
         let topic = Arc::make_mut(self.image.topics.values_mut().next().expect("one topic"));
         let mut replicas = topic.partitions[0].assignment.replicas.iter_mut();
         let Some(info) = replicas.find(|info| info.replica == replica) else { return }; // no longer in the metadata
-        info.accepted_in = Some(directory);
+        info.accepted_directory = Some(directory);
         self.image.revision = self.image.revision.next();
         self.publish_image();
     }

@@ -124,7 +124,7 @@ impl Stored {
         }
         self.snapshot = write.snapshot.or(self.snapshot.take());
         if let Some(trim) = write.trim {
-            self.trim(trim, write.latest_time_ms);
+            self.trim(trim, write.plausible_time_ms_max);
         }
         before != (self.start, self.segments.clone())
     }
@@ -137,7 +137,7 @@ impl Stored {
         }
     }
 
-    fn trim(&mut self, trim: Trim, latest_time_ms: i64) {
+    fn trim(&mut self, trim: Trim, plausible_time_ms_max: i64) {
         if let Trim::Offset(offset) = trim {
             assert!(offset >= self.start.log_start, "the log start goes back");
             self.start.log_start = offset;
@@ -156,7 +156,7 @@ impl Stored {
             let term = before.map_or(self.start.prev_term, |entry| entry.term);
             let gone = self.entries.iter().take_while(|entry| entry.index <= last);
             let times = gone.map(|entry| entry.appended_at_ms).chain([self.start.prev_appended_at_ms]);
-            let time = times.filter(|time| *time <= latest_time_ms).max().unwrap_or(0);
+            let time = times.filter(|time| *time <= plausible_time_ms_max).max().unwrap_or(0);
             self.start = TrimPoint {
                 prev_index: last,
                 prev_term: term,

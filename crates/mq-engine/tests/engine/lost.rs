@@ -26,7 +26,7 @@ fn bound_elsewhere(broker: &Broker, quorum: QuorumId) -> Arc<Image> {
     let topic = Arc::make_mut(image.topics.values_mut().next().expect("one topic"));
     let partition =
         topic.partitions.iter_mut().find(|partition| partition.quorum == quorum).expect("it is there");
-    partition.assignment.replicas[0].accepted_in = Some(DirectoryId([9; 16]));
+    partition.assignment.replicas[0].accepted_directory = Some(DirectoryId([9; 16]));
     Arc::new(image)
 }
 

@@ -76,12 +76,13 @@ fn an_initial_replica_that_is_removed_before_it_knows_that_it_is_accepted_votes_
     cluster.settle();
     let quorum = cluster.image().topics.values().next().expect("the topic").partitions[0].quorum;
     let is_accepted = |cluster: &Cluster| {
-        let own = cluster.assignment(quorum).on(BrokerId(2)).expect("it has an initial replica").accepted_in;
+        let own =
+            cluster.assignment(quorum).on(BrokerId(2)).expect("it has an initial replica").accepted_directory;
         own.is_some()
     };
     assert!(is_accepted(&cluster));
     assert!(!cluster.brokers[1].image.topics.values().any(|topic| {
-        topic.partitions[0].assignment.on(BrokerId(2)).is_some_and(|info| info.accepted_in.is_some())
+        topic.partitions[0].assignment.on(BrokerId(2)).is_some_and(|info| info.accepted_directory.is_some())
     }));
     cluster.pass(1_000);
     cluster.reassign(&[3, 4]);

@@ -257,7 +257,7 @@ pub(crate) fn describe_partition(broker: &BrokerSession, partition: &PartitionIn
         broker_id: replica.replica.broker().0 as i32,
         // The controller knows neither which replicas vote now, nor which of them have caught up.
         voter: true,
-        in_sync: replica.accepted_in.is_some(),
+        in_sync: replica.accepted_directory.is_some(),
     };
     v1::Partition {
         id: partition.id.0 as i32,

@@ -11,7 +11,7 @@ use crate::transport::calls::Call;
 use futures::stream::BoxStream;
 use mq_broker::api::{Acks, Durability, Error, Produced};
 use mq_broker::controller::TopicConfig;
-use mq_broker::{AcceptedBatch, BrokerSession, Produce, ResolvedPartition, TopicPartition, WhenFull};
+use mq_broker::{BrokerSession, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
 use mq_proto::v1;
 use mq_proto::v1::producer_service_server::ProducerService;
 use mq_types::{Batch, Compression, ErrorReason, Offset, TopicId, partitioner};
@@ -46,7 +46,7 @@ struct SubmittedBatch {
     to: v1::TopicPartition,
     record_indexes: Vec<i32>,
     record_count: u32,
-    accepted: Result<AcceptedBatch, Error>,
+    accepted: Result<QueuedBatch, Error>,
 }
 
 impl Producer {

@@ -252,7 +252,7 @@ fn a_trimmed_log_keeps_the_latest_append_time_of_its_trimmed_entries() {
     }
     append(&mut store, &mut model, 2, &[1; 20]);
     let (commit, trim) = (model.last_index(), Some(Trim::Offset(Offset(15))));
-    let write = ReplicaWrite { commit, trim, latest_time_ms: 1_000_000, ..model.write() };
+    let write = ReplicaWrite { commit, trim, plausible_time_ms_max: 1_000_000, ..model.write() };
     persist(&mut store, &mut model, &write);
     drop(store);
     let (_store, found) = reopen(&crash_process(&disk), 2);

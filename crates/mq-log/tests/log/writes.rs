@@ -67,7 +67,7 @@ fn a_later_write_of_a_round_replaces_entries_of_an_earlier_one_and_adds_its_chan
 #[test]
 fn a_trim_after_another_write_of_its_round_still_ignores_times_in_the_future() {
     let mut log = SizedLog::of(&[1_000; 2]);
-    let mut trim = ReplicaWrite { latest_time_ms: 1002, ..log.model.write() };
+    let mut trim = ReplicaWrite { plausible_time_ms_max: 1002, ..log.model.write() };
     trim_to(3)(&mut trim);
     let report = log.store.persist_round(vec![log.model.write(), trim]).expect("nothing fails");
     assert_eq!(report.changed[0].1.start.prev_appended_at_ms, 1002);

@@ -1,7 +1,7 @@
 //! Tests of the next membership change, the leadership transfer before it, and the choice of a better leader.
 
 use super::handoff::{HandoffStep, LeaderHandoff, TransferCandidate};
-use super::{CAUGHT_UP_ENTRIES, DesiredMembers, MembershipContext, Step, better_leader, next_target};
+use super::{CAUGHT_UP_ENTRIES, DesiredMembers, MembershipContext, NextChange, better_leader, next_target};
 use crate::controller::{Assignment, ReplicaInfo, ReportedHealth};
 use mq_raft::{ELECTION_TICKS, MembershipTarget, Peer};
 use mq_types::persist::Membership;
@@ -18,7 +18,7 @@ fn id(broker: u32, allocation: u32) -> ReplicaId {
 fn info(replica: ReplicaId) -> ReplicaInfo {
     ReplicaInfo {
         replica,
-        accepted_in: Some(DirectoryId([1; 16])),
+        accepted_directory: Some(DirectoryId([1; 16])),
         begins_empty: false,
         health: ReportedHealth::Sound,
     }
@@ -82,7 +82,7 @@ fn the_desired_members_are_left_as_they_are() {
 fn an_accepted_replica_becomes_a_learner_first() {
     let (a, b) = (id(1, 2), id(2, 2));
     assert_eq!(step(&desired(&[info(a), info(b)], &[]), &[a], &[], &[]), target(&[a], &[b]));
-    let unaccepted = ReplicaInfo { accepted_in: None, ..info(b) };
+    let unaccepted = ReplicaInfo { accepted_directory: None, ..info(b) };
     assert_eq!(step(&desired(&[info(a), unaccepted], &[]), &[a], &[], &[]), None);
     let lost = ReplicaInfo { health: ReportedHealth::Lost, ..info(b) };
     assert_eq!(step(&desired(&[info(a), lost], &[]), &[a], &[], &[]), None);
@@ -149,7 +149,7 @@ fn an_extra_voter_becomes_a_learner_once_all_desired_voters_vote() {
 #[test]
 fn an_old_replica_is_removed_before_its_successor_on_the_same_broker_joins() {
     let (a, b, old, new) = (id(1, 2), id(2, 2), id(3, 2), id(3, 3));
-    let unaccepted = ReplicaInfo { accepted_in: None, begins_empty: true, ..info(new) };
+    let unaccepted = ReplicaInfo { accepted_directory: None, begins_empty: true, ..info(new) };
     let peers = [peer(b, LAST), peer(old, LAST)];
     let desired = desired(&[info(a), info(b), unaccepted], &[old]);
     assert_eq!(step(&desired, &[a, b, old], &[], &peers), target(&[a, b], &[]));
@@ -186,7 +186,7 @@ fn the_leader_itself_can_be_removed() {
 /// The candidates to take over from broker 1's replica, which leads these members and is removed by the next change.
 fn candidates(desired: &DesiredMembers, current: &Membership, peers: &[Peer]) -> TransferCandidate {
     let context = context(current, peers);
-    let step = Step::next(desired, &context).expect("there is something to do");
+    let step = NextChange::next(desired, &context).expect("there is something to do");
     assert!(!step.keeps_vote(id(1, 2), current), "{step:?}");
     step.transfer_candidate(desired, &context)
 }
@@ -317,6 +317,6 @@ fn only_a_read_index_from_after_the_last_assignment_confirms_a_leader() {
 #[test]
 fn an_old_voter_stays_while_its_replacement_on_another_broker_is_not_accepted() {
     let (a, old, new) = (id(1, 2), id(2, 2), id(3, 2));
-    let unaccepted = ReplicaInfo { accepted_in: None, ..info(new) };
+    let unaccepted = ReplicaInfo { accepted_directory: None, ..info(new) };
     assert_eq!(step(&desired(&[info(a), unaccepted], &[old]), &[a, old], &[], &[peer(old, LAST)]), None);
 }
