@@ -128,12 +128,27 @@ const STEPS: [Step; 12] = [
     ),
 ];
 
-/// The steps of the daily loop, which catch most mistakes within minutes. Tests of whole processes, the long simulation
-/// and the planted bugs run in [`STEPS`] only.
+/// The steps of the daily loop, which catch most mistakes within minutes. Tests of whole processes, the simulation,
+/// the planted bugs and the tests that try every possible crash or damage run in [`STEPS`] only.
 const QUICK: [Step; 3] = [
     cargo("fmt", Needs::Nothing, &["fmt", "--all", "--check"]),
     Step { name: "tidy", work: Work::Tidy, needs: Needs::Nothing },
-    cargo("test", Needs::Nothing, &["test", "--workspace", "--exclude", "mq-tests", "--no-fail-fast"]),
+    cargo(
+        "test",
+        Needs::Nothing,
+        &[
+            "test",
+            "--workspace",
+            "--exclude=mq-tests",
+            "--exclude=mq-sim",
+            "--no-fail-fast",
+            "--",
+            "--skip=every_state_that_a_crash",
+            "--skip=power_cuts_anywhere",
+            "--skip=truncated_at_any_byte",
+            "--skip=every_flipped_bit_of_a_segment",
+        ],
+    ),
 ];
 
 /// Which steps to run.
