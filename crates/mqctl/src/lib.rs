@@ -39,10 +39,13 @@ pub fn main() -> ExitCode {
     let answers_json =
         output_format(&matches) == Some(OutputFormat::Json) && !matches!(cli.command, Command::Consume(_));
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    // A bench uses all cores, as a program under load would.
-    if !matches!(cli.command, Command::Bench(_)) {
-        runtime.worker_threads(2);
-    }
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    runtime.worker_threads(match &cli.command {
+        // A second thread for one connection only moves the records between the caches of two cores.
+        Command::Bench(cli::bench::Bench::Consume(args)) => cores.min(args.connections.into()),
+        Command::Bench(_) => cores,
+        _ => 2,
+    });
     let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {

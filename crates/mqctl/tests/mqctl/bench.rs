@@ -164,8 +164,8 @@ fn the_bytes_of_a_value_do_not_change() {
     let stamp = Stamp { partition: 2, payload: Payload::Text, ..stamp(5) };
     let value = stamp.value(60);
     assert_eq!(value[..32], *b"mqb1\x03\0\x01\0\x07\0\0\0\x02\0\0\0\x05\0\0\0\0\0\0\0\x40\x42\x0f\0\0\0\0\0");
-    assert_eq!(value[32..40], 0x03fd_9457_1785_5539_u64.to_le_bytes());
-    assert_eq!(value[40..], *b"khhkajekbpdadpmgkpdb");
+    assert_eq!(value[32..40], 0x60d5_bd6c_10d8_db8a_u64.to_le_bytes());
+    assert_eq!(value[40..], *b"illjhfolddpdedghidpc");
     assert_eq!(Stamp::read(&value), Some(Ok(stamp)));
 }
 

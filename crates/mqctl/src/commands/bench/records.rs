@@ -58,7 +58,7 @@ pub(super) fn for_each(
 
 /// Verifies one record, and counts an error if it is damaged, repeated or out of order. If `run` is given, records of
 /// other benches are ignored.
-#[inline]
+#[inline(always)]
 pub(super) fn verify(
     value: &[u8],
     place: (&str, i32, i64),
