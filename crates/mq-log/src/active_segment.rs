@@ -231,6 +231,7 @@ impl<F: DiskFile> ActiveSegment<F> {
             seed: self.seed.clone(),
             end: self.end(),
             file: Some(self.file.clone()),
+            replay_file: Default::default(),
             points: Points::Growing { file: self.index_file.clone(), count: self.points },
         }
     }

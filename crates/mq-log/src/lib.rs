@@ -26,6 +26,7 @@ mod paths;
 mod reader;
 mod recovery;
 pub mod repair;
+mod replay;
 mod replica_recovery;
 mod round;
 mod salts;

@@ -17,6 +17,9 @@ pub struct Options {
     pub state_log_size_bytes_max: u64,
     /// How many of the bytes written last stay in the page cache, for each shard; 0: the kernel decides alone.
     pub cached_tail_bytes_max: u64,
+    /// A read at least this far from the end of its log, and beyond the cached tail, is a replay: it leaves nothing in
+    /// the page cache. In bytes. Readers that lag less share the pages that one of them has read.
+    pub replay_lag_bytes_min: u64,
     /// The seed of the segments' salts. Draw it at random for every start: a client that can guess a salt can forge a
     /// frame inside a record.
     pub salt_seed: [u8; 32],
@@ -33,6 +36,7 @@ impl Options {
             index_interval_bytes: 16 << 10,
             state_log_size_bytes_max: 64 << 20,
             cached_tail_bytes_max: 64 << 20,
+            replay_lag_bytes_min: 256 << 20,
             salt_seed,
         }
     }

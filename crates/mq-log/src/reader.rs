@@ -11,7 +11,7 @@ use crate::paths;
 use crate::segment::{Segment, SegmentEnd, Target};
 use crate::sparse_index::Point;
 use crate::walk::{Depth, Frame, Step, Walker};
-use crate::{Disk, DiskFile};
+use crate::{Disk, DiskFile, replay};
 use mq_types::append_times::CLOCK_SKEW_MS_MAX;
 use mq_types::{
     AppendTimes, Batch, Body, Entry, EntryMeta, Index, Offset, Position, QuorumId, ReplicaId, Term,
@@ -28,20 +28,14 @@ const SKIP_BYTES_MAX: u64 = 1 << 20;
 const LARGE_FRAME_BYTES_MIN: u64 = 128 << 10;
 
 /// Reads one replica's log. Clones are cheap and see the same log.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Reader<D: Disk> {
     pub(crate) disk: D,
     quorum: QuorumId,
     replica: ReplicaId,
     pub(crate) dir: PathBuf,
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
-}
-
-impl<D: Disk> Clone for Reader<D> {
-    fn clone(&self) -> Self {
-        let (disk, dir, durable_log) = (self.disk.clone(), self.dir.clone(), self.durable_log.clone());
-        Reader { disk, quorum: self.quorum, replica: self.replica, dir, durable_log }
-    }
+    replay_lag_bytes_min: u64,
 }
 
 /// The result of [`Reader::read`].
@@ -198,8 +192,16 @@ impl<D: Disk> Reader<D> {
         quorum: QuorumId,
         replica: ReplicaId,
         durable_log: Arc<RwLock<DurableLog<D::File>>>,
+        replay_lag_bytes_min: u64,
     ) -> Reader<D> {
-        Reader { disk, quorum, replica, dir: paths::replica_dir(quorum, replica), durable_log }
+        Reader {
+            disk,
+            quorum,
+            replica,
+            dir: paths::replica_dir(quorum, replica),
+            durable_log,
+            replay_lag_bytes_min,
+        }
     }
 
     /// The quorum whose log this is.
@@ -443,7 +445,11 @@ impl<D: Disk> Reader<D> {
         let mut begun = false;
         let mut taken = false;
         let mut left_bytes = max_bytes;
-        for segment in self.segments(target)? {
+        let segments = self.segments(target)?;
+        let mut later_bytes: u64 = segments.iter().map(|segment| segment.end.position).sum();
+        for segment in segments {
+            let replay_end = later_bytes.saturating_sub(self.replay_lag_bytes_min);
+            later_bytes -= segment.end.position;
             let cursor = self.cursor(&segment, target)?;
             let Some(mut cursor) = cursor else {
                 return if taken { Ok(()) } else { Err(self.missing(&segment)) };
@@ -464,6 +470,9 @@ impl<D: Disk> Reader<D> {
                     Ok(Some(frame)) => {
                         left_bytes = left_bytes.saturating_sub(frame.header.len as usize);
                         cursor.read_ahead(&frame, left_bytes);
+                        if frame.end_position() <= replay_end {
+                            replay::frame_read(&segment, cursor.walker.file(), &frame);
+                        }
                         if !take(frame) {
                             return Ok(());
                         }

@@ -11,7 +11,7 @@ use mq_types::persist::SegmentInfo;
 use mq_types::{Index, Offset, SegmentNumber, Term};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The distance in bytes between two points of a rebuilt index.
 const REBUILD_INTERVAL_BYTES: u64 = 16 << 10;
@@ -27,8 +27,10 @@ pub(crate) struct Segment<F: DiskFile> {
     pub(crate) salt: [u8; 16],
     pub(crate) seed: ChecksumSeed,
     pub(crate) end: SegmentEnd,
-    /// The open file of the active segment. The file of a sealed segment is opened for each read.
+    /// The open file of the active segment. The file of a sealed segment is opened for each read, or each replay.
     pub(crate) file: Option<F>,
+    /// The open file of a replay that has not reached the end of the segment.
+    pub(crate) replay_file: Mutex<Option<F>>,
     pub(crate) points: Points<F>,
 }
 
@@ -109,6 +111,7 @@ impl<F: DiskFile> Segment<F> {
             seed: self.seed.clone(),
             end,
             file: None,
+            replay_file: Mutex::default(),
             points: Points::Sealed(Arc::new(OnceLock::new())),
         }
     }
@@ -165,10 +168,12 @@ impl<F: DiskFile> Segment<F> {
     }
 
     fn open<D: Disk<File = F>>(&self, disk: &D, dir: &Path) -> io::Result<F> {
-        match &self.file {
-            Some(file) => Ok(file.clone()),
-            None => disk.open(&self.path(dir)),
-        }
+        let open = self.file.clone().or_else(|| self.replay_file().clone());
+        open.map_or_else(|| disk.open(&self.path(dir)), Ok)
+    }
+
+    pub(crate) fn replay_file(&self) -> MutexGuard<'_, Option<F>> {
+        self.replay_file.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn walker(&self, file: F, position: u64, previous: Option<FrameHeader>) -> Walker<F> {

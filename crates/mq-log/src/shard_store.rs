@@ -151,11 +151,16 @@ impl<D: Disk> ShardStore<D> {
     /// replica.
     pub fn reader(&self, quorum: QuorumId) -> Option<Reader<D>> {
         let replica = self.replicas.get(&quorum)?;
+        let replay_lag_bytes_min = match self.options.cached_tail_bytes_max {
+            0 => u64::MAX, // the kernel decides alone
+            cached_bytes => cached_bytes.max(self.options.replay_lag_bytes_min),
+        };
         Some(Reader::new(
             self.disk.clone(),
             replica.state.quorum,
             replica.state.replica,
             replica.durable_log.clone(),
+            replay_lag_bytes_min,
         ))
     }
 

@@ -111,6 +111,10 @@ impl<F: DiskFile> Walker<F> {
         self.read_ahead_bytes = read_ahead_bytes;
     }
 
+    pub(crate) fn file(&self) -> &F {
+        &self.file
+    }
+
     /// The position of the next frame.
     pub(crate) fn position(&self) -> u64 {
         self.position

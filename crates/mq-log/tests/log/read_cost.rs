@@ -153,3 +153,25 @@ fn the_search_after_a_bad_frame_reads_chunks_that_overlap_by_less_than_a_header(
     let reads = log.calls.take(&first_segment()).reads;
     assert!(reads.ends_with(&[(137, 65_536 + 63), (65_673, 65_500 + 63), (131_172, 85)]), "{reads:?}");
 }
+
+#[test]
+fn a_replay_drops_what_it_has_read_from_the_page_cache_until_it_nears_the_end_of_the_log() {
+    const MIB: u64 = 1 << 20;
+    let all = [0..2 * MIB, 2 * MIB..4 * MIB, 4 * MIB..7 * MIB + 136];
+    // The cached tail and the lag of a replay, in MiB, and how many ranges of the first segment are dropped.
+    for (cached, lag, ranges) in [(1, 1, 3), (1, 2, 2), (4, 1, 1), (1, 5, 0), (0, 1, 0)] {
+        let (cached_tail_bytes_max, replay_lag_bytes_min) = (cached * MIB, lag * MIB);
+        let mut log =
+            SizedLog::with(mq_log::Options { cached_tail_bytes_max, replay_lag_bytes_min, ..defaults() });
+        log.append(2, &[1 << 20; 7]);
+        log.roll();
+        log.append(2, &[1 << 20]);
+        let dropped = || [first_segment(), segment(9, 2)].map(|file| log.calls.take(&file).dropped);
+        dropped();
+        for from in [0, 2, 4, 6] {
+            let read = log.reader().read(Offset(from), Offset(8), 2 << 20).expect("it is sound");
+            assert_eq!(read.next_offset, Offset(from + 2));
+        }
+        assert_eq!(dropped(), [&all[..ranges], &[]], "{cached} MiB cached, a lag of {lag} MiB");
+    }
+}
