@@ -1,5 +1,5 @@
 //! The real disk: files below one directory, accessed by plain system calls. The only file of the project with
-//! `unsafe` (one memory map), and the only one of this crate that uses `std::fs`.
+//! `unsafe` (a memory map and a system call), and the only one of this crate that uses `std::fs`.
 
 use super::descriptor_pool::{Closable, DescriptorPool};
 use super::{Capacity, DirEntry, Disk, DiskFile};
@@ -8,12 +8,15 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::ops::{Deref, Range};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The most slices that one call accepts (Linux's IOV_MAX).
 const SLICES_MAX: usize = 1024;
+/// A large write is made in parts of at least this size, in bytes. The disk stores one while the next is copied.
+const PART_BYTES_MIN: usize = 512 << 10;
 /// The unit of `stat`'s block count, whatever the block size of the file system is.
 const STAT_BLOCK_BYTES: u64 = 512;
 
@@ -308,6 +311,20 @@ impl OsFile {
     }
 }
 
+/// Lets the disk begin to store a range. This makes nothing durable, and waits for nothing: a wait would take the report
+/// of a failed write away from the sync that follows.
+fn start_writeback(file: &File, position: u64, len: usize) -> io::Result<()> {
+    let (fd, flags) = (file.as_raw_fd(), libc::SYNC_FILE_RANGE_WRITE);
+    // SAFETY: the call takes no pointers, and `file` keeps the descriptor open.
+    #[allow(unsafe_code)]
+    let result = unsafe { libc::sync_file_range(fd, position.cast_signed(), len as i64, flags) };
+    match (result != 0).then(io::Error::last_os_error) {
+        // Some sandboxes lack or forbid the call.
+        Some(error) if !matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// Reads only what is in the page cache, up to the first missing page. Returns the number of bytes read.
 fn read_cached(file: &File, position: u64, bytes: &mut [u8]) -> usize {
     let into = IoSliceMut::new(bytes);
@@ -373,12 +390,19 @@ impl DiskFile for OsFile {
         let mut position = position;
         IoSlice::advance_slices(&mut rest, 0); // skips leading empty slices: a write of 0 bytes would look stuck
         while !rest.is_empty() {
-            let batch = rest.len().min(SLICES_MAX);
+            let (mut batch, mut part_bytes) = (0, 0);
+            while batch < rest.len().min(SLICES_MAX) && part_bytes < PART_BYTES_MIN {
+                part_bytes += rest[batch].len();
+                batch += 1;
+            }
             match rustix::io::pwritev(&*file, &rest[..batch], position) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => {
-                    position += count as u64;
                     IoSlice::advance_slices(&mut rest, count);
+                    if !rest.is_empty() {
+                        start_writeback(&file, position, count)?;
+                    }
+                    position += count as u64;
                 }
                 Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),

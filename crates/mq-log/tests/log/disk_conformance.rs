@@ -49,6 +49,12 @@ fn files_hold_what_was_written<D: Disk>(disk: &D) {
     file.drop_cached(0..u64::MAX).expect("it is open");
     assert_eq!(&read(disk, "file")[4..8], [0, b'a', b'b', 1]);
     assert_eq!(&disk.open(path("file")).expect("it exists").map().expect("it can be mapped")[5..7], b"ab");
+    let large: Vec<u8> = (0..400_000u32).flat_map(u32::to_le_bytes).collect();
+    let mut slices: Vec<IoSlice<'_>> = large.chunks(300_001).map(IoSlice::new).collect();
+    let parts = disk.create(path("parts")).expect("it is new");
+    parts.write_at(3, &mut slices).expect("a write that is made in several parts");
+    assert!(read(disk, "parts")[3..] == large);
+    disk.unlink(path("parts")).expect("it exists");
     let empty = disk.create(path("empty")).expect("it is new");
     assert!(empty.map().expect("an empty file can be mapped").is_empty());
     disk.unlink(path("empty")).expect("it exists");
