@@ -11,7 +11,7 @@
 
 use super::{RecordError, RecordField, varint};
 use crate::Offset;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 /// The smallest header in bytes: an empty key and a null value still have their length fields.
 const HEADER_BYTES_MIN: u64 = 2;
@@ -68,6 +68,7 @@ pub struct NewRecord<'a> {
 
 impl NewRecord<'_> {
     /// The encoded size in bytes, without the length field.
+    #[inline]
     pub(super) fn body_bytes(&self, timestamp_delta_ms: i64, offset_delta: u32) -> usize {
         let headers: usize = self
             .headers
@@ -92,7 +93,7 @@ impl NewRecord<'_> {
     ) {
         varint::put(buffer, body_bytes as i64);
         let begin = buffer.len();
-        buffer.put_i8(0);
+        buffer.extend_from_slice(&[0]);
         varint::put(buffer, timestamp_delta_ms);
         varint::put(buffer, i64::from(offset_delta));
         put_field(buffer, self.key);

@@ -3,15 +3,17 @@
 //! Like Kafka, this accepts encodings that are longer than necessary, up to 5 and 10 bytes.
 
 use super::RecordError;
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
+// `put_u8` would be two calls for each byte.
+#[inline]
 pub(super) fn put(buffer: &mut BytesMut, value: i64) {
     let mut rest = zigzag(value);
     while rest >= 0x80 {
-        buffer.put_u8(rest as u8 | 0x80);
+        buffer.extend_from_slice(&[rest as u8 | 0x80]);
         rest >>= 7;
     }
-    buffer.put_u8(rest as u8);
+    buffer.extend_from_slice(&[rest as u8]);
 }
 
 /// The number of bytes that `put` writes.
