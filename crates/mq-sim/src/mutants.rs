@@ -111,8 +111,6 @@ fn build() -> io::Result<PathBuf> {
     cargo.args(["build", "--release", "--package", "mq-sim"]).current_dir(workspace());
     cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     cargo.env("CARGO_TARGET_DIR", &planted).env("CARGO_BUILD_BUILD_DIR", &target);
-    // Build time matters more here than speed.
-    cargo.env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_DEBUG", "false");
     let built = cargo.status()?;
     if !built.success() {
         return Err(io::Error::other(format!("the build with the planted bugs failed ({built})")));
