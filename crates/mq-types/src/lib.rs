@@ -86,6 +86,7 @@ pub mod crc32c;
 pub mod entry;
 pub mod error_reason;
 pub mod ids;
+pub mod level;
 pub mod message;
 pub mod name;
 pub mod partitioner;
@@ -103,5 +104,6 @@ pub use ids::{
     BrokerId, DirectoryId, Index, Offset, PartitionId, Position, QuorumId, ReplicaId, SegmentNumber, ShardId,
     Term, TopicId,
 };
+pub use level::{Level, Levels};
 pub use message::Message;
 pub use term_history::TermHistory;

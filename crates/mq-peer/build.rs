@@ -1,0 +1,12 @@
+//! Generates the Rust code of the protocol between brokers from `proto/mq/peer`.
+
+use std::{env, error::Error, path::PathBuf};
+
+const FILES: [&str; 1] = ["mq/peer/v1/peer.proto"];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
+    println!("cargo::rerun-if-changed={}", root.join("mq/peer").display());
+    prost_build::Config::new().btree_map(["."]).compile_fds(protox::compile(FILES, [&root])?)?;
+    Ok(())
+}

@@ -1,0 +1,1 @@
+//! What brokers send to each other, as pure code that both shells use.

@@ -1,0 +1,58 @@
+//! Levels, which let a cluster be upgraded broker by broker.
+//!
+//! Whatever a version adds to commands, messages or formats belongs to a new level, and is used only once the cluster
+//! has that level. An operator raises the cluster's level when all brokers support it. Until then, each broker can go
+//! back to the older version.
+
+use std::fmt;
+
+/// A version of everything that brokers send to each other or store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Level(pub u32);
+
+/// The levels that a broker supports, both ends included.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Levels {
+    /// The oldest one.
+    pub oldest: Level,
+    /// The newest one. A new cluster begins at the newest level that all its seeds support.
+    pub newest: Level,
+}
+
+impl Level {
+    /// The level of the first release.
+    pub const FIRST: Level = Level(1);
+}
+
+impl Levels {
+    /// The levels that this build supports. The test of upgrades makes a build with one more.
+    pub const SUPPORTED: Levels =
+        Levels { oldest: Level::FIRST, newest: Level(1 + cfg!(mq_next_level) as u32) };
+
+    /// Whether `level` is one of these.
+    pub fn contains(self, level: Level) -> bool {
+        (self.oldest..=self.newest).contains(&level)
+    }
+}
+
+impl Default for Level {
+    fn default() -> Level {
+        Level::FIRST
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// "level 1", or "levels 1 to 3".
+impl fmt::Display for Levels {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.oldest == self.newest {
+            true => write!(f, "level {}", self.oldest),
+            false => write!(f, "levels {} to {}", self.oldest, self.newest),
+        }
+    }
+}
