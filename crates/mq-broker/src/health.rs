@@ -25,13 +25,15 @@ pub enum Severity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// A stable upper-snake word, e.g. `LEADERLESS_PARTITION`.
-    pub code: &'static str,
+    pub code: String,
     /// The partition or broker that has the problem, e.g. `orders/3`.
     pub subject: String,
     /// What happened and what to do.
     pub message: String,
     /// How bad it is.
     pub severity: Severity,
+    /// When the problem began or was first noticed, in ms since the Unix epoch; `None`: unknown.
+    pub since_ms: Option<i64>,
 }
 
 /// A log keeps two files open: its newest segment, and the index of that segment.
@@ -58,7 +60,8 @@ pub(crate) fn check(inner: &Inner) -> Vec<Finding> {
     let partitions = partitions.flat_map(|(topic, partition)| check_partition(inner, topic, partition));
     let files = check_open_files(inner);
     let clock = Some(inner.clock.note()).filter(|note| !note.is_believed()).map(|note| Finding {
-        code: "CLOCK_JUMPED",
+        code: "CLOCK_JUMPED".to_owned(),
+        since_ms: None,
         subject: format!("broker {broker}"),
         message: clock_jump_message(note.ahead_ms(), inner.clock.pause_ms().saturating_sub(note.steady_ms)),
         severity: Severity::Warning,
@@ -71,7 +74,8 @@ pub(crate) fn check_open_files(inner: &Inner) -> Option<Finding> {
     let (logs, open_max) = (inner.views.log_count(), inner.limits.log_files_open_max);
     let missing = (logs * FILES_PER_LOG).checked_sub(open_max).filter(|missing| *missing > 0)?;
     Some(Finding {
-        code: "LOW_OPEN_FILES_LIMIT",
+        code: "LOW_OPEN_FILES_LIMIT".to_owned(),
+        since_ms: None,
         subject: format!("broker {}", inner.meta.broker_id),
         message: format!(
             "{logs} logs have {} files, and the limit on open files leaves room for {open_max}: idle ones are closed and \
@@ -113,7 +117,8 @@ fn duration_text(ms: u64) -> String {
 
 fn disk_full_finding(broker: BrokerId, ballast_bytes: i64) -> Finding {
     Finding {
-        code: "DISK_FULL",
+        code: "DISK_FULL".to_owned(),
+        since_ms: None,
         subject: format!("broker {broker}"),
         message: format!(
             "the disk is full: records are refused, reads and deletions go on, with {ballast_bytes} bytes of ballast \
@@ -151,7 +156,8 @@ fn check_controller(inner: &Inner, image: &Image) -> Vec<Finding> {
     let mut findings = Vec::new();
     if !has_leader(view.as_ref()) {
         findings.push(Finding {
-            code: "LEADERLESS_CONTROLLER",
+            code: "LEADERLESS_CONTROLLER".to_owned(),
+            since_ms: None,
             subject: subject.clone(),
             message: format!("quorum 0 has no leader: {WITHOUT_CONTROLLER}; see the log for why"),
             severity: Severity::Error,
@@ -171,7 +177,7 @@ fn check_partition(inner: &Inner, topic: &Topic, partition: &PartitionInfo) -> V
     let mut findings = Vec::new();
     if !has_leader(view.as_ref()) {
         findings.push(Finding {
-            code: "LEADERLESS_PARTITION",
+            code: "LEADERLESS_PARTITION".to_owned(), since_ms: None,
             subject: subject.clone(),
             message: "the partition has no leader and serves nobody; wait for an election, or see the other findings"
                 .to_owned(),
@@ -209,10 +215,11 @@ fn check_replica(
             // Without another replica, nobody can read the corrupt entries any more.
             let is_only = assignment.replicas.len() <= 1;
             let severity = if is_only { Severity::Error } else { Severity::Warning };
-            Some(Finding { code: "DAMAGED_REPLICA", subject, message, severity })
+            Some(Finding { code: "DAMAGED_REPLICA".to_owned(), since_ms: None, subject, message, severity })
         }
         ReplicaHealth::Lost(reason) => Some(Finding {
-            code: "LOST_REPLICA",
+            code: "LOST_REPLICA".to_owned(),
+            since_ms: None,
             subject,
             message: format!(
                 "broker {broker}'s copy has lost something that it had promised to keep ({reason:?}): {if_lost}. \

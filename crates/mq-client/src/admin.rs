@@ -22,10 +22,9 @@ impl Client {
     /// exist.
     pub async fn describe_cluster(&self, topics: &[&str]) -> Result<DescribeClusterResponse, ClientError> {
         let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
-        self.call(
-            DescribeClusterRequest { topics },
-            |c, r| async move { c.cluster().describe_cluster(r).await },
-        )
+        self.call(DescribeClusterRequest { topics, omit_replicas: false }, |c, r| async move {
+            c.cluster().describe_cluster(r).await
+        })
         .await
     }
 

@@ -21,6 +21,7 @@ mod admin;
 mod client;
 mod error;
 mod metadata;
+mod operations;
 mod options;
 pub mod partitioner;
 mod producer;

@@ -35,6 +35,7 @@ const PERMISSIONS: &[(&str, Permission)] = &[
     ("mq.v1.ClusterService/UndrainBroker", Permission::Alter),
     ("mq.v1.ClusterService/RemoveBroker", Permission::Alter),
     ("mq.v1.ClusterService/Rebalance", Permission::Alter),
+    ("mq.v1.ClusterService/RaiseLevel", Permission::Alter),
     ("mq.v1.ConsumerService/Read", Permission::Read),
     ("mq.v1.ConsumerService/Fetch", Permission::Read),
     ("mq.v1.ConsumerService/FetchStream", Permission::Read),

@@ -342,8 +342,6 @@ impl From<v1::Broker> for Broker {
             BrokerState::Unspecified => "unknown",
             BrokerState::Up => "up",
             BrokerState::Down => "down",
-            BrokerState::Draining => "draining",
-            BrokerState::Drained => "drained",
         };
         let v1::Broker { broker_id, grpc_endpoint, rack, version, .. } = broker;
         Broker { broker_id, state, grpc_endpoint, rack, version }

@@ -204,7 +204,7 @@ async fn the_controllers_log_is_scrubbed_too() {
     filled(&broker).await;
     flip_bit(directory.path(), b"orders");
     let found = wait_for_finding(&broker, |found| found.subject == "controller").await;
-    assert_eq!((found.code, found.severity), ("DAMAGED_REPLICA", Severity::Error));
+    assert_eq!((found.code.as_str(), found.severity), ("DAMAGED_REPLICA", Severity::Error));
     assert!(found.message.contains("quorums/0-"), "{}", found.message);
     assert_eq!(metric(&broker, "mq_replicas_damaged"), 1.0);
     create(&broker, "more", 1).await;
@@ -229,7 +229,7 @@ async fn a_lost_controller_is_reported_and_its_topics_are_served() {
     flip_bit(directory.path(), b"123456789"); // in the last entry of the controller's log
     let broker = start_with(directory.path(), OFF).await;
     let findings = broker.health();
-    let found: Vec<_> = findings.iter().map(|found| (found.code, found.subject.as_str())).collect();
+    let found: Vec<_> = findings.iter().map(|found| (found.code.as_str(), found.subject.as_str())).collect();
     assert_eq!(found, [("LOST_REPLICA", "controller")]);
     assert_eq!(metric(&broker, "mq_replicas_lost"), 1.0);
     produce(&broker, "orders", 0, &["a"]).await;

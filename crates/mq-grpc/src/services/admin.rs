@@ -258,6 +258,8 @@ pub(crate) fn describe_partition(broker: &BrokerSession, partition: &PartitionIn
         // The controller knows neither which replicas vote now, nor which of them have caught up.
         voter: true,
         in_sync: replica.accepted_directory.is_some(),
+        lag_entries: -1,
+        removing: false,
     };
     v1::Partition {
         id: partition.id.0 as i32,

@@ -1,7 +1,7 @@
 //! ClusterService: brokers, partitions and their health, as this broker knows them.
 
 use super::admin::{describe, describe_partition, page_size};
-use super::convert::topic_id_bytes;
+use super::convert::{from_ms, topic_id_bytes};
 use super::unimplemented;
 use crate::server::Options;
 use crate::status::invalid;
@@ -37,6 +37,7 @@ impl ClusterService for Cluster {
             rack: info.rack.clone(),
             version: info.version.clone(),
             state: v1::BrokerState::Up.into(),
+            ..Default::default()
         });
         let named = self.named(&broker, &request.get_ref().topics)?;
         let topics = named.into_iter().filter_map(|name| image.topic(name));
@@ -46,6 +47,10 @@ impl ClusterService for Cluster {
             topics: topics.map(|topic| describe(&broker, topic)).collect(),
             metadata_revision: i64::try_from(image.revision.0).unwrap_or(i64::MAX),
             features: FEATURES.iter().map(|&feature| feature.to_owned()).collect(),
+            broker_id: broker
+                .view(mq_types::QuorumId::CONTROLLER)
+                .map_or(0, |view| view.replica.broker().0 as i32),
+            ..Default::default()
         }))
     }
 
@@ -57,9 +62,10 @@ impl ClusterService for Cluster {
         let findings = broker.health();
         let healthy = findings.iter().all(|finding| finding.severity != Severity::Error);
         let findings = findings.into_iter().map(|finding| v1::HealthFinding {
-            code: finding.code.to_owned(),
+            code: finding.code,
             subject: finding.subject,
             message: finding.message,
+            since: finding.since_ms.map(from_ms),
             severity: match finding.severity {
                 Severity::Info => v1::Severity::Info,
                 Severity::Warning => v1::Severity::Warning,
@@ -152,6 +158,13 @@ impl ClusterService for Cluster {
     ) -> Result<Response<v1::RebalanceResponse>, Status> {
         Err(unimplemented(&request, "rebalancing"))
     }
+
+    async fn raise_level(
+        &self,
+        request: Request<v1::RaiseLevelRequest>,
+    ) -> Result<Response<v1::RaiseLevelResponse>, Status> {
+        Err(unimplemented(&request, "raising the level"))
+    }
 }
 
 impl Cluster {
@@ -187,6 +200,7 @@ fn partition_status(broker: &BrokerSession, topic: &Topic, number: usize) -> v1:
         high_watermark: view.as_ref().map_or(-1, |view| view.high_watermark.as_i64()),
         size_bytes: view.as_ref().map_or(-1, |view| i64::try_from(view.size_bytes).unwrap_or(i64::MAX)),
         moving: None,
+        under_replicated: false,
     }
 }
 

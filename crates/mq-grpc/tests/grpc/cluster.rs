@@ -11,7 +11,10 @@ async fn a_cluster_is_described_with_the_topics_that_were_named() {
     running.create("bills", 1).await;
     let describe = async |topics: &[&str]| {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
-        let described = running.cluster().describe_cluster(v1::DescribeClusterRequest { topics }).await;
+        let described = running
+            .cluster()
+            .describe_cluster(v1::DescribeClusterRequest { topics, omit_replicas: false })
+            .await;
         described.expect("the call is good").into_inner()
     };
     let described = describe(&[]).await;

@@ -151,7 +151,8 @@ async fn a_request_may_name_as_many_partitions_or_topics_as_the_limit_and_no_mor
     };
     for (count, expected) in [(2, None), (3, Some(Code::InvalidArgument))] {
         let delete = v1::DeleteRecordsRequest { partitions: vec![item.clone(); count], validate_only: true };
-        let describe = v1::DescribeClusterRequest { topics: vec!["orders".to_owned(); count] };
+        let describe =
+            v1::DescribeClusterRequest { topics: vec!["orders".to_owned(); count], omit_replicas: false };
         let refusals = [
             running.admin().delete_records(delete).await.err(),
             running.cluster().describe_cluster(describe).await.err(),

@@ -30,6 +30,7 @@ impl Cluster {
             subject: "t/2".to_owned(),
             message: "no leader".to_owned(),
             severity: severity.into(),
+            since: None,
         };
         let health = severities.iter().map(|severity| v1::CheckHealthResponse {
             healthy: severity.is_none(),
@@ -66,7 +67,7 @@ fn description() -> v1::DescribeClusterResponse {
 }
 
 fn partition(id: i32, leader_id: i32, second_is_in_sync: bool) -> v1::PartitionStatus {
-    let replica = |broker_id, in_sync| v1::Replica { broker_id, voter: true, in_sync };
+    let replica = |broker_id, in_sync| v1::Replica { broker_id, voter: true, in_sync, ..Default::default() };
     let replicas = vec![replica(1, true), replica(2, second_is_in_sync)];
     let [log_start_offset, high_watermark, size_bytes] = if leader_id > 0 { [2, 9, 100] } else { [-1; 3] };
     v1::PartitionStatus {
@@ -80,6 +81,7 @@ fn partition(id: i32, leader_id: i32, second_is_in_sync: bool) -> v1::PartitionS
         high_watermark,
         size_bytes,
         moving: None,
+        under_replicated: !second_is_in_sync,
     }
 }
 
@@ -125,6 +127,7 @@ service_without! {
     undrain_broker(UndrainBrokerRequest) -> UndrainBrokerResponse;
     remove_broker(RemoveBrokerRequest) -> RemoveBrokerResponse;
     rebalance(RebalanceRequest) -> RebalanceResponse;
+    raise_level(RaiseLevelRequest) -> RaiseLevelResponse;
 }
 
 const FINDINGS: &str = "SEVERITY  SUBJECT  CODE        MESSAGE\nerror     t/2      LEADERLESS  no leader\n";

@@ -19,7 +19,13 @@ fn topic() -> v1::Topic {
             id: 0,
             leader_id: 0,
             leader_epoch: 4,
-            replicas: vec![v1::Replica { broker_id: 1, voter: true, in_sync: false }],
+            replicas: vec![v1::Replica {
+                broker_id: 1,
+                voter: true,
+                in_sync: false,
+                lag_entries: -1,
+                removing: false,
+            }],
         }],
         deleted_at: None,
     }
@@ -92,6 +98,7 @@ fn a_partition_as_its_leader_sees_it() {
         high_watermark: 9,
         size_bytes: -1,
         moving: None,
+        under_replicated: false,
     };
     let expected = json!({
         "topic": "orders", "partition": 2, "leader_id": 1, "leader_epoch": 1, "replicas": [],
@@ -123,6 +130,7 @@ fn health() {
         subject: "orders/0".to_owned(),
         message: "no leader".to_owned(),
         severity: v1::Severity::Error.into(),
+        since: None,
     };
     let health = v1::CheckHealthResponse { healthy: false, findings: vec![finding] };
     let expected = json!({

@@ -1,0 +1,60 @@
+//! The calls that change a cluster: they move replicas and leaders, drain and remove brokers, and raise the level.
+//!
+//! Replicas are moved in the background. [`Client::list_partitions`] shows the progress.
+
+use mq_proto::v1::{self, PartitionMove};
+
+use crate::{client::Client, error::ClientError};
+
+impl Client {
+    /// Begins to move the replicas of a partition to other brokers.
+    pub async fn move_partition(
+        &self,
+        request: v1::MovePartitionRequest,
+    ) -> Result<PartitionMove, ClientError> {
+        let response = self.call(request, |c, r| async move { c.cluster().move_partition(r).await }).await?;
+        response.planned.ok_or_else(|| self.unexpected("MovePartition without its move"))
+    }
+
+    /// Makes another voter the leader of a partition, and returns its broker id.
+    pub async fn transfer_leader(&self, request: v1::TransferLeaderRequest) -> Result<i32, ClientError> {
+        let response = self.call(request, |c, r| async move { c.cluster().transfer_leader(r).await }).await?;
+        Ok(response.leader_id)
+    }
+
+    /// Begins to take leadership, or all replicas, away from a broker.
+    pub async fn drain_broker(
+        &self,
+        request: v1::DrainBrokerRequest,
+    ) -> Result<Vec<PartitionMove>, ClientError> {
+        let response = self.call(request, |c, r| async move { c.cluster().drain_broker(r).await }).await?;
+        Ok(response.moves)
+    }
+
+    /// Lets a drained broker lead and take new replicas again.
+    pub async fn undrain_broker(&self, request: v1::UndrainBrokerRequest) -> Result<(), ClientError> {
+        self.call(request, |c, r| async move { c.cluster().undrain_broker(r).await }).await?;
+        Ok(())
+    }
+
+    /// Removes a broker that is drained or will never return. The moves replace the replicas that it still had.
+    pub async fn remove_broker(
+        &self,
+        request: v1::RemoveBrokerRequest,
+    ) -> Result<Vec<PartitionMove>, ClientError> {
+        let response = self.call(request, |c, r| async move { c.cluster().remove_broker(r).await }).await?;
+        Ok(response.moves)
+    }
+
+    /// Begins to spread replicas evenly over the brokers.
+    pub async fn rebalance(&self, request: v1::RebalanceRequest) -> Result<Vec<PartitionMove>, ClientError> {
+        let response = self.call(request, |c, r| async move { c.cluster().rebalance(r).await }).await?;
+        Ok(response.moves)
+    }
+
+    /// Raises the cluster's level, which cannot be undone, and returns the new one.
+    pub async fn raise_level(&self, request: v1::RaiseLevelRequest) -> Result<i32, ClientError> {
+        let response = self.call(request, |c, r| async move { c.cluster().raise_level(r).await }).await?;
+        Ok(response.level)
+    }
+}
