@@ -26,6 +26,9 @@ pub(crate) fn view(leader: Option<u32>, serving: bool) -> PartitionView {
         log_start: Offset(0),
         high_watermark: Offset(0),
         size_bytes: 0,
+        caught_up: true,
+        leader_changed_at_ms: 0,
+        members: [].into(),
     }
 }
 

@@ -33,5 +33,5 @@ pub use effect::{Effect, LogReadId, WriteNumber};
 pub use engine::{Engine, OpenError, Options};
 pub use event::Event;
 pub use input::{Input, Now, RequestId};
-pub use partition_view::PartitionView;
+pub use partition_view::{MemberView, PartitionView};
 pub use peer::{PeerMessage, Recipient};

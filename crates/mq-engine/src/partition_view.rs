@@ -4,6 +4,7 @@
 
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Offset, ReplicaId, Term};
+use std::sync::Arc;
 
 /// The state of a partition on this broker, as readers may see it. Its offsets never go back while the process runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,4 +26,26 @@ pub struct PartitionView {
     pub high_watermark: Offset,
     /// The size of the partition's log on this broker, in bytes.
     pub size_bytes: u64,
+    /// Whether this replica has reached what its leader had committed, at some time since the broker started.
+    pub caught_up: bool,
+    /// When `leader` last changed, or the replica was opened, in ms since the Unix epoch.
+    pub leader_changed_at_ms: i64,
+    /// The members in order of their ids, at most a tick old. Empty if this replica does not know them: it is new, or
+    /// lost.
+    pub members: Arc<[MemberView]>,
+}
+
+/// A member of a quorum. Only the leader knows how far it has come: other views say `false`, 0 and `None` about that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemberView {
+    /// The member.
+    pub replica: ReplicaId,
+    /// Whether it votes. Otherwise it is a learner.
+    pub voter: bool,
+    /// Whether it has answered within three seconds, and has what was committed ten seconds ago.
+    pub in_sync: bool,
+    /// How many committed entries it has not acknowledged to this leader.
+    pub lag_entries: u64,
+    /// Since when this leader has seen it out of sync, in ms since the Unix epoch; `None`: it is in sync.
+    pub behind_since_ms: Option<i64>,
 }

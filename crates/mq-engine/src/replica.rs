@@ -40,6 +40,7 @@
 
 mod durable;
 mod entry_builder;
+mod lag;
 pub(crate) mod membership;
 mod stall_detector;
 mod work;
@@ -51,10 +52,10 @@ use crate::segments::Segments;
 use crate::state_machine::Machine;
 use crate::turn::Turn;
 use crate::writes::Writes;
-use crate::{Event, LogReadId, PartitionView, WriteNumber, controller};
+use crate::{Event, LogReadId, PartitionView, controller};
 use membership::{DesiredMembers, LeaderHandoff, LeadershipCheck, is_sole_voter};
 use mq_raft::{Leadership, Member, MembershipChange, Role, StepError};
-use mq_types::persist::{LogStatus, LostReason, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint};
+use mq_types::persist::{LostReason, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint};
 use mq_types::{Entry, Index, Message, QuorumId, ReplicaId, Term};
 use stall_detector::StallDetector;
 
@@ -144,6 +145,7 @@ pub(crate) struct Replica {
     next_leader_check_ms: u64,
     /// Notices that the followers make no progress because the leader cannot read entries that they lack.
     stall_detector: StallDetector,
+    lag: lag::Lag,
     machine: Machine,
     /// The view that was published last.
     published: Option<PartitionView>,
@@ -234,6 +236,7 @@ impl Replica {
             membership_write: None,
             next_leader_check_ms: 0,
             stall_detector: StallDetector::default(),
+            lag: lag::Lag::default(),
             machine,
             published: None,
             needs_publish: true,
@@ -388,6 +391,7 @@ impl Replica {
     /// replica until its leader changes the members.
     fn drop_member(&mut self) {
         self.member = None;
+        self.lag = lag::Lag::default();
         self.writes.drop_messages();
         self.needs_publish = true;
     }
@@ -411,6 +415,8 @@ impl Replica {
         self.ticks_since_desired_changed = self.ticks_since_desired_changed.saturating_add(1);
         let Some(member) = &mut self.member else { return };
         member.tick();
+        self.lag.tick();
+        self.needs_publish |= member.is_leader() && self.lag.refresh(member, turn.now.wall_ms);
         for context in self.machine.tick(turn) {
             member.read_index(context);
         }
@@ -425,6 +431,9 @@ impl Replica {
             offered.start.log_start = offered.start.log_start.max(self.machine.log_start());
         }
         let Some(member) = &mut self.member else { return };
+        if let Some(commit) = message.leader_commit().filter(|_| message.term >= member.term()) {
+            self.lag.leader_committed(commit);
+        }
         if let Err(error) = member.step(message) {
             if let StepError::ShorterThanAcknowledged { .. } = error {
                 self.mark_lost(LostReason::ShorterThanAcknowledged);
@@ -453,43 +462,5 @@ impl Replica {
             let is_at_rest = self.writes.is_quiet() && member.last_index() == self.applied;
             partition.apply_retention(wall_ms, is_at_rest, &status, &self.segments, &mut self.writes);
         }
-    }
-
-    /// The write of this number and all earlier ones are durable.
-    pub(crate) fn persisted(&mut self, number: WriteNumber, status: Option<LogStatus>, turn: &mut Turn) {
-        self.needs_publish = true;
-        let mut changes = self.writes.persisted(number);
-        turn.send(std::mem::take(&mut changes.messages));
-        let last_index = changes.appended.last().map(|appended| appended.last_index);
-        let installed = changes.installed.take();
-        match status {
-            Some(status) => {
-                let start = status.start;
-                if self.segments.update(status)
-                    && installed.is_none()
-                    && let Some(member) = &mut self.member
-                {
-                    member.trimmed(start);
-                }
-            }
-            None => changes.appended.drain(..).for_each(|appended| self.segments.append(appended)),
-        }
-        if let (Some(number), Some(member)) = (changes.persist_number, &mut self.member) {
-            member.persisted(number);
-        }
-        if let Some(installed) = installed {
-            self.snapshot_installed(installed, turn);
-        }
-        if let (Some(snapshot), Some(member)) = (changes.snapshot.take(), &mut self.member) {
-            member.image_snapshot_stored(snapshot);
-        }
-        if changes.members_changed {
-            self.members_changed(turn);
-        }
-        if let Some(last_index) = last_index {
-            self.machine.entries_durable(last_index);
-        }
-        self.machine.write_durable(number, turn);
-        self.enter_next_state(&changes, turn);
     }
 }

@@ -48,7 +48,8 @@ pub struct Message {
     pub kind: MessageKind,
     /// The sender's term; 0 if this kind has none.
     pub term: Term,
-    /// In an append, the index before the entries. In a response, the last index at which the logs match.
+    /// In an append, the index before the entries. In a response, the last index at which the logs match. In a
+    /// heartbeat, see [`Message::leader_commit`].
     pub index: Index,
     /// The term of the entry at `index`.
     pub log_term: Term,
@@ -68,4 +69,12 @@ pub struct Message {
     pub priority: i64,
     /// The install snapshot; `None` for every other kind.
     pub snapshot: Option<Box<InstallSnapshot>>,
+}
+
+impl Message {
+    /// The leader's commit index, if this is a heartbeat of a leader that knows it. A heartbeat's `commit` is no higher
+    /// than what the receiver has acknowledged, and so cannot tell the receiver that it lags.
+    pub fn leader_commit(&self) -> Option<Index> {
+        (self.kind == MessageKind::Heartbeat && self.index > Index(0)).then_some(self.index)
+    }
 }

@@ -21,6 +21,9 @@ fn view() -> PartitionView {
         log_start: Offset(10),
         high_watermark: Offset(20),
         size_bytes: 1_000,
+        caught_up: true,
+        leader_changed_at_ms: 0,
+        members: [].into(),
     }
 }
 

@@ -3,18 +3,58 @@
 
 use super::membership::is_sole_voter;
 use super::{Lifecycle, Replica};
-use crate::Event;
 use crate::segments::Segments;
 use crate::turn::Turn;
 use crate::writes::DurableChanges;
+use crate::{Event, WriteNumber};
 use mq_raft::Member;
-use mq_types::persist::{InstallSnapshot, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint, Vote};
+use mq_types::persist::{
+    InstallSnapshot, LogStatus, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint, Vote,
+};
 use mq_types::{QuorumId, ReplicaId, TermHistory};
 
 /// Durable transitions.
 impl Replica {
+    /// The write of this number and all earlier ones are durable.
+    pub(crate) fn persisted(&mut self, number: WriteNumber, status: Option<LogStatus>, turn: &mut Turn) {
+        self.needs_publish = true;
+        let mut changes = self.writes.persisted(number);
+        turn.send(std::mem::take(&mut changes.messages));
+        let last_index = changes.appended.last().map(|appended| appended.last_index);
+        let installed = changes.installed.take();
+        match status {
+            Some(status) => {
+                let start = status.start;
+                if self.segments.update(status)
+                    && installed.is_none()
+                    && let Some(member) = &mut self.member
+                {
+                    member.trimmed(start);
+                }
+            }
+            None => changes.appended.drain(..).for_each(|appended| self.segments.append(appended)),
+        }
+        if let (Some(number), Some(member)) = (changes.persist_number, &mut self.member) {
+            member.persisted(number);
+        }
+        if let Some(installed) = installed {
+            self.snapshot_installed(installed, turn);
+        }
+        if let (Some(snapshot), Some(member)) = (changes.snapshot.take(), &mut self.member) {
+            member.image_snapshot_stored(snapshot);
+        }
+        if changes.members_changed {
+            self.members_changed(turn);
+        }
+        if let Some(last_index) = last_index {
+            self.machine.entries_durable(last_index);
+        }
+        self.machine.write_durable(number, turn);
+        self.enter_next_state(&changes, turn);
+    }
+
     /// An install snapshot has replaced the log.
-    pub(super) fn snapshot_installed(&mut self, installed: InstallSnapshot, turn: &mut Turn) {
+    fn snapshot_installed(&mut self, installed: InstallSnapshot, turn: &mut Turn) {
         let (quorum, index) = (self.quorum, installed.start.prev_index);
         assert!(index >= self.applied, "quorum {quorum} would go back from {} to {index}", self.applied);
         (self.applied, self.applied_term) = (index, installed.start.prev_term);
@@ -25,7 +65,7 @@ impl Replica {
     }
 
     /// Moves the replica to the state that follows from these durable changes.
-    pub(super) fn enter_next_state(&mut self, changes: &DurableChanges, turn: &mut Turn) {
+    fn enter_next_state(&mut self, changes: &DurableChanges, turn: &mut Turn) {
         let (quorum, replica) = (self.quorum, self.replica);
         if changes.created
             && let Lifecycle::Creating(create) = std::mem::replace(&mut self.lifecycle, Lifecycle::Created)

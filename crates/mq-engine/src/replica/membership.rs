@@ -352,7 +352,7 @@ fn candidates(replicas: &[ReplicaInfo], voters: &[ReplicaId], peers: &[Peer]) ->
     candidates.into_iter().map(|peer| peer.replica).collect()
 }
 
-fn all_members(membership: &Membership) -> impl Iterator<Item = ReplicaId> {
+pub(super) fn all_members(membership: &Membership) -> impl Iterator<Item = ReplicaId> {
     let Membership { voters, learners, voters_outgoing, learners_next, .. } = membership;
     [voters, learners, voters_outgoing, learners_next].into_iter().flatten().copied()
 }

@@ -80,21 +80,35 @@ impl Replica {
             let uncommitted = self.segments.list().last().map(|active| active.end_offset);
             high_watermark = high_watermark.max(uncommitted.unwrap_or_default());
         }
+        let leader = if status.is_read_only() { Some(self.replica) } else { status.leadership.leader };
+        let serving = status.serving || status.is_read_only();
+        let old = self.published.as_ref();
+        let with_same_leader = old.filter(|old| old.leader == leader);
+        // The lag of its followers changes in every turn of a busy leader, which therefore looks only on ticks.
+        let waits_for_tick = serving && with_same_leader.is_some_and(|old| old.serving);
+        if let Some(member) = self.member.as_ref().filter(|_| !waits_for_tick) {
+            self.lag.refresh(member, turn.now.wall_ms);
+        }
         let view = PartitionView {
             replica: self.replica,
-            leader: if status.is_read_only() { Some(self.replica) } else { status.leadership.leader },
+            leader,
             term: status.leadership.term,
-            serving: status.serving || status.is_read_only(),
+            serving,
             health: status.health,
             log_start,
             high_watermark,
             size_bytes: self.segments.size_bytes(),
+            caught_up: serving
+                || old.is_some_and(|old| old.caught_up)
+                || self.lag.has_caught_up(self.applied),
+            leader_changed_at_ms: with_same_leader.map_or(turn.now.wall_ms, |old| old.leader_changed_at_ms),
+            members: self.lag.members(),
         };
-        if self.published.as_ref() == Some(&view) {
+        if old == Some(&view) {
             return;
         }
         assert!(log_start <= high_watermark, "a log starts at or below its high watermark");
-        if let Some(old) = &self.published {
+        if let Some(old) = old {
             assert!(
                 high_watermark >= old.high_watermark && log_start >= old.log_start,
                 "what readers have seen went back: from {old:?} to {view:?}"

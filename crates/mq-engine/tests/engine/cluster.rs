@@ -2,6 +2,7 @@
 
 mod replicas;
 mod requests;
+mod views;
 
 use crate::disk::Disk;
 use crate::shell::{Broker, DIRECTORY, base_offset, options, produced};

@@ -98,20 +98,23 @@ impl Member {
 
     /// The replication progress of each peer, in order of their ids. Empty unless this member leads.
     pub fn peers(&self) -> Vec<Peer> {
-        if !self.is_leader() {
-            return Vec::new();
+        let ids = self.node.raft.prs().iter().map(|(&id, _)| ReplicaId(id));
+        let mut peers: Vec<Peer> = ids.filter_map(|id| self.peer(id)).collect();
+        peers.sort_unstable_by_key(|peer| peer.replica);
+        peers
+    }
+
+    /// The replication progress of one peer; `None`: it is no peer, or this member does not lead.
+    pub fn peer(&self, replica: ReplicaId) -> Option<Peer> {
+        if !self.is_leader() || replica == self.options.replica {
+            return None;
         }
-        let own = self.options.replica;
-        let progress = self.node.raft.prs().iter().map(|(&id, progress)| (ReplicaId(id), progress));
-        let peers = progress.filter(|(replica, _)| *replica != own).map(|(replica, progress)| Peer {
+        self.node.raft.prs().get(replica.0).map(|progress| Peer {
             replica,
             matched: Index(progress.matched),
             committed: Index(progress.committed_index),
             silent_ticks: self.peer_activity.silent_ticks(replica),
-        });
-        let mut peers: Vec<Peer> = peers.collect();
-        peers.sort_unstable_by_key(|peer| peer.replica);
-        peers
+        })
     }
 
     /// Reports that a snapshot of the image is durable. From now on it is sent to peers that need trimmed entries. It

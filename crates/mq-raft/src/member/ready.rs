@@ -9,6 +9,7 @@ use super::{Member, WriteInFlight};
 use crate::options::COMMITTED_ENTRIES_PER_WORK_MAX;
 use crate::work::{Committed, Leadership, Persist, ReadIndex, Role, SendAfterPersist, Work};
 use crate::{convert, membership};
+use mq_types::message::MessageKind;
 use mq_types::persist::Vote;
 use mq_types::{Body, Entry, EntryKind, Index, Message, Term};
 use raft::{ReadState, Ready, StateRole, eraftpb};
@@ -163,7 +164,15 @@ impl Member {
             membership::contains(&offer.membership, to).then_some(offer)
         };
         let convert = |message| convert::message_from_raft(self.options.quorum, message, complete, offer);
-        messages.into_iter().filter_map(convert).collect()
+        messages.into_iter().filter_map(convert).map(|message| self.annotate(message)).collect()
+    }
+
+    /// Adds what peers need to know and the `raft` crate does not tell them, in fields that it leaves unused.
+    fn annotate(&self, mut message: Message) -> Message {
+        if message.kind == MessageKind::Heartbeat && self.has_committed_in_term() {
+            message.index = self.commit();
+        }
+        message
     }
 
     fn current_vote(&self) -> Vote {

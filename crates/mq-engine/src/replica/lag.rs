@@ -1,0 +1,119 @@
+//! Tells who keeps up with the leader: which members are in sync, and whether this replica has caught up since its start.
+//!
+//! Under load a follower may never have the newest committed entry. So it is measured against a [`Checkpoint`]: what was
+//! committed a while ago. Time is counted in ticks, so that a leader that was paused does not blame its followers.
+
+use super::membership::all_members;
+use crate::MemberView;
+use mq_raft::{ELECTION_TICKS, Member, Peer};
+use mq_types::{Index, ReplicaId};
+use std::sync::Arc;
+
+/// A replica keeps up if it has what was committed this long ago, in ticks.
+const LAG_TICKS_MAX: u64 = 100;
+/// A member that has not answered for longer than this is not in sync, in ticks. One slow sync must not suffice.
+const SILENT_TICKS_MAX: usize = 2 * ELECTION_TICKS;
+
+/// The leader's commit index at some tick.
+#[derive(Clone, Copy, Debug)]
+struct Checkpoint {
+    commit: Index,
+    tick: u64,
+}
+
+/// How far a follower has come, as its leader sees it.
+#[derive(Debug)]
+struct Follower {
+    replica: ReplicaId,
+    /// The tick of the last checkpoint that the follower has reached.
+    reached_tick: Option<u64>,
+    next: Checkpoint,
+}
+
+impl Follower {
+    /// Takes the follower's progress. Returns whether it is in sync.
+    fn update(&mut self, peer: &Peer, now: Checkpoint) -> bool {
+        if let Some(reached) = [now, self.next].iter().find(|checkpoint| peer.matched >= checkpoint.commit) {
+            (self.reached_tick, self.next) = (Some(reached.tick), now);
+        }
+        peer.silent_ticks <= SILENT_TICKS_MAX
+            && self.reached_tick.is_some_and(|tick| now.tick - tick <= LAG_TICKS_MAX)
+    }
+}
+
+/// The lag of one replica, and of its followers while it leads.
+#[derive(Debug, Default)]
+pub(super) struct Lag {
+    ticks: u64,
+    /// What this replica must reach to have caught up; `None`: no leader has told it yet.
+    own_target: Option<Checkpoint>,
+    followers: Vec<Follower>,
+    members: Arc<[MemberView]>,
+    /// Where the next `members` are built, so that a tick that changes nothing allocates nothing.
+    scratch: Vec<MemberView>,
+}
+
+impl Lag {
+    pub(super) fn tick(&mut self) {
+        self.ticks += 1;
+    }
+
+    /// A heartbeat has told the leader's commit index.
+    pub(super) fn leader_committed(&mut self, commit: Index) {
+        if self.own_target.is_none_or(|target| self.ticks - target.tick > LAG_TICKS_MAX) {
+            self.own_target = Some(Checkpoint { commit, tick: self.ticks });
+        }
+    }
+
+    /// Whether this replica has applied what its leader had committed a short while ago.
+    pub(super) fn has_caught_up(&self, applied: Index) -> bool {
+        self.own_target.is_some_and(|target| applied >= target.commit)
+    }
+
+    /// The members as of the last [`Lag::refresh`].
+    pub(super) fn members(&self) -> Arc<[MemberView]> {
+        Arc::clone(&self.members)
+    }
+
+    /// Looks at the members anew. Returns whether anything has changed.
+    pub(super) fn refresh(&mut self, member: &Member, wall_ms: i64) -> bool {
+        let membership = member.membership();
+        self.followers.retain(|follower| member.peer(follower.replica).is_some());
+        self.scratch.clear();
+        for replica in all_members(membership) {
+            let voter = !membership.learners.contains(&replica);
+            let mut view = MemberView {
+                replica,
+                voter,
+                in_sync: member.is_leader(),
+                lag_entries: 0,
+                behind_since_ms: None,
+            };
+            if let Some(peer) = member.peer(replica) {
+                let now = Checkpoint { commit: member.commit(), tick: self.ticks };
+                let before = self.members.iter().find(|view| view.replica == replica);
+                let behind_since_ms = before.and_then(|view| view.behind_since_ms).unwrap_or(wall_ms);
+                view.in_sync = self.follower(replica, now).update(&peer, now);
+                view.lag_entries = now.commit.0.saturating_sub(peer.matched.0);
+                view.behind_since_ms = (!view.in_sync).then_some(behind_since_ms);
+            }
+            self.scratch.push(view);
+        }
+        self.scratch.sort_unstable_by_key(|view| view.replica);
+        self.scratch.dedup_by_key(|view| view.replica); // a joint configuration lists most voters twice
+        let has_changed = *self.members != *self.scratch;
+        if has_changed {
+            self.members = self.scratch.as_slice().into();
+        }
+        has_changed
+    }
+
+    fn follower(&mut self, replica: ReplicaId, now: Checkpoint) -> &mut Follower {
+        let known = self.followers.iter().position(|follower| follower.replica == replica);
+        let at = known.unwrap_or_else(|| {
+            self.followers.push(Follower { replica, reached_tick: None, next: now });
+            self.followers.len() - 1
+        });
+        &mut self.followers[at]
+    }
+}
