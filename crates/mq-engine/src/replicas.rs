@@ -233,11 +233,9 @@ impl Engine {
     /// got lost.
     pub(crate) fn repeat_commands(&mut self, turn: &mut Turn) {
         for replica in self.replicas.values() {
-            let commands = replica
-                .accept_command(self.options.directory)
-                .into_iter()
-                .chain(replica.members_removed_command());
-            for command in commands.chain(replica.replace_commands()).chain(self.health_command(replica)) {
+            replica.report_members(turn);
+            let accept = replica.accept_command(self.options.directory);
+            for command in accept.into_iter().chain(self.health_command(replica)) {
                 turn.command(command);
             }
         }

@@ -60,8 +60,14 @@ const CRASH_STATES: Detector = Detector {
     arguments: &["test", "--workspace", "--test", "crash", "states"],
     planted_in: PlantedIn::Crates,
 };
+const TWO_MOVES: Detector = Detector {
+    name: "two_moves",
+    arguments: &["test", "--workspace", "--test", "engine", "two_moves"],
+    planted_in: PlantedIn::Crates,
+};
 
-const MUTANTS: [Mutant; 4] = [
+const MUTANTS: [Mutant; 5] = [
+    Mutant { name: "vote_by_stale_metadata", detectors: &[(&TWO_MOVES, "acknowledged records are deleted")] },
     Mutant {
         name: "no_sync",
         detectors: &[

@@ -142,7 +142,7 @@ fn image() -> Arc<Image> {
     let partition = PartitionInfo {
         id: PartitionId(0),
         quorum: PARTITION,
-        assignment: Assignment { replicas, removing: Vec::new() },
+        assignment: Assignment { replicas, ..Assignment::default() },
     };
     let topic = Topic {
         id: TopicId([1; 16]),

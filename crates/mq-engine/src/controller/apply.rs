@@ -7,7 +7,7 @@
 use super::{
     Assignment, BrokerInfo, Command, Image, PartitionInfo, Rejection, ReplicaInfo, ReportedHealth, Topic,
 };
-use mq_types::{BrokerId, DirectoryId, Index, PartitionId, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Index, PartitionId, QuorumId, ReplicaId, Term, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -61,6 +61,7 @@ impl Image {
             }
             Command::ReplaceReplica { quorum, replica } => self.replace_replica(*quorum, *replica),
             Command::ReassignPartition { quorum, brokers } => self.reassign_partition(*quorum, brokers),
+            Command::AnnounceLeader { quorum, term } => self.announce_leader(*quorum, *term),
             Command::MembersRemoved { quorum, replicas } => self.members_removed(*quorum, replicas),
             Command::ReplicaDeleted { quorum, replica } => self.replica_deleted(*quorum, *replica),
         };
@@ -326,6 +327,11 @@ impl Image {
         Ok(self.current_topic(topic_id))
     }
 
+    fn announce_leader(&mut self, quorum: QuorumId, term: Term) -> Result<CommandOutput, Rejection> {
+        self.assignment_mut(quorum).ok_or(Rejection::UnknownQuorum { quorum })?.announced_term = term;
+        Ok(CommandOutput::Done)
+    }
+
     fn members_removed(
         &mut self,
         quorum: QuorumId,
@@ -415,7 +421,7 @@ impl Image {
             let quorum = QuorumId(self.next_quorum);
             self.next_quorum += 1;
             let replicas = brokers.iter().map(|broker| self.allocate_replica(*broker)).collect();
-            let assignment = Assignment { replicas, removing: Vec::new() };
+            let assignment = Assignment { replicas, ..Assignment::default() };
             partitions.push(PartitionInfo { id: PartitionId(id), quorum, assignment });
         }
         partitions

@@ -5,7 +5,7 @@
 //! Only then may its broker delete the data. A lost replica is deleted earlier: as soon as its broker is assigned a new
 //! one.
 
-use mq_types::{BrokerId, DirectoryId, ReplicaId};
+use mq_types::{BrokerId, DirectoryId, ReplicaId, Term};
 use std::collections::BTreeSet;
 
 /// The replicas that the controller has assigned to a quorum, and those that it is taking away.
@@ -16,6 +16,8 @@ pub struct Assignment {
     /// The replicas that are being removed and may still be members. Their `accepted_directory` is kept: the quorum may need
     /// the vote of such a replica to remove it, and the replica votes only once its broker knows that it was accepted.
     pub removing: Vec<ReplicaInfo>,
+    /// The term of the last [`super::Command::AnnounceLeader`]; 0: there was none.
+    pub announced_term: Term,
 }
 
 /// What the image stores about a replica.

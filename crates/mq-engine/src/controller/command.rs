@@ -1,7 +1,7 @@
 //! Commands: the entries in the log of quorum 0 that change the cluster's metadata.
 
 use super::{BrokerInfo, ReportedHealth};
-use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, Term, TopicId};
 use std::collections::BTreeMap;
 
 /// A change of the image. The result is the same on every broker: the time comes from the log entry, and ids come from
@@ -131,6 +131,14 @@ pub enum Command {
         quorum: QuorumId,
         /// The replicas that are no longer members.
         replicas: Vec<ReplicaId>,
+    },
+    /// The leader of a partition wants to give a replica a vote. An image that shows the leader's term is newer than its
+    /// election, and so lists no replica as assigned that an earlier leader has reported as removed.
+    AnnounceLeader {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The leader's term.
+        term: Term,
     },
     /// A broker reports that it has deleted a replica as it was ordered to. The image drops the order.
     ReplicaDeleted {

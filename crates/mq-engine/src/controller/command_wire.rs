@@ -8,7 +8,7 @@ use super::wire::{
     topic_id,
 };
 use bytes::Bytes;
-use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, Term, TopicId};
 use prost::Message;
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ impl Command {
 struct CommandWire {
     #[prost(uint32, tag = "1")]
     version: u32,
-    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18")]
+    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 30")]
     change: Option<Change>,
 }
 
@@ -71,6 +71,8 @@ enum Change {
     ReassignPartition(ReassignPartition),
     #[prost(message, tag = "17")]
     MembersRemoved(MembersRemoved),
+    #[prost(message, tag = "30")]
+    AnnounceLeader(AnnounceLeader),
     #[prost(message, tag = "18")]
     RestartTrashGrace(PurgeTopic),
 }
@@ -116,6 +118,14 @@ struct ReassignPartition {
     quorum: u64,
     #[prost(uint32, repeated, tag = "2")]
     brokers: Vec<u32>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct AnnounceLeader {
+    #[prost(uint64, tag = "1")]
+    quorum: u64,
+    #[prost(uint64, tag = "2")]
+    term: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -277,6 +287,9 @@ impl From<&Command> for Change {
                 quorum: quorum.0,
                 brokers: brokers.iter().map(|broker| broker.0).collect(),
             }),
+            Command::AnnounceLeader { quorum, term } => {
+                Change::AnnounceLeader(AnnounceLeader { quorum: quorum.0, term: term.0 })
+            }
             Command::MembersRemoved { quorum, replicas } => Change::MembersRemoved(MembersRemoved {
                 quorum: quorum.0,
                 replicas: replicas.iter().map(|replica| replica.0).collect(),
@@ -351,6 +364,9 @@ impl TryFrom<Change> for Command {
                 quorum: QuorumId(wire.quorum),
                 brokers: wire.brokers.into_iter().map(BrokerId).collect(),
             },
+            Change::AnnounceLeader(wire) => {
+                Command::AnnounceLeader { quorum: QuorumId(wire.quorum), term: Term(wire.term) }
+            }
             Change::MembersRemoved(wire) => Command::MembersRemoved {
                 quorum: QuorumId(wire.quorum),
                 replicas: wire.replicas.into_iter().map(ReplicaId).collect(),

@@ -8,7 +8,7 @@ use super::wire::{
 };
 use super::{Assignment, Image, PartitionInfo, ReplicaInfo, Topic};
 use bytes::Bytes;
-use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId};
+use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId, Term};
 use prost::Message;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -81,6 +81,8 @@ struct PartitionWire {
     replicas: Vec<ReplicaWire>,
     #[prost(message, repeated, tag = "4")]
     removing: Vec<ReplicaWire>,
+    #[prost(uint64, tag = "9")]
+    announced_term: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -176,6 +178,7 @@ impl PartitionWire {
             quorum: quorum.0,
             replicas: assignment.replicas.iter().map(replica).collect(),
             removing: assignment.removing.iter().map(replica).collect(),
+            announced_term: assignment.announced_term.0,
         }
     }
 }
@@ -186,7 +189,11 @@ impl TryFrom<PartitionWire> for Assignment {
     fn try_from(wire: PartitionWire) -> Result<Assignment, DecodeError> {
         let infos =
             |wire: Vec<ReplicaWire>| wire.into_iter().map(ReplicaInfo::try_from).collect::<Result<_, _>>();
-        Ok(Assignment { replicas: infos(wire.replicas)?, removing: infos(wire.removing)? })
+        Ok(Assignment {
+            replicas: infos(wire.replicas)?,
+            removing: infos(wire.removing)?,
+            announced_term: Term(wire.announced_term),
+        })
     }
 }
 

@@ -8,13 +8,14 @@
 
 mod handoff;
 mod leadership_check;
+mod reports;
 
 pub(super) use handoff::LeaderHandoff;
 pub(super) use leadership_check::LeadershipCheck;
 
 use super::Replica;
 use super::stall_detector::StallDetector;
-use crate::controller::{Assignment, Command, ReplicaInfo, ReportedHealth};
+use crate::controller::{Assignment, ReplicaInfo, ReportedHealth};
 use crate::turn::Turn;
 use handoff::{HandoffStep, TransferCandidate};
 use mq_raft::{MembershipTarget, Peer};
@@ -73,6 +74,8 @@ pub(crate) struct MembershipContext<'a> {
     /// Members that were removed before, according to the metadata, and that a leader with stale metadata has added
     /// again.
     pub(crate) added_again: &'a BTreeSet<ReplicaId>,
+    /// Whether the metadata is newer than the leader's election. Otherwise a learner's deletion may be ordered already.
+    pub(crate) is_metadata_fresh: bool,
 }
 
 impl MembershipContext<'_> {
@@ -104,7 +107,8 @@ impl MembershipContext<'_> {
     /// Whether a learner may get a vote. It must also have the log up to the last membership change: in a short log, an
     /// empty learner lacks few entries, and would replace a voter that has them all.
     fn can_promote(&self, learner: ReplicaId) -> bool {
-        self.has_caught_up(learner)
+        (self.is_metadata_fresh || cfg!(mq_mutant = "vote_by_stale_metadata"))
+            && self.has_caught_up(learner)
             && self.peer(learner).is_some_and(|peer| peer.matched >= self.current.conf_index)
     }
 
@@ -236,7 +240,7 @@ impl Replica {
             return;
         }
         self.stall_detector = StallDetector::default();
-        if !self.desired.assignment.removing.is_empty() && !self.leadership_check.is_confirmed() {
+        if self.desired.may_lead_to_deletion() && !self.leadership_check.is_confirmed() {
             member.read_index(self.leadership_check.next_context());
         }
         if let Some(controller) = self.machine.controller_mut() {
@@ -258,6 +262,7 @@ impl Replica {
             commit: member.commit(),
             ticks_since_desired_changed: self.ticks_since_desired_changed,
             added_again: &added_again,
+            is_metadata_fresh: self.desired.is_newer_than_election(self.quorum, member.term()),
         };
         if let Some(step) = NextChange::next(&self.desired, &context) {
             let handoff_step = match step.keeps_vote(self.replica, context.current) {
@@ -280,38 +285,6 @@ impl Replica {
                 member.transfer_leader(better);
             }
         }
-    }
-
-    /// The command that tells the controller which of the replicas being removed are no longer members, so that their
-    /// brokers may delete them. Only the leader knows that; `None`: this replica does not lead, or there are none.
-    pub(crate) fn members_removed_command(&self) -> Option<Command> {
-        let member =
-            self.member.as_ref().filter(|_| self.status().serving && self.leadership_check.is_confirmed())?;
-        if member.is_membership_pending() || self.membership_write.is_some() {
-            return None;
-        }
-        let membership = member.membership();
-        let is_member =
-            |id: &ReplicaId| is_member(membership, *id) && !mq_types::planted!("voter_reported_as_removed");
-        let removed: Vec<ReplicaId> = self
-            .desired
-            .assignment
-            .removing
-            .iter()
-            .map(|info| info.replica)
-            .filter(|id| !is_member(id))
-            .collect();
-        (!removed.is_empty()).then_some(Command::MembersRemoved { quorum: self.quorum, replicas: removed })
-    }
-
-    /// The commands that ask the controller to replace lost replicas. Only a leader sends them: it proves that the
-    /// quorum works without the lost replicas.
-    pub(crate) fn replace_commands(&self) -> Vec<Command> {
-        if self.quorum == mq_types::QuorumId::CONTROLLER || !self.status().serving {
-            return Vec::new();
-        }
-        let lost = self.desired.assignment.replicas.iter().filter(|info| info.health == ReportedHealth::Lost);
-        lost.map(|info| Command::ReplaceReplica { quorum: self.quorum, replica: info.replica }).collect()
     }
 
     /// Messages to this broker were lost. Raft sends its replicas one append at a time until they answer.
@@ -355,10 +328,6 @@ fn candidates(replicas: &[ReplicaInfo], voters: &[ReplicaId], peers: &[Peer]) ->
 pub(super) fn all_members(membership: &Membership) -> impl Iterator<Item = ReplicaId> {
     let Membership { voters, learners, voters_outgoing, learners_next, .. } = membership;
     [voters, learners, voters_outgoing, learners_next].into_iter().flatten().copied()
-}
-
-fn is_member(membership: &Membership, replica: ReplicaId) -> bool {
-    all_members(membership).any(|id| id == replica)
 }
 
 /// Whether this replica is the only voter.

@@ -87,6 +87,7 @@ fn command() -> impl Strategy<Value = Command> {
             quorum,
             brokers: placement.first().cloned().unwrap_or_default(),
         }),
+        3 => (quorum(), 0..9u64).prop_map(|(quorum, term)| Command::AnnounceLeader { quorum, term: mq_types::Term(term) }),
         12 => (quorum(), vec(replica(), 0..3))
             .prop_map(|(quorum, replicas)| Command::MembersRemoved { quorum, replicas }),
     ]
@@ -158,7 +159,7 @@ impl Step {
                 (*quorum, *replica) =
                     lost.get(aim % lost.len().max(1)).map_or((*quorum, *replica), |lost| **lost);
             }
-            Command::ReassignPartition { quorum, .. } => {
+            Command::ReassignPartition { quorum, .. } | Command::AnnounceLeader { quorum, .. } => {
                 let ids = ids(image);
                 *quorum = ids.iter().nth(aim % ids.len().max(1)).map_or(*quorum, |there| there.0);
             }
@@ -206,7 +207,7 @@ fn the_generated_histories_apply_every_kind_of_command() {
             }
         }
     }
-    assert_eq!(carried_out.len(), 15, "{carried_out:?}");
+    assert_eq!(carried_out.len(), 16, "{carried_out:?}");
     assert!(carried_out.values().all(|count| *count >= 10), "{carried_out:?}");
 }
 

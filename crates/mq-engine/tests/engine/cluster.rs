@@ -36,7 +36,7 @@ impl Cluster {
             begins_empty: false,
             health: ReportedHealth::Sound,
         };
-        let assignment = Assignment { replicas: (1..=3).map(replica).collect(), removing: Vec::new() };
+        let assignment = Assignment { replicas: (1..=3).map(replica).collect(), ..Assignment::default() };
         let partition = PartitionInfo { id: PartitionId(0), quorum: QUORUM, assignment };
         let topic = Topic {
             id: TopicId([1; 16]),
@@ -479,7 +479,7 @@ fn a_leader_reports_no_member_as_removed_until_a_majority_has_confirmed_that_it_
     cluster.pass(20_000);
     let leader = cluster.leader();
     let topic = Arc::make_mut(cluster.image.topics.values_mut().next().expect("one topic"));
-    let Assignment { replicas, removing } = &mut topic.partitions[0].assignment;
+    let Assignment { replicas, removing, .. } = &mut topic.partitions[0].assignment;
     removing.push(ReplicaInfo { replica: ReplicaId::new(BrokerId(4), 2), ..replicas[0] });
     cluster.publish_image();
     for is_isolated in [true, false] {

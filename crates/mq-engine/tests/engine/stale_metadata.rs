@@ -5,10 +5,10 @@ use crate::lost::heartbeat_beyond;
 use crate::shell::Broker;
 use mq_engine::api::Request;
 use mq_engine::controller::Command;
-use mq_engine::{Event, PeerMessage};
+use mq_engine::{Event, Input, PeerMessage};
 use mq_log::MemDisk;
 use mq_types::message::{Message, MessageKind};
-use mq_types::{BrokerId, DirectoryId, QuorumId};
+use mq_types::{BrokerId, DirectoryId, Offset, QuorumId};
 use std::collections::BTreeSet;
 
 /// The brokers whose replicas vote in this quorum, according to its leader.
@@ -49,6 +49,37 @@ fn a_member_that_a_leader_with_stale_metadata_has_added_again_is_removed_later()
     cluster.cut.insert(3);
     cluster.pass(20_000);
     cluster.produce(quorum, 1);
+}
+
+/// The partition is moved to broker 3, and to broker 6 before that is done. Brokers 2 and 3 know only of the first move.
+/// If broker 2 completed it, the only voter would be a replica whose deletion is ordered.
+#[test]
+fn a_leader_that_missed_the_second_of_two_moves_gives_no_vote_to_a_replica_that_is_to_be_deleted() {
+    let mut cluster = Cluster::of(6);
+    let quorum = cluster.create_topic(2);
+    cluster.reassign(&[1, 2]);
+    cluster.pass(15_000);
+    cluster.lost = Some(MessageKind::Snapshot);
+    cluster.reassign(&[3]);
+    cluster.pass(2_000);
+    cluster.uninformed = BTreeSet::from([1, 2, 5]);
+    cluster.reassign(&[6]);
+    cluster.pass(3_000);
+    assert_eq!(cluster.image().replicas_to_delete[&quorum], [cluster.brokers[2].views[&quorum].replica]);
+
+    let replica = cluster.brokers[0].views[&quorum].replica;
+    cluster.brokers[0].shards[0].inputs.push(Input::Damaged { quorum, replica });
+    cluster.pass(6_000);
+    assert_eq!(cluster.leader(quorum), 1);
+    cluster.lost = None;
+    cluster.pass(10_000);
+    assert_eq!(cluster.produce(quorum, 5), Offset(5));
+
+    cluster.uninformed.clear();
+    cluster.pass(20_000);
+    let kept = cluster.brokers.iter().filter_map(|broker| Some(broker.views.get(&quorum)?.high_watermark));
+    assert_eq!(kept.max(), Some(Offset(5)), "broken after 2 moves: acknowledged records are deleted");
+    assert_eq!(voters(&cluster, quorum), [6]);
 }
 
 /// Broker 2 learns from one image that its replica was accepted and that it is being removed. The quorum needs the

@@ -1,4 +1,4 @@
-//! Confirms that a leader still leads, before it reports members as removed.
+//! Confirms that a leader still leads, before it reports members as removed or has lost ones replaced.
 //!
 //! A deposed leader may get new metadata before it hears of its successor. Its members are then out of date: it would
 //! report a voter as removed that it has never known, and the voter would be deleted. So the leader first gets a read

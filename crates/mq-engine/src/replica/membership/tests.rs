@@ -28,6 +28,7 @@ fn desired(replicas: &[ReplicaInfo], removing: &[ReplicaId]) -> DesiredMembers {
     DesiredMembers::all_voting(&Assignment {
         replicas: replicas.to_vec(),
         removing: removing.iter().map(|id| info(*id)).collect(),
+        ..Assignment::default()
     })
 }
 
@@ -45,6 +46,7 @@ fn context<'a>(current: &'a Membership, peers: &'a [Peer]) -> MembershipContext<
         commit: Index(LAST),
         ticks_since_desired_changed: 10,
         added_again: &NOBODY,
+        is_metadata_fresh: true,
     }
 }
 

@@ -50,6 +50,24 @@ fn a_lost_replica_is_reported_and_kept_until_the_leader_has_had_it_replaced() {
     assert_eq!(cluster.brokers[at].stored(QUORUM).replica, ReplicaId::new(replica.broker(), 3));
 }
 
+/// The leader goes on serving until an election timeout has passed. The lost replicas may have records that it lacks.
+#[test]
+fn a_leader_that_has_lost_its_majority_has_no_replica_replaced() {
+    let mut cluster = elected();
+    let leader = cluster.leader();
+    for at in (0..3).filter(|at| *at != leader) {
+        let replica = cluster.brokers[at].stored(QUORUM).replica;
+        cluster.brokers[at].receive(PeerMessage::Raft(heartbeat_beyond(QUORUM, replica)));
+        cluster.decide(&Command::ReplicaHealthChanged {
+            quorum: QUORUM,
+            replica,
+            health: ReportedHealth::Lost,
+        });
+    }
+    assert_eq!(commands_of_a_second(&mut cluster), []);
+    assert!(cluster.brokers[leader].views[&QUORUM].serving);
+}
+
 #[test]
 fn a_sound_replica_is_kept_although_the_metadata_lists_its_successor() {
     let mut cluster = elected();
@@ -67,6 +85,10 @@ fn nothing_is_reported_about_a_lost_replica_that_is_being_removed_and_still_a_me
     cluster.decide(&Command::RegisterBroker { broker: BrokerId(4), info: Default::default() });
     let brokers = (1..=4).map(BrokerId).filter(|broker| *broker != replica.broker()).collect();
     cluster.decide(&Command::ReassignPartition { quorum: QUORUM, brokers });
+    let term = cluster.brokers[cluster.leader()].views[&QUORUM].term;
+    let announce = Command::AnnounceLeader { quorum: QUORUM, term };
+    assert_eq!(commands_of_a_second(&mut cluster), std::slice::from_ref(&announce));
+    cluster.decide(&announce);
     assert_eq!(commands_of_a_second(&mut cluster), []);
 }
 
