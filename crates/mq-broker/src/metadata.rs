@@ -53,8 +53,6 @@ fn creates_partitions(request: &controller::Request) -> bool {
         controller::Request::CreateTopic { validate_only, .. }
         | controller::Request::AddPartitions { validate_only, .. } => !validate_only,
         controller::Request::RestoreTopic { .. } => true,
-        controller::Request::AlterTopicConfigs { .. }
-        | controller::Request::DeleteTopic { .. }
-        | controller::Request::ReassignPartition { .. } => false,
+        _ => false,
     }
 }

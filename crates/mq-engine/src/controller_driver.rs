@@ -2,7 +2,7 @@
 //! requests, and publishes the image. What a command does is decided in `controller/`.
 
 use crate::api::{self, Error};
-use crate::controller::{self, Command, Controller, Plan, RecoverError, Request};
+use crate::controller::{self, Command, Controller, LeaderView, Plan, RecoverError, Request, Silence};
 use crate::fetch::RETRY_SOON_MS;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::state_machine::StateMachine;
@@ -10,11 +10,16 @@ use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Effect, PeerMessage, Recipient, RequestId};
 use bytes::Bytes;
-use mq_raft::{Kind, Limits, PayloadCheck, Role};
+use mq_raft::{Kind, Limits, PayloadCheck, Peer, Role};
 use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot, Trim};
 use mq_types::{Body, BrokerId, EntryMeta, Index, Message, QuorumId, Term};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// How often the leader looks for changes to make without a request, in ms.
+const UPKEEP_INTERVAL_MS: u64 = 1_000;
+/// When a client should try again while the leader does not know yet which brokers answer, in ms.
+const UNCERTAIN_RETRY_MS: u32 = 300;
 
 /// The controller and what it needs to run on a replicated log.
 pub(crate) struct ControllerDriver {
@@ -27,8 +32,14 @@ pub(crate) struct ControllerDriver {
     to_propose: Vec<(RequestId, Index)>,
     /// How many requests wait for their command to be applied.
     pending_count: usize,
-    /// How many partitions each command creates that is proposed and not applied yet, by its index.
-    proposed_partitions: BTreeMap<Index, usize>,
+    /// The silent brokers and the proposed partitions; empty unless this replica leads.
+    view: LeaderView,
+    silence: Silence,
+    /// When to look next for changes that the leader makes without a request, on the monotonic clock.
+    next_upkeep_ms: u64,
+    /// The image's revision, the silent and the absent brokers at the last such look. While they stay the same, another
+    /// look at all partitions would only propose the same commands again.
+    upkeep_inputs: Option<(Index, BTreeSet<BrokerId>, BTreeSet<BrokerId>)>,
     /// Whether the image includes everything that was committed before this broker started or joined. An older image
     /// must not be published: it may list replicas that were deleted long ago, and this broker would create them again.
     is_current: bool,
@@ -47,7 +58,10 @@ impl ControllerDriver {
             commands: Vec::new(),
             to_propose: Vec::new(),
             pending_count: 0,
-            proposed_partitions: BTreeMap::new(),
+            view: LeaderView::default(),
+            silence: Silence::default(),
+            next_upkeep_ms: 0,
+            upkeep_inputs: None,
             is_current: false,
             published_revision: None,
             led_in: None,
@@ -76,9 +90,41 @@ impl ControllerDriver {
         }
     }
 
-    /// Sets the brokers that do not answer the leader: no new partition is placed on them.
-    pub(crate) fn set_unresponsive(&mut self, unresponsive: BTreeSet<BrokerId>) {
-        self.controller.set_unresponsive(unresponsive);
+    /// Takes the other members of quorum 0 as the leader sees them. A broker is silent unless its present replica
+    /// answers.
+    pub(crate) fn observe_peers(&mut self, peers: &[Peer], turn: &Turn) {
+        let image = self.controller.image();
+        let answers = |broker: BrokerId| {
+            let replica = image.controller_assignment.on(broker).map(|info| info.replica);
+            broker == turn.options.broker
+                || peers.iter().any(|peer| Some(peer.replica) == replica && peer.is_active())
+        };
+        self.view.silent = image.brokers.keys().copied().filter(|broker| !answers(*broker)).collect();
+        self.silence.update(&self.view.silent, turn.now.monotonic_ms);
+    }
+
+    /// Queues the changes that the leader makes without a request.
+    pub(crate) fn queue_upkeep(&mut self, now_ms: u64) {
+        if now_ms < self.next_upkeep_ms || self.silence.uncertain(now_ms).is_some() {
+            return;
+        }
+        self.next_upkeep_ms = now_ms + UPKEEP_INTERVAL_MS;
+        let absent = self.silence.absent(now_ms);
+        let inputs = Some((self.controller.image().revision, self.view.silent.clone(), absent.clone()));
+        if self.upkeep_inputs != inputs {
+            self.upkeep_inputs = inputs;
+            self.commands.extend(self.controller.upkeep(&self.view, &absent));
+        }
+    }
+
+    fn plan(&self, request: Request, turn: &Turn) -> Result<Plan, Error> {
+        if request.depends_on_silence()
+            && let Some(broker) = self.silence.uncertain(turn.now.monotonic_ms)
+        {
+            let problem = format!("the controller is finding out whether broker {broker} answers");
+            return Err(Error::Overloaded { problem, retry_after_ms: UNCERTAIN_RETRY_MS });
+        }
+        self.controller.plan(&self.view, turn.now.wall_ms, request)
     }
 
     /// Replies to the requests that wait for their command: this replica will not learn their outcome.
@@ -87,20 +133,20 @@ impl ControllerDriver {
             turn.reply(id, outcome);
         }
         self.pending_count = 0;
-        self.proposed_partitions.clear();
+        (self.view, self.silence, self.upkeep_inputs) = Default::default();
     }
 
-    /// Checks that there is room for the partitions that a command creates, and returns their number. The plan has
+    /// Checks that there is room for the partitions that a command creates, and returns their brokers. The plan has
     /// checked the limit against the image alone, which many requests at the same time would all pass.
-    fn admit(&self, command: &Command, turn: &Turn) -> Result<usize, Error> {
+    fn admit(&self, command: &Command, turn: &Turn) -> Result<Vec<Vec<BrokerId>>, Error> {
         let (Command::CreateTopic { placement, .. } | Command::AddPartitions { placement, .. }) = command
         else {
-            return Ok(0);
+            return Ok(Vec::new());
         };
         if turn.admission.disk_full {
             return Err(Error::DiskFull);
         }
-        let proposed: usize = self.proposed_partitions.values().sum();
+        let proposed: usize = self.view.proposed.values().map(Vec::len).sum();
         let cluster_max = turn.options.controller.partitions_per_cluster_max as usize;
         if self.controller.image().partition_count() + proposed + placement.len() > cluster_max {
             let problem = format!(
@@ -109,7 +155,7 @@ impl ControllerDriver {
             );
             return Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS });
         }
-        Ok(placement.len())
+        Ok(placement.clone())
     }
 
     /// Whether the image mentions this replica of quorum 0. A replica that joins an existing cluster first applies old
@@ -151,12 +197,12 @@ impl StateMachine for ControllerDriver {
             return;
         };
         for (id, request) in requests {
-            match self.controller.plan(turn.now.wall_ms, request) {
+            match self.plan(request, turn) {
                 Ok(Plan::Propose(command)) => match self.admit(&command, turn) {
-                    Ok(partitions) => {
+                    Ok(placement) => {
                         let index = builder.push(Body::Command(command.encode()));
                         self.to_propose.push((id, index));
-                        self.proposed_partitions.insert(index, partitions);
+                        self.view.proposed.insert(index, placement);
                     }
                     Err(error) => turn.reply(id, Err(error)),
                 },
@@ -170,12 +216,15 @@ impl StateMachine for ControllerDriver {
     }
 
     fn proposed(&mut self, taken: bool, status: &ReplicaStatus, turn: &mut Turn) {
+        if !taken {
+            self.upkeep_inputs = None;
+        }
         for (id, index) in std::mem::take(&mut self.to_propose) {
             if taken {
                 self.controller.add_pending(id, index, status.leadership.term);
                 self.pending_count += 1;
             } else {
-                self.proposed_partitions.remove(&index);
+                self.view.proposed.remove(&index);
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
             }
         }
@@ -198,12 +247,15 @@ impl StateMachine for ControllerDriver {
         let bytes = command_bytes(body);
         if let Some((id, outcome)) = self.controller.apply(meta, bytes) {
             self.pending_count -= 1;
-            self.proposed_partitions.remove(&meta.index);
+            self.view.proposed.remove(&meta.index);
             turn.reply(id, outcome);
         }
         if status.leadership.role == Role::Leader
-            && let Ok(Command::JoinBroker { broker, seed, .. }) = Command::decode(bytes)
+            && let Ok(Command::JoinBroker { broker, seed, info }) = Command::decode(bytes)
             && let Some(own) = self.controller.image().controller_assignment.on(broker)
+            // The join may have been refused. Then the replica belongs to another directory, or is lost.
+            && own.accepted_directory == Some(info.directory)
+            && own.health != controller::ReportedHealth::Lost
         {
             let message = PeerMessage::Joined { replica: own.replica, seed };
             turn.push_last(Effect::Send { to: Recipient::Broker(broker), message });

@@ -3,7 +3,7 @@
 //! `replica.rs` handles the inputs of one replica; `replicas.rs` decides which replicas exist.
 
 use crate::clock::{ClockGuard, ClockJump};
-use crate::controller::{BrokerInfo, Controller, Image, RecoverError};
+use crate::controller::{BrokerInfo, Command, Controller, Image, RecoverError};
 use crate::controller_driver::ControllerDriver;
 use crate::partition::Partition;
 use crate::replica::Replica;
@@ -12,7 +12,9 @@ use crate::state_machine::Machine;
 use crate::turn::{Admission, NO_LEADER_RETRY_MS, Turn};
 use crate::{ClockNote, Effect, Event, Input, Now, PeerMessage, RequestId, api, controller};
 use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
-use mq_types::{Body, BrokerId, DirectoryId, EntryMeta, Index, Offset, QuorumId, ReplicaId, ShardId};
+use mq_types::{
+    Body, BrokerId, DirectoryId, EntryMeta, Index, Level, Levels, Offset, QuorumId, ReplicaId, ShardId,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -38,6 +40,8 @@ pub struct Options {
     /// The id of the cluster that this broker is to create; `None` if the cluster existed when the broker started, or
     /// if this broker joins one.
     pub new_cluster_id: Option<String>,
+    /// The level at which a cluster begins that this broker creates.
+    pub new_cluster_level: Level,
     /// The controller's options (used by shard 0 only).
     pub controller: controller::Options,
     /// How often retention checks for records to delete, in ms.
@@ -61,6 +65,16 @@ pub enum OpenError {
     /// The snapshot cannot be read.
     #[error("{0}; start a newer mq if a newer one wrote it, or replace the broker")]
     Image(#[from] RecoverError),
+    /// The cluster has a level that this version does not support.
+    #[error(
+        "the cluster has level {level}, and this version supports {levels}; run a version that supports level {level}"
+    )]
+    Level {
+        /// The cluster's level.
+        level: Level,
+        /// The levels that this version supports.
+        levels: Levels,
+    },
 }
 
 /// The engine of one shard, with all replicas of that shard.
@@ -306,6 +320,7 @@ fn recover_machine(options: &Options, found: &RecoveredReplica) -> Result<Machin
     }
     let snapshot = found.snapshot.as_ref().ok_or(OpenError::NoImage)?;
     let controller = Controller::recover(snapshot, options.controller)?;
+    check_level(controller.image(), found, options.info.levels)?;
     let driver = if matches!(found.health, ReplicaHealth::Lost(_)) {
         let known = found.tail.iter().filter(|entry| entry.meta.index <= commit);
         let known: Vec<(EntryMeta, Body)> =
@@ -315,6 +330,24 @@ fn recover_machine(options: &Options, found: &RecoveredReplica) -> Result<Machin
         ControllerDriver::new(controller)
     };
     Ok(Machine::Controller(Box::new(driver)))
+}
+
+/// Checks that this version supports the level at the end of the controller's log. The stored commit index lags behind,
+/// so all entries count.
+fn check_level(snapshot: &Image, found: &RecoveredReplica, levels: Levels) -> Result<(), OpenError> {
+    let mut image = snapshot.clone();
+    for entry in &found.tail {
+        // A command of a newer level cannot be decoded, and follows the one that has raised the level.
+        if let Some(Body::Command(bytes)) = &entry.body
+            && let Ok(command) = Command::decode(bytes)
+        {
+            _ = image.apply(&command, entry.meta.index, entry.meta.appended_at_ms);
+        }
+    }
+    match image.is_known() && !levels.contains(image.level) {
+        true => Err(OpenError::Level { level: image.level, levels }),
+        false => Ok(()),
+    }
 }
 
 /// The last index and the end offset known to be committed.

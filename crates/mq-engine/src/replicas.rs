@@ -6,7 +6,7 @@
 //! mention it.
 
 use crate::controller::{
-    Command, Controller, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic, TopicConfig,
+    BrokerInfo, Command, Controller, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic, TopicConfig,
 };
 use crate::controller_driver::ControllerDriver;
 use crate::partition::{Partition, TopicState};
@@ -269,7 +269,7 @@ impl Engine {
         let controller_replica = self.replicas.get(&QuorumId::CONTROLLER);
         let is_stranded =
             controller_replica.is_none_or(|replica| replica.is_lost() && !replica.status().is_sole_voter);
-        if self.options.shard == ShardId(0) && self.options.new_cluster_id.is_none() && is_stranded {
+        if self.options.shard == ShardId(0) && is_stranded {
             let (broker, info, seed) = (self.options.broker, self.options.info.clone(), self.options.seed);
             turn.command(Command::JoinBroker { broker, info, seed });
         }
@@ -286,7 +286,7 @@ impl Engine {
         }
     }
 
-    /// Reports the id of a new cluster and this broker's address, if the image does not show them yet.
+    /// Reports the id of a new cluster, this broker's address and a full disk, if the image does not show them yet.
     fn report_broker(&self, turn: &mut Turn) {
         if self.options.shard != ShardId(0) {
             return;
@@ -296,10 +296,16 @@ impl Engine {
         {
             let own = self.replicas.get(&QuorumId::CONTROLLER).map(Replica::id);
             let first_replica = own.map(|replica| (replica, self.options.directory));
-            turn.command(Command::CreateCluster { cluster_id, first_replica });
+            turn.command(Command::CreateCluster {
+                cluster_id,
+                first_replica,
+                level: self.options.new_cluster_level,
+            });
         }
-        if self.image.brokers.get(&self.options.broker) != Some(&self.options.info) {
-            let (broker, info) = (self.options.broker, self.options.info.clone());
+        // A single broker has nobody to tell of its full disk, and the command would need room.
+        let disk_full = turn.admission.disk_full && self.image.brokers.len() > 1;
+        let (broker, info) = (self.options.broker, BrokerInfo { disk_full, ..self.options.info.clone() });
+        if self.image.brokers.get(&broker) != Some(&info) {
             turn.command(Command::RegisterBroker { broker, info });
         }
     }

@@ -227,6 +227,7 @@ impl Broker {
             // A broker whose disk was replaced joins the existing cluster. Creating another one would split the
             // cluster.
             new_cluster_id: self.creates_cluster.then(|| "sim".to_owned()),
+            new_cluster_level: mq_types::Level::FIRST,
             controller: controller::Options {
                 snapshot_interval_entries: self.config.snapshot_interval_entries,
                 trash_grace_ms: self.config.trash_grace_ms,

@@ -162,6 +162,7 @@ fn broker_options(config: &Config, grpc_address: SocketAddr, files: OpenFileLimi
             trash_grace_ms: whole_ms(config.trash_grace),
             partitions_default_count: config.partitions_default_count,
             replication_factor_default: config.replication_factor_default,
+            rebalance_on_join: config.rebalance_on_join,
             partitions_per_topic_max: config.topic_partitions_max_count,
             partitions_per_cluster_max: config.cluster_partitions_max_count,
             request_bytes_max: config.request_bytes_max,

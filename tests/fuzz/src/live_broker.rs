@@ -122,6 +122,7 @@ fn options() -> Options {
         seed: 1,
         info: BrokerInfo::default(),
         new_cluster_id: None,
+        new_cluster_level: mq_types::Level::FIRST,
         controller: controller::Options::default(),
         retention_interval_ms: 1_000,
         segment_bytes_default: 2_000,
@@ -141,6 +142,7 @@ fn image() -> Arc<Image> {
     let replicas = [HERE].into_iter().chain(PEERS).map(replica).collect();
     let partition = PartitionInfo {
         id: PartitionId(0),
+        replication_factor: 3,
         quorum: PARTITION,
         assignment: Assignment { replicas, ..Assignment::default() },
     };

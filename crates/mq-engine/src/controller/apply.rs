@@ -5,22 +5,11 @@
 //! once, by the leader, before it proposes the command (see `plan`).
 
 use super::{
-    Assignment, BrokerInfo, Command, Image, PartitionInfo, Rejection, ReplicaInfo, ReportedHealth, Topic,
+    Assignment, Command, Image, Move, PartitionInfo, Rejection, ReplicaInfo, Reply, ReportedHealth, Topic,
 };
 use mq_types::{BrokerId, DirectoryId, Index, PartitionId, QuorumId, ReplicaId, Term, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The result of a command that was not refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CommandOutput {
-    /// The topic as it is after the command.
-    Topic(Arc<Topic>),
-    /// The topic was moved to the trash or deleted for good.
-    Deleted,
-    /// The image was updated. No client waits for this command: it came from a broker.
-    Done,
-}
 
 impl Image {
     /// Applies a command. A refused command changes nothing but the revision.
@@ -29,17 +18,17 @@ impl Image {
     ///
     /// # Errors
     /// Why the command was refused.
-    pub fn apply(&mut self, command: &Command, index: Index, at_ms: i64) -> Result<CommandOutput, Rejection> {
+    pub fn apply(&mut self, command: &Command, index: Index, at_ms: i64) -> Result<Reply, Rejection> {
         assert!(index > self.revision, "commands are applied in order: {index} after {}", self.revision);
         let next_quorum_before = self.next_quorum;
         let applied = match command {
-            Command::CreateCluster { cluster_id, first_replica } => {
-                self.create_cluster(cluster_id, *first_replica)
+            Command::CreateCluster { cluster_id, first_replica, level } => {
+                self.create_cluster(cluster_id, *first_replica, *level)
             }
             Command::JoinBroker { broker, info, .. } => self.join_broker(*broker, info),
             Command::RegisterBroker { broker, info } => self.register_broker(*broker, info),
-            Command::CreateTopic { topic_id, name, configs, placement } => {
-                self.create_topic(*topic_id, name, configs, placement)
+            Command::CreateTopic { topic_id, name, configs, replication_factor, placement } => {
+                self.create_topic(*topic_id, name, configs, *replication_factor, placement)
             }
             Command::AlterTopicConfigs { topic_id, set, unset } => self.alter_configs(*topic_id, set, unset),
             Command::AddPartitions { topic_id, first_partition, placement } => {
@@ -64,6 +53,7 @@ impl Image {
             Command::AnnounceLeader { quorum, term } => self.announce_leader(*quorum, *term),
             Command::MembersRemoved { quorum, replicas } => self.members_removed(*quorum, replicas),
             Command::ReplicaDeleted { quorum, replica } => self.replica_deleted(*quorum, *replica),
+            Command::Cluster(command) => self.change_cluster(command),
         };
         self.revision = index;
         assert!(
@@ -80,80 +70,31 @@ impl Image {
         applied
     }
 
-    fn create_cluster(
-        &mut self,
-        cluster_id: &str,
-        first_replica: Option<(ReplicaId, DirectoryId)>,
-    ) -> Result<CommandOutput, Rejection> {
-        if cluster_id.is_empty() {
-            return Err(Rejection::NoClusterId);
-        }
-        if !self.cluster_id.is_empty() {
-            return Err(Rejection::ClusterExists { cluster_id: self.cluster_id.clone() });
-        }
-        cluster_id.clone_into(&mut self.cluster_id);
-        let first_replica = first_replica.map(|(replica, directory)| ReplicaInfo {
-            replica,
-            accepted_directory: Some(directory),
-            begins_empty: false,
-            health: ReportedHealth::Sound,
-        });
-        self.controller_assignment.replicas.extend(first_replica);
-        Ok(CommandOutput::Done)
-    }
-
-    /// A broker that asks again keeps its replica, since the first reply may have been lost. A broker with another
-    /// data directory gets a new replica: it no longer has what the old one acknowledged.
-    fn join_broker(&mut self, broker: BrokerId, info: &BrokerInfo) -> Result<CommandOutput, Rejection> {
-        self.register_broker(broker, info)?;
-        let here = Some(info.directory);
-        let own = self.controller_assignment.on(broker).copied();
-        if own.is_some_and(|own| own.accepted_directory == here && own.health != ReportedHealth::Lost) {
-            return Ok(CommandOutput::Done);
-        }
-        let new =
-            ReplicaInfo { accepted_directory: here, begins_empty: true, ..self.allocate_replica(broker) };
-        match own {
-            Some(own) => self.controller_assignment.replace(own.replica, new),
-            None => self.controller_assignment.replicas.push(new),
-        }
-        Ok(CommandOutput::Done)
-    }
-
-    /// A broker may register again with other addresses and another data directory. Partition replicas are not
-    /// affected: each is bound to its directory when the controller accepts it.
-    fn register_broker(&mut self, broker: BrokerId, info: &BrokerInfo) -> Result<CommandOutput, Rejection> {
-        if broker.0 == 0 {
-            return Err(Rejection::BrokerIdZero);
-        }
-        self.brokers.insert(broker, info.clone());
-        Ok(CommandOutput::Done)
-    }
-
     fn create_topic(
         &mut self,
         topic_id: TopicId,
         name: &str,
         configs: &BTreeMap<String, String>,
+        replication_factor: u32,
         placement: &[Vec<BrokerId>],
-    ) -> Result<CommandOutput, Rejection> {
+    ) -> Result<Reply, Rejection> {
         if self.topics.contains_key(&topic_id) {
             return Err(Rejection::TopicIdTaken { topic_id });
         }
         self.check_name_free(name)?;
-        let replica_count = placement.first().ok_or(Rejection::NoPartitions)?.len().max(1);
-        self.check_placement(placement, Some(replica_count))?;
+        self.check_placement(placement)?;
+        let replication_factor = replication_factor.max(placement[0].len() as u32);
         let topic = Arc::new(Topic {
             id: topic_id,
             name: name.to_owned(),
             configs: configs.clone(),
-            replication_factor: replica_count as u32,
-            partitions: self.allocate_partitions(0, placement),
+            replication_factor,
+            partitions: self.allocate_partitions(0, replication_factor, placement),
             deleted_at_ms: None,
         });
         self.names.insert(name.to_owned(), topic_id);
         self.topics.insert(topic_id, Arc::clone(&topic));
-        Ok(CommandOutput::Topic(topic))
+        Ok(Reply::Topic(topic))
     }
 
     fn alter_configs(
@@ -161,7 +102,7 @@ impl Image {
         topic_id: TopicId,
         set: &BTreeMap<String, String>,
         unset: &[String],
-    ) -> Result<CommandOutput, Rejection> {
+    ) -> Result<Reply, Rejection> {
         let topic = self.live_topic_mut(topic_id)?;
         topic.configs.retain(|key, _| !unset.contains(key));
         topic.configs.extend(set.iter().map(|(key, value)| (key.clone(), value.clone())));
@@ -173,8 +114,8 @@ impl Image {
         topic_id: TopicId,
         first_partition: u32,
         placement: &[Vec<BrokerId>],
-    ) -> Result<CommandOutput, Rejection> {
-        self.check_placement(placement, None)?;
+    ) -> Result<Reply, Rejection> {
+        self.check_placement(placement)?;
         let topic = self.live_topic_mut(topic_id)?;
         let found = topic.partitions.len() as u32;
         let wanted = first_partition.saturating_add(placement.len() as u32);
@@ -190,22 +131,23 @@ impl Image {
                 wanted,
             });
         }
-        let added = self.allocate_partitions(first_partition, placement);
+        let replication_factor = topic.replication_factor;
+        let added = self.allocate_partitions(first_partition, replication_factor, placement);
         self.live_topic_mut(topic_id)?.partitions.extend(added);
         Ok(self.current_topic(topic_id))
     }
 
-    fn delete_topic(&mut self, topic_id: TopicId, at_ms: i64) -> Result<CommandOutput, Rejection> {
+    fn delete_topic(&mut self, topic_id: TopicId, at_ms: i64) -> Result<Reply, Rejection> {
         let topic = self.live_topic_mut(topic_id)?;
         topic.deleted_at_ms = Some(at_ms);
         let name = topic.name.clone();
         let named = self.names.remove(&name);
         assert_eq!(named, Some(topic_id), "the live topic {name:?} has its name");
-        Ok(CommandOutput::Deleted)
+        Ok(Reply::Deleted)
     }
 
     /// Restoring a live topic succeeds without a change, since the reply to a first attempt may have been lost.
-    fn restore_topic(&mut self, topic_id: TopicId) -> Result<CommandOutput, Rejection> {
+    fn restore_topic(&mut self, topic_id: TopicId) -> Result<Reply, Rejection> {
         let topic = self.topics.get(&topic_id).ok_or(Rejection::UnknownTopic { topic_id })?;
         if topic.deleted_at_ms.is_some() {
             let name = topic.name.clone();
@@ -216,11 +158,7 @@ impl Image {
         Ok(self.current_topic(topic_id))
     }
 
-    fn purge_topic(
-        &mut self,
-        topic_id: TopicId,
-        in_trash_since_ms: Option<i64>,
-    ) -> Result<CommandOutput, Rejection> {
+    fn purge_topic(&mut self, topic_id: TopicId, in_trash_since_ms: Option<i64>) -> Result<Reply, Rejection> {
         let topic = self.topics.get(&topic_id).ok_or(Rejection::UnknownTopic { topic_id })?;
         if in_trash_since_ms.is_some() && topic.deleted_at_ms != in_trash_since_ms {
             return Err(Rejection::Restored { name: topic.name.clone(), topic_id });
@@ -233,7 +171,8 @@ impl Image {
         for partition in &topic.partitions {
             self.replicas_to_delete.entry(partition.quorum).or_default().extend(partition.assignment.ids());
         }
-        Ok(CommandOutput::Deleted)
+        self.advance_removals();
+        Ok(Reply::Deleted)
     }
 
     fn restart_trash_grace(
@@ -241,13 +180,13 @@ impl Image {
         topic_id: TopicId,
         in_trash_since_ms: i64,
         at_ms: i64,
-    ) -> Result<CommandOutput, Rejection> {
+    ) -> Result<Reply, Rejection> {
         let topic = self.topics.get_mut(&topic_id).ok_or(Rejection::UnknownTopic { topic_id })?;
         if topic.deleted_at_ms != Some(in_trash_since_ms) {
             return Err(Rejection::Restored { name: topic.name.clone(), topic_id });
         }
         Arc::make_mut(topic).deleted_at_ms = Some(at_ms);
-        Ok(CommandOutput::Done)
+        Ok(Reply::Done)
     }
 
     fn accept_replica(
@@ -255,17 +194,17 @@ impl Image {
         quorum: QuorumId,
         replica: ReplicaId,
         directory: DirectoryId,
-    ) -> Result<CommandOutput, Rejection> {
+    ) -> Result<Reply, Rejection> {
         let info = self.replica_mut(quorum, replica)?;
         match info.accepted_directory {
             // The broker repeats the command until the image shows that it was applied.
-            Some(accepted_directory) if accepted_directory == directory => Ok(CommandOutput::Done),
+            Some(accepted_directory) if accepted_directory == directory => Ok(Reply::Done),
             Some(accepted_directory) => {
                 Err(Rejection::AcceptedElsewhere { replica, accepted_directory, asked: directory })
             }
             None => {
                 info.accepted_directory = Some(directory);
-                Ok(CommandOutput::Done)
+                Ok(Reply::Done)
             }
         }
     }
@@ -275,47 +214,53 @@ impl Image {
         quorum: QuorumId,
         replica: ReplicaId,
         health: ReportedHealth,
-    ) -> Result<CommandOutput, Rejection> {
+    ) -> Result<Reply, Rejection> {
         let info = self.replica_mut(quorum, replica)?;
         info.health = info.health.max(health);
-        Ok(CommandOutput::Done)
+        Ok(Reply::Done)
     }
 
     /// Replicas of quorum 0 are not replaced here. A broker whose replica of quorum 0 is lost receives no more
     /// metadata, and joins again.
-    fn replace_replica(&mut self, quorum: QuorumId, replica: ReplicaId) -> Result<CommandOutput, Rejection> {
+    fn replace_replica(&mut self, quorum: QuorumId, replica: ReplicaId) -> Result<Reply, Rejection> {
         let info = self.replica_mut(quorum, replica)?;
         if info.health != ReportedHealth::Lost || quorum == QuorumId::CONTROLLER {
             return Err(Rejection::NotReplaceable { quorum, replica });
         }
         let new = ReplicaInfo { begins_empty: true, ..self.allocate_replica(replica.broker()) };
         self.assignment_mut(quorum).expect("it was found just now").replace(replica, new);
-        Ok(CommandOutput::Done)
+        Ok(Reply::Done)
     }
 
-    fn reassign_partition(
-        &mut self,
-        quorum: QuorumId,
-        brokers: &[BrokerId],
-    ) -> Result<CommandOutput, Rejection> {
-        self.check_placement(&[brokers.to_vec()], None)?;
+    fn reassign_partition(&mut self, quorum: QuorumId, brokers: &[BrokerId]) -> Result<Reply, Rejection> {
         let (topic, partition) = self.partition(quorum).ok_or(Rejection::UnknownQuorum { quorum })?;
-        let topic_id = topic.id;
-        let old = partition.assignment.clone();
+        let (topic_id, partition) = (topic.id, partition.id.0);
+        let started = self.start_move(topic_id, partition, brokers)?;
+        if started.to.len() != started.from.len() {
+            self.partition_mut(topic_id, partition).replication_factor = brokers.len() as u32;
+        }
+        Ok(Reply::Moves(vec![started]))
+    }
+
+    /// Assigns an existing partition to these brokers.
+    pub(super) fn start_move(
+        &mut self,
+        topic_id: TopicId,
+        partition: u32,
+        brokers: &[BrokerId],
+    ) -> Result<Move, Rejection> {
+        let topic = &self.topics[&topic_id];
+        let PartitionInfo { quorum, assignment: old, .. } = topic.partitions[partition as usize].clone();
+        let started =
+            Move { topic: topic.name.clone(), partition, from: old.brokers(), to: brokers.to_vec() };
+        self.check_brokers_of_partition(brokers, &started.from)?;
         if !old.can_elect_leader() {
             return Err(Rejection::CannotElectLeader { quorum });
         }
-        let keep = |broker: &BrokerId| old.on(*broker).copied();
-        // A broker creates a new replica of a quorum only after its old one was deleted. So refuse the move while the
-        // old replica of a target broker is still being removed from the quorum: if that were so on all of them, no new
-        // replica could join, and the old ones could never be removed.
-        let still_has_old_replica =
-            |broker: &&BrokerId| old.removing.iter().any(|removed| removed.replica.broker() == **broker);
-        if let Some(broker) =
-            brokers.iter().filter(|broker| keep(broker).is_none()).find(still_has_old_replica)
-        {
-            return Err(Rejection::StillRemoving { quorum, broker: *broker });
+        if let Some(broker) = old.blocked_brokers().into_iter().find(|broker| brokers.contains(broker)) {
+            return Err(Rejection::StillRemoving { quorum, broker });
         }
+        let keep = |broker: &BrokerId| old.on(*broker).copied();
         let desired: Vec<ReplicaInfo> = brokers
             .iter()
             .map(|broker| {
@@ -323,20 +268,16 @@ impl Image {
                     .unwrap_or_else(|| ReplicaInfo { begins_empty: true, ..self.allocate_replica(*broker) })
             })
             .collect();
-        self.assignment_mut(quorum).expect("it was found just now").reassign(desired);
-        Ok(self.current_topic(topic_id))
+        self.partition_mut(topic_id, partition).assignment.reassign(desired);
+        Ok(started)
     }
 
-    fn announce_leader(&mut self, quorum: QuorumId, term: Term) -> Result<CommandOutput, Rejection> {
+    fn announce_leader(&mut self, quorum: QuorumId, term: Term) -> Result<Reply, Rejection> {
         self.assignment_mut(quorum).ok_or(Rejection::UnknownQuorum { quorum })?.announced_term = term;
-        Ok(CommandOutput::Done)
+        Ok(Reply::Done)
     }
 
-    fn members_removed(
-        &mut self,
-        quorum: QuorumId,
-        replicas: &[ReplicaId],
-    ) -> Result<CommandOutput, Rejection> {
+    fn members_removed(&mut self, quorum: QuorumId, replicas: &[ReplicaId]) -> Result<Reply, Rejection> {
         let assignment = self.assignment_mut(quorum).ok_or(Rejection::UnknownQuorum { quorum })?;
         let (removed, removing): (Vec<_>, _) =
             assignment.removing.drain(..).partition(|removed| replicas.contains(&removed.replica));
@@ -344,8 +285,9 @@ impl Image {
         if !removed.is_empty() {
             let removed = removed.into_iter().map(|info| info.replica);
             self.replicas_to_delete.entry(quorum).or_default().extend(removed);
+            self.advance_removals();
         }
-        Ok(CommandOutput::Done)
+        Ok(Reply::Done)
     }
 
     fn assignment_mut(&mut self, quorum: QuorumId) -> Option<&mut Assignment> {
@@ -353,9 +295,13 @@ impl Image {
             return Some(&mut self.controller_assignment);
         }
         let (topic, partition) = self.partition(quorum)?;
-        let (topic_id, at) = (topic.id, partition.id.0 as usize);
-        let topic = self.topics.get_mut(&topic_id).expect("it was found just now");
-        Some(&mut Arc::make_mut(topic).partitions[at].assignment)
+        let (topic_id, partition) = (topic.id, partition.id.0);
+        Some(&mut self.partition_mut(topic_id, partition).assignment)
+    }
+
+    fn partition_mut(&mut self, topic_id: TopicId, partition: u32) -> &mut PartitionInfo {
+        let topic = self.topics.get_mut(&topic_id).expect("the caller has found the partition");
+        &mut Arc::make_mut(topic).partitions[partition as usize]
     }
 
     /// A replica that is not being removed.
@@ -364,7 +310,7 @@ impl Image {
         assignment.get_mut(replica).ok_or(Rejection::UnknownReplica { quorum, replica })
     }
 
-    fn replica_deleted(&mut self, quorum: QuorumId, replica: ReplicaId) -> Result<CommandOutput, Rejection> {
+    fn replica_deleted(&mut self, quorum: QuorumId, replica: ReplicaId) -> Result<Reply, Rejection> {
         let unknown = Rejection::UnknownReplica { quorum, replica };
         let Some(replicas) = self.replicas_to_delete.get_mut(&quorum) else { return Err(unknown) };
         let Some(at) = replicas.iter().position(|id| *id == replica) else { return Err(unknown) };
@@ -372,7 +318,7 @@ impl Image {
         if replicas.is_empty() {
             self.replicas_to_delete.remove(&quorum);
         }
-        Ok(CommandOutput::Done)
+        Ok(Reply::Done)
     }
 
     pub(super) fn check_name_free(&self, name: &str) -> Result<(), Rejection> {
@@ -382,29 +328,31 @@ impl Image {
         }
     }
 
-    /// Checks that each partition gets at least one replica (exactly `replica_count`, if given), and that its replicas
-    /// are on different registered brokers.
-    fn check_placement(
-        &self,
-        placement: &[Vec<BrokerId>],
-        replica_count: Option<usize>,
-    ) -> Result<(), Rejection> {
+    fn check_placement(&self, placement: &[Vec<BrokerId>]) -> Result<(), Rejection> {
         if placement.is_empty() {
             return Err(Rejection::NoPartitions);
         }
-        for (partition, brokers) in placement.iter().enumerate() {
-            let expected = replica_count.unwrap_or(brokers.len().max(1));
-            if brokers.len() != expected {
-                return Err(Rejection::ReplicaCount { partition, found: brokers.len(), expected });
+        placement.iter().try_for_each(|brokers| self.check_brokers_of_partition(brokers, &[]))
+    }
+
+    /// Checks that a partition gets at least one replica, and that its replicas are on different registered brokers. A
+    /// leaving broker may only keep a `present` replica: it may not get the metadata to create one any more.
+    fn check_brokers_of_partition(
+        &self,
+        brokers: &[BrokerId],
+        present: &[BrokerId],
+    ) -> Result<(), Rejection> {
+        if brokers.is_empty() {
+            return Err(Rejection::NoReplicas);
+        }
+        let mut seen = BTreeSet::new();
+        for &broker in brokers {
+            self.check_registered(broker)?;
+            if self.leaving.contains(&broker) && !present.contains(&broker) {
+                return Err(Rejection::BrokerLeaving { broker });
             }
-            let mut seen = BTreeSet::new();
-            for broker in brokers {
-                if !self.brokers.contains_key(broker) {
-                    return Err(Rejection::UnknownBroker { broker: *broker });
-                }
-                if !seen.insert(broker) {
-                    return Err(Rejection::DuplicateBroker { broker: *broker });
-                }
+            if !seen.insert(broker) {
+                return Err(Rejection::DuplicateBroker { broker });
             }
         }
         Ok(())
@@ -414,6 +362,7 @@ impl Image {
     fn allocate_partitions(
         &mut self,
         first_partition: u32,
+        replication_factor: u32,
         placement: &[Vec<BrokerId>],
     ) -> Vec<PartitionInfo> {
         let mut partitions = Vec::with_capacity(placement.len());
@@ -422,12 +371,12 @@ impl Image {
             self.next_quorum += 1;
             let replicas = brokers.iter().map(|broker| self.allocate_replica(*broker)).collect();
             let assignment = Assignment { replicas, ..Assignment::default() };
-            partitions.push(PartitionInfo { id: PartitionId(id), quorum, assignment });
+            partitions.push(PartitionInfo { id: PartitionId(id), quorum, replication_factor, assignment });
         }
         partitions
     }
 
-    fn allocate_replica(&mut self, broker: BrokerId) -> ReplicaInfo {
+    pub(super) fn allocate_replica(&mut self, broker: BrokerId) -> ReplicaInfo {
         let next = self.next_allocation.entry(broker).or_insert(Image::FIRST_ALLOCATION);
         let allocation = *next;
         *next = allocation.checked_add(1).expect("a broker gets fewer than 2^32 replicas in its life");
@@ -443,7 +392,7 @@ impl Image {
         Ok(Arc::make_mut(topic))
     }
 
-    fn current_topic(&self, topic_id: TopicId) -> CommandOutput {
-        CommandOutput::Topic(Arc::clone(&self.topics[&topic_id]))
+    fn current_topic(&self, topic_id: TopicId) -> Reply {
+        Reply::Topic(Arc::clone(&self.topics[&topic_id]))
     }
 }

@@ -80,6 +80,36 @@ impl Assignment {
         self.replicas.iter().find(|info| info.replica.broker() == broker)
     }
 
+    /// The brokers of the assigned replicas, the preferred leader first.
+    pub fn brokers(&self) -> Vec<BrokerId> {
+        self.replicas.iter().map(|info| info.replica.broker()).collect()
+    }
+
+    /// Whether this broker has a replica that is assigned or being removed.
+    pub fn involves(&self, broker: BrokerId) -> bool {
+        self.ids().any(|id| id.broker() == broker)
+    }
+
+    /// The brokers that cannot be assigned a replica yet, because an old one is being removed from them. A broker
+    /// creates a new replica only after the old one was deleted. If all new replicas had to wait for that, the old ones
+    /// could never be removed.
+    pub(super) fn blocked_brokers(&self) -> Vec<BrokerId> {
+        let brokers = self.removing.iter().map(|info| info.replica.broker());
+        brokers.filter(|broker| self.on(*broker).is_none()).collect()
+    }
+
+    /// Whether most of the brokers that may have a vote in this quorum can use it. During a move this is an estimate:
+    /// only the quorum knows its voters.
+    pub(super) fn has_majority_without(&self, silent: &BTreeSet<BrokerId>) -> bool {
+        let listed = self.replicas.iter().chain(&self.removing);
+        let may_vote = listed.filter(|info| info.accepted_directory.is_some() || !info.begins_empty);
+        let broker = |info: &ReplicaInfo| info.replica.broker();
+        let all: BTreeSet<_> = may_vote.clone().map(broker).collect();
+        let intact: BTreeSet<_> =
+            may_vote.filter(|info| info.health != ReportedHealth::Lost).map(broker).collect();
+        intact.difference(silent).count() * 2 > all.len()
+    }
+
     /// Whether a majority of the quorum's initial replicas is accepted, so that they can elect a leader. Without a
     /// leader the members cannot be changed.
     pub(super) fn can_elect_leader(&self) -> bool {

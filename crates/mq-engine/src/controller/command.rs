@@ -1,7 +1,7 @@
 //! Commands: the entries in the log of quorum 0 that change the cluster's metadata.
 
-use super::{BrokerInfo, ReportedHealth};
-use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, Term, TopicId};
+use super::{BrokerInfo, Drain, ReportedHealth};
+use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ReplicaId, Term, TopicId};
 use std::collections::BTreeMap;
 
 /// A change of the image. The result is the same on every broker: the time comes from the log entry, and ids come from
@@ -15,6 +15,8 @@ pub enum Command {
         /// The first replica of quorum 0 and its data directory. `None` only in commands that were written
         /// during development, before the first release.
         first_replica: Option<(ReplicaId, DirectoryId)>,
+        /// The level at which the cluster begins.
+        level: Level,
     },
     /// Store a broker's addresses and data directory. A broker repeats this whenever the image shows other ones.
     RegisterBroker {
@@ -41,6 +43,8 @@ pub enum Command {
         name: String,
         /// The configs that are set on the topic.
         configs: BTreeMap<String, String>,
+        /// How many replicas each partition should have. The placement may have fewer.
+        replication_factor: u32,
         /// The brokers of each partition's replicas.
         placement: Vec<Vec<BrokerId>>,
     },
@@ -117,7 +121,8 @@ pub enum Command {
         /// The lost replica.
         replica: ReplicaId,
     },
-    /// Move a partition's replicas to other brokers.
+    /// Move a partition's replicas to other brokers. If their number changes, it becomes the partition's replication
+    /// factor.
     ReassignPartition {
         /// The partition's quorum.
         quorum: QuorumId,
@@ -147,4 +152,65 @@ pub enum Command {
         /// The replica.
         replica: ReplicaId,
     },
+    /// Change brokers, or the cluster as a whole.
+    Cluster(ClusterCommand),
+}
+
+/// A change of brokers, or of the cluster as a whole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ClusterCommand {
+    /// Mark a broker as drained.
+    Drain {
+        /// The broker.
+        broker: BrokerId,
+        /// What the broker gives away.
+        drain: Drain,
+        /// The moves of the broker's replicas.
+        moves: Vec<PlannedMove>,
+    },
+    /// Let a drained broker lead and get replicas again.
+    Undrain {
+        /// The broker.
+        broker: BrokerId,
+    },
+    /// Begin to remove a broker from the cluster.
+    Remove {
+        /// The broker.
+        broker: BrokerId,
+        /// The moves of the broker's replicas.
+        moves: Vec<PlannedMove>,
+    },
+    /// Move partitions. Their replication factors stay.
+    Move {
+        /// The moves.
+        moves: Vec<PlannedMove>,
+        /// The brokers that have their share of the replicas after these moves.
+        balanced: Vec<BrokerId>,
+    },
+    /// Give one broker's vote in quorum 0 to another.
+    SwapVoter {
+        /// The broker that votes now.
+        voter: BrokerId,
+        /// The broker that is to vote instead.
+        learner: BrokerId,
+    },
+    /// Raise the cluster's level. Refused unless all registered brokers support the new one.
+    RaiseLevel {
+        /// The new level.
+        level: Level,
+    },
+}
+
+/// A move of one partition that the controller's leader has planned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedMove {
+    /// The partition's topic, which may be in the trash.
+    pub topic_id: TopicId,
+    /// The partition's number within the topic.
+    pub partition: u32,
+    /// The partition's brokers when the move was planned. If they have changed since, the move is left out: it would
+    /// undo that change.
+    pub from: Vec<BrokerId>,
+    /// The brokers that should hold the replicas, the preferred leader first.
+    pub to: Vec<BrokerId>,
 }

@@ -3,12 +3,13 @@
 //! Decoding does not check whether a command makes sense; applying it to the image does.
 
 use super::Command;
+use super::cluster_command_wire::ClusterCommandWire;
 use super::wire::{
-    BrokerWire, DecodeError, FORMAT_VERSION, check_version, directory_id, health_from_wire, health_to_wire,
-    topic_id,
+    BrokerWire, DecodeError, FORMAT_VERSION, brokers_from_wire, brokers_to_wire, check_version, directory_id,
+    health_from_wire, health_to_wire, level_from_wire, level_to_wire, topic_id,
 };
 use bytes::Bytes;
-use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, Term, TopicId};
+use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ReplicaId, Term, TopicId};
 use prost::Message;
 use std::collections::BTreeMap;
 
@@ -33,14 +34,12 @@ impl Command {
 struct CommandWire {
     #[prost(uint32, tag = "1")]
     version: u32,
-    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 30")]
+    #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 30")]
     change: Option<Change>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 enum Change {
-    #[prost(string, tag = "2")]
-    CreateClusterWithoutReplica(String),
     #[prost(message, tag = "3")]
     RegisterBroker(BrokerWire),
     #[prost(message, tag = "4")]
@@ -75,6 +74,8 @@ enum Change {
     AnnounceLeader(AnnounceLeader),
     #[prost(message, tag = "18")]
     RestartTrashGrace(PurgeTopic),
+    #[prost(message, tag = "19")]
+    Cluster(ClusterCommandWire),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -85,12 +86,27 @@ struct CreateCluster {
     replica: u64,
     #[prost(bytes = "vec", tag = "3")]
     directory: Vec<u8>,
+    #[prost(uint32, optional, tag = "4")]
+    level: Option<u32>,
 }
 
 impl CreateCluster {
-    fn new(cluster_id: &str, replica: ReplicaId, directory: DirectoryId) -> CreateCluster {
-        let (cluster_id, directory) = (cluster_id.to_owned(), directory.0.to_vec());
-        CreateCluster { cluster_id, replica: replica.0, directory }
+    fn new(cluster_id: &str, first_replica: Option<(ReplicaId, DirectoryId)>, level: Level) -> CreateCluster {
+        let (replica, directory) =
+            first_replica.map(|(id, directory)| (id.0, directory.0.to_vec())).unwrap_or_default();
+        CreateCluster { cluster_id: cluster_id.to_owned(), replica, directory, level: level_to_wire(level) }
+    }
+
+    fn into_command(self) -> Result<Command, DecodeError> {
+        let first_replica = match self.replica {
+            0 => None,
+            replica => Some((ReplicaId(replica), directory_id(&self.directory)?)),
+        };
+        Ok(Command::CreateCluster {
+            cluster_id: self.cluster_id,
+            first_replica,
+            level: level_from_wire(self.level),
+        })
     }
 }
 
@@ -146,6 +162,8 @@ struct CreateTopic {
     configs: BTreeMap<String, String>,
     #[prost(message, repeated, tag = "4")]
     placement: Vec<Brokers>,
+    #[prost(uint32, tag = "5")]
+    replication_factor: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -212,58 +230,44 @@ struct Brokers {
 }
 
 fn placement_to_wire(placement: &[Vec<BrokerId>]) -> Vec<Brokers> {
-    placement
-        .iter()
-        .map(|brokers| Brokers { brokers: brokers.iter().map(|broker| broker.0).collect() })
-        .collect()
+    placement.iter().map(|brokers| Brokers { brokers: brokers_to_wire(brokers) }).collect()
 }
 
 fn placement_from_wire(placement: Vec<Brokers>) -> Vec<Vec<BrokerId>> {
-    placement.into_iter().map(|brokers| brokers.brokers.into_iter().map(BrokerId).collect()).collect()
+    placement.into_iter().map(|brokers| brokers_from_wire(brokers.brokers)).collect()
 }
 
 impl From<&Command> for Change {
     fn from(command: &Command) -> Change {
-        match command {
-            Command::CreateCluster { cluster_id, first_replica: None } => {
-                Change::CreateClusterWithoutReplica(cluster_id.clone())
+        match command.clone() {
+            Command::CreateCluster { cluster_id, first_replica, level } => {
+                Change::CreateCluster(CreateCluster::new(&cluster_id, first_replica, level))
             }
-            Command::CreateCluster { cluster_id, first_replica: Some((replica, directory)) } => {
-                Change::CreateCluster(CreateCluster::new(cluster_id, *replica, *directory))
-            }
+            Command::Cluster(command) => Change::Cluster((&command).into()),
             Command::JoinBroker { broker, info, seed } => {
-                Change::JoinBroker(JoinBroker { broker: Some(BrokerWire::new(*broker, info)), seed: *seed })
+                Change::JoinBroker(JoinBroker { broker: Some(BrokerWire::new(broker, &info)), seed })
             }
             Command::RegisterBroker { broker, info } => {
-                Change::RegisterBroker(BrokerWire::new(*broker, info))
+                Change::RegisterBroker(BrokerWire::new(broker, &info))
             }
-            Command::CreateTopic { topic_id, name, configs, placement } => Change::CreateTopic(CreateTopic {
-                topic_id: topic_id.0.to_vec(),
-                name: name.clone(),
-                configs: configs.clone(),
-                placement: placement_to_wire(placement),
-            }),
+            Command::CreateTopic { topic_id, name, configs, replication_factor, placement } => {
+                let (topic_id, placement) = (topic_id.0.to_vec(), placement_to_wire(&placement));
+                Change::CreateTopic(CreateTopic { topic_id, name, configs, replication_factor, placement })
+            }
             Command::AlterTopicConfigs { topic_id, set, unset } => {
-                Change::AlterTopicConfigs(AlterTopicConfigs {
-                    topic_id: topic_id.0.to_vec(),
-                    set: set.clone(),
-                    unset: unset.clone(),
-                })
+                Change::AlterTopicConfigs(AlterTopicConfigs { topic_id: topic_id.0.to_vec(), set, unset })
             }
             Command::AddPartitions { topic_id, first_partition, placement } => {
-                Change::AddPartitions(AddPartitions {
-                    topic_id: topic_id.0.to_vec(),
-                    first_partition: *first_partition,
-                    placement: placement_to_wire(placement),
-                })
+                let (topic_id, placement) = (topic_id.0.to_vec(), placement_to_wire(&placement));
+                Change::AddPartitions(AddPartitions { topic_id, first_partition, placement })
             }
             Command::DeleteTopic { topic_id } => Change::DeleteTopic(topic_id.0.to_vec()),
             Command::RestoreTopic { topic_id } => Change::RestoreTopic(topic_id.0.to_vec()),
             Command::PurgeTopic { topic_id, in_trash_since_ms } => {
-                Change::PurgeTopic(PurgeTopic::new(*topic_id, *in_trash_since_ms))
+                Change::PurgeTopic(PurgeTopic::new(topic_id, in_trash_since_ms))
             }
             Command::RestartTrashGrace { topic_id, in_trash_since_ms } => {
-                Change::RestartTrashGrace(PurgeTopic::new(*topic_id, Some(*in_trash_since_ms)))
+                Change::RestartTrashGrace(PurgeTopic::new(topic_id, Some(in_trash_since_ms)))
             }
             Command::AcceptReplica { quorum, replica, directory } => Change::AcceptReplica(AcceptReplica {
                 quorum: quorum.0,
@@ -274,18 +278,15 @@ impl From<&Command> for Change {
                 Change::ReplicaDeleted(ReplicaRef { quorum: quorum.0, replica: replica.0 })
             }
             Command::ReplicaHealthChanged { quorum, replica, health } => {
-                Change::ReplicaHealthChanged(ReplicaHealthChanged {
-                    quorum: quorum.0,
-                    replica: replica.0,
-                    health: health_to_wire(*health),
-                })
+                let (quorum, replica, health) = (quorum.0, replica.0, health_to_wire(health));
+                Change::ReplicaHealthChanged(ReplicaHealthChanged { quorum, replica, health })
             }
             Command::ReplaceReplica { quorum, replica } => {
                 Change::ReplaceReplica(ReplicaRef { quorum: quorum.0, replica: replica.0 })
             }
             Command::ReassignPartition { quorum, brokers } => Change::ReassignPartition(ReassignPartition {
                 quorum: quorum.0,
-                brokers: brokers.iter().map(|broker| broker.0).collect(),
+                brokers: brokers_to_wire(&brokers),
             }),
             Command::AnnounceLeader { quorum, term } => {
                 Change::AnnounceLeader(AnnounceLeader { quorum: quorum.0, term: term.0 })
@@ -303,13 +304,8 @@ impl TryFrom<Change> for Command {
 
     fn try_from(change: Change) -> Result<Command, DecodeError> {
         Ok(match change {
-            Change::CreateClusterWithoutReplica(cluster_id) => {
-                Command::CreateCluster { cluster_id, first_replica: None }
-            }
-            Change::CreateCluster(wire) => Command::CreateCluster {
-                cluster_id: wire.cluster_id,
-                first_replica: Some((ReplicaId(wire.replica), directory_id(&wire.directory)?)),
-            },
+            Change::CreateCluster(wire) => wire.into_command()?,
+            Change::Cluster(wire) => Command::Cluster(wire.try_into()?),
             Change::JoinBroker(wire) => {
                 let (broker, info) = wire.broker.unwrap_or_default().into_parts()?;
                 Command::JoinBroker { broker, info, seed: wire.seed }
@@ -322,13 +318,12 @@ impl TryFrom<Change> for Command {
                 topic_id: topic_id(&wire.topic_id)?,
                 name: wire.name,
                 configs: wire.configs,
+                replication_factor: wire.replication_factor,
                 placement: placement_from_wire(wire.placement),
             },
-            Change::AlterTopicConfigs(wire) => Command::AlterTopicConfigs {
-                topic_id: topic_id(&wire.topic_id)?,
-                set: wire.set,
-                unset: wire.unset,
-            },
+            Change::AlterTopicConfigs(AlterTopicConfigs { topic_id: id, set, unset }) => {
+                Command::AlterTopicConfigs { topic_id: topic_id(&id)?, set, unset }
+            }
             Change::AddPartitions(wire) => Command::AddPartitions {
                 topic_id: topic_id(&wire.topic_id)?,
                 first_partition: wire.first_partition,
@@ -362,7 +357,7 @@ impl TryFrom<Change> for Command {
             }
             Change::ReassignPartition(wire) => Command::ReassignPartition {
                 quorum: QuorumId(wire.quorum),
-                brokers: wire.brokers.into_iter().map(BrokerId).collect(),
+                brokers: brokers_from_wire(wire.brokers),
             },
             Change::AnnounceLeader(wire) => {
                 Command::AnnounceLeader { quorum: QuorumId(wire.quorum), term: Term(wire.term) }

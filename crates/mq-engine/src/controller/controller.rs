@@ -5,7 +5,7 @@
 //! calls the right method at the right time. Nothing here reads a clock.
 
 use super::plan::{self, Plan};
-use super::{Command, CommandOutput, DecodeError, Image, Rejection, Request};
+use super::{Command, DecodeError, Image, LeaderView, Rejection, Reply, Request, upkeep};
 use crate::{RequestId, api};
 use bytes::Bytes;
 use mq_types::append_times::CLOCK_SKEW_MS_MAX;
@@ -32,8 +32,11 @@ pub struct Options {
     pub trash_grace_ms: u64,
     /// How many partitions a new topic has if the request does not say.
     pub partitions_default_count: u32,
-    /// How many replicas each partition of a new topic has if the request does not say.
+    /// How many replicas each partition of a new topic should have if the request does not say. A cluster with fewer
+    /// brokers adds the missing replicas as it grows.
     pub replication_factor_default: u32,
+    /// Whether replicas are rebalanced when a broker is added to the cluster.
+    pub rebalance_on_join: bool,
     /// How many partitions a topic may have.
     pub partitions_per_topic_max: u32,
     /// How many partitions all topics together may have, topics in the trash included.
@@ -48,7 +51,8 @@ impl Default for Options {
             snapshot_interval_entries: 1_000,
             trash_grace_ms: 24 * 60 * 60 * 1_000,
             partitions_default_count: 1,
-            replication_factor_default: 1,
+            replication_factor_default: 3,
+            rebalance_on_join: false,
             partitions_per_topic_max: 1_000,
             partitions_per_cluster_max: 10_000,
             request_bytes_max: 16 << 20,
@@ -95,8 +99,6 @@ pub struct Controller {
     snapshot_index: Index,
     /// Pending requests by the index of their command. Every index is above `applied`.
     pending: BTreeMap<Index, PendingRequest>,
-    /// Brokers that do not answer the leader: no new partition is placed on them.
-    unresponsive: BTreeSet<BrokerId>,
     /// When `tick` last proposed a command for a topic in the trash, in wall time.
     trash_proposed_at_ms: BTreeMap<TopicId, i64>,
 }
@@ -128,7 +130,6 @@ impl Controller {
             applied: index,
             snapshot_index: index,
             pending: BTreeMap::new(),
-            unresponsive: BTreeSet::new(),
             trash_proposed_at_ms: BTreeMap::new(),
         })
     }
@@ -138,9 +139,13 @@ impl Controller {
         &self.image
     }
 
-    /// Replaces the list of brokers that do not answer the leader.
-    pub fn set_unresponsive(&mut self, unresponsive: BTreeSet<BrokerId>) {
-        self.unresponsive = unresponsive;
+    /// Returns the commands for what the leader changes without a request. `absent` are the brokers that have been
+    /// silent for longer than a restart takes. Applying such a command twice does no harm.
+    pub fn upkeep(&self, view: &LeaderView, absent: &BTreeSet<BrokerId>) -> Vec<Command> {
+        upkeep::due_commands(&self.image, view, absent, &self.options)
+            .into_iter()
+            .map(Command::Cluster)
+            .collect()
     }
 
     /// Plans a client's request: either a command to propose, or a reply. Only the leader may plan, once it has applied
@@ -148,8 +153,8 @@ impl Controller {
     ///
     /// # Errors
     /// Why the request is refused. Nothing is to be proposed then.
-    pub fn plan(&self, now_wall_ms: i64, request: Request) -> Result<Plan, api::Error> {
-        plan::plan(&self.image, &self.unresponsive, &self.options, now_wall_ms, request)
+    pub fn plan(&self, view: &LeaderView, now_wall_ms: i64, request: Request) -> Result<Plan, api::Error> {
+        plan::plan(&self.image, view, &self.options, now_wall_ms, request)
     }
 
     /// Registers a request to reply to when the command at `index` and `term`, which was just appended, is applied.
@@ -178,7 +183,7 @@ impl Controller {
             return Some((pending.id, Err(api::Error::NoLeader { retry_after_ms: NEW_LEADER_RETRY_MS })));
         }
         let applied = applied.expect("index and term name one entry, and a command was proposed");
-        Some((pending.id, outcome(applied)))
+        Some((pending.id, applied.map(api::Reply::Controller).map_err(api::Error::from)))
     }
 
     /// Returns "outcome unknown" for all pending requests: the next leader may still commit their commands.
@@ -246,15 +251,11 @@ impl Controller {
         Some(Snapshot { index: applied, data: self.image.encode() })
     }
 
-    fn apply_command(&mut self, meta: &EntryMeta, body: &Bytes) -> Result<CommandOutput, Rejection> {
+    fn apply_command(&mut self, meta: &EntryMeta, body: &Bytes) -> Result<Reply, Rejection> {
         let command = match Command::decode(body) {
             Ok(command) => command,
             Err(error) => panic!("the committed command at index {} cannot be read: {error}", meta.index),
         };
         Arc::make_mut(&mut self.image).apply(&command, meta.index, meta.appended_at_ms)
     }
-}
-
-fn outcome(applied: Result<CommandOutput, Rejection>) -> api::Outcome {
-    plan::reply(applied?).map(api::Reply::Controller)
 }

@@ -3,7 +3,7 @@
 //! The functions here only read the image. Commands change it, in `apply`.
 
 use super::{Assignment, assignment::ReportedHealth};
-use mq_types::{BrokerId, DirectoryId, Index, PartitionId, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Index, Level, Levels, PartitionId, QuorumId, ReplicaId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -17,8 +17,18 @@ pub struct Image {
     pub revision: Index,
     /// The cluster's id, drawn by the broker that created quorum 0. Empty until the first command is applied.
     pub cluster_id: String,
+    /// The cluster's level. All registered brokers support it.
+    pub level: Level,
     /// All registered brokers.
     pub brokers: BTreeMap<BrokerId, BrokerInfo>,
+    /// The brokers that an operator has drained.
+    pub drained: BTreeMap<BrokerId, Drain>,
+    /// The brokers that are being removed from the cluster. They are drained of replicas, and may still vote.
+    pub leaving: BTreeSet<BrokerId>,
+    /// The brokers that joined when there were topics already, and have not been part of a rebalance since.
+    pub unbalanced: BTreeSet<BrokerId>,
+    /// The data directories of the brokers that were removed.
+    pub removed_directories: BTreeSet<DirectoryId>,
     /// The assignment of quorum 0: a replica on every broker. Empty only if the cluster was created during
     /// development, before the first release.
     pub controller_assignment: Assignment,
@@ -48,6 +58,19 @@ pub struct BrokerInfo {
     pub rack: String,
     /// The version of mq that the broker runs.
     pub version: String,
+    /// The levels that the broker's version supports.
+    pub levels: Levels,
+    /// Whether the broker's disk has no room for records. The engine sets this when it registers the broker.
+    pub disk_full: bool,
+}
+
+/// What a drained broker gives away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Drain {
+    /// All leadership. The replicas stay.
+    Leaders,
+    /// All leadership, and all replicas of partitions.
+    Replicas,
 }
 
 /// A topic, live or in the trash.
@@ -59,7 +82,7 @@ pub struct Topic {
     pub name: String,
     /// The configs that are set on the topic. All others have their defaults.
     pub configs: BTreeMap<String, String>,
-    /// How many replicas a new partition of the topic gets.
+    /// How many replicas a new partition of the topic should have.
     pub replication_factor: u32,
     /// The topic's partitions. A partition's id is its position in this list.
     pub partitions: Vec<PartitionInfo>,
@@ -74,6 +97,9 @@ pub struct PartitionInfo {
     pub id: PartitionId,
     /// The quorum that replicates the partition.
     pub quorum: QuorumId,
+    /// How many replicas the partition should have: as many as the topic says, until an operator moves it to more or
+    /// fewer brokers. The assignment has fewer while too few brokers can take one.
+    pub replication_factor: u32,
     /// The replicas that the controller has assigned to the quorum.
     pub assignment: Assignment,
 }
@@ -97,7 +123,12 @@ impl Default for Image {
         Image {
             revision: Index(0),
             cluster_id: String::new(),
+            level: Level::FIRST,
             brokers: BTreeMap::new(),
+            drained: BTreeMap::new(),
+            leaving: BTreeSet::new(),
+            unbalanced: BTreeSet::new(),
+            removed_directories: BTreeSet::new(),
             controller_assignment: Assignment::default(),
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
@@ -118,6 +149,24 @@ impl Image {
     /// that is missing may exist all the same.
     pub fn is_known(&self) -> bool {
         self.revision > Index(0)
+    }
+
+    /// Whether the broker with this data directory was removed from the cluster. No quorum needs its vote any more, and
+    /// the directory can never join again.
+    pub fn is_removed(&self, directory: DirectoryId) -> bool {
+        self.removed_directories.contains(&directory)
+    }
+
+    /// Whether all partition replicas are to be moved off this broker.
+    pub(super) fn is_being_emptied(&self, broker: BrokerId) -> bool {
+        self.drained.get(&broker) == Some(&Drain::Replicas)
+    }
+
+    /// All partitions with their topics, including those in the trash.
+    pub fn partitions(&self) -> impl Iterator<Item = (&Topic, &PartitionInfo)> {
+        self.topics
+            .values()
+            .flat_map(|topic| topic.partitions.iter().map(move |partition| (&**topic, partition)))
     }
 
     /// The live topic of this name.
@@ -155,14 +204,16 @@ impl Image {
             || self.replicas_to_delete.get(&quorum).is_some_and(|ids| ids.contains(&replica))
     }
 
-    /// The replicas of quorum 0 that should vote: at most five of those that are not lost. Their number is odd, since a
-    /// further voter would not let the quorum survive one more failure.
+    /// The replicas of quorum 0 that should vote: the first ones that are not lost. There are at most five votes, and
+    /// an odd number, since a further voter would not let the quorum survive one more failure.
+    ///
+    /// A lost replica does not lower the number of votes; its vote stays unused if no learner can take it. Otherwise a
+    /// cluster of three would commit metadata on a single disk just after it has lost another.
     pub fn controller_voters(&self) -> BTreeSet<ReplicaId> {
         let replicas = &self.controller_assignment.replicas;
+        let count = replicas.len().clamp(1, CONTROLLER_VOTERS_MAX);
         let not_lost = replicas.iter().filter(|info| info.health != ReportedHealth::Lost);
-        let ids: BTreeSet<ReplicaId> = not_lost.map(|info| info.replica).collect();
-        let count = ids.len().min(CONTROLLER_VOTERS_MAX);
-        ids.into_iter().take(count - usize::from(count > 0 && count.is_multiple_of(2))).collect()
+        not_lost.map(|info| info.replica).take(count - usize::from(count.is_multiple_of(2))).collect()
     }
 
     /// How many partitions the cluster has, including those of topics in the trash.
@@ -184,6 +235,12 @@ impl Image {
     fn check_brokers(&self) -> Result<(), InvalidImage> {
         for broker in self.brokers.keys() {
             ensure(broker.0 > 0, "broker ids begin at 1", broker)?;
+        }
+        for broker in self.drained.keys().chain(&self.unbalanced) {
+            ensure(self.brokers.contains_key(broker), "only registered brokers have a state", broker)?;
+        }
+        for broker in &self.leaving {
+            ensure(self.is_being_emptied(*broker), "a leaving broker is drained", broker)?;
         }
         for (broker, next) in &self.next_allocation {
             ensure(*next >= Image::FIRST_ALLOCATION, "allocation numbers begin at 2", broker)?;

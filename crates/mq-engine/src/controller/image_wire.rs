@@ -3,7 +3,8 @@
 //! Equal images have equal bytes. `Image::names` is not written, since it follows from the topics.
 
 use super::wire::{
-    BrokerWire, DecodeError, FORMAT_VERSION, check_version, directory_id, health_from_wire, health_to_wire,
+    BrokerWire, DecodeError, FORMAT_VERSION, brokers_from_wire, brokers_to_wire, check_version, directory_id,
+    drain_from_wire, drain_to_wire, health_from_wire, health_to_wire, level_from_wire, level_to_wire,
     topic_id,
 };
 use super::{Assignment, Image, PartitionInfo, ReplicaInfo, Topic};
@@ -54,10 +55,20 @@ struct ImageWire {
     /// The assignment of quorum 0; `quorum` is 0, which takes no space.
     #[prost(message, optional, tag = "9")]
     controller_assignment: Option<PartitionWire>,
+    #[prost(uint32, optional, tag = "10")]
+    level: Option<u32>,
+    #[prost(btree_map = "uint32, uint32", tag = "11")]
+    drained: BTreeMap<u32, u32>,
+    #[prost(uint32, repeated, tag = "12")]
+    leaving: Vec<u32>,
+    #[prost(uint32, repeated, tag = "13")]
+    unbalanced: Vec<u32>,
+    #[prost(bytes = "vec", repeated, tag = "14")]
+    removed_directories: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct TopicWire {
+pub(super) struct TopicWire {
     #[prost(bytes = "vec", tag = "1")]
     id: Vec<u8>,
     #[prost(string, tag = "2")]
@@ -81,6 +92,9 @@ struct PartitionWire {
     replicas: Vec<ReplicaWire>,
     #[prost(message, repeated, tag = "4")]
     removing: Vec<ReplicaWire>,
+    /// Left out if it is that of the topic.
+    #[prost(uint32, optional, tag = "6")]
+    replication_factor: Option<u32>,
     #[prost(uint64, tag = "9")]
     announced_term: u64,
 }
@@ -123,6 +137,11 @@ impl From<&Image> for ImageWire {
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
             controller_assignment: (image.controller_assignment != Assignment::default())
                 .then(|| PartitionWire::of(QuorumId::CONTROLLER, &image.controller_assignment)),
+            level: level_to_wire(image.level),
+            drained: image.drained.iter().map(|(broker, drain)| (broker.0, drain_to_wire(*drain))).collect(),
+            leaving: brokers_to_wire(&image.leaving),
+            unbalanced: brokers_to_wire(&image.unbalanced),
+            removed_directories: image.removed_directories.iter().map(|id| id.0.to_vec()).collect(),
         }
     }
 }
@@ -141,8 +160,17 @@ impl TryFrom<ImageWire> for Image {
                 .map(Assignment::try_from)
                 .transpose()?
                 .unwrap_or_default(),
+            level: level_from_wire(wire.level),
+            leaving: brokers_from_wire(wire.leaving),
+            unbalanced: brokers_from_wire(wire.unbalanced),
             ..Image::default()
         };
+        for (broker, drain) in wire.drained {
+            image.drained.insert(BrokerId(broker), drain_from_wire(drain)?);
+        }
+        for directory in wire.removed_directories {
+            image.removed_directories.insert(directory_id(&directory)?);
+        }
         for broker in wire.brokers {
             let (broker, info) = broker.into_parts()?;
             check_new(image.brokers.insert(broker, info).is_none(), "broker", broker)?;
@@ -176,6 +204,7 @@ impl PartitionWire {
         };
         PartitionWire {
             quorum: quorum.0,
+            replication_factor: None,
             replicas: assignment.replicas.iter().map(replica).collect(),
             removing: assignment.removing.iter().map(replica).collect(),
             announced_term: assignment.announced_term.0,
@@ -199,8 +228,11 @@ impl TryFrom<PartitionWire> for Assignment {
 
 impl From<&Topic> for TopicWire {
     fn from(topic: &Topic) -> TopicWire {
-        let partition =
-            |partition: &PartitionInfo| PartitionWire::of(partition.quorum, &partition.assignment);
+        let partition = |partition: &PartitionInfo| PartitionWire {
+            replication_factor: Some(partition.replication_factor)
+                .filter(|own| *own != topic.replication_factor),
+            ..PartitionWire::of(partition.quorum, &partition.assignment)
+        };
         TopicWire {
             id: topic.id.0.to_vec(),
             name: topic.name.clone(),
@@ -219,8 +251,9 @@ impl TryFrom<TopicWire> for Topic {
         let mut partitions = Vec::with_capacity(wire.partitions.len());
         for (id, partition) in (0..).zip(wire.partitions) {
             let quorum = QuorumId(partition.quorum);
+            let replication_factor = partition.replication_factor.unwrap_or(wire.replication_factor);
             let assignment = Assignment::try_from(partition)?;
-            partitions.push(PartitionInfo { id: PartitionId(id), quorum, assignment });
+            partitions.push(PartitionInfo { id: PartitionId(id), quorum, replication_factor, assignment });
         }
         Ok(Topic {
             id: topic_id(&wire.id)?,

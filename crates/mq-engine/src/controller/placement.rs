@@ -1,107 +1,177 @@
-//! Chooses the brokers for the replicas of new partitions.
+//! Chooses brokers for replicas.
 //!
 //! The leader does this before it proposes a command, and the command carries the result. So brokers that apply the
 //! command need not agree on which brokers answer.
 
-use super::Image;
-use mq_types::BrokerId;
+use super::{Drain, Image};
+use mq_types::{BrokerId, Index};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Why replicas cannot be placed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PlacementError {
-    /// Fewer brokers answer than there are replicas. A broker holds at most one replica of a partition.
-    #[error(
-        "{replication_factor} replicas need as many brokers, and the cluster has {broker_count} that answer; \
-         ask for at most {broker_count}, or add brokers"
-    )]
-    TooFewBrokers {
-        /// How many replicas each partition should have.
-        replication_factor: u32,
-        /// How many brokers answer.
-        broker_count: u32,
-    },
+/// What the controller's leader knows beyond the image.
+#[derive(Clone, Debug, Default)]
+pub struct LeaderView {
+    /// The brokers that do not answer the leader.
+    pub silent: BTreeSet<BrokerId>,
+    /// The placements of new partitions that are proposed and not applied yet, by the index of their command.
+    pub proposed: BTreeMap<Index, Vec<Vec<BrokerId>>>,
 }
 
-/// Chooses the brokers of each new partition's replicas, the preferred leader first. `unresponsive` brokers get none.
-///
-/// Each replica goes to the rack with the fewest replicas of this partition, since a rack may fail as a whole, and there
-/// to the broker with the fewest replicas. Among equal brokers the choice rotates from partition to partition. Of the
-/// chosen brokers, the one with the fewest preferred leaders comes first.
+/// Why a broker should get no new replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Obstacle {
+    #[error("does not answer")]
+    Silent,
+    #[error("has a full disk")]
+    DiskFull,
+    #[error("is drained")]
+    Drained(Drain),
+}
+
+/// Too few brokers can take the replicas of new partitions at the moment.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("new partitions need {needed} of the brokers, and {available} can take replicas now{obstacles}")]
+pub struct TooFewBrokers {
+    needed: usize,
+    available: usize,
+    obstacles: String,
+}
+
+/// Chooses the brokers of each new partition's replicas, the preferred leader first. If fewer than
+/// `replication_factor` brokers can take a replica, the others are added later (see `upkeep`).
 ///
 /// # Errors
-/// Fewer brokers answer than there are replicas.
+/// The partitions would begin without a majority of the replicas that the cluster has brokers for. Their records would
+/// be acknowledged with fewer copies than those of older partitions.
 pub fn place_replicas(
     image: &Image,
-    unresponsive: &BTreeSet<BrokerId>,
+    view: &LeaderView,
     partition_count: u32,
     replication_factor: u32,
-) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
+) -> Result<Vec<Vec<BrokerId>>, TooFewBrokers> {
     assert!(replication_factor > 0, "a partition has a replica");
-    let available: BTreeMap<BrokerId, &str> = image
-        .brokers
-        .iter()
-        .filter(|(broker, _)| !unresponsive.contains(broker))
-        .map(|(broker, info)| (*broker, info.rack.as_str()))
-        .collect();
-    let broker_count = available.len() as u32;
-    if replication_factor > broker_count {
-        return Err(PlacementError::TooFewBrokers { replication_factor, broker_count });
+    let mut loads = Loads::of(image, view);
+    let staying = image.brokers.keys().filter(|broker| !image.is_being_emptied(**broker)).count();
+    let needed = staying.min(replication_factor as usize) / 2 + 1;
+    let available = loads.candidates().count();
+    if available < needed {
+        return Err(TooFewBrokers { needed, available, obstacles: loads.obstacles() });
     }
-    let mut loads = loads(image);
-    let rotations = (image.next_quorum..).take(partition_count as usize);
-    Ok(rotations
-        .map(|rotation| place_partition(&available, &mut loads, rotation, replication_factor as usize))
-        .collect())
+    let place = |rotation| {
+        let mut chosen = Vec::new();
+        while chosen.len() < replication_factor as usize
+            && let Some(broker) = loads.choose(&chosen, &[], rotation)
+        {
+            chosen.push(broker);
+        }
+        chosen.sort_by_key(|broker| loads.get(*broker).preferred_leaders);
+        loads.add(&chosen);
+        chosen
+    };
+    Ok((image.next_quorum..).take(partition_count as usize).map(place).collect())
 }
 
-/// What a broker holds.
+/// What a broker holds, and whether it can take more.
 #[derive(Clone, Copy, Default)]
-struct Load {
-    replicas: usize,
-    preferred_leaders: usize,
+pub(super) struct Load<'a> {
+    pub(super) replicas: usize,
+    pub(super) preferred_leaders: usize,
+    pub(super) obstacle: Option<Obstacle>,
+    rack: &'a str,
 }
 
-/// The load of each broker. Topics in the trash count, since they still take disk space and may be restored.
-fn loads(image: &Image) -> BTreeMap<BrokerId, Load> {
-    let mut loads: BTreeMap<BrokerId, Load> =
-        image.brokers.keys().map(|broker| (*broker, Load::default())).collect();
-    for partition in image.topics.values().flat_map(|topic| &topic.partitions) {
-        for (at, replica) in partition.assignment.ids().enumerate() {
-            if let Some(load) = loads.get_mut(&replica.broker()) {
+/// The load of each registered broker, once all moves have ended.
+pub(super) struct Loads<'a>(BTreeMap<BrokerId, Load<'a>>);
+
+impl LeaderView {
+    /// Why a registered broker should get no new replica.
+    pub(super) fn obstacle(&self, image: &Image, broker: BrokerId) -> Option<Obstacle> {
+        if self.silent.contains(&broker) {
+            Some(Obstacle::Silent)
+        } else if image.brokers.get(&broker).is_some_and(|info| info.disk_full) {
+            Some(Obstacle::DiskFull)
+        } else {
+            image.drained.get(&broker).copied().map(Obstacle::Drained)
+        }
+    }
+}
+
+impl<'a> Loads<'a> {
+    /// Topics in the trash count, since they still take disk space and may be restored.
+    pub(super) fn of(image: &'a Image, view: &LeaderView) -> Loads<'a> {
+        let empty = image.brokers.iter().map(|(&broker, info)| {
+            (broker, Load { rack: &info.rack, obstacle: view.obstacle(image, broker), ..Load::default() })
+        });
+        let mut loads = Loads(empty.collect());
+        image.partitions().for_each(|(_, partition)| loads.add(&partition.assignment.brokers()));
+        view.proposed.values().flatten().for_each(|brokers| loads.add(brokers));
+        loads
+    }
+
+    pub(super) fn get(&self, broker: BrokerId) -> Load<'a> {
+        self.0.get(&broker).copied().unwrap_or_default()
+    }
+
+    /// Counts a partition on these brokers, the preferred leader first.
+    pub(super) fn add(&mut self, brokers: &[BrokerId]) {
+        for (at, broker) in brokers.iter().enumerate() {
+            if let Some(load) = self.0.get_mut(broker) {
                 load.replicas += 1;
                 load.preferred_leaders += usize::from(at == 0);
             }
         }
     }
-    loads
-}
 
-fn place_partition(
-    available: &BTreeMap<BrokerId, &str>,
-    loads: &mut BTreeMap<BrokerId, Load>,
-    rotation: u64,
-    replica_count: usize,
-) -> Vec<BrokerId> {
-    let broker_count = available.len();
-    let first = (rotation % broker_count as u64) as usize;
-    let mut chosen = Vec::with_capacity(replica_count);
-    let mut racks: BTreeMap<&str, usize> = BTreeMap::new();
-    for _ in 0..replica_count {
-        let candidates = available.iter().enumerate().filter(|(_, (broker, _))| !chosen.contains(*broker));
-        let best = candidates.min_by_key(|(at, (broker, rack))| {
-            let in_rack = racks.get(*rack).copied().unwrap_or(0);
-            let distance = (at + broker_count - first) % broker_count;
-            (in_rack, loads[*broker].replicas, distance)
-        });
-        let (_, (broker, rack)) = best.expect("there are at least as many brokers as replicas");
-        chosen.push(*broker);
-        *racks.entry(rack).or_default() += 1;
-        loads.entry(*broker).or_default().replicas += 1;
+    /// Undoes [`Loads::add`].
+    pub(super) fn subtract(&mut self, brokers: &[BrokerId]) {
+        for (at, broker) in brokers.iter().enumerate() {
+            if let Some(load) = self.0.get_mut(broker) {
+                load.replicas -= 1;
+                load.preferred_leaders -= usize::from(at == 0);
+            }
+        }
     }
-    chosen.sort_by_key(|broker| loads[broker].preferred_leaders);
-    loads.entry(chosen[0]).or_default().preferred_leaders += 1;
-    let distinct: BTreeSet<&BrokerId> = chosen.iter().collect();
-    assert_eq!(distinct.len(), replica_count, "each replica is on a broker of its own: {chosen:?}");
-    chosen
+
+    /// The brokers without an obstacle.
+    pub(super) fn healthy(&self) -> Vec<BrokerId> {
+        self.0.iter().filter(|(_, load)| load.obstacle.is_none()).map(|(broker, _)| *broker).collect()
+    }
+
+    /// The brokers that may get a missing replica. A broker that is only drained of leaders is better than none.
+    fn candidates(&self) -> impl Iterator<Item = (&BrokerId, &Load<'a>)> {
+        self.0
+            .iter()
+            .filter(|(_, load)| matches!(load.obstacle, None | Some(Obstacle::Drained(Drain::Leaders))))
+    }
+
+    /// How many of `others` stand in the rack of `broker`.
+    pub(super) fn in_rack_of(&self, broker: BrokerId, others: &[BrokerId]) -> usize {
+        others.iter().filter(|other| self.get(**other).rack == self.get(broker).rack).count()
+    }
+
+    /// The broker for one more replica of a partition that is on `present`: in the rack with the fewest of these, since
+    /// a rack may fail as a whole, and there the broker with the fewest replicas. `rotation` decides among equal ones.
+    pub(super) fn choose(
+        &self,
+        present: &[BrokerId],
+        excluded: &[BrokerId],
+        rotation: u64,
+    ) -> Option<BrokerId> {
+        let count = self.candidates().count();
+        let first = rotation.checked_rem(count as u64)? as usize;
+        let is_free = |broker| !present.contains(broker) && !excluded.contains(broker);
+        let free = self.candidates().enumerate().filter(|(_, (broker, _))| is_free(*broker));
+        let best = free.min_by_key(|(at, (broker, load))| {
+            let distance = (at + count - first) % count;
+            (self.in_rack_of(**broker, present), load.obstacle.is_some(), load.replicas, distance)
+        });
+        best.map(|(_, (broker, _))| *broker)
+    }
+
+    /// The end of an error message, e.g. " (broker 2 does not answer, broker 3 is drained)"; empty without obstacles.
+    pub(super) fn obstacles(&self) -> String {
+        let told =
+            self.0.iter().filter_map(|(broker, load)| Some(format!("broker {broker} {}", load.obstacle?)));
+        let told = told.collect::<Vec<_>>().join(", ");
+        if told.is_empty() { told } else { format!(" ({told})") }
+    }
 }

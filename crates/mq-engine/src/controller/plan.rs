@@ -5,13 +5,19 @@
 //! when it is applied. `controller_driver` counts their partitions against the limit of the cluster.
 
 use super::rejection::{fewer_partitions, not_in_trash};
-use super::{Command, CommandOutput, Image, Options, Reply, Request, Topic, TopicConfig, place_replicas};
+use super::{
+    ClusterCommand, Command, Image, LeaderView, Options, Reply, Request, TooFewBrokers, Topic, TopicConfig,
+    place_replicas, plan_cluster,
+};
 use crate::api;
 use mq_types::name::check_topic_name;
 use mq_types::{BrokerId, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
+
+/// When a client should try again while too few brokers can take replicas, in ms.
+const TOO_FEW_BROKERS_RETRY_MS: u32 = 500;
 
 /// What the leader does with a request that is valid.
 #[derive(Clone, Debug)]
@@ -22,83 +28,86 @@ pub enum Plan {
     Reply(Reply),
 }
 
-/// Plans a request. No new partition is placed on `unresponsive` brokers. `now_wall_ms` is the time for the trial on a
-/// copy of the image. The command itself gets the time of its log entry.
+/// Plans a request. `now_wall_ms` is the time for the trial on a copy of the image. The command itself gets the time
+/// of its log entry.
 ///
 /// # Errors
 /// Why the request is refused.
 pub(super) fn plan(
     image: &Image,
-    unresponsive: &BTreeSet<BrokerId>,
+    view: &LeaderView,
     options: &Options,
     now_wall_ms: i64,
     request: Request,
 ) -> Result<Plan, api::Error> {
-    let (planned, validate_only) = match request {
-        Request::CreateTopic {
-            name,
-            topic_id,
-            partition_count,
-            replication_factor,
-            configs,
-            validate_only,
-        } => {
-            let partition_count = partition_count.unwrap_or(options.partitions_default_count);
-            let replication_factor = replication_factor.unwrap_or(options.replication_factor_default);
-            let size = (partition_count, replication_factor);
-            (plan_create_topic((image, unresponsive), options, name, topic_id, size, configs)?, validate_only)
+    let validate_only = request.is_validate_only();
+    let propose = |command| Plan::Propose(Command::Cluster(command));
+    let planned = match request {
+        Request::CreateTopic { name, topic_id, partition_count, replication_factor, configs, .. } => {
+            let size = (partition_count.unwrap_or(options.partitions_default_count), replication_factor);
+            plan_create_topic(image, view, options, name, topic_id, size, configs)?
         }
-        Request::AlterTopicConfigs { name, set, unset, validate_only } => {
-            (plan_alter_configs(image, options, &name, set, unset)?, validate_only)
+        Request::AlterTopicConfigs { name, set, unset, .. } => {
+            plan_alter_configs(image, options, &name, set, unset)?
         }
-        Request::AddPartitions { name, topic_id, partition_count, validate_only } => (
-            plan_add_partitions((image, unresponsive), options, &name, topic_id, partition_count)?,
-            validate_only,
-        ),
-        Request::DeleteTopic { name, topic_id, purge, validate_only } => {
-            (plan_delete_topic(image, &name, topic_id, purge)?, validate_only)
+        Request::AddPartitions { name, topic_id, partition_count, .. } => {
+            plan_add_partitions(image, view, options, &name, topic_id, partition_count)?
         }
-        Request::ReassignPartition { topic, partition, brokers, validate_only } => {
-            (plan_reassign(image, &topic, partition, brokers)?, validate_only)
+        Request::DeleteTopic { name, topic_id, purge, .. } => {
+            plan_delete_topic(image, &name, topic_id, purge)?
         }
-        Request::RestoreTopic { topic_id } => (plan_restore_topic(image, topic_id), false),
+        Request::ReassignPartition { topic, partition, brokers, .. } => {
+            plan_reassign(image, view, &topic, partition, brokers)?
+        }
+        Request::RestoreTopic { topic_id } => plan_restore_topic(image, topic_id),
+        Request::DrainBroker { broker, leaders_only, .. } => {
+            propose(plan_cluster::drain(image, view, broker, leaders_only)?)
+        }
+        Request::UndrainBroker { broker, .. } => propose(ClusterCommand::Undrain { broker }),
+        Request::RemoveBroker { broker, .. } => propose(plan_cluster::remove(image, view, broker)?),
+        Request::Rebalance { .. } => propose(plan_cluster::rebalance(image, view)),
+        Request::RaiseLevel { level, .. } => propose(plan_cluster::raise_level(image, view, level)?),
     };
     let Plan::Propose(command) = planned else { return Ok(planned) };
     // Apply the command to a copy of the image first, so that a command that would be refused is not even proposed.
-    let applied = image.clone().apply(&command, image.revision.next(), now_wall_ms)?;
-    if validate_only { reply(applied).map(Plan::Reply) } else { Ok(Plan::Propose(command)) }
+    let reply = image.clone().apply(&command, image.revision.next(), now_wall_ms)?;
+    Ok(if validate_only { Plan::Reply(reply) } else { Plan::Propose(command) })
 }
 
-/// Turns the result of a command into the reply to the client that asked for it.
-pub(super) fn reply(applied: CommandOutput) -> Result<Reply, api::Error> {
-    match applied {
-        CommandOutput::Topic(topic) => Ok(Reply::Topic(topic)),
-        CommandOutput::Deleted => Ok(Reply::Deleted),
-        CommandOutput::Done => {
-            Err(api::Error::Internal { what: "a client waits for a command that brokers send" })
-        }
+impl From<TooFewBrokers> for api::Error {
+    fn from(error: TooFewBrokers) -> api::Error {
+        api::Error::Overloaded { problem: error.to_string(), retry_after_ms: TOO_FEW_BROKERS_RETRY_MS }
     }
 }
 
 fn plan_create_topic(
-    (image, unresponsive): (&Image, &BTreeSet<BrokerId>),
+    image: &Image,
+    view: &LeaderView,
     options: &Options,
     name: String,
     topic_id: TopicId,
-    (partition_count, replication_factor): (u32, u32),
+    (partition_count, replication_factor): (u32, Option<u32>),
     configs: BTreeMap<String, String>,
 ) -> Result<Plan, api::Error> {
     check_topic_name(&name).map_err(|error| invalid("topic", error))?;
     // Before the limits: a client that repeats its request must hear that the topic exists, not that there is no room.
     image.check_name_free(&name)?;
     check_partition_count(image, options, partition_count, partition_count)?;
-    if replication_factor == 0 {
+    if replication_factor == Some(0) {
         return Err(invalid("replication_factor", "0 replicas keep nothing; ask for at least 1"));
     }
+    let broker_count = image.brokers.len();
+    if let Some(asked) = replication_factor.filter(|asked| *asked as usize > broker_count) {
+        let problem = format_args!(
+            "{asked} replicas need as many brokers, and the cluster has {broker_count}; \
+             ask for at most {broker_count}, or add brokers"
+        );
+        return Err(invalid("replication_factor", problem));
+    }
+    let replication_factor = replication_factor.unwrap_or(options.replication_factor_default);
     check_configs("configs", &configs, options)?;
-    let placement = place_replicas(image, unresponsive, partition_count, replication_factor)
-        .map_err(|error| invalid("replication_factor", error))?;
-    Ok(Plan::Propose(Command::CreateTopic { topic_id, name, configs, placement }))
+    let placement = place_replicas(image, view, partition_count, replication_factor)?;
+    Ok(Plan::Propose(Command::CreateTopic { topic_id, name, configs, replication_factor, placement }))
 }
 
 fn plan_alter_configs(
@@ -129,7 +138,8 @@ fn plan_alter_configs(
 }
 
 fn plan_add_partitions(
-    (image, unresponsive): (&Image, &BTreeSet<BrokerId>),
+    image: &Image,
+    view: &LeaderView,
     options: &Options,
     name: &str,
     topic_id: Option<TopicId>,
@@ -145,8 +155,7 @@ fn plan_add_partitions(
     }
     let added = partition_count - first_partition;
     check_partition_count(image, options, partition_count, added)?;
-    let placement = place_replicas(image, unresponsive, added, topic.replication_factor)
-        .map_err(|error| invalid("partition_count", error))?;
+    let placement = place_replicas(image, view, added, topic.replication_factor)?;
     Ok(Plan::Propose(Command::AddPartitions { topic_id: topic.id, first_partition, placement }))
 }
 
@@ -188,6 +197,7 @@ fn plan_restore_topic(image: &Image, topic_id: TopicId) -> Plan {
 
 fn plan_reassign(
     image: &Image,
+    view: &LeaderView,
     name: &str,
     partition: u32,
     brokers: Vec<BrokerId>,
@@ -202,8 +212,17 @@ fn plan_reassign(
     if brokers.is_empty() {
         return Err(invalid("brokers", "none is named; name at least one broker"));
     }
-    if let Some(twice) = brokers.iter().enumerate().find(|(at, broker)| brokers[..*at].contains(broker)) {
-        return Err(invalid("brokers", format_args!("broker {} is named twice", twice.1)));
+    for (at, &broker) in brokers.iter().enumerate() {
+        image.check_registered(broker)?;
+        if brokers[..at].contains(&broker) {
+            return Err(invalid("brokers", format_args!("broker {broker} is named twice")));
+        }
+        if let Some(obstacle) = view.obstacle(image, broker).filter(|_| found.assignment.on(broker).is_none())
+        {
+            let problem =
+                format_args!("broker {broker} {obstacle}, so it cannot take a replica; name another one");
+            return Err(invalid("brokers", problem));
+        }
     }
     Ok(Plan::Propose(Command::ReassignPartition { quorum: found.quorum, brokers }))
 }
@@ -272,6 +291,6 @@ fn check_configs(
     }
 }
 
-fn invalid(field: &'static str, problem: impl Display) -> api::Error {
+pub(super) fn invalid(field: &'static str, problem: impl Display) -> api::Error {
     api::Error::InvalidRequest { field, problem: problem.to_string() }
 }

@@ -1,7 +1,8 @@
 //! Why a committed command was refused when it was applied, and the API error that a waiting client gets for it.
 
+use super::plan::invalid;
 use crate::api;
-use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Level, Levels, QuorumId, ReplicaId, TopicId};
 
 /// Why a command was refused, and so has changed nothing. All brokers refuse the same commands for the same reasons.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,16 +70,9 @@ pub enum Rejection {
     /// The command adds no partition.
     #[error("the command adds no partition")]
     NoPartitions,
-    /// A new partition has no replica, or not as many as the other partitions of a new topic.
-    #[error("partition {partition} is to have {found} replicas where {expected} are expected")]
-    ReplicaCount {
-        /// The partition's position among the new ones, from 0.
-        partition: usize,
-        /// How many replicas the command gives it.
-        found: usize,
-        /// How many replicas it must have; at least 1.
-        expected: usize,
-    },
+    /// A partition would have no replica.
+    #[error("a partition needs at least one replica")]
+    NoReplicas,
     /// Two replicas of a partition would be on the same broker.
     #[error("broker {broker} is to hold two replicas of one partition")]
     DuplicateBroker {
@@ -90,6 +84,46 @@ pub enum Rejection {
     UnknownBroker {
         /// The broker in the command.
         broker: BrokerId,
+    },
+    /// The broker is being removed from the cluster.
+    #[error("broker {broker} is being removed from the cluster")]
+    BrokerLeaving {
+        /// The broker.
+        broker: BrokerId,
+    },
+    /// No other broker would be left.
+    #[error(
+        "broker {broker} is the last one, and has the only copy of the metadata; add another broker first"
+    )]
+    LastBroker {
+        /// The broker.
+        broker: BrokerId,
+    },
+    /// The data directory belongs to a broker that was removed.
+    #[error(
+        "the broker with data directory {directory} was removed; it can join with an empty directory only"
+    )]
+    DirectoryRemoved {
+        /// The data directory.
+        directory: DirectoryId,
+    },
+    /// A broker does not support the level that the cluster has, or is to get.
+    #[error("broker {broker} supports {levels}, not level {level}; run a version on it that does")]
+    LevelUnsupported {
+        /// The broker.
+        broker: BrokerId,
+        /// The levels that the broker supports.
+        levels: Levels,
+        /// The level that is needed.
+        level: Level,
+    },
+    /// The cluster has a higher level already.
+    #[error("the cluster has level {present}, and cannot go back to level {level}")]
+    LevelLowered {
+        /// The cluster's level.
+        present: Level,
+        /// The level in the command.
+        level: Level,
     },
     /// The quorum does not have the replica, or no longer.
     #[error("quorum {quorum} has no replica {replica}")]
@@ -178,17 +212,26 @@ impl From<Rejection> for api::Error {
                 problem: "the initial replicas of this partition are still being created".to_owned(),
                 retry_after_ms: REASSIGNMENT_RETRY_MS,
             },
+            Rejection::BrokerLeaving { .. } => api::Error::Overloaded {
+                problem: rejection.to_string(),
+                retry_after_ms: REASSIGNMENT_RETRY_MS,
+            },
+            Rejection::LastBroker { .. } => invalid("broker_id", rejection),
+            Rejection::LevelUnsupported { .. } | Rejection::LevelLowered { .. } => {
+                invalid("level", rejection)
+            }
             Rejection::Restored { name, topic_id } => not_in_trash(&name, topic_id),
             Rejection::UnknownBroker { broker } => api::Error::UnknownBroker { broker: i64::from(broker.0) },
             Rejection::TopicIdTaken { .. } => {
                 internal("the new topic's id was drawn before; nothing was created")
             }
-            Rejection::NoPartitions | Rejection::ReplicaCount { .. } | Rejection::DuplicateBroker { .. } => {
+            Rejection::NoPartitions | Rejection::NoReplicas | Rejection::DuplicateBroker { .. } => {
                 internal("the planned placement is not legal; nothing was changed")
             }
             Rejection::ClusterExists { .. }
             | Rejection::NoClusterId
             | Rejection::BrokerIdZero
+            | Rejection::DirectoryRemoved { .. }
             | Rejection::UnknownReplica { .. }
             | Rejection::UnknownQuorum { .. }
             | Rejection::NotReplaceable { .. }

@@ -1,7 +1,7 @@
 //! Requests to the controller, and its replies.
 
 use super::Topic;
-use mq_types::{BrokerId, TopicId};
+use mq_types::{BrokerId, Level, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -75,13 +75,100 @@ pub enum Request {
         /// The topic's id.
         topic_id: TopicId,
     },
+    /// Take leadership, and perhaps all replicas, off a broker. The reply lists the moves, which have only begun.
+    DrainBroker {
+        /// The broker.
+        broker: BrokerId,
+        /// Leave the replicas where they are.
+        leaders_only: bool,
+        /// Only check the request.
+        validate_only: bool,
+    },
+    /// Let a drained broker lead and get replicas again, and cancel its removal. No replica moves back.
+    UndrainBroker {
+        /// The broker.
+        broker: BrokerId,
+        /// Only check the request.
+        validate_only: bool,
+    },
+    /// Remove a broker that is drained or does not answer. The reply lists the moves. When they have ended, the broker
+    /// disappears from the image.
+    RemoveBroker {
+        /// The broker.
+        broker: BrokerId,
+        /// Only check the request.
+        validate_only: bool,
+    },
+    /// Spread replicas and preferred leaders evenly. The reply lists the moves, which have only begun.
+    Rebalance {
+        /// Only check the request.
+        validate_only: bool,
+    },
+    /// Raise the cluster's level. That cannot be undone.
+    RaiseLevel {
+        /// The new level; `None`: the newest that all brokers support.
+        level: Option<Level>,
+        /// Only check the request.
+        validate_only: bool,
+    },
 }
 
-/// The controller's reply, sent when the change is committed and visible in the image.
-#[derive(Clone, Debug)]
+impl Request {
+    /// Whether the request is only to be checked.
+    pub fn is_validate_only(&self) -> bool {
+        match self {
+            Request::CreateTopic { validate_only, .. }
+            | Request::AlterTopicConfigs { validate_only, .. }
+            | Request::AddPartitions { validate_only, .. }
+            | Request::DeleteTopic { validate_only, .. }
+            | Request::ReassignPartition { validate_only, .. }
+            | Request::DrainBroker { validate_only, .. }
+            | Request::UndrainBroker { validate_only, .. }
+            | Request::RemoveBroker { validate_only, .. }
+            | Request::Rebalance { validate_only, .. }
+            | Request::RaiseLevel { validate_only, .. } => *validate_only,
+            Request::RestoreTopic { .. } => false,
+        }
+    }
+
+    /// Whether the request would be refused for good, or be planned wrongly, if a working broker counted as silent.
+    pub(crate) fn depends_on_silence(&self) -> bool {
+        matches!(
+            self,
+            Request::ReassignPartition { .. }
+                | Request::DrainBroker { leaders_only: false, .. }
+                | Request::RemoveBroker { .. }
+                | Request::Rebalance { .. }
+                | Request::RaiseLevel { .. }
+        )
+    }
+}
+
+/// The result of a command, and so the reply to a request. It is sent when the change is committed and visible
+/// in the image.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// The topic as it is after the change; with `validate_only`, as it would be.
     Topic(Arc<Topic>),
     /// The topic was moved to the trash or deleted for good.
     Deleted,
+    /// The moves that have begun; with `validate_only`, those that would.
+    Moves(Vec<Move>),
+    /// The cluster's level after the change.
+    Level(Level),
+    /// The change was made.
+    Done,
+}
+
+/// A change of a partition's brokers. Both lists begin with the preferred leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Move {
+    /// The topic's name. The topic may be in the trash.
+    pub topic: String,
+    /// The partition's number within the topic.
+    pub partition: u32,
+    /// The brokers before the move.
+    pub from: Vec<BrokerId>,
+    /// The brokers after the move.
+    pub to: Vec<BrokerId>,
 }

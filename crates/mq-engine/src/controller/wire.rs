@@ -2,8 +2,8 @@
 //!
 //! Both formats are protobuf: tags are never renumbered or reused, and fields with default values take no space.
 
-use super::{BrokerInfo, ReportedHealth, image::InvalidImage};
-use mq_types::{BrokerId, DirectoryId, TopicId};
+use super::{BrokerInfo, Drain, ReportedHealth, image::InvalidImage};
+use mq_types::{BrokerId, DirectoryId, Level, Levels, TopicId};
 
 /// The version of both formats. Must be raised for a change that code of this version would misread.
 pub(super) const FORMAT_VERSION: u32 = 1;
@@ -62,6 +62,38 @@ pub(super) fn directory_id(bytes: &[u8]) -> Result<DirectoryId, DecodeError> {
         .ok_or(DecodeError::IdLength { field: "directory id", length_bytes: bytes.len() })
 }
 
+pub(super) fn brokers_to_wire<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>) -> Vec<u32> {
+    brokers.into_iter().map(|broker| broker.0).collect()
+}
+
+pub(super) fn brokers_from_wire<T: FromIterator<BrokerId>>(numbers: Vec<u32>) -> T {
+    numbers.into_iter().map(BrokerId).collect()
+}
+
+/// The first level is the default, and is left out.
+pub(super) fn level_to_wire(level: Level) -> Option<u32> {
+    (level != Level::FIRST).then_some(level.0)
+}
+
+pub(super) fn level_from_wire(number: Option<u32>) -> Level {
+    number.map_or(Level::FIRST, Level)
+}
+
+pub(super) fn drain_to_wire(drain: Drain) -> u32 {
+    match drain {
+        Drain::Leaders => 1,
+        Drain::Replicas => 2,
+    }
+}
+
+pub(super) fn drain_from_wire(number: u32) -> Result<Drain, DecodeError> {
+    match number {
+        1 => Ok(Drain::Leaders),
+        2 => Ok(Drain::Replicas),
+        _ => Err(DecodeError::Missing { field: "the drain of a broker" }),
+    }
+}
+
 pub(super) fn health_to_wire(health: ReportedHealth) -> u32 {
     match health {
         ReportedHealth::Sound => 0,
@@ -93,6 +125,12 @@ pub(super) struct BrokerWire {
     pub(super) rack: String,
     #[prost(string, tag = "6")]
     pub(super) version: String,
+    #[prost(uint32, optional, tag = "7")]
+    oldest_level: Option<u32>,
+    #[prost(uint32, optional, tag = "8")]
+    newest_level: Option<u32>,
+    #[prost(bool, tag = "9")]
+    disk_full: bool,
 }
 
 impl BrokerWire {
@@ -104,6 +142,9 @@ impl BrokerWire {
             peer_endpoint: info.peer_endpoint.clone(),
             rack: info.rack.clone(),
             version: info.version.clone(),
+            oldest_level: level_to_wire(info.levels.oldest),
+            newest_level: level_to_wire(info.levels.newest),
+            disk_full: info.disk_full,
         }
     }
 
@@ -114,6 +155,11 @@ impl BrokerWire {
             peer_endpoint: self.peer_endpoint,
             rack: self.rack,
             version: self.version,
+            levels: Levels {
+                oldest: level_from_wire(self.oldest_level),
+                newest: level_from_wire(self.newest_level),
+            },
+            disk_full: self.disk_full,
         };
         Ok((BrokerId(self.broker), info))
     }

@@ -243,10 +243,6 @@ impl Replica {
         if self.desired.may_lead_to_deletion() && !self.leadership_check.is_confirmed() {
             member.read_index(self.leadership_check.next_context());
         }
-        if let Some(controller) = self.machine.controller_mut() {
-            let silent = peers.iter().filter(|peer| !peer.is_active());
-            controller.set_unresponsive(silent.map(|peer| peer.replica.broker()).collect());
-        }
         if member.is_membership_pending() || self.membership_write.is_some() {
             return;
         }

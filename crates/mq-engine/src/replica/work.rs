@@ -15,6 +15,7 @@ impl Replica {
     /// group commit.
     pub(crate) fn propose(&mut self, turn: &mut Turn) {
         self.ask_read_index(turn);
+        self.inform_controller(turn);
         if !self.machine.has_proposals() {
             return;
         }
@@ -32,6 +33,17 @@ impl Replica {
         let (Some(builder), Some(member)) = (builder, leading) else { return };
         let taken = member.propose(builder.into_entries()).is_ok();
         self.machine.proposed(taken, &status, turn);
+    }
+
+    /// Tells the controller's leader which brokers answer, just before it plans anything.
+    fn inform_controller(&mut self, turn: &Turn) {
+        if self.quorum == QuorumId::CONTROLLER
+            && self.status().serving
+            && let (Some(controller), Some(member)) = (self.machine.controller_mut(), &self.member)
+        {
+            controller.observe_peers(&member.peers(), turn);
+            controller.queue_upkeep(turn.now.monotonic_ms);
+        }
     }
 
     fn ask_read_index(&mut self, turn: &Turn) {

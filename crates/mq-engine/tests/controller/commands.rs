@@ -4,8 +4,8 @@ use crate::images::{
     AT_MS, add, apply, brokers, change_topic, configs, create, delete, directory, refused, replica, restore,
     three_brokers, topic_id,
 };
-use mq_engine::controller::{BrokerInfo, Command, CommandOutput, Image, Rejection};
-use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId};
+use mq_engine::controller::{BrokerInfo, Command, Image, Rejection, Reply};
+use mq_types::{BrokerId, Index, Level, PartitionId, QuorumId, ReplicaId};
 use std::collections::BTreeMap;
 
 fn purge(id: u8) -> Command {
@@ -15,10 +15,13 @@ fn purge(id: u8) -> Command {
 #[test]
 fn a_cluster_is_created_once() {
     let mut image = Image::default();
-    let found =
-        |cluster_id: &str| Command::CreateCluster { cluster_id: cluster_id.to_owned(), first_replica: None };
+    let found = |cluster_id: &str| Command::CreateCluster {
+        cluster_id: cluster_id.to_owned(),
+        first_replica: None,
+        level: Level::FIRST,
+    };
     refused(&mut image, &found(""), &Rejection::NoClusterId);
-    assert_eq!(apply(&mut image, &found("one")), Ok(CommandOutput::Done));
+    assert_eq!(apply(&mut image, &found("one")), Ok(Reply::Done));
     refused(&mut image, &found("two"), &Rejection::ClusterExists { cluster_id: "one".to_owned() });
     assert_eq!(image.cluster_id, "one");
 }
@@ -28,7 +31,7 @@ fn a_broker_that_registers_again_replaces_its_earlier_registration() {
     let mut image = three_brokers();
     let info = BrokerInfo { rack: "b".to_owned(), directory: directory(9), ..BrokerInfo::default() };
     let register = Command::RegisterBroker { broker: BrokerId(2), info: info.clone() };
-    assert_eq!(apply(&mut image, &register), Ok(CommandOutput::Done));
+    assert_eq!(apply(&mut image, &register), Ok(Reply::Done));
     assert_eq!((image.brokers.len(), &image.brokers[&BrokerId(2)]), (3, &info));
     let nobody = Command::RegisterBroker { broker: BrokerId(0), info };
     refused(&mut image, &nobody, &Rejection::BrokerIdZero);
@@ -64,15 +67,13 @@ fn names_and_ids_of_topics_are_unique() {
 #[test]
 fn an_invalid_placement_is_refused() {
     let mut image = three_brokers();
-    let count = |partition, found, expected| Rejection::ReplicaCount { partition, found, expected };
     refused(&mut image, &create(1, "a", &[]), &Rejection::NoPartitions);
-    refused(&mut image, &create(1, "a", &[&[]]), &count(0, 0, 1));
-    refused(&mut image, &create(1, "a", &[&[1, 2], &[3]]), &count(1, 1, 2));
+    refused(&mut image, &create(1, "a", &[&[]]), &Rejection::NoReplicas);
     refused(&mut image, &create(1, "a", &[&[1, 4]]), &Rejection::UnknownBroker { broker: BrokerId(4) });
     refused(&mut image, &create(1, "a", &[&[2, 2]]), &Rejection::DuplicateBroker { broker: BrokerId(2) });
     change_topic(&mut image, &create(1, "a", &[&[1, 2]]));
     refused(&mut image, &add(1, 1, &[]), &Rejection::NoPartitions);
-    refused(&mut image, &add(1, 1, &[&[]]), &count(0, 0, 1));
+    refused(&mut image, &add(1, 1, &[&[]]), &Rejection::NoReplicas);
 }
 
 #[test]
@@ -124,7 +125,7 @@ fn altering_configs_changes_only_the_given_ones() {
 fn a_deleted_topic_is_in_the_trash_and_its_name_is_free() {
     let mut image = three_brokers();
     change_topic(&mut image, &create(1, "a", &[&[1]]));
-    assert_eq!(apply(&mut image, &delete(1)), Ok(CommandOutput::Deleted));
+    assert_eq!(apply(&mut image, &delete(1)), Ok(Reply::Deleted));
     assert_eq!(image.topic("a"), None);
     assert_eq!(image.topics[&topic_id(1)].deleted_at_ms, Some(AT_MS));
     assert!(image.replicas_to_delete.is_empty(), "its replicas are kept");
@@ -167,7 +168,7 @@ fn a_topic_is_not_restored_if_its_name_is_taken() {
 fn the_orders_to_delete_the_replicas_of_a_purged_topic_stay_until_they_are_deleted() {
     let mut image = three_brokers();
     let topic = change_topic(&mut image, &create(1, "a", &[&[1, 2], &[3, 1]]));
-    assert_eq!(apply(&mut image, &purge(1)), Ok(CommandOutput::Deleted));
+    assert_eq!(apply(&mut image, &purge(1)), Ok(Reply::Deleted));
     assert_eq!((image.topics.len(), image.names.len()), (0, 0));
     for partition in &topic.partitions {
         assert_eq!(image.replicas_to_delete[&partition.quorum], partition.replica_ids());
@@ -175,7 +176,7 @@ fn the_orders_to_delete_the_replicas_of_a_purged_topic_stay_until_they_are_delet
     for partition in &topic.partitions {
         for replica in partition.replica_ids() {
             let deleted = Command::ReplicaDeleted { quorum: partition.quorum, replica };
-            assert_eq!(apply(&mut image, &deleted), Ok(CommandOutput::Done));
+            assert_eq!(apply(&mut image, &deleted), Ok(Reply::Done));
             refused(&mut image, &deleted, &Rejection::UnknownReplica { quorum: partition.quorum, replica });
         }
     }
@@ -207,7 +208,7 @@ fn a_topic_that_was_restored_meanwhile_is_not_purged() {
     assert_eq!(image.topic("a"), Some(&before));
     apply(&mut image, &delete(1)).unwrap();
     refused(&mut image, &purge(AT_MS - 1), &restored);
-    assert_eq!(apply(&mut image, &purge(AT_MS)), Ok(CommandOutput::Deleted));
+    assert_eq!(apply(&mut image, &purge(AT_MS)), Ok(Reply::Deleted));
 }
 
 #[test]
@@ -230,13 +231,13 @@ fn a_replica_is_accepted_in_one_directory_for_ever() {
         (topic.partitions[0].quorum, topic.partitions[0].replica_ids()[1])
     };
     let accept = |directory| Command::AcceptReplica { quorum, replica, directory };
-    assert_eq!(apply(&mut image, &accept(directory(2))), Ok(CommandOutput::Done));
+    assert_eq!(apply(&mut image, &accept(directory(2))), Ok(Reply::Done));
     let (_, partition) = image.partition(quorum).unwrap();
     let accepted_directory: Vec<_> =
         partition.assignment.replicas.iter().map(|replica| replica.accepted_directory).collect();
     assert_eq!(accepted_directory, [None, Some(directory(2))]);
 
-    assert_eq!(apply(&mut image, &accept(directory(2))), Ok(CommandOutput::Done), "the broker may ask again");
+    assert_eq!(apply(&mut image, &accept(directory(2))), Ok(Reply::Done), "the broker may ask again");
     let elsewhere =
         Rejection::AcceptedElsewhere { replica, accepted_directory: directory(2), asked: directory(7) };
     refused(&mut image, &accept(directory(7)), &elsewhere);
@@ -255,7 +256,7 @@ fn only_replicas_that_exist_are_accepted() {
     apply(&mut image, &delete(1)).unwrap();
     assert_eq!(
         apply(&mut image, &accept(QuorumId(1024), own)),
-        Ok(CommandOutput::Done),
+        Ok(Reply::Done),
         "the topic may be in the trash"
     );
     apply(&mut image, &purge(1)).unwrap();
@@ -267,7 +268,8 @@ fn only_replicas_that_exist_are_accepted() {
 #[should_panic(expected = "commands are applied in order: 1 after 1")]
 fn no_command_is_applied_twice() {
     let mut image = Image::default();
-    let found = Command::CreateCluster { cluster_id: "one".to_owned(), first_replica: None };
+    let found =
+        Command::CreateCluster { cluster_id: "one".to_owned(), first_replica: None, level: Level::FIRST };
     let _ = image.apply(&found, Index(1), AT_MS);
     let _ = image.apply(&found, Index(1), AT_MS);
 }
@@ -290,9 +292,10 @@ fn a_partition_is_not_reassigned_before_a_majority_of_its_initial_replicas_is_ac
     apply(&mut image, &accept(1)).unwrap();
     refused(&mut image, &shrink, &Rejection::CannotElectLeader { quorum });
     apply(&mut image, &accept(2)).unwrap();
-    let assignment = change_topic(&mut image, &shrink).partitions[0].assignment.clone();
+    apply(&mut image, &shrink).unwrap();
+    let assignment = image.assignment(quorum).unwrap();
     let removing: Vec<_> = assignment.removing.iter().map(|info| info.replica).collect();
     assert_eq!(removing, replicas[1..]);
     assert!(assignment.replicas[0].begins_empty, "a replica that is created from now on begins empty");
-    change_topic(&mut image, &shrink); // who is added later does not count
+    apply(&mut image, &shrink).unwrap(); // who is added later does not count
 }

@@ -1,7 +1,7 @@
 //! The byte formats of commands and images. Golden bytes make sure that the bytes of older versions can still be read.
 
 use mq_engine::controller::{BrokerInfo, Command, DecodeError, Image, InvalidImage, ReportedHealth};
-use mq_types::{BrokerId, DirectoryId, Index, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Index, Level, QuorumId, ReplicaId, TopicId};
 use std::collections::BTreeMap;
 
 const TOPIC: TopicId = TopicId([0xaa; 16]);
@@ -18,6 +18,7 @@ fn info() -> BrokerInfo {
         peer_endpoint: "h:2".to_owned(),
         rack: "r".to_owned(),
         version: "v".to_owned(),
+        ..BrokerInfo::default()
     }
 }
 
@@ -29,13 +30,14 @@ fn commands() -> Vec<Command> {
     let placement = vec![vec![BrokerId(1), BrokerId(2)], vec![BrokerId(2), BrokerId(1)]];
     let (quorum, replica) = (QuorumId(1025), ReplicaId::new(BrokerId(2), 3));
     vec![
-        Command::CreateCluster { cluster_id: "c".to_owned(), first_replica: None },
+        Command::CreateCluster { cluster_id: "c".to_owned(), first_replica: None, level: Level::FIRST },
         Command::RegisterBroker { broker: BrokerId(1), info: info() },
         Command::RegisterBroker { broker: BrokerId(2), info: info() },
         Command::CreateTopic {
             topic_id: TOPIC,
             name: "t".to_owned(),
             configs: configs(),
+            replication_factor: 2,
             placement: placement.clone(),
         },
         Command::AlterTopicConfigs { topic_id: TOPIC, set: configs(), unset: vec!["u".to_owned()] },
@@ -48,12 +50,14 @@ fn commands() -> Vec<Command> {
         Command::CreateCluster {
             cluster_id: "c".to_owned(),
             first_replica: Some((ReplicaId::new(BrokerId(1), 1), DIRECTORY)),
+            level: Level(2),
         },
         Command::JoinBroker { broker: BrokerId(1), info: info(), seed: 9 },
         Command::CreateTopic {
             topic_id: TOPIC,
             name: "t".to_owned(),
             configs: configs(),
+            replication_factor: 2,
             placement: vec![vec![BrokerId(1), BrokerId(2)]],
         },
         Command::ReplicaHealthChanged {

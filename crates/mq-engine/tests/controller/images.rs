@@ -1,6 +1,6 @@
 //! Ids, commands and images in short form, and how the tests apply a command to an image.
 
-use mq_engine::controller::{BrokerInfo, Command, CommandOutput, Image, Rejection, Topic};
+use mq_engine::controller::{BrokerInfo, Command, Image, Rejection, Reply, Topic};
 use mq_types::{BrokerId, DirectoryId, ReplicaId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,6 +39,7 @@ pub(crate) fn create(id: u8, name: &str, placement: &[&[u32]]) -> Command {
         topic_id: topic_id(id),
         name: name.to_owned(),
         configs: BTreeMap::new(),
+        replication_factor: placement.first().map_or(1, |ids| ids.len() as u32),
         placement: placement.iter().map(|ids| brokers(ids)).collect(),
     }
 }
@@ -57,7 +58,7 @@ pub(crate) fn restore(id: u8) -> Command {
 }
 
 /// Applies a command at the next index, and checks the invariants of the image.
-pub(crate) fn apply(image: &mut Image, command: &Command) -> Result<CommandOutput, Rejection> {
+pub(crate) fn apply(image: &mut Image, command: &Command) -> Result<Reply, Rejection> {
     let applied = image.apply(command, image.revision.next(), AT_MS);
     assert_eq!(image.check(), Ok(()));
     applied
@@ -66,7 +67,7 @@ pub(crate) fn apply(image: &mut Image, command: &Command) -> Result<CommandOutpu
 /// Applies a command that creates or changes a topic, and returns the topic.
 pub(crate) fn change_topic(image: &mut Image, command: &Command) -> Arc<Topic> {
     match apply(image, command) {
-        Ok(CommandOutput::Topic(topic)) => topic,
+        Ok(Reply::Topic(topic)) => topic,
         other => panic!("{command:?} gave {other:?}"),
     }
 }

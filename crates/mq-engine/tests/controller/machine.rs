@@ -56,7 +56,8 @@ fn a_refused_command_is_answered_with_the_reason() {
     log.apply(&create(1), 1, 0);
     log.add_pending(7, 1, 1);
     let Command::CreateTopic { name, configs, placement, .. } = create(1) else { unreachable!() };
-    let same_name = Command::CreateTopic { topic_id: topic_id(2), name, configs, placement };
+    let same_name =
+        Command::CreateTopic { topic_id: topic_id(2), name, configs, replication_factor: 1, placement };
     let error = Error::TopicExists { topic: "topic-1".to_owned(), topic_id: topic_id(1) };
     assert_eq!(failed(log.apply(&same_name, 1, 0)), (7, error));
 }

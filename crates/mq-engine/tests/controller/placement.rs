@@ -1,17 +1,22 @@
 //! The placement of new partitions on brokers.
 
 use crate::images::{apply, in_racks, register, three_brokers};
-use mq_engine::controller::{Command, Image, PlacementError, place_replicas};
+use mq_engine::controller::{Command, Image, LeaderView, place_replicas};
 use mq_types::{BrokerId, TopicId};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Places a topic's replicas and creates the topic. Returns the brokers of each partition.
 fn create(image: &mut Image, id: u8, partition_count: u32, replication_factor: u32) -> Vec<Vec<u32>> {
-    let placement = place_replicas(image, &BTreeSet::new(), partition_count, replication_factor).unwrap();
+    let placement =
+        place_replicas(image, &LeaderView::default(), partition_count, replication_factor).unwrap();
     let numbers = placement.iter().map(|brokers| brokers.iter().map(|b| b.0).collect()).collect();
     let (topic_id, name) = (TopicId([id; 16]), format!("topic-{id}"));
-    apply(image, &Command::CreateTopic { topic_id, name, configs: BTreeMap::new(), placement }).unwrap();
+    apply(
+        image,
+        &Command::CreateTopic { topic_id, name, configs: BTreeMap::new(), replication_factor, placement },
+    )
+    .unwrap();
     numbers
 }
 
@@ -26,13 +31,10 @@ fn counts(placement: &[Vec<u32>], first_only: bool) -> BTreeMap<u32, usize> {
 }
 
 #[test]
-fn more_replicas_than_brokers_are_refused_with_both_numbers() {
-    let error = place_replicas(&in_racks(&["", ""]), &BTreeSet::new(), 1, 3).unwrap_err();
-    assert_eq!(error, PlacementError::TooFewBrokers { replication_factor: 3, broker_count: 2 });
-    assert_eq!(
-        error.to_string(),
-        "3 replicas need as many brokers, and the cluster has 2 that answer; ask for at most 2, or add brokers"
-    );
+fn partitions_that_are_only_proposed_count_as_load() {
+    let proposed = [(mq_types::Index(9), vec![vec![BrokerId(2)]])].into();
+    let view = LeaderView { proposed, ..LeaderView::default() };
+    assert_eq!(place_replicas(&three_brokers(), &view, 2, 1).unwrap(), [[BrokerId(3)], [BrokerId(1)]]);
 }
 
 #[test]
@@ -86,8 +88,8 @@ proptest! {
         let rack_count = racks.iter().collect::<BTreeSet<_>>().len();
         let mut image = in_racks(&racks);
         for (id, partition_count) in (0..).zip(counts) {
-            let again = place_replicas(&image, &BTreeSet::new(), partition_count, replication_factor);
-            prop_assert_eq!(&again, &place_replicas(&image, &BTreeSet::new(), partition_count, replication_factor));
+            let again = place_replicas(&image, &LeaderView::default(), partition_count, replication_factor);
+            prop_assert_eq!(&again, &place_replicas(&image, &LeaderView::default(), partition_count, replication_factor));
             let placement = create(&mut image, id, partition_count, replication_factor);
             prop_assert_eq!(placement.len(), partition_count as usize);
             for brokers in placement {
@@ -120,12 +122,15 @@ proptest! {
 }
 
 #[test]
-fn a_broker_that_does_not_answer_gets_no_replicas() {
-    let (image, unresponsive) = (three_brokers(), BTreeSet::from([BrokerId(2)]));
-    let placed = place_replicas(&image, &unresponsive, 4, 2).unwrap();
-    assert!(placed.iter().flatten().all(|broker| *broker != BrokerId(2)), "{placed:?}");
-    let error = PlacementError::TooFewBrokers { replication_factor: 3, broker_count: 2 };
-    assert_eq!(place_replicas(&image, &unresponsive, 1, 3), Err(error));
+fn silent_brokers_get_no_replicas_and_a_majority_must_be_left() {
+    let mut view = LeaderView { silent: [BrokerId(2)].into(), ..LeaderView::default() };
+    assert_eq!(place_replicas(&three_brokers(), &view, 1, 3).unwrap(), [[BrokerId(1), BrokerId(3)]]);
+    view.silent.insert(BrokerId(3));
+    assert_eq!(
+        place_replicas(&three_brokers(), &view, 1, 3).unwrap_err().to_string(),
+        "new partitions need 2 of the brokers, and 1 can take replicas now \
+         (broker 2 does not answer, broker 3 does not answer)"
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Properties of the image that hold after any sequence of commands.
 
 use mq_engine::controller::{BrokerInfo, Command, Image, ReportedHealth};
-use mq_types::{BrokerId, DirectoryId, Index, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Index, Level, QuorumId, ReplicaId, TopicId};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -46,19 +46,20 @@ fn info() -> impl Strategy<Value = BrokerInfo> {
         peer_endpoint: format!("{text}:9651"),
         rack: text,
         version: "0.1.0".to_owned(),
+        ..BrokerInfo::default()
     })
 }
 
 fn command() -> impl Strategy<Value = Command> {
     let key = || "[ab]";
     prop_oneof![
-        1 => "[a-b]{0,1}".prop_map(|cluster_id| Command::CreateCluster { cluster_id, first_replica: None }),
+        1 => "[a-b]{0,1}".prop_map(|cluster_id| Command::CreateCluster { cluster_id, first_replica: None, level: Level::FIRST }),
         8 => (0..=3_u32, info()).prop_map(|(broker, info)| Command::RegisterBroker {
             broker: BrokerId(broker),
             info,
         }),
         12 => (topic_id(), "[a-d]", btree_map(key(), "[0-9]{0,2}", 0..3), placement()).prop_map(
-            |(topic_id, name, configs, placement)| Command::CreateTopic { topic_id, name, configs, placement }
+            |(topic_id, name, configs, placement)| Command::CreateTopic { topic_id, name, configs, replication_factor: 1, placement }
         ),
         3 => (topic_id(), btree_map(key(), "[0-9]{0,2}", 0..3), vec(key(), 0..3))
             .prop_map(|(topic_id, set, unset)| Command::AlterTopicConfigs { topic_id, set, unset }),
@@ -173,6 +174,7 @@ impl Step {
             Command::CreateCluster { .. }
             | Command::RegisterBroker { .. }
             | Command::JoinBroker { .. }
+            | Command::Cluster(_)
             | Command::CreateTopic { .. } => {}
         }
         command

@@ -4,7 +4,7 @@ use crate::images::{self, AT_MS, configs, register, topic_id};
 use crate::log::{Log, meta};
 use bytes::Bytes;
 use mq_engine::api::Error;
-use mq_engine::controller::{Command, Options, Plan, Reply, Request};
+use mq_engine::controller::{Command, LeaderView, Options, Plan, Reply, Request};
 use mq_types::{BrokerId, EntryKind, TopicId};
 use std::collections::BTreeMap;
 
@@ -24,8 +24,13 @@ fn two_topics() -> Log {
     for (n, name) in [(1, "live"), (2, "gone")] {
         let configs = configs(&[("retention.ms", "1000")]);
         let placement = vec![vec![BrokerId(1)]; 2];
-        let create =
-            Command::CreateTopic { topic_id: topic_id(n), name: name.to_owned(), configs, placement };
+        let create = Command::CreateTopic {
+            topic_id: topic_id(n),
+            name: name.to_owned(),
+            configs,
+            replication_factor: 1,
+            placement,
+        };
         log.apply(&create, 1, AT_MS);
     }
     log.apply(&Command::DeleteTopic { topic_id: topic_id(2) }, 1, AT_MS);
@@ -35,7 +40,7 @@ fn two_topics() -> Log {
 fn plan(request: Request) -> Result<Plan, Error> {
     let log = two_topics();
     let before = log.controller.image().clone();
-    let planned = log.controller.plan(AT_MS, request);
+    let planned = log.controller.plan(&LeaderView::default(), AT_MS, request);
     assert_eq!(*log.controller.image(), before, "planning changes nothing");
     planned
 }
@@ -114,6 +119,7 @@ fn a_topic_without_settings_gets_the_defaults() {
         topic_id: topic_id(9),
         name: "new".to_owned(),
         configs: BTreeMap::new(),
+        replication_factor: 3,
         placement: vec![vec![BrokerId(1)]; 3],
     };
     assert_eq!(command(create("new")), expected);
@@ -153,16 +159,21 @@ fn the_number_of_partitions_is_limited() {
     assert!(matches!(command(create_with(Some(10), None, None, false)), Command::CreateTopic { .. }));
 
     let mut log = two_topics();
-    let planned = log.controller.plan(AT_MS, create_with(Some(10), None, None, false));
+    let planned =
+        log.controller.plan(&LeaderView::default(), AT_MS, create_with(Some(10), None, None, false));
     let Ok(Plan::Propose(command)) = planned else { panic!("{planned:?}") };
     log.apply(&command, 1, AT_MS); // 14 of 15, the trash included
-    let error = log.controller.plan(AT_MS, add("live", None, 4)).unwrap_err().to_string();
+    let error =
+        log.controller.plan(&LeaderView::default(), AT_MS, add("live", None, 4)).unwrap_err().to_string();
     assert_eq!(
         error,
         "partition_count: 2 more is too many: the cluster has 14 partitions (those in the trash included) of at \
          most 15; purge topics, or raise limits.cluster_partitions_max"
     );
-    assert!(matches!(log.controller.plan(AT_MS, add("live", None, 3)), Ok(Plan::Propose(_))));
+    assert!(matches!(
+        log.controller.plan(&LeaderView::default(), AT_MS, add("live", None, 3)),
+        Ok(Plan::Propose(_))
+    ));
 }
 
 #[test]
@@ -290,7 +301,10 @@ fn a_live_topic_is_not_deleted_by_its_id_alone() {
 fn a_topic_is_not_restored_if_another_has_its_name() {
     let mut log = two_topics();
     log.apply(&images::create(3, "gone", &[&[1]]), 1, AT_MS);
-    let error = log.controller.plan(AT_MS, Request::RestoreTopic { topic_id: topic_id(2) }).unwrap_err();
+    let error = log
+        .controller
+        .plan(&LeaderView::default(), AT_MS, Request::RestoreTopic { topic_id: topic_id(2) })
+        .unwrap_err();
     assert_eq!(error, Error::TopicExists { topic: "gone".to_owned(), topic_id: topic_id(3) });
 }
 
@@ -299,7 +313,8 @@ fn a_config_that_another_version_has_set_can_be_unset() {
     let mut log = two_topics();
     let set = configs(&[("from.the.future", "1")]);
     log.apply(&Command::AlterTopicConfigs { topic_id: topic_id(1), set, unset: Vec::new() }, 1, AT_MS);
-    let planned = log.controller.plan(AT_MS, alter("live", &[], &["from.the.future"], false));
+    let planned =
+        log.controller.plan(&LeaderView::default(), AT_MS, alter("live", &[], &["from.the.future"], false));
     assert!(matches!(planned, Ok(Plan::Propose(_))), "{planned:?}");
 }
 
@@ -315,11 +330,10 @@ fn only_the_bodies_of_commands_are_decoded() {
 #[test]
 fn a_topic_gets_the_default_replication_factor_of_the_broker() {
     let mut log = Log::new(Options { replication_factor_default: 2, ..options() });
-    let refused = log.controller.plan(AT_MS, create("new")).unwrap_err();
-    assert!(matches!(refused, Error::InvalidRequest { field: "replication_factor", .. }), "{refused}");
     log.apply(&register(2, ""), 1, AT_MS);
+    log.apply(&register(3, ""), 1, AT_MS);
     let Plan::Propose(Command::CreateTopic { placement, .. }) =
-        log.controller.plan(AT_MS, create("new")).unwrap()
+        log.controller.plan(&LeaderView::default(), AT_MS, create("new")).unwrap()
     else {
         panic!("a new topic is proposed")
     };

@@ -172,7 +172,7 @@ impl Cluster {
             brokers: brokers.iter().map(|id| BrokerId(*id)).collect(),
             validate_only: false,
         });
-        topic_of(outcome);
+        outcome.expect("the move begins");
     }
 
     /// Appends this many batches of one record, each once the one before is acknowledged. Answers the end offset.

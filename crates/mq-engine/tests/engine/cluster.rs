@@ -37,7 +37,8 @@ impl Cluster {
             health: ReportedHealth::Sound,
         };
         let assignment = Assignment { replicas: (1..=3).map(replica).collect(), ..Assignment::default() };
-        let partition = PartitionInfo { id: PartitionId(0), quorum: QUORUM, assignment };
+        let partition =
+            PartitionInfo { id: PartitionId(0), quorum: QUORUM, replication_factor: 3, assignment };
         let topic = Topic {
             id: TopicId([1; 16]),
             name: "a".to_owned(),

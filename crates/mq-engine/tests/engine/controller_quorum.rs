@@ -55,7 +55,7 @@ fn a_broker_gets_no_new_replicas_while_it_is_cut_off() {
     cluster.cut.insert(1);
     cluster.pass(3_000);
     let refused = cluster.control(&new_topic(2));
-    assert!(matches!(refused, Err(Error::InvalidRequest { field: "replication_factor", .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Overloaded { .. })), "{refused:?}");
     cluster.cut.clear();
     cluster.pass(1_000);
     assert!(cluster.control(&new_topic(2)).is_ok());

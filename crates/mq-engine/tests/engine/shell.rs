@@ -87,6 +87,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
             ..BrokerInfo::default()
         },
         new_cluster_id: Some("test".to_owned()),
+        new_cluster_level: mq_types::Level::FIRST,
         controller: controller::Options {
             trash_grace_ms: 60_000,
             snapshot_interval_entries: 20,

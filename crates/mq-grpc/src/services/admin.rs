@@ -284,7 +284,7 @@ fn describe_without_partitions(topic: &Topic) -> v1::Topic {
 fn topic_of(broker: &BrokerSession, reply: Reply) -> Result<Arc<Topic>, Status> {
     match reply {
         Reply::Topic(topic) => Ok(topic),
-        Reply::Deleted => Err(rejection_status(
+        _ => Err(rejection_status(
             broker,
             &Error::Internal { what: "a change of a topic answered with something else" },
         )),

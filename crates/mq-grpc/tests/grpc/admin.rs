@@ -23,7 +23,7 @@ async fn describe(running: &Running, topic: &str) -> Result<v1::Topic, tonic::St
 async fn a_topic_is_created_once_and_described() {
     let running = start().await;
     let created = running.create_with("orders", 3, &[("retention.ms", "1000")]).await;
-    assert_eq!((created.partition_count, created.replication_factor), (3, 1));
+    assert_eq!((created.partition_count, created.replication_factor), (3, 3));
     assert_eq!((created.topic_id.len(), created.configs["retention.ms"].as_str()), (16, "1000"));
     let described = describe(&running, "orders").await.expect("it exists");
     assert_eq!(described.topic_id, created.topic_id);

@@ -216,8 +216,14 @@ pub(super) const KEYS: &[Key] = &[
     Key {
         name: "topic_defaults.replication_factor",
         meaning: "Replicas of each partition of a new topic, unless its creator says otherwise (Kafka's\n\
-                  default.replication.factor).",
+                  default.replication.factor). A cluster with fewer brokers adds the missing replicas as it grows.",
         field: Field::Number(|config| &mut config.replication_factor_default, 1..=7),
+    },
+    Key {
+        name: "cluster.rebalance_on_join",
+        meaning: "Whether replicas move to a new broker by themselves. If not, it gets those of new topics, and its\n\
+                  share of the others with `mqctl cluster rebalance`.",
+        field: Field::Bool(|config| &mut config.rebalance_on_join),
     },
     Key {
         name: "retention.interval",

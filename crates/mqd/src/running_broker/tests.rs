@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 /// Keys that are passed to the broker or its gRPC API, each with a value other than the default. The effect of each
 /// option is tested in the crate that implements it.
-const PASSED_ON: [(&str, &str); 37] = [
+const PASSED_ON: &[(&str, &str)] = &[
     ("broker.id", "7"),
     ("broker.data_dir", "elsewhere"),
     ("broker.rack", "cellar"),
@@ -38,6 +38,7 @@ const PASSED_ON: [(&str, &str); 37] = [
     ("limits.cluster_partitions_max", "7"),
     ("topic_defaults.partitions", "7"),
     ("topic_defaults.replication_factor", "7"),
+    ("cluster.rebalance_on_join", "true"),
     ("retention.interval", "1s"),
     ("retention.trash_grace", "1s"),
     ("retention.clock_pause", "1s"),
@@ -89,7 +90,7 @@ fn handed_over(config: &Config) -> String {
 #[test]
 fn every_key_has_an_effect() {
     let default = config::load(None, [], &[]).expect("nothing is set");
-    for (key, value) in PASSED_ON {
+    for &(key, value) in PASSED_ON {
         let changed = config::load(None, [], &[("--test", key, Some(value))]).expect("it is legal");
         assert_ne!(handed_over(&changed.config), handed_over(&default.config), "{key} does nothing");
     }

@@ -1,0 +1,118 @@
+//! The byte format of the commands that concern brokers or the whole cluster.
+
+use super::wire::{
+    DecodeError, brokers_from_wire, brokers_to_wire, drain_from_wire, drain_to_wire, topic_id,
+};
+use super::{ClusterCommand, PlannedMove};
+use mq_types::{BrokerId, Level};
+use prost::Message;
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ClusterCommandWire {
+    #[prost(message, repeated, tag = "1")]
+    moves: Vec<PlannedMoveWire>,
+    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7")]
+    kind: Option<Kind>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum Kind {
+    #[prost(message, tag = "2")]
+    Drain(Drain),
+    #[prost(uint32, tag = "3")]
+    Undrain(u32),
+    #[prost(uint32, tag = "4")]
+    Remove(u32),
+    #[prost(message, tag = "5")]
+    Move(Move),
+    #[prost(message, tag = "6")]
+    SwapVoter(SwapVoter),
+    #[prost(uint32, tag = "7")]
+    RaiseLevel(u32),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Drain {
+    #[prost(uint32, tag = "1")]
+    broker: u32,
+    #[prost(uint32, tag = "2")]
+    drain: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Move {
+    #[prost(uint32, repeated, tag = "1")]
+    balanced: Vec<u32>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct SwapVoter {
+    #[prost(uint32, tag = "1")]
+    voter: u32,
+    #[prost(uint32, tag = "2")]
+    learner: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct PlannedMoveWire {
+    #[prost(bytes = "vec", tag = "1")]
+    topic_id: Vec<u8>,
+    #[prost(uint32, tag = "2")]
+    partition: u32,
+    #[prost(uint32, repeated, tag = "3")]
+    from: Vec<u32>,
+    #[prost(uint32, repeated, tag = "4")]
+    to: Vec<u32>,
+}
+
+impl From<&ClusterCommand> for ClusterCommandWire {
+    fn from(command: &ClusterCommand) -> ClusterCommandWire {
+        let (kind, moves): (Kind, &[PlannedMove]) = match command {
+            ClusterCommand::Drain { broker, drain, moves } => {
+                (Kind::Drain(Drain { broker: broker.0, drain: drain_to_wire(*drain) }), moves)
+            }
+            ClusterCommand::Undrain { broker } => (Kind::Undrain(broker.0), &[]),
+            ClusterCommand::Remove { broker, moves } => (Kind::Remove(broker.0), moves),
+            ClusterCommand::Move { moves, balanced } => {
+                (Kind::Move(Move { balanced: brokers_to_wire(balanced) }), moves)
+            }
+            ClusterCommand::SwapVoter { voter, learner } => {
+                (Kind::SwapVoter(SwapVoter { voter: voter.0, learner: learner.0 }), &[])
+            }
+            ClusterCommand::RaiseLevel { level } => (Kind::RaiseLevel(level.0), &[]),
+        };
+        let moves = moves.iter().map(|planned| PlannedMoveWire {
+            topic_id: planned.topic_id.0.to_vec(),
+            partition: planned.partition,
+            from: brokers_to_wire(&planned.from),
+            to: brokers_to_wire(&planned.to),
+        });
+        ClusterCommandWire { moves: moves.collect(), kind: Some(kind) }
+    }
+}
+
+impl TryFrom<ClusterCommandWire> for ClusterCommand {
+    type Error = DecodeError;
+
+    fn try_from(wire: ClusterCommandWire) -> Result<ClusterCommand, DecodeError> {
+        let moves = wire.moves.into_iter().map(|wire| {
+            let (from, to) = (brokers_from_wire(wire.from), brokers_from_wire(wire.to));
+            Ok(PlannedMove { topic_id: topic_id(&wire.topic_id)?, partition: wire.partition, from, to })
+        });
+        let moves = moves.collect::<Result<_, DecodeError>>()?;
+        Ok(match wire.kind.ok_or(DecodeError::Missing { field: "the change of the cluster" })? {
+            Kind::Drain(Drain { broker, drain }) => {
+                ClusterCommand::Drain { broker: BrokerId(broker), drain: drain_from_wire(drain)?, moves }
+            }
+            Kind::Undrain(broker) => ClusterCommand::Undrain { broker: BrokerId(broker) },
+            Kind::Remove(broker) => ClusterCommand::Remove { broker: BrokerId(broker), moves },
+            Kind::Move(Move { balanced }) => {
+                ClusterCommand::Move { moves, balanced: brokers_from_wire(balanced) }
+            }
+            Kind::SwapVoter(SwapVoter { voter, learner }) => {
+                ClusterCommand::SwapVoter { voter: BrokerId(voter), learner: BrokerId(learner) }
+            }
+            Kind::RaiseLevel(level) => ClusterCommand::RaiseLevel { level: Level(level) },
+        })
+    }
+}

@@ -1,0 +1,113 @@
+//! Plans an operator's requests that concern brokers or the whole cluster: drain, remove, rebalance, raise the level.
+
+use super::layout::{Draft, Layout};
+use super::placement::LeaderView;
+use super::plan::invalid;
+use super::{ClusterCommand, Drain, Image};
+use crate::api::Error;
+use mq_types::{BrokerId, Level};
+
+pub(super) fn drain(
+    image: &Image,
+    view: &LeaderView,
+    broker: BrokerId,
+    leaders_only: bool,
+) -> Result<ClusterCommand, Error> {
+    if leaders_only {
+        return Ok(ClusterCommand::Drain { broker, drain: Drain::Leaders, moves: Vec::new() });
+    }
+    let mut after = image.clone();
+    after.drain_broker(broker, Drain::Replicas)?;
+    let mut layout = Layout::of(&after, view);
+    layout.drafts.retain(|draft| draft.brokers.contains(&broker));
+    layout.empty_drained_brokers();
+    if let Some(stuck) = name_partitions(&layout, |draft| draft.brokers.contains(&broker)) {
+        let obstacles = Layout::of(image, view).loads.obstacles();
+        let problem = format!(
+            "no other broker can take the replica that broker {broker} has of {stuck}{obstacles}; \
+             add a broker, or drain only the leaders"
+        );
+        return Err(invalid("broker_id", problem));
+    }
+    layout.spread_leaders();
+    Ok(ClusterCommand::Drain { broker, drain: Drain::Replicas, moves: layout.into_moves() })
+}
+
+/// The checks here keep an operator from beginning a removal that cannot end. Safety does not depend on them: a broker
+/// stays until the leader of each of its quorums has reported that the quorum works without it.
+pub(super) fn remove(image: &Image, view: &LeaderView, broker: BrokerId) -> Result<ClusterCommand, Error> {
+    let refuse = |problem: String| Err(invalid("broker_id", problem));
+    let mut after = image.clone();
+    after.begin_removal(broker)?;
+    if !view.silent.contains(&broker) && !image.drained.contains_key(&broker) {
+        return refuse(format!("broker {broker} is running and not drained; drain it or stop it first"));
+    }
+    let lacks_majority = |brokers: &[BrokerId]| {
+        brokers.iter().filter(|broker| !view.silent.contains(broker)).count() * 2 <= brokers.len()
+    };
+    let mut layout = Layout::of(&after, view);
+    layout.drafts.retain(|draft| draft.partition.assignment.involves(broker));
+    layout.empty_drained_brokers();
+    let has_only_copy = |draft: &Draft<'_>| {
+        let is_alone = draft.partition.assignment.ids().all(|replica| replica.broker() == broker);
+        draft.brokers.contains(&broker) || is_alone && view.silent.contains(&broker)
+    };
+    if let Some(stuck) = name_partitions(&layout, has_only_copy) {
+        return refuse(format!(
+            "broker {broker} has the only copy of {stuck}; drain the broker while it runs, or purge the topic"
+        ));
+    }
+    let loses_majority = |draft: &Draft<'_>| {
+        !draft.partition.assignment.has_majority_without(&view.silent) || lacks_majority(&draft.brokers)
+    };
+    let staying: Vec<_> =
+        image.brokers.keys().copied().filter(|other| !after.leaving.contains(other)).collect();
+    // A silent broker is part of no majority now, so the controller loses nothing with it.
+    let stops_controller = !view.silent.contains(&broker) && lacks_majority(&staying);
+    let controller = stops_controller.then(|| "the controller".to_owned());
+    if let Some(stuck) = controller.or_else(|| name_partitions(&layout, loses_majority)) {
+        let obstacles = layout.loads.obstacles();
+        return refuse(format!(
+            "without broker {broker}, {stuck} would have no working majority{obstacles}; \
+             start the brokers that are down first"
+        ));
+    }
+    layout.spread_leaders();
+    Ok(ClusterCommand::Remove { broker, moves: layout.into_moves() })
+}
+
+pub(super) fn rebalance(image: &Image, view: &LeaderView) -> ClusterCommand {
+    let mut layout = Layout::of_working(image, view);
+    layout.empty_drained_brokers();
+    layout.add_missing_replicas();
+    layout.rebalance();
+    ClusterCommand::Move { balanced: layout.loads.healthy(), moves: layout.into_moves() }
+}
+
+pub(super) fn raise_level(
+    image: &Image,
+    view: &LeaderView,
+    level: Option<Level>,
+) -> Result<ClusterCommand, Error> {
+    let supported = image.brokers.values().map(|info| info.levels.newest).min();
+    let level = level.or(supported).unwrap_or(image.level);
+    if let Some(broker) = view.silent.first().filter(|_| level > image.level) {
+        let problem = format!(
+            "broker {broker} does not answer, and may return with an older version; start it or remove it"
+        );
+        return Err(invalid("level", problem));
+    }
+    Ok(ClusterCommand::RaiseLevel { level })
+}
+
+/// Names the first partition that has a problem, and counts the others; `None`: no partition has it.
+fn name_partitions(layout: &Layout<'_>, has_problem: impl Fn(&Draft<'_>) -> bool) -> Option<String> {
+    let mut found = layout.drafts.iter().filter(|draft| has_problem(draft));
+    let Draft { topic, partition, .. } = found.next()?;
+    let trash = if topic.deleted_at_ms.is_some() { " in the trash" } else { "" };
+    let first = format!("partition {} of topic {:?}{trash}", partition.id, topic.name);
+    Some(match found.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    })
+}

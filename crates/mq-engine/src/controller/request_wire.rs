@@ -1,0 +1,234 @@
+//! The byte format of requests and replies, in which a broker forwards them to the controller's leader and back.
+//!
+//! Decoding does not check whether a request makes sense; planning it does.
+
+use super::image_wire::TopicWire;
+use super::wire::{DecodeError, brokers_from_wire, brokers_to_wire, topic_id};
+use super::{Move, Reply, Request};
+use bytes::Bytes;
+use mq_types::{BrokerId, Level, TopicId};
+use prost::Message;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The fields of all requests. Each kind uses those that its [`Request`] has.
+#[derive(Clone, PartialEq, Message)]
+struct RequestWire {
+    #[prost(int32, tag = "1")]
+    kind: i32,
+    #[prost(bool, tag = "2")]
+    validate_only: bool,
+    #[prost(string, tag = "3")]
+    name: String,
+    #[prost(bytes = "vec", optional, tag = "4")]
+    topic_id: Option<Vec<u8>>,
+    #[prost(uint32, optional, tag = "5")]
+    partition_count: Option<u32>,
+    #[prost(uint32, optional, tag = "6")]
+    replication_factor: Option<u32>,
+    #[prost(btree_map = "string, string", tag = "7")]
+    configs: BTreeMap<String, String>,
+    #[prost(string, repeated, tag = "8")]
+    unset: Vec<String>,
+    #[prost(bool, tag = "9")]
+    purge: bool,
+    #[prost(uint32, tag = "10")]
+    partition: u32,
+    #[prost(uint32, repeated, tag = "11")]
+    brokers: Vec<u32>,
+    #[prost(uint32, tag = "12")]
+    broker: u32,
+    #[prost(bool, tag = "13")]
+    leaders_only: bool,
+    #[prost(uint32, optional, tag = "14")]
+    level: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, prost::Enumeration)]
+enum Kind {
+    CreateTopic = 1,
+    AlterTopicConfigs = 2,
+    AddPartitions = 3,
+    DeleteTopic = 4,
+    ReassignPartition = 5,
+    RestoreTopic = 6,
+    DrainBroker = 7,
+    UndrainBroker = 8,
+    RemoveBroker = 9,
+    Rebalance = 10,
+    RaiseLevel = 11,
+}
+
+impl Request {
+    /// The request as bytes.
+    pub fn encode(&self) -> Bytes {
+        let validate_only = self.is_validate_only();
+        let of = |kind: Kind| RequestWire { kind: kind.into(), validate_only, ..RequestWire::default() };
+        let id = |topic_id: TopicId| Some(topic_id.0.to_vec());
+        let wire = match self.clone() {
+            Request::CreateTopic { name, topic_id, partition_count, replication_factor, configs, .. } => {
+                RequestWire {
+                    name,
+                    topic_id: id(topic_id),
+                    partition_count,
+                    replication_factor,
+                    configs,
+                    ..of(Kind::CreateTopic)
+                }
+            }
+            Request::AlterTopicConfigs { name, set, unset, .. } => {
+                RequestWire { name, configs: set, unset, ..of(Kind::AlterTopicConfigs) }
+            }
+            Request::AddPartitions { name, topic_id, partition_count, .. } => {
+                let (topic_id, partition_count) = (topic_id.and_then(id), Some(partition_count));
+                RequestWire { name, topic_id, partition_count, ..of(Kind::AddPartitions) }
+            }
+            Request::DeleteTopic { name, topic_id, purge, .. } => {
+                RequestWire { name, topic_id: topic_id.and_then(id), purge, ..of(Kind::DeleteTopic) }
+            }
+            Request::ReassignPartition { topic, partition, brokers, .. } => {
+                let brokers = brokers_to_wire(&brokers);
+                RequestWire { name: topic, partition, brokers, ..of(Kind::ReassignPartition) }
+            }
+            Request::RestoreTopic { topic_id } => {
+                RequestWire { topic_id: id(topic_id), ..of(Kind::RestoreTopic) }
+            }
+            Request::DrainBroker { broker, leaders_only, .. } => {
+                RequestWire { broker: broker.0, leaders_only, ..of(Kind::DrainBroker) }
+            }
+            Request::UndrainBroker { broker, .. } => {
+                RequestWire { broker: broker.0, ..of(Kind::UndrainBroker) }
+            }
+            Request::RemoveBroker { broker, .. } => {
+                RequestWire { broker: broker.0, ..of(Kind::RemoveBroker) }
+            }
+            Request::Rebalance { .. } => of(Kind::Rebalance),
+            Request::RaiseLevel { level, .. } => {
+                RequestWire { level: level.map(|level| level.0), ..of(Kind::RaiseLevel) }
+            }
+        };
+        wire.encode_to_vec().into()
+    }
+
+    /// Decodes the bytes of [`Request::encode`].
+    ///
+    /// # Errors
+    /// The bytes are not a request that this version knows.
+    pub fn decode(bytes: &[u8]) -> Result<Request, DecodeError> {
+        let wire = RequestWire::decode(bytes)?;
+        let RequestWire { validate_only, name, partition_count, replication_factor, configs, .. } = wire;
+        let topic_id = wire.topic_id.as_deref().map(topic_id).transpose()?;
+        let required_id = topic_id.ok_or(DecodeError::Missing { field: "the topic's id" });
+        let broker = BrokerId(wire.broker);
+        Ok(match Kind::try_from(wire.kind).map_err(|_| DecodeError::Missing { field: "the request" })? {
+            Kind::CreateTopic => Request::CreateTopic {
+                name,
+                topic_id: required_id?,
+                partition_count,
+                replication_factor,
+                configs,
+                validate_only,
+            },
+            Kind::AlterTopicConfigs => {
+                Request::AlterTopicConfigs { name, set: configs, unset: wire.unset, validate_only }
+            }
+            Kind::AddPartitions => {
+                let partition_count = partition_count.unwrap_or_default();
+                Request::AddPartitions { name, topic_id, partition_count, validate_only }
+            }
+            Kind::DeleteTopic => Request::DeleteTopic { name, topic_id, purge: wire.purge, validate_only },
+            Kind::ReassignPartition => {
+                let brokers = brokers_from_wire(wire.brokers);
+                Request::ReassignPartition { topic: name, partition: wire.partition, brokers, validate_only }
+            }
+            Kind::RestoreTopic => Request::RestoreTopic { topic_id: required_id? },
+            Kind::DrainBroker => {
+                Request::DrainBroker { broker, leaders_only: wire.leaders_only, validate_only }
+            }
+            Kind::UndrainBroker => Request::UndrainBroker { broker, validate_only },
+            Kind::RemoveBroker => Request::RemoveBroker { broker, validate_only },
+            Kind::Rebalance => Request::Rebalance { validate_only },
+            Kind::RaiseLevel => Request::RaiseLevel { level: wire.level.map(Level), validate_only },
+        })
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ReplyWire {
+    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5")]
+    kind: Option<ReplyKind>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum ReplyKind {
+    #[prost(message, tag = "1")]
+    Topic(TopicWire),
+    #[prost(message, tag = "2")]
+    Deleted(()),
+    #[prost(message, tag = "3")]
+    Moves(MovesWire),
+    #[prost(uint32, tag = "4")]
+    Level(u32),
+    #[prost(message, tag = "5")]
+    Done(()),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct MovesWire {
+    #[prost(message, repeated, tag = "1")]
+    moves: Vec<MoveWire>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct MoveWire {
+    #[prost(string, tag = "1")]
+    topic: String,
+    #[prost(uint32, tag = "2")]
+    partition: u32,
+    #[prost(uint32, repeated, tag = "3")]
+    from: Vec<u32>,
+    #[prost(uint32, repeated, tag = "4")]
+    to: Vec<u32>,
+}
+
+impl Reply {
+    /// The reply as bytes.
+    pub fn encode(&self) -> Bytes {
+        let to_wire = |Move { topic, partition, from, to }| MoveWire {
+            topic,
+            partition,
+            from: brokers_to_wire(&from),
+            to: brokers_to_wire(&to),
+        };
+        let kind = match self {
+            Reply::Topic(topic) => ReplyKind::Topic(TopicWire::from(&**topic)),
+            Reply::Deleted => ReplyKind::Deleted(()),
+            Reply::Moves(moves) => {
+                ReplyKind::Moves(MovesWire { moves: moves.iter().cloned().map(to_wire).collect() })
+            }
+            Reply::Level(level) => ReplyKind::Level(level.0),
+            Reply::Done => ReplyKind::Done(()),
+        };
+        ReplyWire { kind: Some(kind) }.encode_to_vec().into()
+    }
+
+    /// Decodes the bytes of [`Reply::encode`].
+    ///
+    /// # Errors
+    /// The bytes are not a reply that this version knows.
+    pub fn decode(bytes: &[u8]) -> Result<Reply, DecodeError> {
+        let from_wire = |MoveWire { topic, partition, from, to }| Move {
+            topic,
+            partition,
+            from: brokers_from_wire(from),
+            to: brokers_from_wire(to),
+        };
+        Ok(match ReplyWire::decode(bytes)?.kind.ok_or(DecodeError::Missing { field: "the reply" })? {
+            ReplyKind::Topic(topic) => Reply::Topic(Arc::new(topic.try_into()?)),
+            ReplyKind::Deleted(()) => Reply::Deleted,
+            ReplyKind::Moves(wire) => Reply::Moves(wire.moves.into_iter().map(from_wire).collect()),
+            ReplyKind::Level(level) => Reply::Level(Level(level)),
+            ReplyKind::Done(()) => Reply::Done,
+        })
+    }
+}

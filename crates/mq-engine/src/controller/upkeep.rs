@@ -1,0 +1,47 @@
+//! The changes that the controller's leader makes without a request: it completes partitions that lack replicas, empties
+//! drained brokers, gives new brokers their share, and keeps the votes of quorum 0 on brokers that work.
+//!
+//! All of that follows from the image, so a new leader continues where the old one stopped.
+
+use super::layout::Layout;
+use super::placement::LeaderView;
+use super::{ClusterCommand, Image, Options, ReportedHealth, plan_cluster};
+use mq_types::BrokerId;
+use std::collections::BTreeSet;
+
+/// The commands that are due. `absent` are the brokers that have been silent for longer than a restart takes.
+pub(super) fn due_commands(
+    image: &Image,
+    view: &LeaderView,
+    absent: &BTreeSet<BrokerId>,
+    options: &Options,
+) -> Vec<ClusterCommand> {
+    moves(image, view, options).into_iter().chain(swap_voter(image, view, absent)).collect()
+}
+
+fn moves(image: &Image, view: &LeaderView, options: &Options) -> Option<ClusterCommand> {
+    let is_healthy = |broker: &BrokerId| view.obstacle(image, *broker).is_none();
+    if options.rebalance_on_join && image.unbalanced.iter().any(is_healthy) {
+        return Some(plan_cluster::rebalance(image, view));
+    }
+    let mut layout = Layout::of_working(image, view);
+    layout.empty_drained_brokers();
+    layout.add_missing_replicas();
+    // Otherwise the first broker of a cluster would go on leading everything that it had when it was alone.
+    layout.keep_changed_only();
+    layout.spread_leaders();
+    let moves = layout.into_moves();
+    (!moves.is_empty()).then_some(ClusterCommand::Move { moves, balanced: Vec::new() })
+}
+
+fn swap_voter(image: &Image, view: &LeaderView, absent: &BTreeSet<BrokerId>) -> Option<ClusterCommand> {
+    let voters = image.controller_voters();
+    let is_unfit = |broker: &BrokerId| absent.contains(broker) || image.drained.contains_key(broker);
+    let voter = voters.iter().map(|replica| replica.broker()).find(is_unfit)?;
+    let replicas = image.controller_assignment.replicas.iter();
+    let learners =
+        replicas.filter(|info| info.health == ReportedHealth::Sound && !voters.contains(&info.replica));
+    let learner =
+        learners.map(|info| info.replica.broker()).find(|broker| view.obstacle(image, *broker).is_none())?;
+    Some(ClusterCommand::SwapVoter { voter, learner })
+}
