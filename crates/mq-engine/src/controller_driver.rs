@@ -30,8 +30,6 @@ pub(crate) struct ControllerDriver {
     commands: Vec<Command>,
     /// Requests of this turn whose command is about to be proposed, and the index of that command.
     to_propose: Vec<(RequestId, Index)>,
-    /// How many requests wait for their command to be applied.
-    pending_count: usize,
     /// The silent brokers and the proposed partitions; empty unless this replica leads.
     view: LeaderView,
     silence: Silence,
@@ -45,8 +43,6 @@ pub(crate) struct ControllerDriver {
     is_current: bool,
     /// The revision of the image that was published last.
     published_revision: Option<Index>,
-    /// The term in which this replica led at the end of the last turn; `None`: it did not lead.
-    led_in: Option<Term>,
 }
 
 impl ControllerDriver {
@@ -57,14 +53,12 @@ impl ControllerDriver {
             requests: Vec::new(),
             commands: Vec::new(),
             to_propose: Vec::new(),
-            pending_count: 0,
             view: LeaderView::default(),
             silence: Silence::default(),
             next_upkeep_ms: 0,
             upkeep_inputs: None,
             is_current: false,
             published_revision: None,
-            led_in: None,
         }
     }
 
@@ -132,8 +126,6 @@ impl ControllerDriver {
         for (id, outcome) in self.controller.leadership_lost() {
             turn.reply(id, outcome);
         }
-        self.pending_count = 0;
-        (self.view, self.silence, self.upkeep_inputs) = Default::default();
     }
 
     /// Checks that there is room for the partitions that a command creates, and returns their brokers. The plan has
@@ -172,7 +164,7 @@ impl StateMachine for ControllerDriver {
     }
 
     fn is_quiet(&self) -> bool {
-        !self.has_proposals() && self.pending_count == 0
+        !self.has_proposals() && self.oldest_pending_term().is_none()
     }
 
     fn request(&mut self, id: RequestId, request: api::Request, _status: &ReplicaStatus, turn: &mut Turn) {
@@ -222,7 +214,6 @@ impl StateMachine for ControllerDriver {
         for (id, index) in std::mem::take(&mut self.to_propose) {
             if taken {
                 self.controller.add_pending(id, index, status.leadership.term);
-                self.pending_count += 1;
             } else {
                 self.view.proposed.remove(&index);
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
@@ -244,9 +235,14 @@ impl StateMachine for ControllerDriver {
         _writes: &mut Writes,
         turn: &mut Turn,
     ) {
+        if self.oldest_pending_term().is_some_and(|term| term < meta.term) {
+            // Terms do not fall within a log, so the commands that are still pending will never be committed.
+            for (id, _) in self.controller.leadership_lost() {
+                turn.reply(id, Err(turn.not_leader(status.leadership)));
+            }
+        }
         let bytes = command_bytes(body);
         if let Some((id, outcome)) = self.controller.apply(meta, bytes) {
-            self.pending_count -= 1;
             self.view.proposed.remove(&meta.index);
             turn.reply(id, outcome);
         }
@@ -271,15 +267,23 @@ impl StateMachine for ControllerDriver {
             .expect("an install snapshot of the controller holds an image");
     }
 
+    fn oldest_pending_term(&self) -> Option<Term> {
+        self.controller.pending_term()
+    }
+
+    fn give_up_pending(&mut self, leads_in: Option<Term>, turn: &mut Turn) {
+        if self.oldest_pending_term() != leads_in {
+            self.fail_pending(turn);
+        }
+    }
+
     fn abandon(&mut self, _quorum: QuorumId, turn: &mut Turn) {
         self.fail_pending(turn); // `build_entries` refuses the requests that are not planned yet
     }
 
     fn end_turn(&mut self, status: &ReplicaStatus, writes: &mut Writes, turn: &mut Turn) {
-        let leads_in = (status.leadership.role == Role::Leader).then_some(status.leadership.term);
-        let led_in = std::mem::replace(&mut self.led_in, leads_in);
-        if led_in.is_some() && led_in != leads_in {
-            self.fail_pending(turn);
+        if !status.serving {
+            (self.view, self.silence, self.upkeep_inputs) = Default::default();
         }
         self.is_current |=
             (status.has_applied_current_term && self.is_listed(status)) || status.is_read_only();

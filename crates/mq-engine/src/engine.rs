@@ -11,6 +11,7 @@ use crate::replica::membership::is_sole_voter;
 use crate::state_machine::Machine;
 use crate::turn::{Admission, NO_LEADER_RETRY_MS, Turn};
 use crate::{ClockNote, Effect, Event, Input, Now, PeerMessage, RequestId, api, controller};
+use mq_raft::Priority;
 use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
 use mq_types::{
     Body, BrokerId, DirectoryId, EntryMeta, Index, Level, Levels, Offset, QuorumId, ReplicaId, ShardId,
@@ -20,6 +21,14 @@ use std::sync::Arc;
 
 /// How often commands are repeated whose effect the metadata does not show yet, in ms.
 const COMMAND_REPEAT_MS: u64 = 1_000;
+/// The time between two ticks of a shard that is not busy, in ms.
+const TICK_MS: u64 = 100;
+/// For how many ticks after its start a broker repeats its request to join at each tick. The first requests are often
+/// lost: the connections, or the cluster itself, are only just being made.
+const EAGER_JOIN_TICKS: u64 = 20;
+/// Within how many ticks a shard returns all its leadership to the preferred leaders. All at once would swamp a broker
+/// that has just started.
+const RETURN_TICKS_MAX: usize = 600;
 
 /// How an engine is set up. Every limit has a unit in its name.
 #[derive(Clone, Debug)]
@@ -89,7 +98,11 @@ pub struct Engine {
     pub(crate) is_image_known: bool,
     admission: Admission,
     clock: ClockGuard,
+    is_clock_skewed: bool,
+    is_handing_over: bool,
     is_started: bool,
+    tick_count: u64,
+    last_tick_ms: u64,
     /// The newest replica of quorum 0 that this broker has had in this run. A late reply to a join may name it or an
     /// older one, and is ignored.
     pub(crate) newest_controller_replica: Option<ReplicaId>,
@@ -129,7 +142,11 @@ impl Engine {
             is_image_known: false,
             admission: Admission::default(),
             clock,
+            is_clock_skewed: false,
+            is_handing_over: false,
             is_started: false,
+            tick_count: 0,
+            last_tick_ms: 0,
             newest_controller_replica,
             next_retention_ms: 0,
             next_repeat_ms: 0,
@@ -175,8 +192,29 @@ impl Engine {
         self.replicas.values().all(Replica::is_quiet)
     }
 
+    /// Whether no leadership is left that another broker could take over, after [`Input::HandOver`]. That may never
+    /// come true, for example if the followers stay behind, so the shell must limit its wait.
+    pub fn has_handed_over(&self) -> bool {
+        !self.replicas.values().any(Replica::has_leadership_to_hand_over)
+    }
+
+    /// How fit this broker is to lead. Without metadata, it would refuse all records.
+    fn priority(&self) -> Priority {
+        if self.is_handing_over {
+            Priority::Stopping
+        } else if self.is_clock_skewed
+            || !self.is_image_known
+            || self.image.drained.contains_key(&self.options.broker)
+        {
+            Priority::Low
+        } else {
+            Priority::Normal
+        }
+    }
+
     fn start(&mut self, turn: &mut Turn) {
         self.create_cluster(turn);
+        self.ask_to_join(turn);
         for (quorum, replica) in &mut self.replicas {
             replica.start();
             self.touched.insert(*quorum);
@@ -202,9 +240,12 @@ impl Engine {
     /// Lets one replica propose entries, carry out Raft's work and reply to requests.
     fn run(&mut self, quorum: QuorumId, turn: &mut Turn) {
         self.touched.remove(&quorum);
+        let priority = self.priority();
         let Some(replica) = self.replicas.get_mut(&quorum) else { return };
         replica.propose(turn);
+        replica.give_way_to_fitter(priority, turn.now.monotonic_ms);
         replica.carry_out_work(turn);
+        replica.reply_to_transfer(turn);
         if replica.is_deleted() {
             self.forget(quorum, turn);
         }
@@ -255,6 +296,15 @@ impl Engine {
                 self.admission.disk_full = !available;
                 turn.admission = self.admission;
             }
+            Input::PeerDown { broker } => {
+                self.replicas.values_mut().for_each(|replica| replica.peer_down(broker));
+                self.touched.extend(self.replicas.keys());
+            }
+            Input::ClockSkew { is_skewed } => self.is_clock_skewed = is_skewed,
+            Input::HandOver => {
+                self.is_handing_over = true;
+                self.touched.extend(self.replicas.keys());
+            }
             Input::Stop => {
                 self.admission.stopping = true;
                 turn.admission = self.admission;
@@ -263,24 +313,29 @@ impl Engine {
     }
 
     fn request(&mut self, id: RequestId, request: api::Request, turn: &mut Turn) {
-        let quorum = match &request {
-            api::Request::Produce(produce) => produce.quorum,
-            api::Request::ReadIndex { quorum } | api::Request::DeleteRecords { quorum, .. } => *quorum,
-            api::Request::Controller(_) => QuorumId::CONTROLLER,
-        };
         let not_here = api::Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
-        let Some(replica) = self.touch(quorum) else { return turn.reply(id, Err(not_here)) };
+        let Some(replica) = self.touch(request.quorum()) else { return turn.reply(id, Err(not_here)) };
+        if let api::Request::TransferLeader { to, validate_only, .. } = request {
+            return replica.request_transfer(id, to, validate_only, turn);
+        }
         let status = replica.status();
         replica.machine_mut().request(id, request, &status, turn);
     }
 
     fn tick(&mut self, turn: &mut Turn) {
+        let now_ms = turn.now.monotonic_ms;
+        let passed_ms = now_ms.saturating_sub(std::mem::replace(&mut self.last_tick_ms, now_ms));
+        let missed_ticks =
+            usize::try_from(passed_ms.saturating_sub(TICK_MS / 2) / TICK_MS).unwrap_or(usize::MAX);
+        let mut returns_left = self.replicas.len().div_ceil(RETURN_TICKS_MAX);
+        self.tick_count += 1;
         for (quorum, replica) in &mut self.replicas {
-            replica.tick(turn);
+            replica.tick(missed_ticks, turn);
             replica.reconcile(turn);
+            replica.give_way_to_preferred(&mut returns_left, now_ms);
             self.touched.insert(*quorum);
         }
-        let wall_ms = self.clock.believed_ms();
+        let wall_ms = self.clock.believed_ms().filter(|_| !self.is_clock_skewed);
         if let Some(replica) = self.replicas.get_mut(&QuorumId::CONTROLLER)
             && let Some(wall_ms) = wall_ms
         {
@@ -296,6 +351,8 @@ impl Engine {
         if turn.now.monotonic_ms >= self.next_repeat_ms {
             self.next_repeat_ms = turn.now.monotonic_ms.saturating_add(COMMAND_REPEAT_MS);
             self.repeat_commands(turn);
+        } else if self.tick_count <= EAGER_JOIN_TICKS && self.newest_controller_replica.is_none() {
+            self.ask_to_join(turn);
         }
     }
 

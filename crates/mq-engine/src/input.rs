@@ -75,6 +75,20 @@ pub enum Input {
         /// Whether there is room. If not, records and new partitions are refused with DISK_FULL.
         available: bool,
     },
+    /// Another broker's process has ended, or has been silent for long. Its followers campaign at once. The report may
+    /// be wrong or late; but a message of that broker that follows the report undoes it.
+    PeerDown {
+        /// The broker.
+        broker: BrokerId,
+    },
+    /// This broker's wall clock has begun or ceased to differ much from those of the other brokers.
+    ClockSkew {
+        /// Whether it differs. If so, the broker deletes nothing by age, and leads only where no other can.
+        is_skewed: bool,
+    },
+    /// The broker will stop soon. It goes on serving, gives away its leadership and takes no more.
+    /// [`crate::Engine::has_handed_over`] tells when that is done.
+    HandOver,
     /// The broker is stopping: requests in flight are answered, new records are refused.
     Stop,
 }

@@ -41,6 +41,7 @@
 mod durable;
 mod entry_builder;
 mod lag;
+mod leadership;
 pub(crate) mod membership;
 mod stall_detector;
 mod work;
@@ -141,8 +142,7 @@ pub(crate) struct Replica {
     leadership_check: LeadershipCheck,
     /// A committed membership change whose record is being written. The change takes effect once that is durable.
     membership_write: Option<MembershipChange>,
-    /// When to check next whether another replica should lead, on the monotonic clock.
-    next_leader_check_ms: u64,
+    succession: leadership::Succession,
     /// Notices that the followers make no progress because the leader cannot read entries that they lack.
     stall_detector: StallDetector,
     lag: lag::Lag,
@@ -234,7 +234,7 @@ impl Replica {
             handoff: LeaderHandoff::NotBegun,
             leadership_check: LeadershipCheck::default(),
             membership_write: None,
-            next_leader_check_ms: 0,
+            succession: leadership::Succession::default(),
             stall_detector: StallDetector::default(),
             lag: lag::Lag::default(),
             machine,
@@ -301,7 +301,7 @@ impl Replica {
 
     /// Whether no request waits for a reply and no write is in flight.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.machine.is_quiet() && self.writes.is_quiet()
+        self.machine.is_quiet() && self.writes.is_quiet() && self.succession.is_quiet()
     }
 
     /// The command that asks the controller to accept this replica; `None`: the replica is not waiting for that.
@@ -410,10 +410,12 @@ impl Replica {
         }
     }
 
-    /// About 100 ms have passed.
-    pub(crate) fn tick(&mut self, turn: &mut Turn) {
+    /// About 100 ms have passed, and before them `missed_ticks` in which the shard was busy.
+    pub(crate) fn tick(&mut self, missed_ticks: usize, turn: &mut Turn) {
+        self.expire_deposed_requests(turn);
         self.ticks_since_desired_changed = self.ticks_since_desired_changed.saturating_add(1);
         let Some(member) = &mut self.member else { return };
+        member.missed_ticks(missed_ticks);
         member.tick();
         self.lag.tick();
         self.needs_publish |= member.is_leader() && self.lag.refresh(member, turn.now.wall_ms);

@@ -265,7 +265,7 @@ impl Engine {
     }
 
     /// Asks to join the cluster if this broker has no working replica of quorum 0. Without one it gets no metadata.
-    fn ask_to_join(&self, turn: &mut Turn) {
+    pub(crate) fn ask_to_join(&self, turn: &mut Turn) {
         let controller_replica = self.replicas.get(&QuorumId::CONTROLLER);
         let is_stranded =
             controller_replica.is_none_or(|replica| replica.is_lost() && !replica.status().is_sole_voter);

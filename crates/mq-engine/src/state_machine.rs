@@ -12,7 +12,7 @@ use crate::writes::Writes;
 use crate::{RequestId, WriteNumber, api};
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::persist::InstallSnapshot;
-use mq_types::{Body, EntryMeta, Index, Offset, QuorumId};
+use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
 use std::ops::{Deref, DerefMut};
 
 /// A state machine on a Raft log. The order of calls within a turn is: `request` for each request, `build_entries`,
@@ -54,6 +54,12 @@ pub(crate) trait StateMachine {
 
     /// Ends the turn, after the replica's view is published: replies to requests, and publishes new metadata.
     fn end_turn(&mut self, status: &ReplicaStatus, writes: &mut Writes, turn: &mut Turn);
+
+    /// The term of the oldest proposed entry that a request waits for.
+    fn oldest_pending_term(&self) -> Option<Term>;
+
+    /// Replies "outcome unknown" to the requests that wait for an entry of another term than `leads_in`.
+    fn give_up_pending(&mut self, leads_in: Option<Term>, turn: &mut Turn);
 
     /// The replica is being deleted: replies to all waiting requests.
     fn abandon(&mut self, quorum: QuorumId, turn: &mut Turn);

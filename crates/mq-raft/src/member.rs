@@ -5,14 +5,19 @@
 //! sole voter may campaign.
 
 mod changes;
-mod damaged;
+mod elections;
 mod install;
+mod priority;
 mod ready;
 mod state_checks;
+mod transfer;
+
+pub use self::priority::Priority;
 
 use self::changes::PendingChange;
-use self::damaged::{PRIORITY_DAMAGED, PRIORITY_SOUND};
+use self::elections::EarlyCampaign;
 use self::install::PendingInstall;
+use self::transfer::Transfer;
 use crate::convert::{self, LogEnd};
 use crate::log_read::{LogReadFailed, LogReadId};
 use crate::message_checks::{self, READ_CONTEXT_BYTES, StepError};
@@ -35,7 +40,7 @@ pub enum ProposeError {
         /// The leader, if it is known.
         leader: Option<ReplicaId>,
     },
-    /// Leadership is being transferred. Try again after an election timeout at most, here or at the new leader.
+    /// Leadership is being transferred. Try again in a few ticks, here or at the new leader.
     #[error("leadership is being transferred to replica {to}; try again later")]
     TransferringLeadership {
         /// The replica that takes over.
@@ -77,6 +82,8 @@ pub struct Member {
     reported_leadership: Leadership,
     /// The election timeout in ticks, and the term for which it was drawn.
     election_timeout: (Term, usize),
+    early_campaign: Option<EarlyCampaign>,
+    transfer: Transfer,
 }
 
 /// The broker builds a shard on one thread and runs it on another, so a member must be `Send`.
@@ -127,6 +134,8 @@ impl Member {
             peer_activity: PeerActivity::default(),
             reported_leadership: Leadership { role: Role::Follower, leader: None, term: vote.term },
             election_timeout: (Term(0), ELECTION_TICKS),
+            early_campaign: None,
+            transfer: Transfer::default(),
         };
         member.update_peer_limits();
         member.pin_election_timeout();
@@ -158,44 +167,40 @@ impl Member {
         self.pin_election_timeout();
     }
 
-    /// Advances time by one tick.
-    pub fn tick(&mut self) {
-        if self.ignores_input() || self.must_not_campaign() {
-            return;
-        }
-        self.node.tick();
-        self.tick_peers();
-        self.pin_election_timeout();
-    }
-
     /// Takes a message from a peer. An error means that the message was dropped.
     pub fn step(&mut self, mut message: Message) -> Result<(), StepError> {
         let is_member = self.node.raft.prs().get(message.from.0).is_some();
         message_checks::check_message(&message, &self.options, is_member)?;
         self.check_fits(&message)?;
         if self.is_leader() && is_member {
-            self.peer_activity.heard(message.from);
+            self.peer_activity.heard(message.from, Priority::of(message.priority));
         }
         let ignored = match message.kind {
-            MessageKind::TimeoutNow => self.must_not_campaign(),
+            MessageKind::TimeoutNow => self.must_not_campaign() || self.priority() == Priority::Stopping,
             // The `raft` crate would forward it to the leader that it knows, and two followers could forward it to
             // each other for ever.
             MessageKind::ReadIndex => !self.is_leader(),
             MessageKind::Snapshot => self.must_not_install(&message),
             _ => false,
         };
-        if self.ignores_input() || ignored {
+        if self.ignores_input() || ignored || self.break_tie(&message) {
             return Ok(());
         }
         self.defer_second_membership_change(&mut message);
-        self.prefer_later_log_to_priority(&mut message);
+        self.note_transfer(&message);
+        self.overrule_priority(&mut message);
         if mq_types::planted!("no_term_guard") && message.term < self.term() && message.term > Term(0) {
             message.term = self.term();
         }
+        let is_challenged = self.is_leader() && message.kind == MessageKind::Vote;
         let offered = message.snapshot.clone();
         self.node.step(convert::message_to_raft(message)).expect("the `raft` crate refuses only proposals");
         if let Some(offered) = offered {
             self.note_accepted_snapshot(*offered);
+        }
+        if is_challenged && self.node.raft.vote == raft::INVALID_ID {
+            // The successor of a transfer that was given up has deposed this leader, but lacks its newest entries.
+            self.campaign_early(1);
         }
         self.pin_election_timeout();
         Ok(())
@@ -274,26 +279,6 @@ impl Member {
     pub fn trimmed(&mut self, start: TrimPoint) {
         if !self.is_installing() {
             self.node.mut_store().trimmed(start);
-        }
-    }
-
-    /// Transfers leadership to a voter that keeps its vote, after bringing its log up to date. Nothing can be
-    /// proposed until the transfer is over or an election timeout has passed. Nothing happens if this member does not
-    /// lead.
-    pub fn transfer_leader(&mut self, to: ReplicaId) {
-        if self.is_leader() && self.can_lead(to) {
-            self.node.transfer_leader(to.0);
-            self.pin_election_timeout();
-        }
-    }
-
-    /// Tells a voter that keeps its vote to campaign at once (TimeoutNow), although its log may lack entries. A
-    /// leader that cannot read what the voter lacks has no other way to hand over. The voter wins if a majority has
-    /// no more up-to-date logs than its own. Nothing happens if this member does not lead.
-    pub fn trigger_election(&mut self, voter: ReplicaId) {
-        if self.is_leader() && self.can_lead(voter) {
-            self.node.raft.send_timeout_now(voter.0);
-            self.pin_election_timeout();
         }
     }
 
@@ -463,7 +448,7 @@ fn raft_config(options: &Options, applied: Index, damaged: bool) -> raft::Config
         skip_bcast_commit: options.kind == Kind::Records,
         // Batched appends grow without a bound.
         batch_append: false,
-        priority: if damaged { PRIORITY_DAMAGED } else { PRIORITY_SOUND },
+        priority: if damaged { Priority::Damaged } else { Priority::Normal } as i64,
         // The owner limits proposals by bytes. The `raft` crate cannot: storage gives it entries without their
         // payloads.
         max_uncommitted_size: raft::NO_LIMIT,

@@ -8,6 +8,12 @@ use mq_types::{Message, QuorumId, ReplicaId, Term};
 pub const HEARTBEAT_TICKS: usize = 3;
 /// The shortest election timeout, in ticks. Each replica adds up to as many ticks again, different in every term.
 pub const ELECTION_TICKS: usize = 15;
+/// For how many ticks an early campaign is repeated. After that, election timeouts take over.
+pub(crate) const EARLY_CAMPAIGN_TICKS_MAX: usize = ELECTION_TICKS;
+/// How many ticks of head start each member has over the next in an early campaign.
+pub(crate) const TICKS_BETWEEN_CANDIDATES: usize = 2;
+/// For how many ticks a transfer of leadership may hold up proposals.
+pub(crate) const TRANSFER_TICKS_MAX: usize = 5;
 /// Committed entries that the `raft` crate reports at once, in encoded bytes without payloads. A rough limit.
 pub(crate) const COMMITTED_BYTES_PER_WORK_MAX: u64 = 256 * 1024;
 /// Committed entries that one work delivers, in entries. Many can wait behind a membership change.

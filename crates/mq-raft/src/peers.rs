@@ -3,6 +3,7 @@
 //! The `raft` crate tracks how far each peer's log matches. It does not tell how long a peer has been silent, and it
 //! waits for ever for the answer to a lost install snapshot.
 
+use crate::Priority;
 use crate::options::ELECTION_TICKS;
 use mq_types::{Index, ReplicaId};
 use std::collections::BTreeMap;
@@ -18,6 +19,8 @@ pub struct Peer {
     pub committed: Index,
     /// Ticks since the last message from the peer.
     pub silent_ticks: usize,
+    /// The priority in the last message from the peer.
+    pub priority: Priority,
 }
 
 impl Peer {
@@ -31,17 +34,30 @@ impl Peer {
 #[derive(Default)]
 pub(crate) struct PeerActivity(BTreeMap<ReplicaId, Activity>);
 
+#[derive(Default)]
 struct Activity {
     /// Ticks since the last message from the peer.
     ticks: usize,
     /// Ticks since the peer was sent an install snapshot that it has not answered.
     snapshot_ticks: usize,
+    priority: Priority,
 }
 
 impl PeerActivity {
     /// Records that the peer has sent a message.
-    pub(crate) fn heard(&mut self, peer: ReplicaId) {
-        self.0.entry(peer).or_insert(Activity { ticks: 0, snapshot_ticks: 0 }).ticks = 0;
+    pub(crate) fn heard(&mut self, peer: ReplicaId, priority: Priority) {
+        let activity = self.0.entry(peer).or_default();
+        (activity.ticks, activity.priority) = (0, priority);
+    }
+
+    /// Lets the peer count as silent until its next message.
+    pub(crate) fn down(&mut self, peer: ReplicaId) {
+        self.0.remove(&peer);
+    }
+
+    /// The priority in the last message from the peer.
+    pub(crate) fn priority(&self, peer: ReplicaId) -> Priority {
+        self.0.get(&peer).map(|activity| activity.priority).unwrap_or_default()
     }
 
     /// Ticks since the last message from the peer.
@@ -55,7 +71,7 @@ impl PeerActivity {
         self.0.retain(|peer, _| peers.contains_key(peer));
         let mut lost = Vec::new();
         for (&peer, &owes_answer) in peers {
-            let never = Activity { ticks: usize::MAX, snapshot_ticks: 0 };
+            let never = Activity { ticks: usize::MAX, ..Activity::default() };
             let activity = self.0.entry(peer).or_insert(never);
             activity.ticks = activity.ticks.saturating_add(1);
             activity.snapshot_ticks = if owes_answer { activity.snapshot_ticks + 1 } else { 0 };

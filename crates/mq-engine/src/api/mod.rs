@@ -8,7 +8,7 @@ pub use error::{Error, SizeLimit};
 
 use crate::controller;
 use mq_types::batch::ValidatedBatch;
-use mq_types::{Offset, QuorumId, Term};
+use mq_types::{BrokerId, Offset, QuorumId, Term};
 
 /// When a producer gets its reply. The setting does not change how durable the records become.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,8 +52,31 @@ pub enum Request {
         /// Only check the request.
         validate_only: bool,
     },
+    /// Make another replica the leader. It stays the leader, even if it is not the preferred one, until the next
+    /// election or until the preferred leader changes.
+    TransferLeader {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The broker of the new leader; `None`: the best of the other replicas.
+        to: Option<BrokerId>,
+        /// Only check the request.
+        validate_only: bool,
+    },
     /// Change the cluster's metadata (shard 0 only).
     Controller(controller::Request),
+}
+
+impl Request {
+    /// The quorum whose leader answers the request.
+    pub fn quorum(&self) -> QuorumId {
+        match self {
+            Request::Produce(Produce { quorum, .. })
+            | Request::ReadIndex { quorum }
+            | Request::DeleteRecords { quorum, .. }
+            | Request::TransferLeader { quorum, .. } => *quorum,
+            Request::Controller(_) => QuorumId::CONTROLLER,
+        }
+    }
 }
 
 /// A batch to append to the partition of a quorum.
@@ -90,6 +113,11 @@ pub enum Reply {
     Deleted {
         /// The new log start; with `validate_only`, the one that would be set.
         log_start: Offset,
+    },
+    /// The reply to [`Request::TransferLeader`].
+    Transferred {
+        /// The broker that leads now; with `validate_only`, the one that would.
+        leader: BrokerId,
     },
     /// The reply to [`Request::Controller`].
     Controller(controller::Reply),

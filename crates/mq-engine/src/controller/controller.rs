@@ -186,6 +186,11 @@ impl Controller {
         Some((pending.id, applied.map(api::Reply::Controller).map_err(api::Error::from)))
     }
 
+    /// The term of the commands that requests wait for. A leader plans only when those of earlier terms are settled.
+    pub(crate) fn pending_term(&self) -> Option<Term> {
+        self.pending.values().next().map(|pending| pending.term)
+    }
+
     /// Returns "outcome unknown" for all pending requests: the next leader may still commit their commands.
     pub fn leadership_lost(&mut self) -> Vec<(RequestId, api::Outcome)> {
         self.trash_proposed_at_ms.clear();

@@ -1,8 +1,9 @@
 //! Requests that wait until their log entry is durable or committed.
 //!
 //! Each request holds the index and the term of its entry. If an entry of the same term is committed at that index, it
-//! is the request's own entry. If an entry of another term is committed there, the request's own entry was certainly
-//! not appended. If the leader steps down before either happens, the outcome is unknown, and the client is told so.
+//! is the request's own entry. If an entry of a later term is committed first, the request's own entry never will be:
+//! terms do not fall within a log. So a deposed leader learns the outcome from its successor's entries. Only if these
+//! do not arrive in time is the client told that the outcome is unknown.
 
 use crate::{RequestId, WriteNumber, api::Acks};
 use mq_types::{EntryMeta, Index, Offset, Term};
@@ -38,7 +39,7 @@ pub(super) enum ProposalKind {
     LogStart,
 }
 
-/// The waiting requests of one partition. Each list is in log order.
+/// The waiting requests of one partition. Each list is in the order of proposal: by term, then by index.
 #[derive(Debug, Default)]
 pub(super) struct PendingRequests {
     /// Requests that wait until their entry is durable on this broker.
@@ -58,7 +59,7 @@ impl PendingRequests {
             ProposalKind::Records { .. } | ProposalKind::LogStart => &mut self.commit,
         };
         assert!(
-            list.back().is_none_or(|newest| newest.index < pending.index),
+            list.back().is_none_or(|newest| (newest.term, newest.index) < (pending.term, pending.index)),
             "requests come in the order of their entries"
         );
         list.push_back(pending);
@@ -83,11 +84,30 @@ impl PendingRequests {
         released
     }
 
-    /// Takes out the request at the index of a committed entry. The caller must compare the terms.
-    pub(super) fn committed(&mut self, meta: &EntryMeta) -> Option<PendingRequest> {
-        let pending = self.commit.pop_front_if(|pending| pending.index <= meta.index)?;
-        assert_eq!(pending.index, meta.index, "entries are committed one after another");
+    /// Takes out the next request whose outcome follows from this committed entry. It has succeeded if it has the
+    /// entry's term, and has failed otherwise.
+    pub(super) fn settled_by(&mut self, meta: &EntryMeta) -> Option<PendingRequest> {
+        let pending =
+            self.commit.pop_front_if(|pending| (pending.term, pending.index) <= (meta.term, meta.index))?;
+        assert!(
+            pending.term < meta.term || pending.index == meta.index,
+            "entries are committed one after another"
+        );
         Some(pending)
+    }
+
+    /// This replica no longer leads, so all requests wait for a commit. What becomes durable at their index from now on
+    /// may be another leader's entry.
+    pub(super) fn deposed(&mut self) {
+        if !self.sync.is_empty() {
+            self.commit.append(&mut self.sync);
+            self.commit.make_contiguous().sort_by_key(|pending| (pending.term, pending.index));
+        }
+    }
+
+    /// The term of the oldest entry that a request waits for.
+    pub(super) fn oldest_term(&self) -> Option<Term> {
+        self.commit.front().or(self.sync.front()).map(|pending| pending.term)
     }
 
     /// Takes out the requests to delete records whose new log start is durable with this write.
@@ -99,7 +119,7 @@ impl PendingRequests {
         released
     }
 
-    /// Takes out the requests whose outcome will stay unknown, because this replica no longer leads in their term.
+    /// Takes out the requests of the terms in which this replica no longer leads.
     pub(super) fn abandoned(&mut self, leads_in: Option<Term>) -> Vec<PendingRequest> {
         let mut abandoned = Vec::new();
         for list in [&mut self.sync, &mut self.commit] {

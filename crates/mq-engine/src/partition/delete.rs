@@ -40,7 +40,7 @@ impl Partition {
         status: &ReplicaStatus,
         turn: &Turn,
     ) -> Result<Offset, Error> {
-        if turn.admission.stopping {
+        if turn.admission.stopping && status.serving {
             return Err(Error::NoLeader { retry_after_ms: STOPPING_RETRY_MS });
         }
         self.check_health(status)?;

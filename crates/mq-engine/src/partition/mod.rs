@@ -19,7 +19,7 @@ use crate::{Event, RequestId, WriteNumber, api};
 use acks::{PendingRequest, PendingRequests, ProposalKind};
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::persist::{InstallSnapshot, Trim};
-use mq_types::{Body, EntryMeta, Index, Offset, QuorumId};
+use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
 use reads::ReadIndexes;
 
 /// The name, state and configuration of a partition's topic.
@@ -164,7 +164,9 @@ impl StateMachine for Partition {
             api::Request::DeleteRecords { before, validate_only, .. } => {
                 self.delete_records(id, before, validate_only, status, turn);
             }
-            api::Request::Controller(_) => turn.reply(id, Err(api::Error::MISROUTED)),
+            api::Request::Controller(_) | api::Request::TransferLeader { .. } => {
+                turn.reply(id, Err(api::Error::MISROUTED));
+            }
         }
     }
 
@@ -207,20 +209,32 @@ impl StateMachine for Partition {
             }
             _ => None,
         };
-        let Some(pending) = self.pending_requests.committed(meta) else { return };
-        if pending.term != meta.term && !mq_types::planted!("pending_request_ignores_term") {
-            // Another leader's entry was committed at this index, so the request's own entry was certainly not
-            // appended.
-            turn.reply(pending.id, Err(turn.not_leader(status.leadership)));
-            return;
-        }
-        match (pending.kind, trim_write) {
-            (ProposalKind::LogStart, Some(number)) => self.pending_requests.await_trim(number, pending.id),
-            _ => self.ready_replies.push(pending),
+        while let Some(pending) = self.pending_requests.settled_by(meta) {
+            let is_own_entry =
+                pending.term == meta.term || mq_types::planted!("pending_request_ignores_term");
+            match (pending.kind, trim_write) {
+                _ if !is_own_entry => turn.reply(pending.id, Err(turn.not_leader(status.leadership))),
+                (ProposalKind::LogStart, Some(number)) => {
+                    self.pending_requests.await_trim(number, pending.id);
+                }
+                _ => self.ready_replies.push(pending),
+            }
         }
     }
 
-    fn snapshot_installed(&mut self, snapshot: InstallSnapshot, _turn: &mut Turn) {
+    fn oldest_pending_term(&self) -> Option<Term> {
+        self.pending_requests.oldest_term()
+    }
+
+    fn give_up_pending(&mut self, leads_in: Option<Term>, turn: &mut Turn) {
+        for pending in self.pending_requests.abandoned(leads_in) {
+            let why = "this replica stopped leading before the records were committed";
+            turn.reply(pending.id, Err(api::Error::OutcomeUnknown { why }));
+        }
+    }
+
+    fn snapshot_installed(&mut self, snapshot: InstallSnapshot, turn: &mut Turn) {
+        self.give_up_pending(None, turn); // the snapshot does not tell which entries it stands for
         assert!(snapshot.image.is_none(), "a partition was given an install snapshot with an image");
         let start = snapshot.start;
         if mq_types::planted!("install_snapshot_ignores_log_start") {
@@ -235,20 +249,13 @@ impl StateMachine for Partition {
         for pending in std::mem::take(&mut self.ready_replies) {
             self.reply(pending, status, turn);
         }
-        let leads = status.leadership.role == mq_raft::Role::Leader;
-        let abandoned = match mq_types::planted!("pending_request_ignores_term") {
-            true => Vec::new(),
-            false => self.pending_requests.abandoned(leads.then_some(status.leadership.term)),
-        };
-        for pending in abandoned {
+        if status.leadership.role != mq_raft::Role::Leader {
             if mq_types::planted!("unknown_outcome_called_failure") {
-                turn.reply(pending.id, Err(turn.not_leader(status.leadership)));
-                continue;
+                for pending in self.pending_requests.abandoned(None) {
+                    turn.reply(pending.id, Err(turn.not_leader(status.leadership)));
+                }
             }
-            let why = "this replica stopped leading before the records were committed";
-            turn.reply(pending.id, Err(api::Error::OutcomeUnknown { why }));
-        }
-        if !leads {
+            self.pending_requests.deposed();
             self.in_flight.clear();
             self.has_noted_set_back = false;
         }

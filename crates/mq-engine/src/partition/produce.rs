@@ -113,7 +113,7 @@ impl Partition {
         builder: Option<&mut EntryBuilder>,
         turn: &Turn,
     ) -> Result<Proposal, Error> {
-        if turn.admission.stopping {
+        if turn.admission.stopping && builder.is_some() {
             return Err(Error::NoLeader { retry_after_ms: STOPPING_RETRY_MS });
         }
         self.check_health(status)?;

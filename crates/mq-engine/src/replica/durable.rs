@@ -92,6 +92,7 @@ impl Replica {
                 member.accepted();
             }
             self.start();
+            self.campaign_if_preferred();
         }
         if changes.damaged && self.lifecycle != Lifecycle::Deleting {
             assert!(

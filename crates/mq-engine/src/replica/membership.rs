@@ -25,9 +25,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// A replica has caught up if it lacks at most this many committed entries: these are on their way to it.
-const CAUGHT_UP_ENTRIES: u64 = 64;
-/// How often a leader checks whether another replica should lead instead, in ms.
-const BETTER_LEADER_INTERVAL_MS: u64 = 5_000;
+pub(super) const CAUGHT_UP_ENTRIES: u64 = 64;
 
 /// The assignment of a quorum, and which of its replicas should vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -162,7 +160,8 @@ impl NextChange {
         let is_ready = |info: &&&ReplicaInfo| {
             context.has_caught_up(info.replica) && context.knows_the_members(info.replica)
         };
-        match candidates.iter().filter(is_ready).min_by_key(|info| info.health) {
+        let priority = |info: &ReplicaInfo| context.peer(info.replica).map(|peer| peer.priority);
+        match candidates.iter().filter(is_ready).min_by_key(|info| (Reverse(priority(info)), info.health)) {
             Some(candidate) => TransferCandidate::Ready(candidate.replica),
             None if candidates.is_empty() => TransferCandidate::None,
             None => TransferCandidate::CatchingUp,
@@ -214,6 +213,11 @@ fn next_target(desired: &DesiredMembers, context: &MembershipContext<'_>) -> Opt
 impl Replica {
     /// Takes the members that the controller has decided on for this quorum.
     pub(crate) fn set_desired_members(&mut self, desired: DesiredMembers) {
+        if let Some(member) = &mut self.member
+            && self.desired.preferred_leader() != desired.preferred_leader()
+        {
+            member.set_pinned(false);
+        }
         if self.desired != desired {
             self.desired = desired;
             self.ticks_since_desired_changed = 0;
@@ -224,7 +228,7 @@ impl Replica {
 
     /// Proposes the next membership change, if this replica leads and no other change is under way.
     pub(crate) fn reconcile(&mut self, turn: &mut Turn) {
-        let (is_serving, own_health) = (self.status().serving, self.reported_health());
+        let is_serving = self.status().serving;
         let Some(member) = self.member.as_mut().filter(|member| member.is_leader()) else { return };
         let (peers, now_ms) = (member.peers(), turn.now.monotonic_ms);
         if !is_serving {
@@ -273,13 +277,6 @@ impl Replica {
                 (HandoffStep::Proceed, NextChange::LeaveJoint) => _ = member.leave_joint(),
                 (HandoffStep::Proceed, NextChange::Change(target)) => _ = member.propose_membership(&target),
             }
-            return;
-        }
-        if now_ms >= self.next_leader_check_ms {
-            self.next_leader_check_ms = now_ms.saturating_add(BETTER_LEADER_INTERVAL_MS);
-            if let Some(better) = better_leader(&self.desired, &context, own_health) {
-                member.transfer_leader(better);
-            }
         }
     }
 
@@ -290,23 +287,6 @@ impl Replica {
             member.unreachable(peer.replica);
         }
     }
-}
-
-/// The replica that should lead instead of this one; `None`: none, or it could not take over at once.
-///
-/// A sound leader gives way to the preferred leader only, which is the first replica in the metadata. A damaged leader
-/// gives way to any sound voter, and first to the one that lacks the fewest entries: the entries that a follower lacks
-/// may be the corrupt ones.
-fn better_leader(
-    desired: &DesiredMembers,
-    context: &MembershipContext<'_>,
-    own_health: ReportedHealth,
-) -> Option<ReplicaId> {
-    let replicas = &desired.assignment.replicas;
-    let considered = if own_health == ReportedHealth::Sound { 1 } else { replicas.len() };
-    let considered = &replicas[..considered.min(replicas.len())];
-    let candidate = candidates(considered, &context.current.voters, context.peers).first().copied();
-    candidate.filter(|candidate| context.has_caught_up(*candidate))
 }
 
 /// The sound voters that answer, the one that lacks the fewest entries first. Voters that lack equally many keep the

@@ -66,7 +66,13 @@ mod tests {
     }
 
     fn peer(broker: u32, matched: u64) -> Peer {
-        Peer { replica: id(broker), matched: Index(matched), committed: Index(0), silent_ticks: 0 }
+        Peer {
+            replica: id(broker),
+            matched: Index(matched),
+            committed: Index(0),
+            silent_ticks: 0,
+            priority: mq_raft::Priority::Normal,
+        }
     }
 
     #[test]

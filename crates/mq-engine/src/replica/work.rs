@@ -4,7 +4,7 @@ use super::membership::is_sole_voter;
 use super::{EntryBuilder, Lifecycle, Replica, ReplicaStatus};
 use crate::turn::Turn;
 use crate::{Effect, Event, LogReadId, PartitionView};
-use mq_raft::{Committed, Leadership, MembershipChange, Role, Work};
+use mq_raft::{Committed, Leadership, Member, MembershipChange, Role, Work};
 use mq_types::{Body, EntryMeta, QuorumId, ReplicaId};
 
 /// A replica that takes work from Raft more often than this in one turn is in an endless loop.
@@ -16,7 +16,8 @@ impl Replica {
     pub(crate) fn propose(&mut self, turn: &mut Turn) {
         self.ask_read_index(turn);
         self.inform_controller(turn);
-        if !self.machine.has_proposals() {
+        // During a transfer requests wait: a refusal could not tell them where to go yet.
+        if !self.machine.has_proposals() || self.member.as_ref().is_some_and(Member::is_transferring) {
             return;
         }
         self.needs_publish = true;
@@ -195,6 +196,13 @@ impl Replica {
     }
 
     fn apply_one(&mut self, meta: &EntryMeta, body: Option<&Body>, turn: &mut Turn) {
+        if let Some(member) = &mut self.member
+            && meta.term > self.applied_term
+            && meta.term == member.term()
+        {
+            // A new leader tells its first commit at once: the requests that its predecessor has taken wait for it.
+            member.send_heartbeats();
+        }
         (self.applied, self.applied_term) = (meta.index, meta.term);
         let status = self.status();
         self.machine.apply(meta, body, &status, &mut self.writes, turn);

@@ -285,3 +285,14 @@ fn a_write_tells_the_log_that_times_more_than_two_days_after_the_expected_one_ar
     broker.turn();
     assert_eq!(broker.shards[0].writes[0].1.plausible_time_ms_max, 402 * DAY_MS);
 }
+
+#[test]
+fn nothing_is_deleted_by_age_while_the_clock_differs_from_those_of_the_other_brokers() {
+    let (mut broker, quorum) = started_at(100 * DAY_MS);
+    append(&mut broker, quorum, 1);
+    for (is_skewed, ms, start) in [(true, 8 * DAY_MS, 0), (false, HOUR_MS, 100)] {
+        broker.shards[0].inputs.push(Input::ClockSkew { is_skewed });
+        live(&mut broker, ms);
+        assert_eq!(log_start(&broker, quorum), Offset(start));
+    }
+}

@@ -1,7 +1,9 @@
 //! A partition with replicas on three brokers. There is no controller: the tests make the image themselves.
 
+mod elections;
 mod replicas;
 mod requests;
+mod transfers;
 mod views;
 
 use crate::disk::Disk;

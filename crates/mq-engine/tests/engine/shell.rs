@@ -320,12 +320,7 @@ impl Broker {
     pub(crate) fn ask(&mut self, request: Request) -> RequestId {
         self.last_request += 1;
         let id = RequestId(self.last_request);
-        let quorum = match &request {
-            Request::Produce(produce) => produce.quorum,
-            Request::ReadIndex { quorum } | Request::DeleteRecords { quorum, .. } => *quorum,
-            Request::Controller(_) => QuorumId::CONTROLLER,
-        };
-        self.shard_of(quorum).inputs.push(Input::Request { id, request });
+        self.shard_of(request.quorum()).inputs.push(Input::Request { id, request });
         id
     }
 

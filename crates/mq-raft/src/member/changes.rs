@@ -114,6 +114,7 @@ impl Member {
             matched: Index(progress.matched),
             committed: Index(progress.committed_index),
             silent_ticks: self.peer_activity.silent_ticks(replica),
+            priority: self.peer_activity.priority(replica),
         })
     }
 

@@ -64,7 +64,8 @@ impl Member {
             }
             work.persist = Some(Persist { number, vote, install, entries });
         }
-        let messages = self.outgoing_messages(messages);
+        let mut messages = self.outgoing_messages(messages);
+        messages.iter_mut().for_each(|message| self.mark_for_transfer(message));
         let term_is_durable = self.durable_vote == vote;
         match self.writes_in_flight.back() {
             None => {

@@ -60,6 +60,7 @@ fn a_vote_is_not_given_twice_over_a_restart() {
         world.member(candidate).campaign();
         world.work(candidate);
     }
+    world.wire.retain(|message| message.to == id(3));
     // Pre-votes come first. Then both candidates ask for votes in the same term.
     for _ in 0..2 {
         for message in std::mem::take(&mut world.wire) {

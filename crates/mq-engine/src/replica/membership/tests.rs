@@ -1,7 +1,7 @@
-//! Tests of the next membership change, the leadership transfer before it, and the choice of a better leader.
+//! Tests of the next membership change, and of the leadership transfer before it.
 
 use super::handoff::{HandoffStep, LeaderHandoff, TransferCandidate};
-use super::{CAUGHT_UP_ENTRIES, DesiredMembers, MembershipContext, NextChange, better_leader, next_target};
+use super::{CAUGHT_UP_ENTRIES, DesiredMembers, MembershipContext, NextChange, next_target};
 use crate::controller::{Assignment, ReplicaInfo, ReportedHealth};
 use mq_raft::{ELECTION_TICKS, MembershipTarget, Peer};
 use mq_types::persist::Membership;
@@ -33,7 +33,13 @@ fn desired(replicas: &[ReplicaInfo], removing: &[ReplicaId]) -> DesiredMembers {
 }
 
 fn peer(replica: ReplicaId, matched: u64) -> Peer {
-    Peer { replica, matched: Index(matched), committed: Index(matched), silent_ticks: 0 }
+    Peer {
+        replica,
+        matched: Index(matched),
+        committed: Index(matched),
+        silent_ticks: 0,
+        priority: mq_raft::Priority::Normal,
+    }
 }
 
 /// The context of broker 1's replica as leader of these members. No member has been removed before.
@@ -256,28 +262,6 @@ fn a_leader_that_is_removed_tries_one_transfer_and_waits_two_seconds_at_most() {
     assert_eq!(handoff.next(TransferCandidate::CatchingUp, 1_000), HandoffStep::Wait);
     assert_eq!(handoff.next(TransferCandidate::CatchingUp, 3_000), HandoffStep::Proceed);
     assert_eq!(handoff.next(TransferCandidate::CatchingUp, 3_100), HandoffStep::Proceed);
-}
-
-#[test]
-fn a_better_leader_is_sound_and_has_caught_up() {
-    let (a, b, c) = (id(1, 2), id(2, 2), id(3, 2));
-    let current = Membership { voters: vec![a, b, c], ..Membership::default() };
-    let better = |replicas: &[ReplicaInfo], own_health: ReportedHealth, peers: &[Peer]| {
-        let context = context(&current, peers);
-        better_leader(&desired(replicas, &[]), &context, own_health)
-    };
-    let (sound, damaged) = (ReportedHealth::Sound, ReportedHealth::Damaged);
-    let close = [peer(b, LAST), peer(c, LAST)];
-    assert_eq!(better(&[info(b), info(a), info(c)], sound, &close), Some(b), "the preferred leader");
-    assert_eq!(better(&[info(b), info(a), info(c)], sound, &[peer(b, 1), peer(c, LAST)]), None);
-    let bad = |replica| ReplicaInfo { health: damaged, ..info(replica) };
-    assert_eq!(better(&[bad(b), info(a), info(c)], sound, &close), None);
-    assert_eq!(better(&[info(a), bad(b), info(c)], sound, &close), None);
-    // A damaged leader gives way to any sound voter, even before the controller knows of the damage.
-    assert_eq!(better(&[info(a), bad(b), info(c)], damaged, &close), Some(c));
-    let apart = [peer(b, LAST - 1), peer(c, LAST)];
-    assert_eq!(better(&[bad(a), info(b), info(c)], damaged, &apart), Some(c), "b may lack the corrupt entry");
-    assert_eq!(better(&[bad(a), bad(b), bad(c)], damaged, &close), None, "no sound voter is left");
 }
 
 #[test]

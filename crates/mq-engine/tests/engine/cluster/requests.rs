@@ -1,11 +1,10 @@
-//! Requests to a replicated partition, also across a broken connection, a leadership transfer or a purge.
+//! Requests to a replicated partition, also across a broken connection or a purge.
 
 use super::{QUORUM, elected};
 use crate::shell::batch;
 use mq_engine::Input;
 use mq_engine::api::{Acks, Error, Produce, Request};
 use mq_engine::controller::Command;
-use mq_types::message::MessageKind;
 use mq_types::{BrokerId, Offset, TopicId};
 
 const PURGE: Command = Command::PurgeTopic { topic_id: TopicId([1; 16]), in_trash_since_ms: None };
@@ -91,27 +90,6 @@ fn a_read_index_that_is_not_confirmed_within_five_seconds_is_refused() {
     broker.pass(100);
     assert!(broker.views[&QUORUM].serving);
     assert_eq!(broker.replies[&id].as_ref().unwrap_err(), &Error::NoLeader { retry_after_ms: 100 });
-}
-
-#[test]
-fn records_are_refused_during_a_leadership_transfer_and_take_no_room_if_it_fails() {
-    let mut cluster = elected();
-    let leader = cluster.leader();
-    let broker = &mut cluster.brokers[leader];
-    let replica = broker.stored(QUORUM).replica;
-    broker.shards[1].inputs.push(Input::Damaged { quorum: QUORUM, replica });
-    broker.settle();
-    broker.now.monotonic_ms += 5_000;
-    broker.pass(100);
-    assert!(broker.raft_messages().any(|message| message.kind == MessageKind::TimeoutNow));
-    broker.sent.clear();
-    let refused = broker.produce(QUORUM, 30, Acks::None);
-    cluster.pass(3_000);
-    let taken = cluster.produce(leader, 30, Acks::Majority);
-    cluster.settle();
-    let replies = &cluster.brokers[leader].replies;
-    assert_eq!(replies[&refused].as_ref().unwrap_err(), &Error::NoLeader { retry_after_ms: 100 });
-    assert!(replies[&taken].is_ok(), "{replies:?}");
 }
 
 #[test]
