@@ -1,6 +1,8 @@
 //! The unary calls for topics, configs, offsets and the cluster. Lists are returned whole: the client fetches all
 //! pages.
 
+use std::time::Duration;
+
 use mq_proto::v1::{
     AddPartitionsRequest, AlterConfigsRequest, CheckHealthRequest, CheckHealthResponse, Config,
     CreateTopicRequest, DeleteRecordsRequest, DeleteTopicRequest, DeletedRecords, DescribeClusterRequest,
@@ -22,7 +24,7 @@ impl Client {
     /// exist.
     pub async fn describe_cluster(&self, topics: &[&str]) -> Result<DescribeClusterResponse, ClientError> {
         let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
-        self.call(DescribeClusterRequest { topics, omit_replicas: false }, |c, r| async move {
+        self.query(DescribeClusterRequest { topics, omit_replicas: false }, |c, r| async move {
             c.cluster().describe_cluster(r).await
         })
         .await
@@ -30,13 +32,13 @@ impl Client {
 
     /// Returns the problems that the broker's health check finds.
     pub async fn check_health(&self) -> Result<CheckHealthResponse, ClientError> {
-        self.call(CheckHealthRequest {}, |c, r| async move { c.cluster().check_health(r).await }).await
+        self.query(CheckHealthRequest {}, |c, r| async move { c.cluster().check_health(r).await }).await
     }
 
     /// Explains why a partition or a group makes no progress, with the most likely cause first. The result is empty if
     /// no problem was found.
     pub async fn explain(&self, request: ExplainRequest) -> Result<Vec<HealthFinding>, ClientError> {
-        let response = self.call(request, |c, r| async move { c.cluster().explain(r).await }).await?;
+        let response = self.query(request, |c, r| async move { c.cluster().explain(r).await }).await?;
         Ok(response.findings)
     }
 
@@ -49,7 +51,7 @@ impl Client {
         let mut gathered = Vec::new();
         for _ in 0..PAGES_MAX {
             let response =
-                self.call(page.clone(), |c, r| async move { c.cluster().list_partitions(r).await }).await?;
+                self.query(page.clone(), |c, r| async move { c.cluster().list_partitions(r).await }).await?;
             gathered.extend(response.partitions);
             page.page_token = response.next_page_token;
             if page.page_token.is_empty() {
@@ -68,7 +70,7 @@ impl Client {
     /// Describes a topic with its partitions.
     pub async fn describe_topic(&self, topic: &str) -> Result<Topic, ClientError> {
         let request = DescribeTopicRequest { topic: topic.to_owned() };
-        let response = self.call(request, |c, r| async move { c.admin().describe_topic(r).await }).await?;
+        let response = self.query(request, |c, r| async move { c.admin().describe_topic(r).await }).await?;
         response.topic.ok_or_else(|| self.unexpected("DescribeTopic without its topic"))
     }
 
@@ -78,7 +80,7 @@ impl Client {
         let mut gathered = Vec::new();
         for _ in 0..PAGES_MAX {
             let response =
-                self.call(page.clone(), |c, r| async move { c.admin().list_topics(r).await }).await?;
+                self.query(page.clone(), |c, r| async move { c.admin().list_topics(r).await }).await?;
             gathered.extend(response.topics);
             page.page_token = response.next_page_token;
             if page.page_token.is_empty() {
@@ -124,7 +126,7 @@ impl Client {
         &self,
         request: DescribeConfigsRequest,
     ) -> Result<Vec<Config>, ClientError> {
-        let response = self.call(request, |c, r| async move { c.admin().describe_configs(r).await }).await?;
+        let response = self.query(request, |c, r| async move { c.admin().describe_configs(r).await }).await?;
         Ok(response.configs)
     }
 
@@ -142,11 +144,19 @@ impl Client {
     ) -> Result<Vec<PartitionOffset>, ClientError> {
         let asked = partitions.len();
         let request = ListOffsetsRequest { partitions, ..ListOffsetsRequest::default() };
-        let response = self.call(request, |c, r| async move { c.consumer().list_offsets(r).await }).await?;
-        if response.offsets.len() != asked {
-            return Err(self.unexpected("ListOffsets with another number of partitions than asked"));
+        let mut backoff = self.backoff();
+        loop {
+            let response =
+                self.query(request.clone(), |c, r| async move { c.consumer().list_offsets(r).await }).await?;
+            if response.offsets.len() != asked {
+                return Err(self.unexpected("ListOffsets with another number of partitions than asked"));
+            }
+            let mut errors = response.offsets.iter().filter_map(|found| found.error.clone());
+            let awaits_leader = errors.any(|error| ClientError::from(error).is_about_leader());
+            if !awaits_leader || !backoff.wait(Duration::ZERO).await {
+                return Ok(response.offsets);
+            }
         }
-        Ok(response.offsets)
     }
 
     /// Finds the offset of the same point in several partitions of a topic. The result has the order of `partitions`.

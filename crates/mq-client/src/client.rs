@@ -1,31 +1,18 @@
-//! The connection to a cluster, and unary calls on it. A client is connected to one of the cluster's brokers.
+//! The client of a cluster, and its unary calls. They go to one broker as long as that answers.
 //!
 //! A request that was certainly not carried out is sent again until the request timeout: because the broker said so, or
-//! because the broker could not be reached. In the second case, the client connects to the next endpoint first. All
-//! other errors are returned to the caller.
+//! because the broker could not be reached. A request whose outcome is unknown is sent again only if it changes nothing
+//! and another broker is up. All other errors are returned to the caller.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use mq_proto::v1::{
-    admin_service_client::AdminServiceClient, cluster_service_client::ClusterServiceClient,
-    consumer_service_client::ConsumerServiceClient, producer_service_client::ProducerServiceClient,
-};
 use tokio::time::Instant;
-use tonic::{
-    Request, Response, Status,
-    body::Body,
-    metadata::{Ascii, MetadataValue},
-    service::{Interceptor, interceptor::InterceptedService},
-    transport::{Channel, Endpoint},
-};
-use tower::Service;
+use tonic::{Request, Response, Status};
 
 use crate::{
-    error::{Attempt, ClientError, root_cause},
+    brokers::Brokers,
+    connection::Connection,
+    error::{Attempt, ClientError},
     options::Options,
 };
 
@@ -34,234 +21,143 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The limit for the doubled pause. A broker may ask for a longer one.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A connected client. Clones share the connection.
+/// A connected client. Clones share the connections.
 #[derive(Clone, Debug)]
 pub struct Client {
-    shared: Arc<Shared>,
+    pub(crate) brokers: Arc<Brokers>,
 }
 
-#[derive(Debug)]
-struct Shared {
-    options: Options,
-    client_id: ClientId,
-    endpoints: Vec<Target>,
-    connected: Mutex<Connection>,
+/// What a request does, which decides whether it may be carried out twice.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Read,
+    Write,
 }
 
-/// An endpoint that the client can connect to.
-#[derive(Clone, Debug)]
-struct Target {
-    name: String,
-    endpoint: Endpoint,
+/// The pauses between the attempts of one call.
+pub(crate) struct Backoff {
+    deadline: Instant,
+    pause: Duration,
 }
 
-/// A connection to one broker, which makes clients for its services. Clones share the connection.
-#[derive(Clone, Debug)]
-pub(crate) struct Connection {
-    channel: InterceptedService<Channel, ClientId>,
-    /// `host:port`, for error messages.
-    pub(crate) endpoint: Arc<str>,
-    /// The index of this endpoint among the client's endpoints.
-    target: usize,
-    response_bytes_max: usize,
-}
-
-/// Sets the metadata `mq-client-id` on every call.
-#[derive(Clone, Debug)]
-pub(crate) struct ClientId(MetadataValue<Ascii>);
-
-impl Interceptor for ClientId {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        request.metadata_mut().insert("mq-client-id", self.0.clone());
-        Ok(request)
+impl Backoff {
+    /// Waits for the next attempt. False if that would come after the deadline.
+    pub(crate) async fn wait(&mut self, at_least: Duration) -> bool {
+        let next_at = Instant::now() + self.pause.max(at_least);
+        if next_at >= self.deadline {
+            return false;
+        }
+        tokio::time::sleep_until(next_at).await;
+        self.pause = (self.pause * 2).min(RETRY_PAUSE_MAX);
+        true
     }
 }
 
 impl Client {
-    /// Connects to the first of `endpoints` that can be reached. The client connects to the others when it loses that
-    /// broker. Endpoints have the form `host:port` or `http://host:port`; an empty list means
-    /// [`crate::DEFAULT_ENDPOINT`].
+    /// Connects to the first of `endpoints` that answers. One is enough: the client learns the other brokers from it.
+    /// Give several if the endpoints that the brokers advertise cannot be reached from here. Endpoints have the form
+    /// `host:port` or `http://host:port`; an empty list means [`crate::DEFAULT_ENDPOINT`].
     pub async fn connect<I>(endpoints: I, options: Options) -> Result<Client, ClientError>
     where
         I: IntoIterator,
         I::Item: AsRef<str>,
     {
-        let client_id = MetadataValue::try_from(options.client_id.as_str())
-            .map_err(|_| ClientError::BadClientId { client_id: options.client_id.clone() })?;
-        let client_id = ClientId(client_id);
-        let mut targets = endpoints
+        let mut given = endpoints
             .into_iter()
-            .map(|e| Target::new(e.as_ref(), &options))
+            .map(|endpoint| Connection::new(endpoint.as_ref(), &options))
             .collect::<Result<Vec<_>, _>>()?;
-        if targets.is_empty() {
-            targets.push(Target::new(crate::DEFAULT_ENDPOINT, &options)?);
+        if given.is_empty() {
+            given.push(Connection::new(crate::DEFAULT_ENDPOINT, &options)?);
         }
-        let connection = connect_any(&targets, 0, &client_id, &options).await?;
-        let connected = Mutex::new(connection);
-        Ok(Client { shared: Arc::new(Shared { options, client_id, endpoints: targets, connected }) })
+        let client = Client { brokers: Brokers::start(&given, options).await };
+        if !client.brokers.up().is_empty() {
+            return Ok(client);
+        }
+        // A broker that is starting accepts connections, and answers them when it is ready. Calls can wait for that.
+        let mut attempts = Vec::new();
+        for connection in &given {
+            match connection.connect_again().await {
+                Ok(_) => return Ok(client),
+                Err(attempt) => attempts.push(attempt),
+            }
+        }
+        Err(ClientError::Unreachable { attempts })
     }
 
-    /// The `host:port` of the broker that the client is connected to now.
+    /// The `host:port` of the broker that gets the unary calls now.
     pub fn endpoint(&self) -> String {
-        self.connection().endpoint.to_string()
+        self.brokers.best().endpoint().to_owned()
     }
 
     /// The options of this client.
     pub fn options(&self) -> &Options {
-        &self.shared.options
+        &self.brokers.options
     }
 
-    pub(crate) fn connection(&self) -> Connection {
-        self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// The pauses of a call that begins now.
+    pub(crate) fn backoff(&self) -> Backoff {
+        Backoff { deadline: Instant::now() + self.options().request_timeout, pause: RETRY_PAUSE_MIN }
     }
 
-    /// Opens another connection to the same broker, or to the next one that can be reached. Bulk gets a connection of
-    /// its own, because all streams of a connection share one lock, and bulk would delay other calls.
-    pub(crate) async fn bulk_connection(&self) -> Result<Connection, ClientError> {
-        let Shared { options, client_id, endpoints, .. } = &*self.shared;
-        connect_any(endpoints, self.connection().target, client_id, options).await
-    }
-
-    /// Makes a unary call with a deadline, and retries it as described above.
-    pub(crate) async fn call<Req, Res, Sent>(
+    /// Makes a call that must not be carried out twice.
+    pub(crate) async fn call<Req: Clone, Res, Sent: Future<Output = Result<Response<Res>, Status>>>(
         &self,
         request: Req,
         send: impl Fn(Connection, Request<Req>) -> Sent,
-    ) -> Result<Res, ClientError>
-    where
-        Req: Clone,
-        Sent: Future<Output = Result<Response<Res>, Status>>,
-    {
-        let timeout = self.shared.options.request_timeout;
-        let deadline = Instant::now() + timeout;
-        let mut pause = RETRY_PAUSE_MIN;
+    ) -> Result<Res, ClientError> {
+        self.retry(Access::Write, request, send).await
+    }
+
+    /// Makes a call that changes nothing.
+    pub(crate) async fn query<Req: Clone, Res, Sent: Future<Output = Result<Response<Res>, Status>>>(
+        &self,
+        request: Req,
+        send: impl Fn(Connection, Request<Req>) -> Sent,
+    ) -> Result<Res, ClientError> {
+        self.retry(Access::Read, request, send).await
+    }
+
+    async fn retry<Req: Clone, Res, Sent: Future<Output = Result<Response<Res>, Status>>>(
+        &self,
+        access: Access,
+        request: Req,
+        send: impl Fn(Connection, Request<Req>) -> Sent,
+    ) -> Result<Res, ClientError> {
+        let mut backoff = self.backoff();
+        let mut unreachable: Vec<Attempt> = Vec::new();
         loop {
-            let connection = self.connection();
-            let mut message = Request::new(request.clone());
-            message.set_timeout(deadline.saturating_duration_since(Instant::now()));
-            let error = match send(connection.clone(), message).await {
-                Ok(response) => return Ok(response.into_inner()),
-                Err(status) => ClientError::from_status(&connection.endpoint, &status, timeout),
+            self.brokers.settled().await;
+            let time_left = backoff.deadline.saturating_duration_since(Instant::now());
+            let is_untried =
+                |broker: &Connection| unreachable.iter().all(|tried| tried.endpoint != broker.endpoint());
+            let next = self.brokers.usable().into_iter().find(is_untried);
+            let Some(broker) = next.filter(|_| unreachable.is_empty() || !time_left.is_zero()) else {
+                return Err(ClientError::Unreachable { attempts: unreachable });
             };
-            let wait = pause.max(error.retry_after());
-            if !error.retriable() || Instant::now() + wait >= deadline {
+            let mut message = Request::new(request.clone());
+            message.set_timeout(time_left);
+            let sent = send(broker.clone(), message);
+            let response = async { sent.await.map_err(|status| broker.error(&status)) };
+            let error = match self.brokers.unless_silent(&broker, response).await {
+                Ok(response) => return Ok(response.into_inner()),
+                Err(error) => error,
+            };
+            self.brokers.note_failure(&broker, &error);
+            if let ClientError::Unreachable { attempts } = error {
+                unreachable.extend(attempts);
+                continue;
+            }
+            unreachable.clear();
+            self.brokers.settled().await;
+            let has_other = self.brokers.has_other_than(&broker);
+            let may_repeat =
+                error.retriable() || (access == Access::Read && error.outcome_unknown() && has_other);
+            // A broker that stops asks for a long pause, which another broker does not need.
+            let pause =
+                if has_other && error.is_about_leader() { Duration::ZERO } else { error.retry_after() };
+            if !may_repeat || !backoff.wait(pause).await {
                 return Err(error);
             }
-            if matches!(error, ClientError::Unreachable { .. }) {
-                self.connect_to_next(connection.target).await?;
-            } else {
-                tokio::time::sleep(wait).await;
-                pause = (pause * 2).min(RETRY_PAUSE_MAX);
-            }
         }
-    }
-
-    /// Connects to the next endpoint that can be reached. `unreachable` is the index of the present one.
-    async fn connect_to_next(&self, unreachable: usize) -> Result<(), ClientError> {
-        let Shared { options, client_id, endpoints, connected } = &*self.shared;
-        let connection = connect_any(endpoints, unreachable + 1, client_id, options).await?;
-        *connected.lock().unwrap_or_else(PoisonError::into_inner) = connection;
-        Ok(())
-    }
-}
-
-impl Target {
-    fn new(given: &str, options: &Options) -> Result<Target, ClientError> {
-        let bad = || ClientError::BadEndpoint { endpoint: given.to_owned() };
-        let name = given.strip_prefix("http://").unwrap_or(given).trim_end_matches('/');
-        let port = name
-            .rsplit_once(':')
-            .filter(|(host, _)| !host.is_empty() && !host.contains('/'))
-            .map(|(_, port)| port);
-        if port.is_none_or(|port| port.parse::<u16>().is_err()) {
-            return Err(bad());
-        }
-        let endpoint = Endpoint::from_shared(format!("http://{name}"))
-            .map_err(|_| bad())?
-            .user_agent(concat!("mq-client/", env!("CARGO_PKG_VERSION")))
-            .map_err(|_| bad())?
-            .connect_timeout(options.connect_timeout)
-            .tcp_nodelay(true)
-            .http2_adaptive_window(false)
-            .max_frame_size(options.frame_bytes_max)
-            .initial_stream_window_size(options.stream_window_bytes)
-            .initial_connection_window_size(options.connection_window_bytes)
-            .http2_keep_alive_interval(options.keep_alive_interval)
-            .keep_alive_timeout(options.keep_alive_interval / 2);
-        Ok(Target { name: name.to_owned(), endpoint })
-    }
-}
-
-/// Connects to an endpoint. Tries each once, beginning with `first`.
-async fn connect_any(
-    targets: &[Target],
-    first: usize,
-    client_id: &ClientId,
-    options: &Options,
-) -> Result<Connection, ClientError> {
-    assert!(!targets.is_empty(), "an empty list of endpoints is replaced when the client is made");
-    let mut attempts = Vec::new();
-    for step in 0..targets.len() {
-        let target = (first + step) % targets.len();
-        let Target { name, endpoint } = &targets[target];
-        match endpoint.connect().await {
-            Ok(channel) => {
-                let channel = InterceptedService::new(channel, client_id.clone());
-                let endpoint = Arc::from(name.as_str());
-                return Ok(Connection {
-                    channel,
-                    endpoint,
-                    target,
-                    response_bytes_max: options.response_bytes_max,
-                });
-            }
-            Err(error) => attempts.push(Attempt { endpoint: name.clone(), cause: root_cause(&error) }),
-        }
-    }
-    Err(ClientError::Unreachable { attempts })
-}
-
-/// A channel that sets `mq-client-id`.
-type Intercepted = InterceptedService<Channel, ClientId>;
-
-impl Connection {
-    pub(crate) fn admin(&self) -> AdminServiceClient<Intercepted> {
-        AdminServiceClient::new(self.channel.clone()).max_decoding_message_size(self.response_bytes_max)
-    }
-
-    pub(crate) fn cluster(&self) -> ClusterServiceClient<Intercepted> {
-        ClusterServiceClient::new(self.channel.clone()).max_decoding_message_size(self.response_bytes_max)
-    }
-
-    /// A client for one streaming call, which sends `body` instead of the call's requests.
-    pub(crate) fn producer_sending(&self, body: Body) -> ProducerServiceClient<WithBody<Intercepted>> {
-        let service = WithBody { service: self.channel.clone(), body: Some(body) };
-        ProducerServiceClient::new(service).max_decoding_message_size(self.response_bytes_max)
-    }
-
-    pub(crate) fn consumer(&self) -> ConsumerServiceClient<Intercepted> {
-        ConsumerServiceClient::new(self.channel.clone()).max_decoding_message_size(self.response_bytes_max)
-    }
-}
-
-/// Makes one call, and replaces the body of its request.
-#[derive(Debug)]
-pub(crate) struct WithBody<S> {
-    service: S,
-    body: Option<Body>,
-}
-
-impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for WithBody<S> {
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = S::Future;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.service.poll_ready(context)
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> S::Future {
-        let body = self.body.take().expect("only one call is made");
-        self.service.call(request.map(|_| body))
     }
 }

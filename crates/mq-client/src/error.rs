@@ -185,6 +185,11 @@ impl ClientError {
         }
     }
 
+    /// Whether the broker has refused because a leader is being elected, or is another one than the client thought.
+    pub(crate) fn is_about_leader(&self) -> bool {
+        matches!(self.reason(), ErrorReason::NoLeader | ErrorReason::NotLeader)
+    }
+
     /// Converts the status of a failed call. A status without a reason comes from the transport or a proxy.
     pub(crate) fn from_status(endpoint: &str, status: &Status, waited: Duration) -> ClientError {
         let endpoint = endpoint.to_owned();
@@ -192,14 +197,18 @@ impl ClientError {
             return ClientError::Refused(Box::new(failure));
         }
         if has_cause::<tonic::ConnectError>(status) {
-            return ClientError::Unreachable {
-                attempts: vec![Attempt { endpoint, cause: root_cause(status) }],
-            };
+            return Attempt { endpoint, cause: root_cause(status) }.into();
         }
         if status.code() == Code::DeadlineExceeded || has_cause::<tonic::TimeoutExpired>(status) {
             return ClientError::TimedOut { endpoint, waited };
         }
         ClientError::Transport { endpoint, code: status.code(), message: transport_message(status) }
+    }
+}
+
+impl From<Attempt> for ClientError {
+    fn from(attempt: Attempt) -> ClientError {
+        ClientError::Unreachable { attempts: vec![attempt] }
     }
 }
 

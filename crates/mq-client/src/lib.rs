@@ -3,8 +3,10 @@
 //!
 //! Requests and responses are the messages of `mq_proto::v1`, re-exported as [`v1`]. This crate adds the connection,
 //! batching, partitioning, credit, retries of requests that were certainly not carried out, and errors that say what a
-//! caller can do next ([`ClientError`]). There are no consumer groups. Every call goes to the broker that the client is
-//! connected to, which forwards it to the leader.
+//! caller can do next ([`ClientError`]). There are no consumer groups.
+//!
+//! One endpoint of a cluster is enough. The client learns the other brokers, sends records straight to their leaders
+//! where it can reach them, and turns to another broker when one stops, dies or falls silent.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), mq_client::ClientError> {
@@ -18,7 +20,9 @@
 //! ```
 
 mod admin;
+mod brokers;
 mod client;
+mod connection;
 mod error;
 mod metadata;
 mod operations;

@@ -1,4 +1,4 @@
-//! Keeps what producers and readers know of a topic up to date: partitions may be added, and limits may be changed.
+//! Keeps what producers and readers know of a topic up to date: its leaders, its partitions and its limits.
 //!
 //! A background task describes the topic again every [`Options::metadata_refresh_interval`], and at once when an error
 //! suggests a change. The task follows the topic's id. If the topic is deleted and another one gets its name, nothing
@@ -6,9 +6,13 @@
 //!
 //! [`Options::metadata_refresh_interval`]: crate::Options::metadata_refresh_interval
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
-use mq_proto::v1::{ConfigScope, DescribeConfigsRequest, ErrorReason, Topic};
+use mq_proto::v1::{ConfigScope, DescribeClusterRequest, DescribeConfigsRequest, ErrorReason, Topic};
 use tokio::sync::{Notify, watch};
 
 use crate::{client::Client, error::ClientError};
@@ -24,10 +28,36 @@ pub(crate) struct TopicMetadata {
     pub(crate) message_bytes_max: Option<usize>,
 }
 
+/// The last known leader of each partition: its epoch and its broker id. A leader is remembered during an election, so
+/// that requests still name it, and their refusal names the next one.
+#[derive(Clone, Debug, Default)]
+struct Leaders(Arc<Mutex<BTreeMap<i32, (i32, i32)>>>);
+
+impl Leaders {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, (i32, i32)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes a leader, unless a later one is known: a broker that lags must not send the client back.
+    fn note(&self, partition: i32, epoch: i32, leader_id: i32) {
+        let mut leaders = self.lock();
+        if leader_id != 0 && leaders.get(&partition).is_none_or(|&(known, _)| epoch >= known) {
+            leaders.insert(partition, (epoch, leader_id));
+        }
+    }
+
+    fn note_all(&self, topic: &Topic) {
+        for partition in &topic.partitions {
+            self.note(partition.id, partition.leader_epoch, partition.leader_id);
+        }
+    }
+}
+
 /// The newest metadata of one topic. Clones share the background task, which ends when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct TopicWatch {
     latest: watch::Receiver<TopicMetadata>,
+    leaders: Leaders,
     refresh: Arc<Notify>,
 }
 
@@ -41,8 +71,17 @@ impl TopicWatch {
     ) -> TopicWatch {
         let (sender, latest) = watch::channel(metadata);
         let refresh = Arc::new(Notify::new());
-        tokio::spawn(keep_fresh(client, topic.clone(), sender, Arc::clone(&refresh), changed));
-        TopicWatch { latest, refresh }
+        let leaders = Leaders::default();
+        leaders.note_all(topic);
+        tokio::spawn(keep_fresh(
+            client,
+            topic.clone(),
+            sender,
+            leaders.clone(),
+            Arc::clone(&refresh),
+            changed,
+        ));
+        TopicWatch { latest, leaders, refresh }
     }
 
     /// The newest metadata.
@@ -50,8 +89,21 @@ impl TopicWatch {
         *self.latest.borrow()
     }
 
-    /// Refreshes the metadata soon, if `error` suggests that the topic has changed.
-    pub(crate) fn refresh_after(&self, error: &ClientError) {
+    /// The last known leader of a partition; 0: none.
+    pub(crate) fn leader_id(&self, partition: i32) -> i32 {
+        self.leaders.lock().get(&partition).map_or(0, |&(_, leader_id)| leader_id)
+    }
+
+    pub(crate) fn refresh_soon(&self) {
+        self.refresh.notify_one();
+    }
+
+    /// Notes the leader that an error names, and refreshes the metadata if the error suggests a change.
+    pub(crate) fn note_error(&self, partition: i32, error: &ClientError) {
+        let number = |key| error.failure()?.metadata(key)?.parse().ok();
+        if let (Some(epoch), Some(leader_id)) = (number("leader_epoch"), number("leader_id")) {
+            self.leaders.note(partition, epoch, leader_id);
+        }
         let may_have_changed = matches!(
             error.reason(),
             ErrorReason::UnknownTopic
@@ -59,8 +111,8 @@ impl TopicWatch {
                 | ErrorReason::TopicIdMismatch
                 | ErrorReason::BatchTooLarge
         );
-        if may_have_changed {
-            self.refresh.notify_one();
+        if may_have_changed || error.is_about_leader() {
+            self.refresh_soon();
         }
     }
 }
@@ -69,18 +121,27 @@ async fn keep_fresh(
     client: Client,
     topic: Topic,
     metadata: watch::Sender<TopicMetadata>,
+    leaders: Leaders,
     refresh: Arc<Notify>,
     changed: Arc<Notify>,
 ) {
     let interval = client.options().metadata_refresh_interval.max(REFRESH_PAUSE_MIN);
     let refreshing = async {
-        loop {
+        for turn in 0.. {
             tokio::time::sleep(REFRESH_PAUSE_MIN).await;
             // Without an error, this times out after the interval.
             let _ = tokio::time::timeout(interval - REFRESH_PAUSE_MIN, refresh.notified()).await;
             let known = *metadata.borrow();
             // An error is ignored here, because the producer or reader will get and report it too.
-            let Some(now) = client.refresh_metadata(&topic, known).await else { continue };
+            let Some(described) = client.describe_in_turn(&topic, turn).await else { continue };
+            leaders.note_all(&described);
+            let message_bytes_max = match known.message_bytes_max {
+                Some(before) => client.message_bytes_max(&topic.name).await.or(Some(before)),
+                None => None,
+            };
+            // Partitions are never removed, so a lower count comes from a broker that lags.
+            let partition_count = described.partition_count.max(known.partition_count);
+            let now = TopicMetadata { partition_count, message_bytes_max };
             if now != known {
                 metadata.send_replace(now);
                 changed.notify_one();
@@ -94,17 +155,19 @@ async fn keep_fresh(
 }
 
 impl Client {
-    /// The present metadata of a topic; `None` if the topic was deleted or cannot be described.
-    async fn refresh_metadata(&self, topic: &Topic, known: TopicMetadata) -> Option<TopicMetadata> {
-        let now = self.describe_topic(&topic.name).await.ok()?;
-        if now.topic_id != topic.topic_id {
-            return None;
-        }
-        let message_bytes_max = match known.message_bytes_max {
-            Some(before) => self.message_bytes_max(&topic.name).await.or(Some(before)),
-            None => None,
+    /// Describes a topic again; `None` if the topic was deleted or cannot be described. Each turn asks another broker,
+    /// because one that is cut off from the others never learns of new leaders.
+    async fn describe_in_turn(&self, topic: &Topic, turn: usize) -> Option<Topic> {
+        let broker = {
+            let up = self.brokers.up();
+            up[turn.checked_rem(up.len())?].clone()
         };
-        Some(TopicMetadata { partition_count: now.partition_count, message_bytes_max })
+        let request = DescribeClusterRequest { topics: vec![topic.name.clone()], omit_replicas: true };
+        let mut cluster = broker.cluster();
+        let response =
+            tokio::time::timeout(self.options().silence_timeout, cluster.describe_cluster(request));
+        let topics = response.await.ok()?.ok()?.into_inner().topics;
+        topics.into_iter().find(|described| described.topic_id == topic.topic_id)
     }
 
     /// The present `max.message.bytes` of a topic; `None` if the broker does not return it. The broker checks every

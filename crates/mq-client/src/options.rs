@@ -15,6 +15,9 @@ pub struct Options {
     pub connect_timeout: Duration,
     /// The time limit of a unary call, including retries.
     pub request_timeout: Duration,
+    /// How long a broker may be silent before the client turns to another one, which leaves the outcome of its open
+    /// requests unknown. A broker that is only slow answers the client's probes, and is waited for.
+    pub silence_timeout: Duration,
     /// The largest response that is accepted, in bytes. Responses are larger than 4 MiB only for a single larger record
     /// or batch.
     pub response_bytes_max: usize,
@@ -27,8 +30,7 @@ pub struct Options {
     /// A connection without traffic is pinged this often, and closed if the ping is not acknowledged within half of
     /// this time.
     pub keep_alive_interval: Duration,
-    /// How often producers, and readers that follow a topic, check whether partitions were added or limits were
-    /// changed.
+    /// How often the client looks for changes of brokers, leaders, partitions and limits when no error suggests one.
     pub metadata_refresh_interval: Duration,
 }
 
@@ -38,6 +40,7 @@ impl Default for Options {
             client_id: "mq-client".to_owned(),
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(30),
+            silence_timeout: Duration::from_secs(2),
             response_bytes_max: (16 << 20) + (64 << 10),
             frame_bytes_max: 256 << 10,
             stream_window_bytes: 16 << 20,

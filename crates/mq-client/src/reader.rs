@@ -4,6 +4,8 @@
 //! A reader names topics by their ids. When a topic is deleted, reading its partitions fails, even if another topic
 //! gets the same name: offsets of the deleted topic mean nothing in the new one.
 
+mod stream;
+
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,
@@ -12,26 +14,20 @@ use std::{
 
 use bytes::Bytes;
 use mq_proto::v1::{
-    Anchor, BatchFormat, Credit, FetchPartition, FetchRequest, FetchResponse, FetchStart, FetchStreamRequest,
+    Anchor, BatchFormat, Credit, FetchPartition, FetchRequest, FetchResponse, FetchStreamRequest,
     FetchStreamResponse, FetchedPartition, IsolationLevel, OffsetSpec, PartitionOffsetSpec, ReadRequest,
     ReadResponse, Remove, Seek, Topic, TopicPartition, fetch_stream_request::Action, offset_spec::Spec,
 };
-use tokio::{
-    sync::{Notify, mpsc},
-    time::Instant,
-};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Streaming};
+use tokio::{sync::Notify, time::Instant};
+use tonic::Streaming;
 
+use self::stream::Stream;
 use crate::{
     client::Client,
     error::{ClientError, Failure},
     metadata::{TopicMetadata, TopicWatch},
 };
 
-/// The most actions (credit, seeks) that wait to be sent. If a broker does not receive them, the reader opens a new
-/// stream.
-const ACTIONS_MAX: usize = 1_024;
 /// The least pause before a partition or a stream is tried again after a retriable error.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -45,7 +41,7 @@ pub struct ReaderOptions {
     pub format: BatchFormat,
     /// Whether records of open transactions are returned.
     pub isolation_level: IsolationLevel,
-    /// How long the reader tries to reconnect after its connection was lost.
+    /// How long the reader tries to open a stream, at first and after its connection was lost.
     pub reconnect_timeout: Duration,
 }
 
@@ -66,6 +62,8 @@ pub struct Reader {
     client: Client,
     options: ReaderOptions,
     partitions: BTreeMap<(String, i32), PartitionState>,
+    /// The topics of the partitions by their names, watched for their leaders and for new partitions.
+    topics: BTreeMap<String, TopicWatch>,
     /// Topics whose new partitions are read too.
     followed: Vec<Followed>,
     /// Notified when a followed topic has changed.
@@ -102,27 +100,17 @@ struct Followed {
     watch: TopicWatch,
 }
 
-#[derive(Debug)]
-struct Stream {
-    actions: mpsc::Sender<FetchStreamRequest>,
-    responses: Streaming<FetchStreamResponse>,
-    endpoint: Arc<str>,
-}
-
 impl Client {
     /// Reads decoded records, until `stop` or until the stream is dropped. This is the simplest way to read. The stream
     /// ends with the first error.
     pub async fn read(&self, request: ReadRequest) -> Result<Streaming<ReadResponse>, ClientError> {
-        let connection = self.connection();
-        let response = connection.consumer().read(request).await;
-        response
-            .map(tonic::Response::into_inner)
-            .map_err(|status| ClientError::from_status(&connection.endpoint, &status, Duration::ZERO))
+        // Without the metadata of the request, whose deadline would end the stream.
+        self.query(request, |c, r| async move { c.consumer().read(r.into_inner()).await }).await
     }
 
     /// Reads records of many partitions once (long poll).
     pub async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse, ClientError> {
-        self.call(request, |c, r| async move { c.consumer().fetch(r).await }).await
+        self.query(request, |c, r| async move { c.consumer().fetch(r).await }).await
     }
 
     /// Creates a reader for these partitions. Times and anchors are converted to offsets now. Otherwise the reader
@@ -136,6 +124,7 @@ impl Client {
             client: self.clone(),
             options,
             partitions: BTreeMap::new(),
+            topics: BTreeMap::new(),
             followed: Vec::new(),
             topic_changed: Arc::new(Notify::new()),
             stream: None,
@@ -145,7 +134,7 @@ impl Client {
             credit_to_return_bytes: 0,
         };
         reader.set_starts(partitions).await?;
-        reader.open().await?;
+        reader.connect().await?;
         Ok(reader)
     }
 }
@@ -156,18 +145,25 @@ impl Reader {
     pub async fn next(&mut self) -> Result<FetchedPartition, ClientError> {
         loop {
             if self.stream.is_none() {
-                self.reconnect().await?;
+                tokio::time::sleep_until(self.opened_at + RETRY_PAUSE).await;
+                self.connect().await?;
             }
             self.return_credit();
             self.resume_paused();
             self.add_new_partitions();
-            let wake_at = self.paused.first().map(|&(instant, _)| instant);
-            let Some(Stream { responses, endpoint, .. }) = &mut self.stream else { continue };
+            let Some(stream) = &mut self.stream else { continue };
+            let check_at = stream.check_at();
+            let wake_at = self.paused.first().map_or(check_at, |&(instant, _)| instant.min(check_at));
             let response = tokio::select! {
-                response = responses.message() => response,
-                () = sleep_until(wake_at) => continue,
+                biased;
+                response = stream.responses.message() => response,
+                () = tokio::time::sleep_until(wake_at) => {
+                    self.check_idle_stream();
+                    continue;
+                }
                 () = self.topic_changed.notified() => continue,
             };
+            stream.heard_at = Instant::now();
             match response {
                 Ok(Some(FetchStreamResponse { fetched: Some(fetched) })) => {
                     self.credit_to_return_bytes += i64::from(fetched.credit_bytes);
@@ -178,7 +174,8 @@ impl Reader {
                 Ok(Some(FetchStreamResponse { fetched: None })) => {} // an event this client does not know
                 Ok(None) => self.stream = None,
                 Err(status) => {
-                    let error = ClientError::from_status(endpoint, &status, Duration::ZERO);
+                    let error = stream.broker.error(&status);
+                    self.client.brokers.note_failure(&stream.broker, &error);
                     self.stream = None;
                     // A read can always be repeated, so only an error that is not retriable is returned.
                     if error.failure().is_some_and(|failure| !failure.retriable) {
@@ -202,14 +199,21 @@ impl Reader {
     ///
     /// [`Options::metadata_refresh_interval`]: crate::Options::metadata_refresh_interval
     pub fn follow(&mut self, topic: &Topic) {
-        let metadata = TopicMetadata { partition_count: topic.partition_count, message_bytes_max: None };
-        let changed = Arc::clone(&self.topic_changed);
+        let watch = self.watch(topic);
         self.followed.push(Followed {
             name: topic.name.clone(),
             topic_id: topic.topic_id.clone(),
             partition_count: topic.partition_count,
-            watch: TopicWatch::begin(self.client.clone(), topic, metadata, changed),
+            watch,
         });
+    }
+
+    /// Begins to watch a topic, instead of an earlier one of its name.
+    fn watch(&mut self, topic: &Topic) -> TopicWatch {
+        let metadata = TopicMetadata { partition_count: topic.partition_count, message_bytes_max: None };
+        let watch = TopicWatch::begin(self.client.clone(), topic, metadata, Arc::clone(&self.topic_changed));
+        self.topics.insert(topic.name.clone(), watch.clone());
+        watch
     }
 
     /// Stops reading one partition.
@@ -218,6 +222,9 @@ impl Reader {
         self.paused.retain(|(_, paused)| *paused != key);
         if let Some(state) = self.partitions.remove(&key) {
             self.send_action(Action::Remove(Remove { partitions: vec![state.topic_partition] }));
+        }
+        if self.partitions.keys().all(|(name, _)| name != topic) {
+            self.topics.remove(topic);
         }
     }
 
@@ -265,18 +272,20 @@ impl Reader {
     }
 
     /// Sets the topic id of each partition that is named without one. If the reader already reads a topic of this name,
-    /// its id is used, otherwise that of the topic that has the name now.
-    async fn identify_topics(&self, specs: &mut [PartitionOffsetSpec]) -> Result<(), ClientError> {
+    /// its id is used, otherwise that of the topic that has the name now. Begins to watch the new topics.
+    async fn identify_topics(&mut self, specs: &mut [PartitionOffsetSpec]) -> Result<(), ClientError> {
         let read = self.partitions.values().map(|state| &state.topic_partition);
         let mut ids: BTreeMap<String, Bytes> =
             read.map(|named| (named.topic.clone(), named.topic_id.clone())).collect();
-        let named = specs.iter_mut().filter_map(|spec| spec.topic_partition.as_mut());
-        for named in named.filter(|named| named.topic_id.is_empty()) {
+        for named in specs.iter_mut().filter_map(|spec| spec.topic_partition.as_mut()) {
             if !ids.contains_key(&named.topic) {
                 let topic = self.client.describe_topic(&named.topic).await?;
+                self.watch(&topic);
                 ids.insert(named.topic.clone(), topic.topic_id);
             }
-            named.topic_id.clone_from(&ids[&named.topic]);
+            if named.topic_id.is_empty() {
+                named.topic_id.clone_from(&ids[&named.topic]);
+            }
         }
         Ok(())
     }
@@ -336,46 +345,6 @@ impl Reader {
             state.leader_epoch = fetched.leader_epoch;
         }
         Some(Ok(fetched))
-    }
-
-    async fn open(&mut self) -> Result<(), ClientError> {
-        let connection = self.client.bulk_connection().await?;
-        let (actions, queue) = mpsc::channel(ACTIONS_MAX);
-        let start = Action::Start(FetchStart {
-            partitions: self.partitions.values().map(PartitionState::to_fetch).collect(),
-            credit_bytes: self.options.credit_bytes,
-            format: self.options.format.into(),
-            isolation_level: self.options.isolation_level.into(),
-        });
-        let first = FetchStreamRequest { action: Some(start) };
-        actions.try_send(first).expect("the queue is new and has room");
-        for state in self.partitions.values_mut() {
-            state.seek = 0; // the new stream has seen no seek yet
-        }
-        self.paused.clear();
-        self.credit_to_return_bytes = 0;
-        let endpoint = Arc::clone(&connection.endpoint);
-        let opened = connection.consumer().fetch_stream(Request::new(ReceiverStream::new(queue))).await;
-        let responses = opened
-            .map_err(|status| ClientError::from_status(&endpoint, &status, Duration::ZERO))?
-            .into_inner();
-        self.stream = Some(Stream { actions, responses, endpoint });
-        self.opened_at = Instant::now();
-        Ok(())
-    }
-
-    /// Opens a new stream that continues where the last one ended. Tries for `reconnect_timeout`.
-    async fn reconnect(&mut self) -> Result<(), ClientError> {
-        tokio::time::sleep_until(self.opened_at + RETRY_PAUSE).await;
-        let deadline = Instant::now() + self.options.reconnect_timeout;
-        loop {
-            let Err(error) = self.open().await else { return Ok(()) };
-            let for_good = error.failure().is_some_and(|failure| !failure.retriable);
-            if for_good || Instant::now() >= deadline {
-                return Err(error);
-            }
-            tokio::time::sleep(error.retry_after().max(RETRY_PAUSE)).await;
-        }
     }
 
     fn return_credit(&mut self) {
@@ -442,11 +411,4 @@ fn with_partition(error: ClientError, (topic, partition): &(String, i32)) -> Cli
     metadata.entry("partition".to_owned()).or_insert_with(|| partition.to_string());
     let message = format!("{topic}/{partition}: {}", failure.message);
     ClientError::Refused(Box::new(Failure { message, metadata, ..*failure }))
-}
-
-async fn sleep_until(instant: Option<Instant>) {
-    match instant {
-        Some(instant) => tokio::time::sleep_until(instant).await,
-        None => std::future::pending().await,
-    }
 }

@@ -39,6 +39,8 @@ pub(super) struct PendingBatch {
     pub(super) since: Instant,
     /// Do not send the batch before this time. Set after a retriable error.
     pub(super) not_before: Option<Instant>,
+    /// When the batch was first refused.
+    pub(super) refused_at: Option<Instant>,
     /// The last retriable error; `None`: the batch was not refused yet.
     pub(super) last: Option<ClientError>,
     outcome: watch::Sender<Outcome>,
@@ -54,6 +56,7 @@ impl PendingBatch {
             records,
             since: Instant::now(),
             not_before: None,
+            refused_at: None,
             last: None,
             outcome: watch::Sender::new(None),
             permit,
@@ -65,11 +68,6 @@ impl PendingBatch {
             Records::Gathered(builder) => builder.size_bytes(),
             Records::Built(batch) => batch.len_bytes(),
         }
-    }
-
-    /// Whether the batch was refused before, and is sent again.
-    pub(super) fn is_retry(&self) -> bool {
-        self.last.is_some()
     }
 
     /// The encoded batch. The first call compresses it.
@@ -241,7 +239,7 @@ impl Accumulator {
                 continue;
             }
             let is_delayed = batch.not_before.is_some_and(|instant| instant > now);
-            if is_delayed || !in_flight.allows(batch.partition, batch.is_retry()) {
+            if is_delayed || !in_flight.allows_one(batch.partition) {
                 blocked.insert(batch.partition);
                 continue;
             }
@@ -249,7 +247,7 @@ impl Accumulator {
             if chosen.len() == count_max || (batch.size_bytes() > left_bytes && !is_first) {
                 break;
             }
-            if batch.is_retry() {
+            if !in_flight.allows_many(batch.partition) {
                 blocked.insert(batch.partition);
             }
             left_bytes = left_bytes.saturating_sub(batch.size_bytes());

@@ -1,18 +1,42 @@
-//! The batches that were sent and have no response yet, in the order in which they were sent.
+//! The batches that were sent and have no response yet, and the rule that keeps their order when leaders change.
+//!
+//! All batches of a partition that are in flight take the same route: one stream, and one leader, which they name so
+//! that no other may append them. A leader that steps down therefore refuses the rest of them too, and all can be sent
+//! again in order. A new route gets a single batch first, because a broker that is about to lead would refuse the first
+//! of several and append the next.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
 use super::accumulator::PendingBatch;
+use crate::connection::Connection;
 
-/// The batches in flight, by their sequence.
+/// The way of a batch.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Route {
+    /// The leader, or a broker that forwards to it.
+    pub(super) broker: Connection,
+    /// The only broker that may append the batch; 0: any, because no leader is known.
+    pub(super) leader_id: i32,
+}
+
+/// The batches in flight.
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
+    /// By their sequence, with the time at which they were sent.
     batches: BTreeMap<i64, (Instant, PendingBatch)>,
     size_bytes: usize,
-    /// For each partition with batches in flight: their number, and whether one of them is a retry.
-    partitions: BTreeMap<i32, (usize, bool)>,
+    /// The partitions that have batches in flight, or a confirmed route.
+    partitions: BTreeMap<i32, Pipeline>,
+}
+
+#[derive(Debug)]
+struct Pipeline {
+    route: Route,
+    batch_count: usize,
+    /// The last batch was appended, and no better route is known.
+    is_confirmed: bool,
 }
 
 impl InFlight {
@@ -29,41 +53,62 @@ impl InFlight {
         self.size_bytes
     }
 
-    /// Whether a batch of this partition may be sent now without changing the order of records. A retry must be the
-    /// only batch of its partition in flight.
-    pub(super) fn allows(&self, partition: i32, is_retry: bool) -> bool {
-        self.partitions.get(&partition).is_none_or(|&(_, has_retry)| !is_retry && !has_retry)
+    /// The route that the next batch of a partition must take; `None`: any.
+    pub(super) fn route(&self, partition: i32) -> Option<&Route> {
+        self.partitions.get(&partition).map(|pipeline| &pipeline.route)
     }
 
-    pub(super) fn insert(&mut self, now: Instant, batch: PendingBatch) {
+    /// Whether a batch of this partition may be sent now.
+    pub(super) fn allows_one(&self, partition: i32) -> bool {
+        self.partitions.get(&partition).is_none_or(|pipeline| pipeline.is_confirmed)
+    }
+
+    /// Whether several batches of this partition may be sent now.
+    pub(super) fn allows_many(&self, partition: i32) -> bool {
+        self.partitions.get(&partition).is_some_and(|pipeline| pipeline.is_confirmed)
+    }
+
+    pub(super) fn insert(&mut self, now: Instant, batch: PendingBatch, route: Route) {
         self.size_bytes += batch.size_bytes();
-        let (count, has_retry) = self.partitions.entry(batch.partition).or_default();
-        *count += 1;
-        *has_retry |= batch.is_retry();
+        let new = Pipeline { route, batch_count: 0, is_confirmed: false };
+        self.partitions.entry(batch.partition).or_insert(new).batch_count += 1;
         let before = self.batches.insert(batch.sequence, (now, batch));
         assert!(before.is_none(), "a sequence is in flight once");
     }
 
-    /// Takes a batch that has its response or was given up, with the time since it was sent.
-    pub(super) fn take(&mut self, sequence: i64, now: Instant) -> Option<(Duration, PendingBatch)> {
-        let (sent, batch) = self.batches.remove(&sequence)?;
+    pub(super) fn get(&self, sequence: i64) -> Option<(&PendingBatch, &Route)> {
+        self.batches.get(&sequence).map(|(_, batch)| (batch, &self.partitions[&batch.partition].route))
+    }
+
+    /// Takes a batch that has its response. Unless that confirms the route, the partition waits for its other responses,
+    /// and is then free to take another route.
+    pub(super) fn take(&mut self, sequence: i64, confirms_route: bool) -> PendingBatch {
+        let (_, batch) = self.batches.remove(&sequence).expect("the batch is in flight");
         self.size_bytes -= batch.size_bytes();
-        let (count, _) = self.partitions.get_mut(&batch.partition).expect("it is counted while it is here");
-        *count -= 1;
-        if *count == 0 {
+        let pipeline = self.partitions.get_mut(&batch.partition).expect("it is counted while it is here");
+        pipeline.batch_count -= 1;
+        pipeline.is_confirmed = confirms_route;
+        if pipeline.batch_count == 0 && !confirms_route {
             self.partitions.remove(&batch.partition);
         }
-        Some((now.duration_since(sent), batch))
+        batch
     }
 
-    /// Takes all batches, in the order in which they were sent.
-    pub(super) fn take_all(&mut self) -> impl Iterator<Item = PendingBatch> + use<> {
-        std::mem::take(self).batches.into_values().map(|(_, batch)| batch)
+    /// Takes the batches that were sent to a broker, in their order, and forgets the routes through it.
+    pub(super) fn take_all(&mut self, broker: &Connection) -> Vec<PendingBatch> {
+        let sequences: Vec<_> = self.sent_to(broker).map(|(_, batch)| batch.sequence).collect();
+        let batches = sequences.into_iter().map(|sequence| self.take(sequence, false)).collect();
+        self.partitions.retain(|_, pipeline| pipeline.route.broker != *broker);
+        batches
     }
 
-    /// The sequences of the batches that were sent longer than `timeout` ago.
-    pub(super) fn late(&self, now: Instant, timeout: Duration) -> Vec<i64> {
-        let late = self.batches.iter().filter(|(_, (sent, _))| now.duration_since(*sent) > timeout);
-        late.map(|(&sequence, _)| sequence).collect()
+    /// The batch that has waited longest for a broker: when it was sent, its partition, and the leader that it names.
+    pub(super) fn oldest(&self, broker: &Connection) -> Option<(Instant, i32, i32)> {
+        let (sent_at, batch) = self.sent_to(broker).min_by_key(|(sent_at, _)| sent_at)?;
+        Some((*sent_at, batch.partition, self.partitions[&batch.partition].route.leader_id))
+    }
+
+    fn sent_to(&self, broker: &Connection) -> impl Iterator<Item = &(Instant, PendingBatch)> {
+        self.batches.values().filter(|(_, batch)| self.partitions[&batch.partition].route.broker == *broker)
     }
 }

@@ -1,5 +1,5 @@
-//! A producer for one topic: gathers records into batches by partition, sends them on one stream with a bounded number
-//! of bytes in flight, and reports the outcome of each batch.
+//! A producer for one topic: gathers records into batches by partition, sends them to their leaders with a bounded
+//! number of bytes in flight, and reports the outcome of each batch.
 //!
 //! [`Producer::send`] takes one record and puts it into a batch with others. [`Producer::send_batch`] takes a batch
 //! that the caller has filled, which is faster for bulk.
@@ -9,7 +9,10 @@
 //! - A batch that was certainly not appended is sent again until `delivery_timeout`, unless later records of its
 //!   partition may have been appended already. A batch that may have been appended is never sent again.
 //! - Every record that was not appended, or whose outcome is unknown, is reported to the caller that awaits its
-//!   delivery.
+//!   delivery. The producer goes on with the later records.
+//!
+//! A record whose outcome is unknown can still be appended after later ones in one case: the producer has given up on a
+//! silent broker, which then wakes up while the partition still has the same leader.
 //!
 //! `accumulator` holds the batches that were not sent yet, `in_flight` those without a response, and `sender` is the
 //! task that sends them.
@@ -20,6 +23,7 @@ mod in_flight;
 mod record;
 mod request;
 mod sender;
+mod stream;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},

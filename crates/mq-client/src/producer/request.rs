@@ -4,7 +4,7 @@
 use std::{
     convert::Infallible,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -15,7 +15,7 @@ use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint, int64, key_len},
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// The field number of `ProduceStreamRequest.correlation_id`.
 const CORRELATION_ID: u32 = 1;
@@ -61,18 +61,20 @@ impl EncodedRequest {
     }
 }
 
-/// The body of a `ProduceStream` call. It sends the requests from a queue, and ends when the queue's last sender is
-/// dropped.
+/// The body of a `ProduceStream` call. Once the broker has accepted the call, it sends the requests from a queue. It
+/// ends as soon as the queue's sender is dropped: a request that was given up must not arrive after later ones.
 #[derive(Debug)]
 pub(super) struct RequestBody {
     queue: mpsc::Receiver<EncodedRequest>,
+    /// `None` once the call is accepted.
+    accepted: Option<oneshot::Receiver<()>>,
     /// The second part of the request whose beginning was sent last.
     rest: Option<Bytes>,
 }
 
 impl RequestBody {
-    pub(super) fn new(queue: mpsc::Receiver<EncodedRequest>) -> RequestBody {
-        RequestBody { queue, rest: None }
+    pub(super) fn new(queue: mpsc::Receiver<EncodedRequest>, accepted: oneshot::Receiver<()>) -> RequestBody {
+        RequestBody { queue, accepted: Some(accepted), rest: None }
     }
 }
 
@@ -86,6 +88,15 @@ impl Body for RequestBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         if let Some(rest) = self.rest.take() {
             return Poll::Ready(Some(Ok(Frame::data(rest))));
+        }
+        if let Some(accepted) = &mut self.accepted {
+            if ready!(Pin::new(accepted).poll(context)).is_err() {
+                self.queue.close();
+            }
+            self.accepted = None;
+        }
+        if self.queue.is_closed() {
+            return Poll::Ready(None);
         }
         self.queue.poll_recv(context).map(|next| {
             let EncodedRequest { beginning, rest } = next?;

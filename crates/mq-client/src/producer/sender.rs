@@ -1,33 +1,35 @@
-//! The task of a producer that sends batches: keeps the stream's window full, and resolves each batch with its
-//! response.
+//! The task of a producer that sends batches: keeps the window full, and resolves each batch with its response.
 //!
-//! A producer has one stream at a time. When the stream breaks, the outcome of the batches in flight is unknown, and
-//! the next batch opens a new stream.
+//! A producer has one stream to each broker that it sends to. When a stream breaks or its broker falls silent, the
+//! outcome of its batches is unknown, and the next ones take another route.
 
-use std::{sync::Arc, time::Duration};
-
-use futures::future::BoxFuture;
-use mq_proto::v1::{self, ErrorReason, ProduceRequest, ProduceStreamResponse, Topic};
-use mq_types::Compression;
-use tokio::{
-    sync::mpsc::{self, error::TrySendError},
-    time::Instant,
+use std::{
+    future::poll_fn,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
 };
-use tonic::Streaming;
+
+use mq_proto::v1::{self, ProduceRequest, ProduceStreamResponse, Topic};
+use mq_types::Compression;
+use tokio::time::Instant;
 
 use super::{
     BatchAck, ProducerOptions, Shared,
     accumulator::PendingBatch,
-    in_flight::InFlight,
-    request::{EncodedRequest, RequestBody},
+    in_flight::{InFlight, Route},
+    request::EncodedRequest,
+    stream::{IN_FLIGHT_REQUESTS_MAX, Stream},
 };
-use crate::{client::Client, error::ClientError, metadata::TopicWatch};
+use crate::{brokers::PROBE_DELAY, client::Client, error::ClientError, metadata::TopicWatch};
 
-/// The most requests in flight.
-const IN_FLIGHT_REQUESTS_MAX: usize = 4_096;
-/// The least pause before a refused batch is sent again.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// How much later than the request's timeout a response may come. After that, the outcome of the batch is unknown.
+/// The least pause before a refused batch is sent again: about the time that a handover of leadership takes.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The longest pause before a refused batch is sent again, unless the broker asks for a longer one.
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The pause is the time for which a batch has been refused, divided by this. So pauses prolong an outage by an eighth.
+const RETRY_PAUSE_DIVISOR: u32 = 8;
+/// How much later than the request's timeout a response may come. After that, the stream is given up.
 const RESPONSE_GRACE: Duration = Duration::from_secs(5);
 /// How often timeouts are checked while there are batches.
 const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -43,29 +45,10 @@ pub(super) struct Sender {
     /// The fields that are the same in all requests.
     request: ProduceRequest,
     compression: Compression,
-    stream: StreamState,
+    streams: Vec<Stream>,
     in_flight: InFlight,
     window_bytes: usize,
     next_timeout_check: Instant,
-}
-
-/// The state of the stream. Requests can be queued as soon as the stream is being opened.
-enum StreamState {
-    Closed,
-    Opening {
-        requests: mpsc::Sender<EncodedRequest>,
-        opened: BoxFuture<'static, Result<Box<Responses>, ClientError>>,
-    },
-    Open {
-        requests: mpsc::Sender<EncodedRequest>,
-        responses: Box<Responses>,
-    },
-}
-
-/// The responses of an open stream.
-struct Responses {
-    endpoint: Arc<str>,
-    stream: Streaming<ProduceStreamResponse>,
 }
 
 impl Sender {
@@ -90,7 +73,7 @@ impl Sender {
             topic,
             request,
             compression: codec(options.compression),
-            stream: StreamState::Closed,
+            streams: Vec::new(),
             in_flight: InFlight::default(),
             window_bytes: options.window_bytes,
             next_timeout_check: Instant::now(),
@@ -104,6 +87,7 @@ impl Sender {
             let now = Instant::now();
             if now >= self.next_timeout_check {
                 self.give_up_expired(now);
+                self.give_up_stalled(now);
                 self.next_timeout_check = now + TIMEOUT_CHECK_INTERVAL;
             }
             let topic = self.topic.latest();
@@ -114,9 +98,14 @@ impl Sender {
             }
             let wake_at = self.wake_at(now);
             tokio::select! {
-                response = next_response(&mut self.stream) => match response {
-                    Ok(response) => self.on_response(response),
-                    Err(error) => self.on_stream_error(error),
+                (index, response) = poll_fn(|context| poll_streams(&mut self.streams, context)) => match response {
+                    Ok(response) => {
+                        self.streams[index].heard_at = Instant::now();
+                        // This stream is polled last next time, so that a busy one cannot starve the others.
+                        self.streams.rotate_left(index + 1);
+                        self.on_response(response);
+                    }
+                    Err(error) => self.close_stream(index, error),
                 },
                 () = self.shared.wake.notified() => {}
                 () = tokio::time::sleep_until(wake_at) => {}
@@ -133,12 +122,7 @@ impl Sender {
     }
 
     fn fill_window(&mut self, now: Instant) {
-        // Requests that have timed out are not in flight any more, but stay in the queue until the broker reads them.
-        let queue_room = match &self.stream {
-            StreamState::Closed => IN_FLIGHT_REQUESTS_MAX,
-            StreamState::Opening { requests, .. } | StreamState::Open { requests, .. } => requests.capacity(),
-        };
-        let count_max = (IN_FLIGHT_REQUESTS_MAX - self.in_flight.len()).min(queue_room);
+        let count_max = IN_FLIGHT_REQUESTS_MAX - self.in_flight.len();
         let ready = self.shared.accumulator().take_ready(now, &self.in_flight, self.window_bytes, count_max);
         for batch in ready {
             self.send(now, batch);
@@ -146,38 +130,46 @@ impl Sender {
     }
 
     fn send(&mut self, now: Instant, mut batch: PendingBatch) {
+        let route = self
+            .in_flight
+            .route(batch.partition)
+            .cloned()
+            .unwrap_or_else(|| self.best_route(batch.partition));
         self.request.partition = Some(batch.partition);
+        self.request.leader_id = route.leader_id;
         let request = EncodedRequest::new(batch.sequence, &self.request, batch.build(self.compression));
-        if let Err(refused) = self.request_queue().try_send(request) {
-            // The stream has broken, and the next response will be its error. This batch was not sent.
-            assert!(matches!(refused, TrySendError::Closed(_)), "the queue had room for this batch");
-            batch.not_before = Some(now + RETRY_PAUSE);
+        let index =
+            self.streams.iter().position(|stream| stream.broker == route.broker).unwrap_or_else(|| {
+                self.streams.push(Stream::open(route.broker.clone(), now));
+                self.streams.len() - 1
+            });
+        if self.streams[index].requests.try_send(request).is_err() {
+            // The queue has room for all requests in flight, so the stream has broken, and will report its error. This
+            // batch was not sent.
+            batch.not_before = Some(now + RETRY_PAUSE_MIN);
             self.shared.accumulator().put_back(batch);
             return;
         }
-        self.in_flight.insert(now, batch);
+        self.in_flight.insert(now, batch, route);
     }
 
-    /// The queue of requests for the stream. Opens a stream if there is none.
-    fn request_queue(&mut self) -> &mpsc::Sender<EncodedRequest> {
-        if matches!(self.stream, StreamState::Closed) {
-            let (requests, queue) = mpsc::channel(IN_FLIGHT_REQUESTS_MAX);
-            let opened = Box::pin(open(self.client.clone(), queue));
-            self.stream = StreamState::Opening { requests, opened };
+    fn best_route(&self, partition: i32) -> Route {
+        let leader_id = self.topic.leader_id(partition);
+        if leader_id == 0 {
+            self.topic.refresh_soon();
         }
-        match &self.stream {
-            StreamState::Opening { requests, .. } | StreamState::Open { requests, .. } => requests,
-            StreamState::Closed => unreachable!("the stream was opened above"),
-        }
+        Route { broker: self.client.brokers.route_to(leader_id), leader_id }
     }
 
     fn on_response(&mut self, response: ProduceStreamResponse) {
         if let Ok(window_bytes @ 1..) = usize::try_from(response.window_bytes) {
             self.window_bytes = window_bytes.min(self.options.window_bytes);
         }
-        // A batch that was given up has its outcome, and is not in flight any more.
-        let Some((_, batch)) = self.in_flight.take(response.correlation_id, Instant::now()) else { return };
-        let outcome = self.outcome(response, &batch);
+        let Some((batch, route)) = self.in_flight.get(response.correlation_id) else { return };
+        let outcome = self.outcome(response, batch);
+        let confirms_route =
+            outcome.is_ok() && route.leader_id != 0 && *route == self.best_route(batch.partition);
+        let batch = self.in_flight.take(batch.sequence, confirms_route);
         self.resolve_or_retry(batch, outcome);
     }
 
@@ -215,11 +207,13 @@ impl Sender {
             self.give_up_overtaken(&batch);
         }
         if let Err(error) = &outcome {
-            self.topic.refresh_after(error);
+            self.topic.note_error(batch.partition, error);
         }
         match outcome {
             Err(error) if error.retriable() => {
-                batch.not_before = Some(Instant::now() + error.retry_after().max(RETRY_PAUSE));
+                let now = Instant::now();
+                let refused_for = now - *batch.refused_at.get_or_insert(now);
+                batch.not_before = Some(now + retry_pause(&error, refused_for));
                 batch.last = Some(error);
                 self.shared.accumulator().put_back(batch);
             }
@@ -237,21 +231,13 @@ impl Sender {
         }
     }
 
-    /// Resolves all batches in flight after the stream has failed. If the stream was not open yet, the error says
-    /// whether they may have been appended. If it was open, their outcome is unknown, even if the broker gave a reason
-    /// for ending the stream.
-    fn on_stream_error(&mut self, mut error: ClientError) {
-        let was_open = matches!(self.stream, StreamState::Open { .. });
-        if let (true, ClientError::Refused(failure)) = (was_open, &mut error) {
-            failure.reason = ErrorReason::OutcomeUnknown;
-            failure.retriable = false;
-        }
-        assert!(
-            !was_open || error.outcome_unknown(),
-            "a stream that was up leaves an unknown outcome, not: {error}"
-        );
-        self.stream = StreamState::Closed;
-        for batch in self.in_flight.take_all() {
+    /// Closes a stream that has failed, and resolves or takes back its batches.
+    fn close_stream(&mut self, index: usize, error: ClientError) {
+        let stream = self.streams.remove(index);
+        self.client.brokers.note_failure(&stream.broker, &error);
+        let batches = self.in_flight.take_all(&stream.broker);
+        let error = stream.close(error);
+        for batch in batches {
             self.resolve_or_retry(batch, Err(error.clone()));
         }
     }
@@ -266,13 +252,47 @@ impl Sender {
                 batch.resolve(Err(ClientError::DeliveryTimedOut { waited, last }));
             }
         }
-        let response_timeout = self.client.options().request_timeout + RESPONSE_GRACE;
-        for sequence in self.in_flight.late(now, response_timeout) {
-            let Some((waited, batch)) = self.in_flight.take(sequence, now) else { continue };
-            let endpoint = self.client.endpoint();
-            self.resolve_or_retry(batch, Err(ClientError::TimedOut { endpoint, waited }));
+    }
+
+    fn give_up_stalled(&mut self, now: Instant) {
+        for index in (0..self.streams.len()).rev() {
+            let stream = &self.streams[index];
+            if let Some(waited) = self.check_stalled(stream, now) {
+                let endpoint = stream.broker.endpoint().to_owned();
+                self.close_stream(index, ClientError::TimedOut { endpoint, waited });
+            }
         }
     }
+
+    /// Looks into a stream whose responses are late. If it is to be given up, returns how long it was waited for.
+    fn check_stalled(&self, stream: &Stream, now: Instant) -> Option<Duration> {
+        let (brokers, options) = (&self.client.brokers, self.client.options());
+        let is_silent = brokers.is_silent(&stream.broker);
+        let Some((sent_at, partition, leader_id)) = self.in_flight.oldest(&stream.broker) else {
+            return is_silent.then_some(Duration::ZERO);
+        };
+        let waited = now.duration_since(sent_at.max(stream.heard_at));
+        if waited >= PROBE_DELAY {
+            brokers.suspect(&stream.broker);
+        }
+        if waited > options.request_timeout + RESPONSE_GRACE {
+            return Some(waited);
+        }
+        if waited < options.silence_timeout {
+            return None;
+        }
+        // A leader whose disk hangs, or that is cut off from the others, answers probes but cannot answer for its batches.
+        self.topic.refresh_soon();
+        let is_deposed = leader_id != 0 && leader_id != self.topic.leader_id(partition);
+        (is_silent || is_deposed).then_some(waited)
+    }
+}
+
+/// The pause before a batch is sent again that was first refused `refused_for` ago.
+fn retry_pause(error: &ClientError, refused_for: Duration) -> Duration {
+    let pause = (refused_for / RETRY_PAUSE_DIVISOR).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
+    // A broker can only guess when there will be a leader, and most elections are over long before.
+    if error.is_about_leader() { pause } else { pause.max(error.retry_after()) }
 }
 
 /// The compression of batches as they are sent. Unspecified: none, so that the broker compresses as the topic says.
@@ -286,37 +306,17 @@ fn codec(compression: v1::Compression) -> Compression {
     }
 }
 
-/// Opens a stream on a connection of its own, so that bulk does not delay the client's other calls.
-async fn open(client: Client, queue: mpsc::Receiver<EncodedRequest>) -> Result<Box<Responses>, ClientError> {
-    let connection = client.bulk_connection().await?;
-    // The generated client makes the call with an empty stream of requests, and `RequestBody` replaces it.
-    let mut producer = connection.producer_sending(tonic::body::Body::new(RequestBody::new(queue)));
-    let opened = producer.produce_stream(tokio_stream::empty()).await;
-    let endpoint = Arc::clone(&connection.endpoint);
-    match opened {
-        Ok(response) => Ok(Box::new(Responses { endpoint, stream: response.into_inner() })),
-        Err(status) => Err(ClientError::from_status(&endpoint, &status, Duration::ZERO)),
+/// The next response of any stream, with the stream's index.
+fn poll_streams(
+    streams: &mut [Stream],
+    context: &mut Context<'_>,
+) -> Poll<(usize, Result<ProduceStreamResponse, ClientError>)> {
+    for (index, stream) in streams.iter_mut().enumerate() {
+        if let Poll::Ready(response) = stream.poll_response(context) {
+            return Poll::Ready((index, response));
+        }
     }
-}
-
-/// The next response. Waits for ever while there is no stream. The future can be dropped at any time: a stream that is
-/// being opened stays in `stream`.
-async fn next_response(stream: &mut StreamState) -> Result<ProduceStreamResponse, ClientError> {
-    if let StreamState::Opening { requests, opened } = stream {
-        let responses = opened.await?;
-        *stream = StreamState::Open { requests: requests.clone(), responses };
-    }
-    match stream {
-        StreamState::Closed | StreamState::Opening { .. } => futures::future::pending().await,
-        StreamState::Open { responses, .. } => match responses.stream.message().await {
-            Ok(Some(response)) => Ok(response),
-            Ok(None) => {
-                let status = tonic::Status::unavailable("the broker ended the stream");
-                Err(ClientError::from_status(&responses.endpoint, &status, Duration::ZERO))
-            }
-            Err(status) => Err(ClientError::from_status(&responses.endpoint, &status, Duration::ZERO)),
-        },
-    }
+    Poll::Pending
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// A broker in this process with a connected client.
 pub(crate) struct Running {
     pub(crate) client: Client,
+    pub(crate) broker: Broker,
     _directory: TempDir,
 }
 
@@ -33,11 +34,11 @@ pub(crate) async fn start() -> Running {
     let broker = Broker::start(options).await.expect("the broker starts");
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
     let endpoint = listener.local_addr().expect("it is bound").to_string();
-    let server = mq_grpc::Server::new(broker, mq_grpc::Options::default());
-    tokio::spawn(server.serve(listener, std::future::pending()));
+    let server = mq_grpc::Server::new(broker.clone(), mq_grpc::Options::default());
+    tokio::spawn(server.serve(listener, broker.stopping()));
     let options = Options { metadata_refresh_interval: REFRESH_INTERVAL, ..Options::default() };
     let client = Client::connect([endpoint], options).await.expect("it listens");
-    Running { client, _directory: directory }
+    Running { client, broker, _directory: directory }
 }
 
 impl Running {

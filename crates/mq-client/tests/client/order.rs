@@ -12,7 +12,12 @@ use mq_client::{
     },
 };
 
-use crate::peer::{self, Peer, ProduceCall, run};
+use tokio::sync::mpsc;
+
+use crate::{
+    messages::no_leader,
+    peer::{self, Peer, ProduceCall, run},
+};
 
 /// Sends every record at once, in its own batch.
 fn one_by_one() -> ProducerOptions {
@@ -40,12 +45,66 @@ async fn append(call: &ProduceCall, correlation_id: i64) {
 
 async fn refuse(call: &ProduceCall, correlation_id: i64, retry_after_ms: i32) {
     let error = ItemError {
-        reason: ErrorReason::NoLeader.into(),
+        reason: ErrorReason::Overloaded.into(),
         retriable: true,
         retry_after_ms,
         ..Default::default()
     };
     call.respond(ProduceStreamResponse { correlation_id, error: Some(error), ..Default::default() }).await;
+}
+
+/// A new stream on which a record was appended to partition 0, so that the producer sends the next ones without waiting.
+async fn confirmed(producer: &Producer, calls: &mut mpsc::Receiver<ProduceCall>) -> ProduceCall {
+    let first = send(producer, 0, "first").await;
+    let mut call = calls.recv().await.expect("a stream");
+    let number = expect(&mut call, "first").await;
+    append(&call, number).await;
+    first.await.expect("it was appended");
+    call
+}
+
+#[test]
+fn records_that_a_stopping_broker_left_without_a_response_are_sent_again_in_order() {
+    run(async {
+        let (peer, mut calls) = Peer::with_produce_calls();
+        let producer = peer.connect().await.producer("t", one_by_one()).await.expect("the topic is there");
+        let mut call = confirmed(&producer, &mut calls).await;
+        let (a, b) = (send(&producer, 0, "a").await, send(&producer, 0, "b").await);
+        let (first, _) = (expect(&mut call, "a").await, expect(&mut call, "b").await);
+        refuse(&call, first, 0).await;
+        call.end_with(no_leader()).await;
+        let mut call = calls.recv().await.expect("a stream");
+        for (value, delivery) in [("a", a), ("b", b)] {
+            let number = expect(&mut call, value).await;
+            append(&call, number).await;
+            delivery.await.expect("it was appended");
+        }
+    });
+}
+
+#[test]
+fn a_batch_names_the_leader_of_the_highest_epoch_that_refusals_have_told() {
+    run(async {
+        let (peer, mut calls) = Peer::with_produce_calls();
+        let producer = peer.connect().await.producer("t", one_by_one()).await.expect("the topic is there");
+        let _a = send(&producer, 0, "a").await;
+        let mut call = calls.recv().await.expect("a stream");
+        let mut named = Vec::new();
+        for (leader_id, epoch) in [(2, 5), (3, 4), (3, 6), (3, 6)] {
+            let ProduceStreamRequest { correlation_id, request } = call.next().await;
+            named.push(request.expect("every message has a request").leader_id);
+            let hint = [("leader_id", leader_id), ("leader_epoch", epoch)];
+            let metadata = hint.map(|(key, number)| (key.to_owned(), number.to_string())).into();
+            let error = Some(ItemError {
+                reason: ErrorReason::NotLeader.into(),
+                retriable: true,
+                metadata,
+                ..Default::default()
+            });
+            call.respond(ProduceStreamResponse { correlation_id, error, ..Default::default() }).await;
+        }
+        assert_eq!(named, [1, 2, 2, 3]);
+    });
 }
 
 #[test]
@@ -78,8 +137,8 @@ fn a_rejected_record_does_not_delay_other_partitions() {
     run(async {
         let (peer, mut calls) = Peer::with_produce_calls();
         let producer = peer.connect().await.producer("t", one_by_one()).await.expect("the topic is there");
+        let mut call = confirmed(&producer, &mut calls).await;
         let _waits = (send(&producer, 0, "a").await, send(&producer, 0, "b").await);
-        let mut call = calls.recv().await.expect("a stream");
         for value in ["a", "b"] {
             let number = expect(&mut call, value).await;
             refuse(&call, number, 3_600_000).await;
@@ -116,15 +175,15 @@ fn a_rejected_record_is_not_sent_again_before_the_retry_delay() {
 }
 
 #[test]
-fn records_that_are_rejected_together_are_sent_again_in_order_and_one_at_a_time() {
+fn records_that_are_rejected_together_are_sent_again_in_order_and_the_first_one_alone() {
     run(async {
         let (peer, mut calls) = Peer::with_produce_calls();
         let producer = peer.connect().await.producer("t", one_by_one()).await.expect("the topic is there");
+        let mut call = confirmed(&producer, &mut calls).await;
         let mut deliveries = Vec::new();
         for value in ["a", "b", "c"] {
             deliveries.push(send(&producer, 0, value).await);
         }
-        let mut call = calls.recv().await.expect("a stream");
         let mut numbers = Vec::new();
         for value in ["a", "b", "c"] {
             numbers.push(expect(&mut call, value).await);
@@ -155,15 +214,15 @@ fn a_rejected_record_that_was_overtaken_fails_and_is_not_sent_again() {
     run(async {
         let (peer, mut calls) = Peer::with_produce_calls();
         let producer = peer.connect().await.producer("t", one_by_one()).await.expect("the topic is there");
+        let mut call = confirmed(&producer, &mut calls).await;
         let (a, b) = (send(&producer, 0, "a").await, send(&producer, 0, "b").await);
-        let mut call = calls.recv().await.expect("a stream");
         let (first, second) = (expect(&mut call, "a").await, expect(&mut call, "b").await);
         refuse(&call, first, 0).await;
         append(&call, second).await;
         b.await.expect("it was appended");
         let error = a.await.expect_err("it would be stored after b");
         let ClientError::Overtaken { last: Some(last) } = &error else { panic!("{error}") };
-        assert_eq!(last.reason(), ErrorReason::NoLeader);
+        assert_eq!(last.reason(), ErrorReason::Overloaded);
         assert!(error.retriable() && !error.outcome_unknown(), "{error}");
         let c = send(&producer, 0, "c").await;
         let number = expect(&mut call, "c").await;
@@ -181,8 +240,8 @@ fn a_broken_stream_leaves_unknown_outcomes_and_an_empty_window() {
         let options = ProducerOptions { window_bytes: 150, ..one_by_one() };
         let producer = peer.connect().await.producer("t", options).await.expect("the topic is there");
         for round in 0..3 {
+            let mut call = confirmed(&producer, &mut calls).await;
             let (a, b) = (send(&producer, 0, "a").await, send(&producer, 0, "b").await);
-            let mut call = calls.recv().await.expect("a stream");
             let first = expect(&mut call, "a").await;
             expect(&mut call, "b").await; // sent although a has no response yet
             refuse(&call, first, 0).await;

@@ -12,8 +12,8 @@ use futures::FutureExt;
 use mq_client::{
     Ack, BatchBuilder, ClientError, NewRecord, Options, ProducerOptions, ProducerRecord,
     v1::{
-        Acks, Compression, Durability, ErrorReason, Header, ItemError, ProduceResponse, ProduceStreamRequest,
-        ProduceStreamResponse, ProducedPartition, Topic,
+        Acks, Compression, Durability, ErrorReason, Header, ItemError, Partition, ProduceResponse,
+        ProduceStreamRequest, ProduceStreamResponse, ProducedPartition, Topic,
     },
 };
 use tonic::Status;
@@ -144,7 +144,7 @@ fn batches_in_flight_on_a_broken_stream_have_an_unknown_outcome_and_are_never_se
                 return Ok(appended(&request, 0));
             }
             let mut status = Status::unavailable("going away");
-            status.metadata_mut().insert("mq-reason", "NO_LEADER".parse().expect("ASCII"));
+            status.metadata_mut().insert("mq-reason", "OVERLOADED".parse().expect("ASCII"));
             status.metadata_mut().insert("mq-retriable", "true".parse().expect("ASCII"));
             Err(status)
         });
@@ -421,7 +421,8 @@ fn each_error_that_suggests_a_changed_topic_refreshes_the_metadata() {
         let peer = Peer::new()
             .on_produce(move |request| Ok(refused(&request, reasons.next().unwrap(), false)))
             .on_describe(move |_| {
-                Ok(Topic { partition_count: counts.next().unwrap(), ..Default::default() })
+                let partitions = vec![Partition { leader_id: 1, ..Default::default() }];
+                Ok(Topic { partition_count: counts.next().unwrap(), partitions, ..Default::default() })
             });
         let options = Options { metadata_refresh_interval: Duration::from_secs(3600), ..Options::default() };
         let client = peer.connect_with(options).await;
@@ -430,6 +431,30 @@ fn each_error_that_suggests_a_changed_topic_refreshes_the_metadata() {
             producer.send(ProducerRecord::value("a")).await.await.expect_err("it is refused");
             while producer.partition_count() != partition_count {
                 tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        }
+    });
+}
+
+#[test]
+fn a_real_broker_that_stops_under_load_leaves_no_outcome_unknown() {
+    run(async {
+        let running = crate::broker::start().await;
+        running.create(1).await;
+        let options =
+            ProducerOptions { delivery_timeout: Duration::from_secs(2), ..ProducerOptions::default() };
+        let producer = running.client.producer("t", options).await.expect("the topic is there");
+        let mut deliveries = Vec::new();
+        for _ in 0..120 {
+            deliveries.push(producer.send(ProducerRecord::value(vec![0; 256 << 10])).await);
+        }
+        for (delivery, offset) in deliveries.into_iter().zip(0..) {
+            match delivery.await {
+                Ok(ack) => assert_eq!(ack.offset, offset),
+                Err(error) => assert_eq!(error.name(), "DELIVERY_TIMED_OUT", "{error}"),
+            }
+            if offset == 3 {
+                running.broker.stop(Duration::from_secs(30)).await.expect("it stops");
             }
         }
     });

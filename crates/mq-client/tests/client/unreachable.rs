@@ -1,9 +1,11 @@
 //! What a client does when brokers cannot be reached.
 
+use std::time::Duration;
+
 use mq_client::{Client, ClientError, Options, v1::Topic};
 use tokio::net::TcpSocket;
 
-use crate::peer::{Peer, run};
+use crate::peer::run;
 
 fn bound_to(endpoint: &str) -> TcpSocket {
     let socket = TcpSocket::new_v4().expect("a socket");
@@ -21,7 +23,8 @@ fn free_endpoint() -> (String, TcpSocket) {
 /// A client that was connected to the first endpoint, on which nothing listens any more.
 async fn abandoned(endpoints: &[&str]) -> Client {
     let _listener = bound_to(endpoints[0]).listen(1).expect("nobody else listens there");
-    Client::connect(endpoints, Options::default()).await.expect("it listens")
+    let options = Options { silence_timeout: Duration::from_millis(100), ..Options::default() };
+    Client::connect(endpoints, options).await.expect("it listens")
 }
 
 /// The first certain outcome of a call. Calls before it were sent on a connection that was not known to be broken.
@@ -70,25 +73,13 @@ fn an_invalid_endpoint_is_rejected() {
 }
 
 #[test]
-fn a_client_that_loses_its_broker_goes_on_with_the_next_one_that_listens() {
-    run(async {
-        let ((first, _first), (second, _second)) = (free_endpoint(), free_endpoint());
-        let third = Peer::new().connect().await.endpoint();
-        let client = abandoned(&[&first, &second, &third]).await;
-        assert_eq!(client.endpoint(), first);
-        assert_eq!(describe(&client).await.expect("the third responds").name, "t");
-        assert_eq!(client.endpoint(), third);
-    });
-}
-
-#[test]
-fn the_broker_that_was_lost_is_tried_last() {
+fn a_call_fails_when_every_endpoint_was_tried_once() {
     run(async {
         let free = [free_endpoint(), free_endpoint(), free_endpoint()];
         let [first, second, third] = free.each_ref().map(|(endpoint, _)| endpoint.as_str());
         let error = describe(&abandoned(&[first, second, third]).await).await.expect_err("nobody listens");
         let ClientError::Unreachable { attempts } = error else { panic!("{error}") };
-        let tried: Vec<_> = attempts.iter().map(|attempt| attempt.endpoint.as_str()).collect();
-        assert_eq!(tried, [second, third, first]);
+        let tries = |endpoint| attempts.iter().filter(|attempt| attempt.endpoint == endpoint).count();
+        assert_eq!([first, second, third].map(tries), [1, 1, 1]);
     });
 }

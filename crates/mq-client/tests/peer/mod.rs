@@ -13,6 +13,7 @@ use std::{
 use mq_client::{Client, Options, v1};
 use mq_proto::v1::{
     admin_service_server::{AdminService, AdminServiceServer},
+    cluster_service_server::{ClusterService, ClusterServiceServer},
     consumer_service_server::{ConsumerService, ConsumerServiceServer},
     producer_service_server::{ProducerService, ProducerServiceServer},
 };
@@ -110,6 +111,8 @@ pub(crate) struct Peer {
     pub(crate) fetch_refusals: Arc<Mutex<VecDeque<Status>>>,
     /// The topics that ListTopics returns, one on each page; none: ListTopics is not supported.
     pub(crate) listed_topics: &'static [&'static str],
+    /// The response to DescribeCluster, without the topics.
+    pub(crate) cluster: v1::DescribeClusterResponse,
 }
 
 impl Peer {
@@ -117,7 +120,8 @@ impl Peer {
     pub(crate) fn new() -> Peer {
         let topic = |request: &Request<v1::DescribeTopicRequest>| {
             let name = request.get_ref().topic.clone();
-            Ok(v1::Topic { name, partition_count: 1, ..Default::default() })
+            let partitions = vec![v1::Partition { leader_id: 1, ..Default::default() }];
+            Ok(v1::Topic { name, partition_count: 1, partitions, ..Default::default() })
         };
         Peer {
             on_produce: Arc::new(Mutex::new(Box::new(|_| Err(Status::unimplemented("not in this test"))))),
@@ -130,6 +134,7 @@ impl Peer {
             message_bytes_max: None,
             fetch_refusals: Arc::default(),
             listed_topics: &[],
+            cluster: v1::DescribeClusterResponse { broker_id: 1, ..Default::default() },
         }
     }
 
@@ -177,14 +182,19 @@ impl Peer {
     pub(crate) async fn connect_with(self, options: Options) -> Client {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("loopback is there");
         let endpoint = listener.local_addr().expect("it is bound").to_string();
+        self.serve(listener);
+        let options = Options { client_id: "test".to_owned(), ..options };
+        Client::connect([endpoint], options).await.expect("it listens")
+    }
+
+    pub(crate) fn serve(self, listener: tokio::net::TcpListener) {
         let server = tonic::transport::Server::builder()
             .add_service(AdminServiceServer::new(self.clone()))
+            .add_service(ClusterServiceServer::new(self.clone()))
             .add_service(ProducerServiceServer::new(self.clone()))
             .add_service(ConsumerServiceServer::new(self))
             .serve_with_incoming(TcpListenerStream::new(listener));
         tokio::spawn(server);
-        let options = Options { client_id: "test".to_owned(), ..options };
-        Client::connect([endpoint], options).await.expect("it listens")
     }
 }
 
@@ -303,41 +313,12 @@ pub(crate) fn records(kafka_batch: &bytes::Bytes) -> Vec<v1::Record> {
     records.map(|record| message(record.expect("every record is sound"))).collect()
 }
 
-/// Implements the calls that no test needs.
-macro_rules! unimplemented_calls {
-    ($($name:ident($request:ident) -> $response:ident;)*) => {
+/// Implements a service: the calls in the braces, and behind them those that no test needs.
+macro_rules! service {
+    ($service:ident { $($needed:tt)* } $($name:ident($request:ident) -> $response:ident;)*) => {
         #[tonic::async_trait]
-        impl AdminService for Peer {
-            async fn describe_topic(
-                &self,
-                request: Request<v1::DescribeTopicRequest>,
-            ) -> Result<Response<v1::DescribeTopicResponse>, Status> {
-                let topic = (self.on_describe.lock().expect("no panic while it is held"))(&request)?;
-                Ok(Response::new(v1::DescribeTopicResponse { topic: Some(topic) }))
-            }
-
-            async fn describe_configs(
-                &self,
-                _: Request<v1::DescribeConfigsRequest>,
-            ) -> Result<Response<v1::DescribeConfigsResponse>, Status> {
-                let bytes = self.message_bytes_max.ok_or_else(|| Status::unimplemented("not in this test"))?;
-                let (key, value) = ("max.message.bytes".to_owned(), bytes.to_string());
-                let configs = vec![v1::Config { key, value, ..Default::default() }];
-                Ok(Response::new(v1::DescribeConfigsResponse { configs }))
-            }
-
-            async fn list_topics(
-                &self,
-                request: Request<v1::ListTopicsRequest>,
-            ) -> Result<Response<v1::ListTopicsResponse>, Status> {
-                let token = request.into_inner().page_token;
-                let names = self.listed_topics.iter().map(|&name| name.to_owned());
-                let mut names = names.skip_while(|name| *name < token);
-                let name = names.next().ok_or_else(|| Status::unimplemented("not in this test"))?;
-                let topics = vec![v1::Topic { name, ..Default::default() }];
-                let next_page_token = names.next().unwrap_or_default();
-                Ok(Response::new(v1::ListTopicsResponse { topics, next_page_token }))
-            }
+        impl $service for Peer {
+            $($needed)*
 
             $(async fn $name(&self, _: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
                 Err(Status::unimplemented("not in this test"))
@@ -346,7 +327,63 @@ macro_rules! unimplemented_calls {
     };
 }
 
-unimplemented_calls! {
+service! {
+    ClusterService {
+        async fn describe_cluster(
+            &self,
+            request: Request<v1::DescribeClusterRequest>,
+        ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
+            let mut on_describe = self.on_describe.lock().expect("no panic while it is held");
+            let describe = |topic| on_describe(&Request::new(v1::DescribeTopicRequest { topic })).ok();
+            let topics = request.into_inner().topics.into_iter().filter_map(describe).collect();
+            Ok(Response::new(v1::DescribeClusterResponse { topics, ..self.cluster.clone() }))
+        }
+    }
+    check_health(CheckHealthRequest) -> CheckHealthResponse;
+    explain(ExplainRequest) -> ExplainResponse;
+    list_partitions(ListPartitionsRequest) -> ListPartitionsResponse;
+    move_partition(MovePartitionRequest) -> MovePartitionResponse;
+    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
+    drain_broker(DrainBrokerRequest) -> DrainBrokerResponse;
+    undrain_broker(UndrainBrokerRequest) -> UndrainBrokerResponse;
+    remove_broker(RemoveBrokerRequest) -> RemoveBrokerResponse;
+    rebalance(RebalanceRequest) -> RebalanceResponse;
+    raise_level(RaiseLevelRequest) -> RaiseLevelResponse;
+}
+
+service! {
+    AdminService {
+        async fn describe_topic(
+            &self,
+            request: Request<v1::DescribeTopicRequest>,
+        ) -> Result<Response<v1::DescribeTopicResponse>, Status> {
+            let topic = (self.on_describe.lock().expect("no panic while it is held"))(&request)?;
+            Ok(Response::new(v1::DescribeTopicResponse { topic: Some(topic) }))
+        }
+
+        async fn describe_configs(
+            &self,
+            _: Request<v1::DescribeConfigsRequest>,
+        ) -> Result<Response<v1::DescribeConfigsResponse>, Status> {
+            let bytes = self.message_bytes_max.ok_or_else(|| Status::unimplemented("not in this test"))?;
+            let (key, value) = ("max.message.bytes".to_owned(), bytes.to_string());
+            let configs = vec![v1::Config { key, value, ..Default::default() }];
+            Ok(Response::new(v1::DescribeConfigsResponse { configs }))
+        }
+
+        async fn list_topics(
+            &self,
+            request: Request<v1::ListTopicsRequest>,
+        ) -> Result<Response<v1::ListTopicsResponse>, Status> {
+            let token = request.into_inner().page_token;
+            let names = self.listed_topics.iter().map(|&name| name.to_owned());
+            let mut names = names.skip_while(|name| *name < token);
+            let name = names.next().ok_or_else(|| Status::unimplemented("not in this test"))?;
+            let topics = vec![v1::Topic { name, ..Default::default() }];
+            let next_page_token = names.next().unwrap_or_default();
+            Ok(Response::new(v1::ListTopicsResponse { topics, next_page_token }))
+        }
+    }
     create_topic(CreateTopicRequest) -> CreateTopicResponse;
     add_partitions(AddPartitionsRequest) -> AddPartitionsResponse;
     delete_topic(DeleteTopicRequest) -> DeleteTopicResponse;

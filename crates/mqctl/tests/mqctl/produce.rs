@@ -129,8 +129,9 @@ async fn people_are_shown_ten_failures_and_scripts_all() {
     let (peer, mut calls) = Peer::with_produce_calls();
     let mqctl = Mqctl::against(Peer { message_bytes_max: Some(1_000), ..peer }).await;
     // While the first record has no answer, the failures after it are not noticed, and sending goes on.
-    let too_large: Vec<String> = (0..11).map(|more| "x".repeat(2_000 + more)).collect();
-    let produce = mqctl.start(&format!("produce t -o json first {} last", too_large.join(" ")));
+    let too_large: String = (0..11).map(|more| format!("0:{}\n", "x".repeat(2_000 + more))).collect();
+    let mut produce = mqctl.start(r"produce t -o json -f %p:%v\n");
+    produce.write(format!("0:first\n{too_large}1:last\n")).await;
     let mut call = in_time(calls.recv()).await.expect("it connects");
     let mut received = 0;
     while received < 2 {

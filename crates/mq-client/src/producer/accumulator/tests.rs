@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 use super::*;
+use crate::{Options, connection::Connection, producer::in_flight::Route};
 
 const LINGER: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_nanos(1);
@@ -20,8 +21,12 @@ struct Batches {
     buffer: Arc<Semaphore>,
 }
 
+fn route() -> Route {
+    Route { broker: Connection::new("b:1", &Options::default()).unwrap(), leader_id: 1 }
+}
+
 impl Batches {
-    /// A closed batch for each of these partitions, with sequences from 1.
+    /// A closed batch for each of these partitions, with sequences from 1. The route of partition 0 is confirmed.
     fn closed(partitions: &[i32]) -> Batches {
         let waiting = Accumulator::new(2, 1_000, LINGER);
         let mut batches = Batches {
@@ -30,6 +35,9 @@ impl Batches {
             window_bytes: usize::MAX,
             buffer: Arc::new(Semaphore::new(100)),
         };
+        let first = PendingBatch::new(0, Records::Gathered(BatchBuilder::new()), None);
+        batches.in_flight.insert(Instant::now(), first, route());
+        batches.answer(0);
         for &partition in partitions {
             batches.add_closed(partition);
         }
@@ -58,25 +66,24 @@ impl Batches {
         let mut sent = Vec::new();
         for batch in self.waiting.take_ready(now, &self.in_flight, self.window_bytes, usize::MAX) {
             sent.push(batch.sequence);
-            self.in_flight.insert(now, batch);
+            self.in_flight.insert(now, batch, route());
         }
         sent
     }
 
     fn answer(&mut self, sequence: i64) -> PendingBatch {
-        self.in_flight.take(sequence, Instant::now()).expect("it is in flight").1
+        self.in_flight.take(sequence, true)
     }
 
     fn refuse(&mut self, sequence: i64, not_before: Instant) {
-        let mut batch = self.answer(sequence);
+        let mut batch = self.in_flight.take(sequence, false);
         batch.not_before = Some(not_before);
-        batch.last = Some(ClientError::Refused(Box::default()));
         self.waiting.put_back(batch);
     }
 }
 
-#[test]
-fn a_batch_lingers_from_its_first_record_on() {
+#[tokio::test]
+async fn a_batch_lingers_from_its_first_record_on() {
     let mut batches = Batches::closed(&[]);
     let since = batches.add(0);
     batches.add(0);
@@ -85,8 +92,8 @@ fn a_batch_lingers_from_its_first_record_on() {
     assert_eq!(batches.send(since + LINGER), [1]);
 }
 
-#[test]
-fn the_window_takes_the_batches_that_fit_but_at_least_one_and_each_response_makes_room() {
+#[tokio::test]
+async fn the_window_takes_the_batches_that_fit_but_at_least_one_and_each_response_makes_room() {
     let cases: [(usize, &[i64], i64); 3] =
         [(1, &[1], 2), (2 * BATCH_BYTES - 1, &[1], 2), (3 * BATCH_BYTES, &[1, 2, 3], 4)];
     for (window_bytes, first, next) in cases {
@@ -101,8 +108,8 @@ fn the_window_takes_the_batches_that_fit_but_at_least_one_and_each_response_make
     }
 }
 
-#[test]
-fn each_refused_batch_is_ready_when_its_own_pause_ends() {
+#[tokio::test]
+async fn each_refused_batch_is_ready_when_its_own_pause_ends() {
     let mut batches = Batches::closed(&[0, 1]);
     let now = Instant::now();
     let (soon, late) = (now + Duration::from_secs(1), now + Duration::from_secs(2));
@@ -116,25 +123,25 @@ fn each_refused_batch_is_ready_when_its_own_pause_ends() {
     assert_eq!(batches.send(late), [1]);
 }
 
-#[test]
-fn a_retry_is_the_only_batch_of_its_partition_in_flight() {
+#[tokio::test]
+async fn a_partition_has_one_batch_in_flight_until_its_route_is_confirmed() {
     let mut batches = Batches::closed(&[0, 0]);
     let now = Instant::now();
     assert_eq!(batches.send(now), [1, 2]);
     batches.refuse(1, now);
     assert_eq!(batches.send(now), NOTHING, "2 may still be appended");
-    batches.answer(2); // refused for good
+    batches.in_flight.take(2, false); // refused for good
     assert_eq!(batches.send(now), [1]);
-    for partition in [0, 1, 0] {
+    for partition in [0, 1, 0, 1] {
         batches.add_closed(partition);
     }
-    assert_eq!(batches.send(now), [4], "1 may be refused again");
+    assert_eq!(batches.send(now), [4], "1 and 4 may be refused");
     batches.answer(1);
     assert_eq!(batches.send(now), [3, 5]);
 }
 
-#[test]
-fn only_batches_from_before_the_limit_expire() {
+#[tokio::test]
+async fn only_batches_from_before_the_limit_expire() {
     let mut batches = Batches::closed(&[]);
     let since = batches.add_closed(0);
     assert_eq!([since, since + TICK].map(|limit| batches.waiting.take_expired(limit).len()), [0, 1]);

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use tokio::{
     net::TcpListener,
-    sync::{Semaphore, watch},
+    sync::{Semaphore, mpsc, watch},
 };
 
 use super::*;
@@ -15,11 +15,11 @@ use crate::{
     producer::{accumulator::Accumulator, delivery::Outcome},
 };
 
-/// A sender that puts each record into a batch of its own.
+/// A sender that puts each record into a batch of its own. Broker 1 leads, and has appended a first batch.
 async fn sender() -> Sender {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client =
-        Client::connect([listener.local_addr().unwrap().to_string()], Options::default()).await.unwrap();
+    let options = Options { silence_timeout: Duration::from_millis(10), ..Options::default() };
+    let client = Client::connect([listener.local_addr().unwrap().to_string()], options).await.unwrap();
     let shared = Arc::new(Shared {
         accumulator: Mutex::new(Accumulator::new(1, 1, Duration::ZERO)),
         wake: Arc::default(),
@@ -28,7 +28,17 @@ async fn sender() -> Sender {
     });
     let metadata = TopicMetadata { partition_count: 1, message_bytes_max: None };
     let topic = TopicWatch::begin(client.clone(), &Topic::default(), metadata, Arc::default());
-    Sender::new(client, Topic::default(), ProducerOptions::default(), shared, topic)
+    let mut sender = Sender::new(client, Topic::default(), ProducerOptions::default(), shared, topic);
+    set_leader(&sender, "1");
+    add(&sender, 1);
+    sender.fill_window(Instant::now());
+    sender.in_flight.take(1, true);
+    sender
+}
+
+fn set_leader(sender: &Sender, id: &str) {
+    let metadata = ["leader_id", "leader_epoch"].map(|key| (key.to_owned(), id.to_owned())).into();
+    sender.topic.note_error(0, &v1::ItemError { metadata, ..Default::default() }.into());
 }
 
 /// Adds batches, and returns their outcomes.
@@ -43,7 +53,7 @@ fn add(sender: &Sender, count: usize) -> Vec<watch::Receiver<Outcome>> {
 /// Gives the sender a new stream, and returns the queue from which the connection would take the requests.
 fn new_stream(sender: &mut Sender) -> mpsc::Receiver<EncodedRequest> {
     let (requests, queue) = mpsc::channel(IN_FLIGHT_REQUESTS_MAX);
-    sender.stream = StreamState::Opening { requests, opened: Box::pin(std::future::pending()) };
+    sender.streams[0].requests = requests;
     queue
 }
 
@@ -53,18 +63,17 @@ fn drain(queue: &mut mpsc::Receiver<EncodedRequest>) -> usize {
 }
 
 #[tokio::test]
-async fn a_batch_without_a_response_times_out_five_seconds_after_its_request() {
-    let mut sender = sender().await;
-    let outcomes = add(&sender, 2);
-    let now = Instant::now();
-    sender.fill_window(now);
-    sender.give_up_expired(now + Duration::from_secs(35));
-    assert!(outcomes.iter().all(|outcome| outcome.borrow().is_none()));
-    sender.give_up_expired(now + Duration::from_secs(36));
-    sender.on_response(ProduceStreamResponse { correlation_id: 1, ..Default::default() }); // too late to count
-    for outcome in outcomes {
-        let error = outcome.borrow().clone().expect("it was given up").unwrap_err();
-        assert!(matches!(error, ClientError::TimedOut { waited, .. } if waited.as_secs() == 36), "{error}");
+async fn a_stream_without_responses_is_given_up_after_the_request_timeout_or_when_its_leader_is_replaced() {
+    for (leader_id, kept_ms, given_up_ms) in [("1", 35_000, 35_001), ("2", 9, 10)] {
+        let mut sender = sender().await;
+        add(&sender, 2);
+        let now = Instant::now();
+        sender.fill_window(now);
+        set_leader(&sender, leader_id);
+        for (after_ms, expected) in [(kept_ms, (1, 2)), (given_up_ms, (0, 0))] {
+            sender.give_up_stalled(now + Duration::from_millis(after_ms));
+            assert_eq!((sender.streams.len(), sender.in_flight.len()), expected, "after {after_ms} ms");
+        }
     }
 }
 
@@ -79,18 +88,16 @@ async fn at_most_4096_requests_are_in_flight() {
     }
 }
 
-#[tokio::test]
-async fn new_batches_wait_while_requests_that_timed_out_fill_the_queue() {
-    let mut sender = sender().await;
-    let mut queue = new_stream(&mut sender);
-    add(&sender, 4_095);
-    sender.fill_window(Instant::now());
-    let later = Instant::now() + Duration::from_secs(36);
-    sender.give_up_expired(later);
-    add(&sender, 3);
-    for queued in [4_096, 2] {
-        sender.fill_window(later);
-        assert_eq!(drain(&mut queue), queued);
+#[test]
+fn pauses_grow_with_the_outage_and_ignore_a_brokers_guess_about_elections() {
+    for (reason, expected) in
+        [(v1::ErrorReason::NoLeader, [5, 40, 500]), (v1::ErrorReason::Overloaded, [100, 100, 500])]
+    {
+        let error = v1::ItemError { reason: reason.into(), retry_after_ms: 100, ..Default::default() }.into();
+        assert_eq!(
+            [0, 320, 60_000].map(|ms| retry_pause(&error, Duration::from_millis(ms)).as_millis()),
+            expected
+        );
     }
 }
 
@@ -102,7 +109,7 @@ async fn a_batch_that_finds_the_stream_broken_is_sent_on_the_next_one_after_a_pa
     let now = Instant::now();
     sender.fill_window(now);
     let mut queue = new_stream(&mut sender);
-    for (after_ms, sent) in [(49, 0), (50, 1)] {
+    for (after_ms, sent) in [(4, 0), (5, 1)] {
         sender.fill_window(now + Duration::from_millis(after_ms));
         assert_eq!(drain(&mut queue), sent, "after {after_ms} ms");
     }
@@ -133,6 +140,7 @@ async fn the_sender_wakes_up_for_timeouts_only_while_it_has_batches() {
 #[tokio::test]
 async fn a_lingering_batch_that_never_finds_room_fails_after_the_delivery_timeout() {
     let mut sender = sender().await;
+    let _queue = new_stream(&mut sender);
     add(&sender, 4_096);
     sender.fill_window(Instant::now());
     sender.shared.accumulator().set_topic(1, 1_000); // so that the next batch stays open

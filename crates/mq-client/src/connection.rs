@@ -1,0 +1,160 @@
+//! A connection to one endpoint, which makes the clients for its services.
+
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use mq_proto::v1::{
+    admin_service_client::AdminServiceClient, cluster_service_client::ClusterServiceClient,
+    consumer_service_client::ConsumerServiceClient, producer_service_client::ProducerServiceClient,
+};
+use tonic::{
+    Request, Status,
+    body::Body,
+    metadata::{Ascii, MetadataValue},
+    service::{Interceptor, interceptor::InterceptedService},
+    transport::{Channel, Endpoint},
+};
+use tower::Service;
+
+use crate::{
+    error::{Attempt, ClientError, root_cause},
+    options::Options,
+};
+
+/// A connection to one endpoint. It is opened by the first call, and again by the next call after it has broken. Clones
+/// share it, and connections to the same endpoint are equal.
+#[derive(Clone, Debug)]
+pub(crate) struct Connection(Arc<Shared>);
+
+#[derive(Clone, Debug)]
+struct Shared {
+    /// `host:port`.
+    name: String,
+    endpoint: Endpoint,
+    channel: Channel,
+    client_id: ClientId,
+    response_bytes_max: usize,
+    request_timeout: Duration,
+}
+
+impl PartialEq for Connection {
+    fn eq(&self, other: &Connection) -> bool {
+        self.endpoint() == other.endpoint()
+    }
+}
+
+/// Sets the metadata `mq-client-id` on every call.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientId(MetadataValue<Ascii>);
+
+impl Interceptor for ClientId {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        request.metadata_mut().insert("mq-client-id", self.0.clone());
+        Ok(request)
+    }
+}
+
+/// A channel that sets `mq-client-id`.
+type Intercepted = InterceptedService<Channel, ClientId>;
+
+impl Connection {
+    pub(crate) fn new(given: &str, options: &Options) -> Result<Connection, ClientError> {
+        let client_id = MetadataValue::try_from(options.client_id.as_str())
+            .map_err(|_| ClientError::BadClientId { client_id: options.client_id.clone() })?;
+        let bad = || ClientError::BadEndpoint { endpoint: given.to_owned() };
+        let name = given.strip_prefix("http://").unwrap_or(given).trim_end_matches('/');
+        let port = name
+            .rsplit_once(':')
+            .filter(|(host, _)| !host.is_empty() && !host.contains('/'))
+            .map(|(_, port)| port);
+        if port.is_none_or(|port| port.parse::<u16>().is_err()) {
+            return Err(bad());
+        }
+        let endpoint = Endpoint::from_shared(format!("http://{name}"))
+            .map_err(|_| bad())?
+            .user_agent(concat!("mq-client/", env!("CARGO_PKG_VERSION")))
+            .map_err(|_| bad())?
+            .connect_timeout(options.connect_timeout)
+            .tcp_nodelay(true)
+            .http2_adaptive_window(false)
+            .max_frame_size(options.frame_bytes_max)
+            .initial_stream_window_size(options.stream_window_bytes)
+            .initial_connection_window_size(options.connection_window_bytes)
+            .http2_keep_alive_interval(options.keep_alive_interval)
+            .keep_alive_timeout(options.keep_alive_interval / 2);
+        Ok(Connection(Arc::new(Shared {
+            name: name.to_owned(),
+            channel: endpoint.connect_lazy(),
+            endpoint,
+            client_id: ClientId(client_id),
+            response_bytes_max: options.response_bytes_max,
+            request_timeout: options.request_timeout,
+        })))
+    }
+
+    /// `host:port`.
+    pub(crate) fn endpoint(&self) -> &str {
+        &self.0.name
+    }
+
+    /// Opens another connection to the same endpoint. Bulk gets a connection of its own, because all streams of a
+    /// connection share one lock, and bulk would delay other calls.
+    pub(crate) async fn connect_again(&self) -> Result<Connection, Attempt> {
+        match self.0.endpoint.connect().await {
+            Ok(channel) => Ok(Connection(Arc::new(Shared { channel, ..Shared::clone(&self.0) }))),
+            Err(error) => Err(Attempt { endpoint: self.0.name.clone(), cause: root_cause(&error) }),
+        }
+    }
+
+    /// The error for a call on this connection that has failed.
+    pub(crate) fn error(&self, status: &Status) -> ClientError {
+        ClientError::from_status(&self.0.name, status, self.0.request_timeout)
+    }
+
+    fn channel(&self) -> Intercepted {
+        InterceptedService::new(self.0.channel.clone(), self.0.client_id.clone())
+    }
+
+    pub(crate) fn admin(&self) -> AdminServiceClient<Intercepted> {
+        AdminServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
+    }
+
+    pub(crate) fn cluster(&self) -> ClusterServiceClient<Intercepted> {
+        ClusterServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
+    }
+
+    /// A client for one streaming call, which sends `body` instead of the call's requests.
+    pub(crate) fn producer_sending(&self, body: Body) -> ProducerServiceClient<WithBody<Intercepted>> {
+        let service = WithBody { service: self.channel(), body: Some(body) };
+        ProducerServiceClient::new(service).max_decoding_message_size(self.0.response_bytes_max)
+    }
+
+    pub(crate) fn consumer(&self) -> ConsumerServiceClient<Intercepted> {
+        ConsumerServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
+    }
+}
+
+/// Makes one call, and replaces the body of its request.
+#[derive(Debug)]
+pub(crate) struct WithBody<S> {
+    service: S,
+    body: Option<Body>,
+}
+
+impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for WithBody<S> {
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = S::Future;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.service.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> S::Future {
+        let body = self.body.take().expect("only one call is made");
+        self.service.call(request.map(|_| body))
+    }
+}
