@@ -7,6 +7,8 @@ const FILES: [&str; 1] = ["mq/peer/v1/peer.proto"];
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     println!("cargo::rerun-if-changed={}", root.join("mq/peer").display());
-    prost_build::Config::new().btree_map(["."]).compile_fds(protox::compile(FILES, [&root])?)?;
+    let mut config = prost_build::Config::new();
+    config.btree_map(["."]).boxed(".mq.peer.v1.Raft.snapshot");
+    config.compile_fds(protox::compile(FILES, [&root])?)?;
     Ok(())
 }

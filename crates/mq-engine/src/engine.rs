@@ -270,10 +270,9 @@ impl Engine {
                     replica.mark_damaged();
                 }
             }
-            Input::Unreachable { broker } => {
-                for (quorum, replica) in &mut self.replicas {
+            Input::Unreachable { quorum, broker } => {
+                if let Some(replica) = self.touch(quorum) {
                     replica.unreachable(broker);
-                    self.touched.insert(*quorum);
                 }
             }
             Input::Peer(PeerMessage::Raft(message)) => {

@@ -60,8 +60,10 @@ pub enum Input {
         /// The replica. Ignored if it has been replaced since.
         replica: ReplicaId,
     },
-    /// Messages to another broker were lost, or dropped because too many were waiting.
+    /// Appends of a quorum to another broker may have been lost, or were dropped because too many were waiting.
     Unreachable {
+        /// The quorum.
+        quorum: QuorumId,
         /// The broker.
         broker: BrokerId,
     },

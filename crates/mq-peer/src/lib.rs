@@ -1,1 +1,30 @@
-//! What brokers send to each other, as pure code that both shells use.
+//! What brokers send to each other, as pure code: no sockets, clocks or threads. `mq-broker` adds those, and the
+//! simulator sends its messages through the same code.
+//!
+//! Reading order: `proto/mq/peer/v1`, [`Frame`] (bytes and checksums), [`Packet`] (the engines' messages), [`Outbox`]
+//! (what waits for a peer), [`Hello`] and [`Admission`] (who may connect), [`Roster`] (what a broker remembers of its
+//! peers), [`Founding`] (how a cluster begins).
+
+mod admission;
+mod clock_skew;
+mod founding;
+mod frame;
+mod hello;
+mod outbox;
+mod packet;
+mod roster;
+
+/// The code that is generated from `proto/mq/peer/v1`.
+#[allow(missing_docs, clippy::all, reason = "generated")]
+pub mod wire {
+    include!(concat!(env!("OUT_DIR"), "/mq.peer.v1.rs"));
+}
+
+pub use admission::{Admission, Refusal};
+pub use clock_skew::clock_skew_ms;
+pub use founding::Founding;
+pub use frame::{DecodeError, FRAME_BYTES_MAX, Frame, HANDSHAKE_BYTES_MAX, HEADER_BYTES, Header};
+pub use hello::{BROKERS_MAX, Hello};
+pub use outbox::{Lane, Outbox, OutboxLimits, size_bytes};
+pub use packet::Packet;
+pub use roster::Roster;

@@ -8,6 +8,7 @@ use crate::context::{Outgoing, SimContext};
 use crate::disk::BrokerDisk;
 use crate::event_queue::{BrokerIndex, CallId, Event, Incarnation};
 use crate::fetch::ReplyTo;
+use crate::peers::Peers;
 use crate::random::Random;
 use crate::run_config::RunConfig;
 use crate::shard::Shard;
@@ -16,7 +17,7 @@ use crate::time::Clock;
 use crate::turn::EffectFault;
 use mq_engine::api::{Acks, Outcome, Produce, Reply, Request};
 use mq_engine::controller::{BrokerInfo, Image};
-use mq_engine::{ClockNote, Engine, Input, PartitionView, PeerMessage, RequestId, controller};
+use mq_engine::{ClockNote, Engine, Input, PartitionView, RequestId, controller};
 use mq_log::{MemDisk, OpenError, PersistError, Reader, Scrubber};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, DirectoryId, QuorumId, ShardId, Term};
@@ -68,6 +69,7 @@ pub(crate) struct Broker {
 /// A running process.
 pub(crate) struct Process {
     pub(crate) shards: Vec<Shard>,
+    pub(crate) peers: Peers,
     pub(crate) views: BTreeMap<QuorumId, PartitionView>,
     pub(crate) readers: BTreeMap<QuorumId, Reader<MemDisk>>,
     pub(crate) image: Arc<Image>,
@@ -131,7 +133,9 @@ impl Broker {
         }
         self.clock.begin_process(context.now_us());
         let seed = self.random.draw();
+        let controller = opened[0].recovered.iter().find(|found| found.quorum == QuorumId::CONTROLLER);
         let mut process = Process {
+            peers: Peers::new(self, self.config.brokers, seed, controller.map(|found| found.replica)),
             shards: Vec::new(),
             views: BTreeMap::new(),
             readers: BTreeMap::new(),
@@ -301,17 +305,9 @@ impl Broker {
         self.schedule_turn(shard, context);
     }
 
-    /// Delivers a peer message to the shard that holds the quorum.
-    pub(crate) fn peer(&mut self, message: PeerMessage, context: &mut SimContext) {
-        let shard = message.quorum().shard(self.shards);
-        self.deliver(usize::from(shard.0), Input::Peer(message), context);
-    }
-
-    /// Tells all engines that messages to another broker were lost.
-    pub(crate) fn unreachable(&mut self, to: BrokerIndex, context: &mut SimContext) {
-        for shard in 0..usize::from(self.shards) {
-            self.deliver(shard, Input::Unreachable { broker: broker_id(to) }, context);
-        }
+    /// Queues an input for the shard that holds the quorum.
+    pub(crate) fn deliver_to_quorum(&mut self, quorum: QuorumId, input: Input, context: &mut SimContext) {
+        self.deliver(usize::from(quorum.shard(self.shards).0), input, context);
     }
 
     /// A tick, about every 100 ms.

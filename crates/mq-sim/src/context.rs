@@ -7,13 +7,12 @@ use crate::history::History;
 use crate::run_stats::RunStats;
 use crate::transcript::Transcript;
 use mq_engine::{PeerMessage, Recipient};
-use std::sync::Arc;
 
 /// A message that leaves a broker.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     /// To another broker, or to the engine of another shard.
-    PeerMessage(Recipient, Arc<PeerMessage>),
+    PeerMessage(Recipient, PeerMessage),
     /// To a client.
     ClientResponse(CallId, Box<ClientResponse>),
 }

@@ -4,11 +4,11 @@
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::fault_kind::FaultKind;
 use crate::faults::FaultId;
-use mq_engine::{LogReadId, PeerMessage};
+use crate::peers::SentFrame;
+use mq_engine::LogReadId;
 use mq_types::{Index, QuorumId, ReplicaId};
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
-use std::sync::Arc;
 
 /// The index of a broker, from 0. Its `BrokerId` is one higher.
 pub(crate) type BrokerIndex = usize;
@@ -37,8 +37,8 @@ pub(crate) enum Event {
     PeerLogRead { broker: BrokerIndex, incarnation: Incarnation, shard: usize, log_read: Box<LogRead> },
     /// A broker deletes the files that wait to be deleted.
     DeleteFiles { broker: BrokerIndex, incarnation: Incarnation },
-    /// A peer message arrives. It was sent while process `incarnation` was running.
-    PeerMessage { broker: BrokerIndex, incarnation: Incarnation, message: Arc<PeerMessage> },
+    /// A frame of a peer arrives. It was sent while process `incarnation` was running.
+    PeerFrame { broker: BrokerIndex, incarnation: Incarnation, frame: Box<SentFrame> },
     /// A broker learns that messages to another broker were lost.
     Unreachable { broker: BrokerIndex, incarnation: Incarnation, to: BrokerIndex },
     /// A client's request arrives at a broker.

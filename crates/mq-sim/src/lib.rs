@@ -28,6 +28,7 @@ pub mod markers;
 pub mod mutants;
 mod network;
 mod payload;
+mod peers;
 mod progress;
 mod random;
 mod redundancy;

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 44] = [
+pub const ALL: [&str; 46] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a client's request met a broker that was down",
@@ -24,6 +24,7 @@ pub const ALL: [&str; 44] = [
     "a flipped bit was found by a read",
     "a flipped bit was found by a scrub",
     "a flipped bit was found by recovery",
+    "a frame was damaged on its way",
     "a leader stepped down",
     "a log read for a peer was refused",
     "a message arrived at a later process than the one it was sent to",
@@ -44,6 +45,7 @@ pub const ALL: [&str; 44] = [
     "a topic was created while faults were on",
     "a write waited for room on a full disk",
     "all brokers were down",
+    "an outbox was full",
     "the ballast was released on a full disk",
     "the controller's image was stored",
     "the log start moved",

@@ -78,6 +78,15 @@ impl Network {
         self.send(from, to, now_us)
     }
 
+    /// Flips a bit of a frame, as often as frames are lost without a fault. Returns whether it has.
+    pub(crate) fn damage(&mut self, bytes: &mut [u8]) -> bool {
+        let is_damaged = self.random.per_million(self.options.loss_ppm);
+        if is_damaged {
+            bytes[self.random.below(bytes.len() as u64) as usize] ^= 1 << self.random.below(8);
+        }
+        is_damaged
+    }
+
     /// Whether the sender notices now that messages are lost, as it would notice a broken connection.
     pub(crate) fn reports_loss(&mut self, from: usize, to: usize, is_down: bool, now_us: u64) -> bool {
         let link = &mut self.links[from * self.nodes + to];

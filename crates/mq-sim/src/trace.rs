@@ -58,7 +58,7 @@ pub(crate) fn effect_text(broker: BrokerIndex, effect: &Effect) -> String {
 }
 
 /// A message as text.
-fn message_text(message: &PeerMessage) -> String {
+pub(crate) fn message_text(message: &PeerMessage) -> String {
     let PeerMessage::Raft(message) = message else { return format!("{message:?}") };
     let Message { quorum, from, to, kind, term, index, log_term, commit, entries, reject, .. } = message;
     let (from, to) = (from.broker(), to.broker());
@@ -111,11 +111,9 @@ pub(crate) fn event_numbers(event: &Event) -> [u64; 4] {
         Event::RoundDone { broker, shard, .. } => [4, *broker as u64, *shard as u64, 0],
         Event::PeerLogRead { broker, log_read, .. } => [5, *broker as u64, log_read.from.0, log_read.until.0],
         Event::DeleteFiles { broker, .. } => [6, *broker as u64, 0, 0],
-        Event::PeerMessage { broker, message, .. } => match &**message {
-            PeerMessage::Raft(message) => [7, *broker as u64, message.index.0, message.from.0],
-            PeerMessage::Command(_) => [8, *broker as u64, 0, 0],
-            PeerMessage::Joined { replica, .. } => [19, *broker as u64, replica.0, 0],
-        },
+        Event::PeerFrame { broker, frame, .. } => {
+            [7, *broker as u64, frame.from as u64, frame.bytes.len() as u64]
+        }
         Event::ClientRequest { broker, call, .. } => [9, *broker as u64, call.0, 0],
         Event::ClientLogRead { broker, .. } => [10, *broker as u64, 0, 0],
         Event::ClientResponse { call, .. } => [11, call.0, 0, 0],
@@ -132,9 +130,7 @@ pub(crate) fn event_numbers(event: &Event) -> [u64; 4] {
 /// An event as text.
 pub(crate) fn event_text(event: &Event) -> String {
     match event {
-        Event::PeerMessage { broker, message, .. } => {
-            format!("b{} gets {}", broker + 1, message_text(message))
-        }
+        Event::PeerFrame { broker, frame, .. } => format!("b{} frame from b{}", broker + 1, frame.from + 1),
         Event::Turn { broker, shard, .. } => format!("b{} turn of shard {shard}", broker + 1),
         Event::ResumeTurn { broker, shard, .. } => {
             format!("b{} goes on with the turn of shard {shard}", broker + 1)

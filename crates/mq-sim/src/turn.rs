@@ -111,7 +111,7 @@ impl Broker {
                     crate::engine_events::mark_sent(message, &process.views);
                     context.history.sent(context.queue.now_us(), message);
                 }
-                context.outgoing.push(Outgoing::PeerMessage(to, Arc::new(message)));
+                context.outgoing.push(Outgoing::PeerMessage(to, message));
             }
             Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                 let log_read = Box::new(LogRead { quorum, replica, read, from, until, size_bytes_max });

@@ -16,9 +16,8 @@ use crate::run_stats::RunStats;
 use crate::sometimes;
 use crate::trace;
 use crate::transcript::{Transcript, TranscriptDetail};
-use mq_engine::{PeerMessage, Recipient};
+use mq_engine::Recipient;
 use mq_log::MemDisk;
-use mq_types::message::MessageKind;
 use std::sync::Arc;
 
 /// The world of one run.
@@ -121,14 +120,11 @@ impl World {
             }
             Event::Unreachable { broker, incarnation, to } => {
                 if incarnation == self.brokers[broker].incarnation {
-                    self.brokers[broker].unreachable(to, &mut self.context);
+                    self.connection_lost(broker, to);
                 }
             }
-            Event::PeerMessage { broker, incarnation, message } => {
-                if incarnation != self.brokers[broker].incarnation {
-                    sometimes!("a message arrived at a later process than the one it was sent to");
-                }
-                self.brokers[broker].peer(Arc::unwrap_or_clone(message), &mut self.context);
+            Event::PeerFrame { broker, incarnation, frame } => {
+                return self.receive(broker, incarnation, &frame);
             }
             event => return self.in_broker(event),
         }
@@ -220,10 +216,10 @@ impl World {
         for outgoing in std::mem::take(&mut self.context.outgoing) {
             match outgoing {
                 Outgoing::PeerMessage(Recipient::Broker(to), message) => {
-                    self.send(from, broker_index(to), &message);
+                    self.post(from, broker_index(to), message);
                 }
                 Outgoing::PeerMessage(Recipient::ControllerLeader, message) => {
-                    (0..self.brokers.len()).for_each(|to| self.send(from, to, &message));
+                    (0..self.brokers.len()).for_each(|to| self.post(from, to, message.clone()));
                 }
                 Outgoing::ClientResponse(call, response) => {
                     let clients = self.network.clients();
@@ -233,33 +229,11 @@ impl World {
                 }
             }
         }
-    }
-
-    fn send(&mut self, from: BrokerIndex, broker: BrokerIndex, message: &Arc<PeerMessage>) {
-        let now_us = self.context.now_us();
-        let arrivals = match &**message {
-            PeerMessage::Raft(message) => {
-                self.report_loss(from, broker);
-                match message.kind {
-                    MessageKind::Snapshot => self.network.send_large(from, broker, now_us),
-                    _ => self.network.send(from, broker, now_us),
-                }
-            }
-            _ if broker == from => [Some(now_us), None],
-            _ => self.network.send(from, broker, now_us),
-        };
-        if arrivals[1].is_some() {
-            sometimes!("a message arrived twice");
-        }
-        let incarnation = self.brokers[broker].incarnation;
-        for arrival_us in arrivals.into_iter().flatten() {
-            let message = Arc::clone(message);
-            self.context.schedule_at(arrival_us, Event::PeerMessage { broker, incarnation, message });
-        }
+        self.flush(from);
     }
 
     /// Lets a broker notice, after a while, that its messages to another one are lost.
-    fn report_loss(&mut self, from: BrokerIndex, to: BrokerIndex) {
+    pub(crate) fn report_loss(&mut self, from: BrokerIndex, to: BrokerIndex) {
         let is_down = self.brokers[to].process.is_none();
         if self.network.reports_loss(from, to, is_down, self.context.now_us()) {
             let after_us = self.random.scaled(1_000..=2_000_000);

@@ -16,7 +16,7 @@ const TEST_FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
 
 /// Crates that must be deterministic: they have no clock, random numbers, threads or I/O.
-const PURE: [&str; 6] = ["mq-types", "mq-log", "mq-raft", "mq-checker", "mq-engine", "mq-writer"];
+const PURE: [&str; 7] = ["mq-types", "mq-log", "mq-raft", "mq-checker", "mq-engine", "mq-peer", "mq-writer"];
 /// The only file that calls the operating system. It may contain `unsafe` and use `std::fs`.
 const OS_FILE: &str = "crates/mq-log/src/disk/os.rs";
 

@@ -98,7 +98,7 @@ fn an_unreachable_broker_is_sent_one_append_at_a_time() {
     let leader = cluster.leader();
     let [unreachable, other] = [1, 2].map(|next| BrokerId((leader as u32 + next) % 3 + 1));
     let broker = &mut cluster.brokers[leader];
-    broker.shards[1].inputs.push(Input::Unreachable { broker: unreachable });
+    broker.shards[1].inputs.push(Input::Unreachable { quorum: QUORUM, broker: unreachable });
     for _ in 0..3 {
         broker.produce(QUORUM, 1, Acks::Majority);
         broker.settle();

@@ -1,0 +1,133 @@
+//! The rules of the handshake: which brokers may talk to each other. Both ends of a connection apply them.
+//!
+//! They guard against mistakes, not against attackers: nothing that a broker says about itself is proved yet.
+
+use crate::wire::{self, Consequence};
+use crate::{Hello, Roster};
+use mq_engine::controller::Image;
+use mq_types::{BrokerId, Level, Levels, QuorumId};
+
+/// Why a broker is not let in. Each message can stand in the log of either side.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the variants and their fields are")]
+pub enum Refusal {
+    #[error(
+        "broker {broker} belongs to the cluster {its}, not to {ours}; correct peer.seeds, or give the broker that is \
+         in the wrong cluster an empty data directory"
+    )]
+    OtherCluster { broker: BrokerId, its: String, ours: String },
+    #[error(
+        "broker {0} runs without seeds, and its cluster can grow only after it was restarted with the same peer.seeds \
+         as the others: without them it would found a second cluster if it lost its disk"
+    )]
+    NoSeeds(BrokerId),
+    #[error(
+        "the new broker {broker} has the seeds [{its}], not [{ours}]; give all brokers the same peer.seeds"
+    )]
+    OtherSeeds { broker: BrokerId, its: String, ours: String },
+    #[error("another process runs as broker {0}; give each broker an id and a data directory of its own")]
+    IdInUse(BrokerId),
+    #[error(
+        "broker {broker} supports {levels}, and the cluster has level {level}; run a version that supports it"
+    )]
+    Level { broker: BrokerId, levels: Levels, level: Level },
+    #[error(
+        "the data directory of broker {0} is an old copy, perhaps from a backup, and has forgotten votes and \
+         acknowledged records; start the broker with an empty directory, and it gets the records from the others"
+    )]
+    OldCopy(BrokerId),
+    #[error(
+        "broker {0} has joined with another data directory since it last used this one; start it with that one, or \
+         with an empty one"
+    )]
+    Replaced(BrokerId),
+    #[error("broker {0} was removed from the cluster; it can join again with an empty data directory")]
+    Removed(BrokerId),
+}
+
+impl Refusal {
+    /// What the refused broker is told.
+    pub fn encode(&self) -> wire::Refusal {
+        let consequence = match self {
+            Refusal::OldCopy(_) | Refusal::Replaced(_) | Refusal::Removed(_) => Consequence::Stop,
+            Refusal::Level { levels, level, .. } if levels.newest < *level => Consequence::Stop,
+            Refusal::IdInUse(_) => Consequence::DoNotStart,
+            // A broker may only seem too new, to one that has not heard yet that the level was raised.
+            Refusal::Level { .. } => Consequence::Retry,
+            Refusal::OtherCluster { .. } | Refusal::NoSeeds(_) | Refusal::OtherSeeds { .. } => {
+                Consequence::Retry
+            }
+        };
+        wire::Refusal { message: self.to_string(), consequence: consequence.into() }
+    }
+}
+
+/// What a broker knows when it decides about another one.
+#[derive(Clone, Copy, Debug)]
+pub struct Admission<'a> {
+    /// The broker that decides.
+    pub own: &'a Hello,
+    /// Its roster.
+    pub roster: &'a Roster,
+    /// Its metadata. No rule refuses a broker because this is out of date.
+    pub image: &'a Image,
+    /// The process that is connected under the other broker's id now.
+    pub connected_run: Option<u64>,
+}
+
+impl Admission<'_> {
+    /// Decides whether this broker talks to `other`.
+    ///
+    /// # Errors
+    /// Why it does not.
+    pub fn check(self, other: &Hello) -> Result<(), Refusal> {
+        let (own, broker) = (self.own, other.broker);
+        // A broker finds itself among its seeds. And a new broker is no judge of one that belongs to a cluster.
+        if other.run == own.run || (other.has_cluster() && !own.has_cluster()) {
+            return Ok(());
+        }
+        if other.has_cluster() { self.check_member(other) } else { self.check_seeds(other) }?;
+        if let Some(level) = own.cluster_level.filter(|level| !other.levels.contains(*level)) {
+            return Err(Refusal::Level { broker, levels: other.levels, level });
+        }
+        if broker == own.broker || self.connected_run.is_some_and(|run| run != other.run) {
+            return Err(Refusal::IdInUse(broker));
+        }
+        Ok(())
+    }
+
+    /// Only new brokers need the same seeds, so that a cluster's seeds can be changed broker by broker.
+    fn check_seeds(self, other: &Hello) -> Result<(), Refusal> {
+        let list = |hello: &Hello| Vec::from_iter(hello.seeds.iter().map(String::as_str)).join(", ");
+        if self.own.seeds.is_empty() {
+            return Err(Refusal::NoSeeds(self.own.broker));
+        }
+        if self.own.seeds != other.seeds {
+            return Err(Refusal::OtherSeeds { broker: other.broker, its: list(other), ours: list(self.own) });
+        }
+        Ok(())
+    }
+
+    fn check_member(self, other: &Hello) -> Result<(), Refusal> {
+        let (image, broker) = (self.image, other.broker);
+        if other.cluster_id != self.own.cluster_id {
+            let (its, ours) = (other.cluster_id.clone(), self.own.cluster_id.clone());
+            return Err(Refusal::OtherCluster { broker, its, ours });
+        }
+        if image.is_removed(other.directory) {
+            return Err(Refusal::Removed(broker));
+        }
+        // Another directory alone proves nothing: the image may be older than the broker's new disk.
+        if image.brokers.get(&broker).is_some_and(|info| info.directory != other.directory)
+            && other
+                .controller_replica
+                .is_some_and(|replica| image.was_removed(QuorumId::CONTROLLER, replica))
+        {
+            return Err(Refusal::Replaced(broker));
+        }
+        if self.roster.is_old_copy(other) {
+            return Err(Refusal::OldCopy(broker));
+        }
+        Ok(())
+    }
+}

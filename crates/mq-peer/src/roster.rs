@@ -1,0 +1,65 @@
+//! The roster: what a broker remembers about its peers from one start to the next, and the age of its own directory.
+//!
+//! A data directory that was copied, or restored from a backup, has forgotten votes and acknowledged records, so it
+//! could elect a second leader. Nothing in the directory shows that, but its *age* does: a counter that a broker raises
+//! when a peer has first let it in, and then every minute. The broker syncs a new age before it tells its peers, and
+//! they remember the highest. So only a copy can start with a lower one. Starting does not raise the age by itself, or
+//! a refused copy would get in by being started often enough.
+
+use crate::{DecodeError, Frame, Hello, wire};
+use bytes::Bytes;
+use mq_types::{BrokerId, Level};
+use std::collections::BTreeMap;
+
+/// The content of the file `roster`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Roster {
+    /// The age of this data directory.
+    pub age: u64,
+    /// The cluster's level. A version that does not support it must not open the logs.
+    pub cluster_level: Option<Level>,
+    peers: BTreeMap<u32, wire::KnownPeer>,
+}
+
+impl Roster {
+    /// Notes that a peer, which was let in, has announced this age.
+    pub fn note(&mut self, peer: &Hello, age: u64) {
+        let known = self.peers.entry(peer.broker.0).or_default();
+        if known.directory != peer.directory.0 || known.age < age {
+            (known.directory, known.age, known.run) = (peer.directory.0.to_vec(), age, peer.run);
+        }
+        known.endpoint.clone_from(&peer.endpoint);
+    }
+
+    /// Forgets a broker that has left the cluster.
+    pub fn forget(&mut self, broker: BrokerId) {
+        self.peers.remove(&broker.0);
+    }
+
+    /// Whether another process has announced a higher age of this peer's directory than the peer started with.
+    pub fn is_old_copy(&self, peer: &Hello) -> bool {
+        self.peers.get(&peer.broker.0).is_some_and(|known| {
+            known.directory == peer.directory.0 && known.run != peer.run && known.age > peer.age_at_start
+        })
+    }
+
+    /// Where each peer was last reached.
+    pub fn endpoints(&self) -> impl Iterator<Item = (BrokerId, &str)> {
+        self.peers.iter().map(|(broker, known)| (BrokerId(*broker), known.endpoint.as_str()))
+    }
+
+    /// The bytes of the file.
+    pub fn encode(&self) -> Vec<u8> {
+        let cluster_level = self.cluster_level.map_or(0, |level| level.0);
+        Frame::new(wire::Roster { age: self.age, cluster_level, peers: self.peers.clone() }).encode().concat()
+    }
+
+    /// Reads the bytes of the file.
+    ///
+    /// # Errors
+    /// They are damaged.
+    pub fn decode(bytes: &Bytes) -> Result<Roster, DecodeError> {
+        let wire::Roster { age, cluster_level, peers } = Frame::decode_whole(bytes)?.head;
+        Ok(Roster { age, cluster_level: (cluster_level > 0).then_some(Level(cluster_level)), peers })
+    }
+}

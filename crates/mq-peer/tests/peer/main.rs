@@ -1,0 +1,5 @@
+//! The protocol between brokers, by its bytes and its decisions.
+
+mod admission;
+mod frames;
+mod outbox;
