@@ -11,6 +11,7 @@ use crate::health::{self, Finding};
 use crate::inbox::{ClientRequest, Inbox, Permits};
 use crate::metrics::Metrics;
 use crate::options::Limits;
+use crate::peers::{PeerStatus, Peers};
 use crate::routing::Images;
 use crate::shutdown::Threads;
 use crate::unsent_records::UnsentRecords;
@@ -135,6 +136,7 @@ pub(crate) struct Inner {
     /// The segment size of topics that have no `segment.bytes` of their own, in bytes.
     pub(crate) segment_bytes_default: u64,
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) views: Arc<Views>,
     pub(crate) images: Arc<Images>,
     pub(crate) metrics: Arc<Metrics>,
@@ -146,6 +148,8 @@ pub(crate) struct Inner {
     pub(crate) fetch_reads: Arc<Semaphore>,
     /// Decompressed records that a response had no room for.
     pub(crate) unsent_records: UnsentRecords,
+    /// Cancelled when the replicas have caught up after the start.
+    pub(crate) caught_up: CancellationToken,
     /// Cancelled when the broker stops: new requests are refused, and waiting readers return.
     pub(crate) stopping: CancellationToken,
     /// Cancelled when all shards have ended: background tasks end.
@@ -159,12 +163,34 @@ impl Broker {
         &self.inner.metrics
     }
 
-    /// Whether this broker is ready: from the end of [`Broker::start`] until [`Broker::stop`] begins.
+    /// Whether this broker is ready: from when its replicas have caught up after the start until it stops. It
+    /// answers calls from the end of [`Broker::start`] on.
     ///
     /// Everything that reports readiness follows this rule. Problems do not count, or one broken partition would keep
     /// clients from all others; [`Broker::health`] lists them.
     pub fn is_ready(&self) -> bool {
-        !self.inner.stopping.is_cancelled()
+        self.inner.is_ready()
+    }
+
+    /// Completes when this broker's replicas have caught up after the start.
+    pub fn caught_up(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.inner.caught_up.clone().cancelled_owned()
+    }
+
+    /// Whether this broker refuses new calls, because it stops.
+    pub fn is_stopping(&self) -> bool {
+        self.inner.stopping.is_cancelled()
+    }
+
+    /// Completes, with the reason, when another broker says that this one must not take part in the cluster. This one
+    /// has no connections to others from then on, and should be stopped.
+    pub async fn expelled(&self) -> String {
+        self.inner.peers.expelled().await
+    }
+
+    /// The state of the connections to the other brokers, by ascending id.
+    pub fn peers(&self) -> Vec<PeerStatus> {
+        self.inner.peers.statuses()
     }
 
     /// Completes when this broker is no longer ready.
@@ -184,6 +210,10 @@ impl Broker {
 }
 
 impl Inner {
+    pub(crate) fn is_ready(&self) -> bool {
+        self.caught_up.is_cancelled() && !self.stopping.is_cancelled()
+    }
+
     /// Fails while the broker is stopping.
     pub(crate) fn check_running(&self) -> Result<(), Error> {
         match self.stopping.is_cancelled() {

@@ -6,15 +6,16 @@
 //! broker.meta, little endian
 //!  0 magic "mqbroker"      8 version u16     10 cluster_created u8 (0, 1)    11 length of the cluster id u8
 //! 12 crc32 u32 of all other bytes            16 broker id u32                20 directory id, 16 bytes
-//! 36 cluster id, UTF-8
+//! 36 cluster id, UTF-8; empty: the broker belongs to no cluster yet
 //! ```
 //!
 //! `cluster_created` makes it safe to repeat a first start that was interrupted: the file is written with 0 before
 //! quorum 0 is created, and with 1 once quorum 0 is durable. So a directory that has lost its quorum 0 is never taken
-//! for a new one.
+//! for a new one. A broker that joins a cluster writes 1 at once.
 
 use crate::clock::{self, Clock};
-use mq_types::{BrokerId, DirectoryId};
+use mq_peer::Roster;
+use mq_types::{BrokerId, DirectoryId, Level, Levels};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -22,10 +23,11 @@ use std::path::{Path, PathBuf};
 const LOCK: &str = "lock";
 const META: &str = "broker.meta";
 const META_NEW: &str = "broker.meta.new";
+const ROSTER: &str = "roster";
 /// Directories with a broker's data. They must be empty or absent where `broker.meta` is missing.
 const DATA_DIRECTORIES: [&str; 2] = ["state", "quorums"];
 /// Other files and directories that a broker creates in its data directory.
-const OTHER_OWN_FILES: [&str; 4] = ["ballast", "deleting", "quarantine", clock::NAME];
+const OTHER_OWN_FILES: [&str; 5] = [ROSTER, "ballast", "deleting", "quarantine", clock::NAME];
 /// A directory that new file systems have at their root.
 const LOST_AND_FOUND: &str = "lost+found";
 /// Foreign files that an error message names.
@@ -103,7 +105,7 @@ pub enum DataDirError {
         /// The name of a directory with data.
         found: &'static str,
     },
-    /// `broker.meta` is damaged, or not written by mq.
+    /// `broker.meta` or `roster` is damaged, or not written by mq.
     #[error("{} is damaged ({problem}); put it back from a copy, or replace the broker", .path.display())]
     MetaDamaged {
         /// The file.
@@ -118,6 +120,17 @@ pub enum DataDirError {
         path: PathBuf,
         /// The version of its format.
         version: u16,
+    },
+    /// The cluster has a level that this version does not support.
+    #[error(
+        "{} belongs to a cluster with level {level}, and this mq supports {}: start a version that supports it",
+        .path.display(), Levels::SUPPORTED
+    )]
+    OtherLevel {
+        /// The data directory.
+        path: PathBuf,
+        /// The cluster's level.
+        level: Level,
     },
     /// The directory belongs to another broker.
     #[error(
@@ -166,7 +179,7 @@ impl DataDir {
             Ok(bytes) => decode(&path.join(META), &bytes)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 refuse_data_without_meta(path)?;
-                write_meta(path, fresh)?;
+                replace_file(path, META, &encode(fresh))?;
                 fresh.clone()
             }
             Err(error) => return Err(failed("read", &path.join(META))(error)),
@@ -182,6 +195,7 @@ impl DataDir {
         &self.path
     }
 
+    /// The content of `broker.meta` when the directory was opened.
     pub(crate) fn meta(&self) -> &Meta {
         &self.meta
     }
@@ -192,10 +206,29 @@ impl DataDir {
         Clock::open(&self.path, !self.meta.cluster_created, pause_ms).map_err(failed)
     }
 
-    /// Notes that quorum 0 is durable.
-    pub(crate) fn set_cluster_created(&self) -> Result<(), DataDirError> {
-        let meta = Meta { cluster_created: true, ..self.meta.clone() };
-        write_meta(&self.path, &meta)
+    /// Replaces `broker.meta`, durably.
+    pub(crate) fn write_meta(&self, meta: &Meta) -> Result<(), DataDirError> {
+        replace_file(&self.path, META, &encode(meta))
+    }
+
+    /// Reads the file `roster`, and checks that this version supports the cluster's level.
+    pub(crate) fn read_roster(&self) -> Result<Roster, DataDirError> {
+        let path = self.path.join(ROSTER);
+        let roster = match fs::read(&path) {
+            Ok(bytes) => Roster::decode(&bytes.into())
+                .map_err(|_| DataDirError::MetaDamaged { path, problem: "its checksum does not match" })?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Roster::default(),
+            Err(error) => return Err(failed("read", &path)(error)),
+        };
+        match roster.cluster_level.filter(|level| !Levels::SUPPORTED.contains(*level)) {
+            Some(level) => Err(DataDirError::OtherLevel { path: self.path.clone(), level }),
+            None => Ok(roster),
+        }
+    }
+
+    /// Replaces the file `roster`, durably.
+    pub(crate) fn write_roster(&self, roster: &Roster) -> Result<(), DataDirError> {
+        replace_file(&self.path, ROSTER, &roster.encode())
     }
 }
 
@@ -287,10 +320,10 @@ fn refuse_data_without_meta(path: &Path) -> Result<(), DataDirError> {
 
 /// Writes a new file, syncs it, renames it and syncs the directory. After a crash, either the old or the new file is
 /// there.
-fn write_meta(path: &Path, meta: &Meta) -> Result<(), DataDirError> {
-    let (new, file) = (path.join(META_NEW), path.join(META));
+fn replace_file(path: &Path, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
+    let (new, file) = (path.join(format!("{name}.new")), path.join(name));
     let mut written = File::create(&new).map_err(failed("create", &new))?;
-    written.write_all(&encode(meta)).map_err(failed("write", &new))?;
+    written.write_all(bytes).map_err(failed("write", &new))?;
     written.sync_all().map_err(failed("sync", &new))?;
     fs::rename(&new, &file).map_err(failed("rename", &new))?;
     let directory = File::open(path).map_err(failed("open", path))?;
@@ -299,7 +332,7 @@ fn write_meta(path: &Path, meta: &Meta) -> Result<(), DataDirError> {
 
 fn encode(meta: &Meta) -> Vec<u8> {
     let cluster_id = meta.cluster_id.as_bytes();
-    let length = u8::try_from(cluster_id.len()).expect("we draw cluster ids of 36 bytes");
+    let length = u8::try_from(cluster_id.len()).expect("a handshake refuses longer cluster ids");
     let mut bytes = Vec::with_capacity(HEAD_BYTES + cluster_id.len());
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&VERSION.to_le_bytes());

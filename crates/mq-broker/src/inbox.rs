@@ -3,15 +3,16 @@
 //! Pushing never blocks. Two shards that send each other images and commands can therefore never wait for one another.
 //! The inbox is bounded all the same. Each client request holds one of `requests_max` permits until the engine replies.
 //! A new tick or image replaces the previous one. Offered inputs are dropped when many inputs wait, and only the first
-//! few corrupt ranges of a log are reported. All other inputs are results of what the engine has asked for.
+//! few corrupt ranges of a log are reported. Messages of peers hold permits for their bytes.
+//! All other inputs are results of what the engine has asked for.
 
 use mq_engine::controller::Image;
-use mq_engine::{Input, api};
+use mq_engine::{Input, PeerMessage, api};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-/// `Inbox::offer` drops its input when this many inputs wait.
+/// `Inbox::offer` drops its input when this many offered ones wait.
 const OFFER_WAITING_INPUTS_MAX: usize = 4096;
 
 /// A client's request, and the channel for its outcome.
@@ -41,6 +42,10 @@ pub(crate) enum StopMode {
 pub(crate) struct InboxContents {
     pub(crate) inputs: Vec<Input>,
     pub(crate) requests: Vec<ClientRequest>,
+    /// The room that the messages of peers among the inputs take.
+    pub(crate) received: Vec<OwnedSemaphorePermit>,
+    /// To be dropped when the engine has handed over its leaderships.
+    pub(crate) hand_over: Option<oneshot::Sender<()>>,
     pub(crate) stop: Option<StopMode>,
 }
 
@@ -57,7 +62,11 @@ pub(crate) struct Inbox {
 struct State {
     inputs: Vec<Input>,
     requests: Vec<ClientRequest>,
-    tick: bool,
+    received: Vec<OwnedSemaphorePermit>,
+    hand_over: Option<oneshot::Sender<()>>,
+    offered_count: usize,
+    /// Ticks since the shard last took its inputs. It gets one for all of them.
+    ticks: u32,
     image: Option<Arc<Image>>,
     stop: Option<StopMode>,
     /// The shard's thread sleeps and must be notified.
@@ -90,15 +99,35 @@ impl Inbox {
     /// Adds an input that may be lost.
     pub(crate) fn offer(&self, input: Input) {
         self.update(|state| {
-            if state.inputs.len() < OFFER_WAITING_INPUTS_MAX {
+            if state.offered_count < OFFER_WAITING_INPUTS_MAX {
+                state.offered_count += 1;
                 state.inputs.push(input);
             }
         });
     }
 
-    /// Tells the engine that time has passed.
-    pub(crate) fn tick(&self) {
-        self.update(|state| state.tick = true);
+    /// Adds messages of a peer, with the room that they take.
+    pub(crate) fn push_received(&self, messages: Vec<PeerMessage>, room: OwnedSemaphorePermit) {
+        self.update(|state| {
+            state.inputs.extend(messages.into_iter().map(Input::Peer));
+            state.received.push(room);
+        });
+    }
+
+    /// Tells the engine that time has passed. Returns for how many ticks the shard has not taken its inputs.
+    pub(crate) fn tick(&self) -> u32 {
+        self.update(|state| state.ticks = state.ticks.saturating_add(1));
+        self.lock().ticks
+    }
+
+    /// Tells the engine to give its leaderships to other brokers. The channel closes when it has.
+    pub(crate) fn hand_over(&self) -> oneshot::Receiver<()> {
+        let (sender, done) = oneshot::channel();
+        self.update(|state| {
+            state.inputs.push(Input::HandOver);
+            state.hand_over = Some(sender);
+        });
+        done
     }
 
     /// Hands over a new image. An older one that the shard has not taken yet is dropped.
@@ -127,13 +156,15 @@ impl Inbox {
     }
 
     fn take_all(mut state: MutexGuard<'_, State>) -> InboxContents {
-        state.is_asleep = false;
+        (state.is_asleep, state.offered_count) = (false, 0);
         let mut taken = InboxContents {
             inputs: std::mem::take(&mut state.inputs),
             requests: std::mem::take(&mut state.requests),
+            received: std::mem::take(&mut state.received),
+            hand_over: state.hand_over.take(),
             stop: state.stop.take(),
         };
-        let (image, tick) = (state.image.take(), std::mem::take(&mut state.tick));
+        let (image, tick) = (state.image.take(), std::mem::take(&mut state.ticks) > 0);
         drop(state);
         taken.inputs.extend(image.map(Input::Image));
         taken.inputs.extend(tick.then_some(Input::Tick));
@@ -185,7 +216,7 @@ impl State {
     fn is_empty(&self) -> bool {
         self.inputs.is_empty()
             && self.requests.is_empty()
-            && !self.tick
+            && self.ticks == 0
             && self.image.is_none()
             && self.stop.is_none()
     }

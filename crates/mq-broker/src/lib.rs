@@ -6,19 +6,23 @@
 //! what the engine decides: the rules of the log, of replication and of topics are in `mq-engine`.
 
 mod broker;
+mod catch_up;
 mod clock;
 mod corrupt_ranges;
 mod data_dir;
 mod deletion;
 mod events;
 mod fetch;
+mod forward;
 mod health;
 mod inbox;
 mod metadata;
 mod metrics;
 mod open_files;
 mod options;
+mod peers;
 mod produce;
+mod readiness;
 mod routing;
 mod scrub;
 mod session;
@@ -41,6 +45,7 @@ pub use metrics::Metrics;
 pub use mq_engine::{PartitionView, api, controller};
 pub use mq_log::ScrubOptions;
 pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError};
+pub use peers::PeerStatus;
 pub use produce::QueuedBatch;
 pub use session::{BrokerSession, Principal, Session};
 pub use unsent_records::FetchedRecords;

@@ -24,6 +24,12 @@ pub struct Options {
     pub grpc_endpoint: String,
     /// The address (host:port) that other brokers are told to connect to.
     pub peer_endpoint: String,
+    /// The peer addresses (host:port) by which a new broker finds or founds its cluster; the same on all brokers. Empty:
+    /// a new broker founds a cluster of its own.
+    pub seeds: Vec<String>,
+    /// How fast followers catch up while producers write, in bytes per second on top of what these write. Default
+    /// 32 MiB.
+    pub catch_up_bytes_per_second: u64,
     /// The broker's rack, or empty.
     pub rack: String,
     /// The version of the program.
@@ -91,6 +97,8 @@ impl Options {
             shards: u16::try_from(cores.min(4)).expect("at most 4"),
             grpc_endpoint: String::new(),
             peer_endpoint: String::new(),
+            seeds: Vec::new(),
+            catch_up_bytes_per_second: 32 << 20,
             rack: String::new(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             controller: controller::Options::default(),
@@ -148,7 +156,7 @@ impl Limits {
     }
 }
 
-/// Called on the thread of the shard whose disk has failed. Should not return.
+/// Called when a disk has failed or hangs. Should not return.
 pub type FatalHook = Arc<dyn Fn(FatalError<'_>) + Send + Sync>;
 
 /// The disk has failed. It is unknown which writes are durable until the disk is read again, so the process must end.
@@ -158,7 +166,7 @@ pub struct FatalError<'error> {
     /// The shard that was writing.
     pub shard: ShardId,
     /// The failed write or sync.
-    pub error: &'error PersistError,
+    pub error: &'error dyn std::error::Error,
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the hook's signature")]
@@ -211,6 +219,9 @@ pub enum StartError {
     /// An engine refuses the state that recovery has found on the disk.
     #[error("the engine cannot continue from the state on the disk: {0}")]
     Engine(#[from] mq_engine::OpenError),
+    /// Another broker says that this one must not take part in the cluster.
+    #[error("{0}")]
+    Refused(String),
     /// The system refused to start a thread.
     #[error("could not start the thread {name}: {error}; raise the limit on threads")]
     Thread {

@@ -78,6 +78,11 @@ impl BrokerSession {
         &self.session
     }
 
+    /// See [`Broker::is_ready`].
+    pub fn is_ready(&self) -> bool {
+        self.inner.is_ready()
+    }
+
     /// The cluster metadata as this broker knows it now.
     pub fn image(&self) -> Arc<Image> {
         self.inner.images.current()

@@ -1,16 +1,18 @@
 //! The thread of a shard. It gives the engine all waiting inputs in one turn, and carries out the effects in order.
 
+use crate::catch_up::CatchUp;
 use crate::clock::{self, Clock};
 use crate::corrupt_ranges::CorruptRanges;
 use crate::events;
 use crate::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, StopMode};
 use crate::metrics::Metrics;
 use crate::options::{FatalError, FatalHook};
+use crate::peers::Peers;
 use crate::routing::Images;
 use crate::views::Views;
 use crate::writer::Writer;
 use mq_engine::api::{self, Reply};
-use mq_engine::{Effect, Engine, Input, LogReadId, Now, Recipient, RequestId};
+use mq_engine::{Effect, Engine, Input, LogReadId, Now, RequestId};
 use mq_log::{OsDisk, PersistError, ReadError, Reader};
 use mq_types::{Index, QuorumId, ReplicaId, ShardId};
 use std::collections::BTreeMap;
@@ -26,6 +28,8 @@ pub(crate) struct Shard {
     /// The inboxes of all shards, including this one.
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
     pub(crate) writer: Writer,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) catch_up: Arc<CatchUp>,
     /// Called when the disk has failed.
     pub(crate) fatal: FatalHook,
     pub(crate) views: Arc<Views>,
@@ -80,14 +84,23 @@ impl Shard {
         let mut stop: Option<StopMode> = None;
         // The first turn has no inputs. In it, the engine acts on what recovery has found.
         let mut contents = InboxContents::default();
+        let mut hand_over = None;
         loop {
+            if stop.is_some() && self.pending.requests.is_empty() {
+                // A follower would never be quiet while its leader sends more.
+                contents.inputs.retain(|input| !matches!(input, Input::Peer(_)));
+            }
             stop = contents.stop.or(stop);
+            hand_over = contents.hand_over.take().or(hand_over);
+            let received = std::mem::take(&mut contents.received);
             self.turn(contents);
+            hand_over.take_if(|_| self.engine.has_handed_over());
             if self.should_stop(stop) {
                 return Ok(());
             }
             let done = self.writer.round()?;
             self.pending.unwritten.clear();
+            drop(received);
             contents = if done.is_empty() { inbox.take() } else { inbox.take_now() };
             contents.inputs.splice(0..0, done);
         }
@@ -127,18 +140,13 @@ impl Shard {
     }
 
     fn carry_out(&mut self, effects: Vec<Effect>) {
+        let mut messages = Vec::new();
         for effect in effects {
             match effect {
                 // The write is only queued here. It is made after this turn, and the engine holds back whatever depends
                 // on it until it receives `Persisted`.
                 Effect::Persist { number, write } => self.writer.push(number, write),
-                // This broker has no network to other brokers yet, so it leads the controller itself.
-                Effect::Send { to: Recipient::ControllerLeader, message } => {
-                    let shard = message.quorum().shard(self.shards());
-                    self.inboxes[usize::from(shard.0)].offer(Input::Peer(message));
-                }
-                // There is no network to other brokers yet. The engine expects that messages can be lost.
-                Effect::Send { .. } => {}
+                Effect::Send { to, message } => messages.push((to, message)),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     self.spawn_read((quorum, replica), read, from..until, size_bytes_max);
                 }
@@ -157,6 +165,8 @@ impl Shard {
                 Effect::Event(event) => events::log(&event, &self.images.current()),
             }
         }
+        // Sent before this shard's round, so that the disks of all brokers sync at the same time.
+        self.peers.send(messages);
     }
 
     /// Reads log entries on the blocking pool: a read from the disk is slow, and the shard's other quorums must not
@@ -171,7 +181,7 @@ impl Shard {
         let reader = self.views.reader(quorum).filter(|reader| reader.replica() == replica);
         let inbox = Arc::clone(&self.inboxes[usize::from(self.shard.0)]);
         let corrupt_ranges = Arc::clone(&self.corrupt_ranges);
-        self.runtime.spawn_blocking(move || {
+        let work = move || {
             let read_entries = |reader: Reader<OsDisk>| {
                 let entries = reader.entries(range.start, range.end, size_bytes_max);
                 match &entries {
@@ -182,8 +192,16 @@ impl Shard {
                 entries.ok()
             };
             let entries = reader.and_then(read_entries);
+            let size_bytes = entries.iter().flatten().map(|entry| entry.body.len_bytes()).sum();
             inbox.push([Input::LogRead { quorum, replica, read, entries }]);
-        });
+            size_bytes
+        };
+        if quorum == QuorumId::CONTROLLER {
+            self.runtime.spawn_blocking(work); // a broker can do nothing until it has the metadata
+        } else {
+            let catch_up = Arc::clone(&self.catch_up);
+            self.runtime.spawn(async move { catch_up.pace(work).await });
+        }
     }
 
     fn reply(&mut self, id: RequestId, outcome: api::Outcome) {
@@ -191,6 +209,7 @@ impl Shard {
         let pending = pending.unwrap_or_else(|| panic!("request {} has two replies, or never came", id.0));
         if let Ok(Reply::Produced(produced)) = &outcome {
             self.metrics.count_produced(produced.record_count, pending.batch_bytes);
+            self.catch_up.count_produced(pending.batch_bytes);
             if produced.durability == api::Durability::None {
                 self.pending.unwritten.push(pending.permits);
             }
@@ -203,10 +222,6 @@ impl Shard {
         let monotonic_ms =
             u64::try_from(self.started_at.elapsed().as_millis()).expect("a process lives no 2^64 ms");
         Now { monotonic_ms, wall_ms: clock::wall_ms() }
-    }
-
-    fn shards(&self) -> u16 {
-        u16::try_from(self.inboxes.len()).expect("options allow no more shards")
     }
 }
 

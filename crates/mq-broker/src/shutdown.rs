@@ -1,4 +1,5 @@
-//! Stops a broker: refuses new requests, finishes those in flight, closes the logs and ends all threads.
+//! Stops a broker: hands over its leaderships, refuses new requests, finishes those in flight, closes the logs and ends
+//! all threads.
 
 use crate::broker::{Broker, Inner};
 use crate::inbox::StopMode;
@@ -7,6 +8,8 @@ use mq_log::PersistError;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+/// How long other brokers may take to become the leaders. The rest elect one when this broker has gone.
+const HAND_OVER_WAIT: Duration = Duration::from_secs(3);
 /// How long closing the logs may take after the requests in flight have ended.
 const CLOSE_WAIT: Duration = Duration::from_secs(5);
 
@@ -17,7 +20,8 @@ pub(crate) struct Threads {
 }
 
 impl Broker {
-    /// Stops the broker. New requests are refused, and waiting readers return. Requests in flight that take longer than
+    /// Stops the broker. It goes on serving until other brokers lead its partitions.
+    /// Then new requests are refused, and waiting readers return. Requests in flight that take longer than
     /// `within` fail with OUTCOME_UNKNOWN. Then the logs are closed, and all threads end. After `Ok` the data directory
     /// is free, and a second call does nothing.
     ///
@@ -26,9 +30,18 @@ impl Broker {
     pub async fn stop(&self, within: Duration) -> Result<(), StopError> {
         let inner = &self.inner;
         let mut threads = inner.threads.lock().await;
-        inner.stopping.cancel();
         let Some(running) = threads.take() else { return Ok(()) };
         let deadline = Instant::now() + within;
+        if inner.peers.statuses().iter().any(|peer| peer.is_connected) {
+            let handed_over = futures::future::join_all(inner.inboxes.iter().map(|inbox| inbox.hand_over()));
+            if tokio::time::timeout(HAND_OVER_WAIT.min(within / 2), handed_over).await.is_err() {
+                tracing::warn!(
+                    "stopping as the leader of some partitions: no other broker has taken them in time"
+                );
+            }
+        }
+        inner.stopping.cancel();
+        let _ = tokio::time::timeout(within / 4, inner.peers.store_roster(0)).await;
         inner.inboxes.iter().for_each(|inbox| inbox.stop(StopMode::Drain(deadline)));
         // Ticks continue until the shards have ended, because a shard checks its deadline only when it has a turn.
         let joined = tokio::task::spawn_blocking(move || running.join());
@@ -39,6 +52,7 @@ impl Broker {
             Err(_) => Err(StopError::StillBusy { waited_ms: wait.as_millis() }),
         };
         inner.ended.cancel();
+        inner.peers.end().await;
         inner.views.clear();
         result
     }

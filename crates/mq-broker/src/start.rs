@@ -1,13 +1,15 @@
-//! Starts a broker: locks the data directory, recovers the logs, starts an engine per shard, and creates a cluster if
-//! the directory is new.
+//! Starts a broker: locks the data directory, recovers the logs, finds or founds its cluster, and starts an engine per
+//! shard.
 
 use crate::broker::{Broker, Inner};
+use crate::catch_up::CatchUp;
 use crate::clock::Clock;
 use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::{DataDir, Meta};
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
 use crate::options::{Options, StartError};
+use crate::peers::{Identity, Peers};
 use crate::routing::Images;
 use crate::scrub::Scrub;
 use crate::shard::{PendingRequests, Shard};
@@ -16,25 +18,32 @@ use crate::space::Space;
 use crate::unsent_records::UnsentRecords;
 use crate::views::Views;
 use crate::writer::{Writer, WriterContext};
-use crate::{deletion, health, ticker};
-use mq_engine::controller::BrokerInfo;
+use crate::{deletion, health, readiness, ticker};
+use mq_engine::controller::{BrokerInfo, Image};
 use mq_engine::{ClockNote, Engine};
 use mq_log::{OpenError, OpenedShard, OsDisk};
-use mq_types::{DirectoryId, ShardId};
+use mq_peer::{Hello, Roster};
+use mq_types::{DirectoryId, Levels, QuorumId, ShardId};
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-/// How long the controller may take to publish its first image.
+/// How long a new cluster's controller may take to publish its first image.
 const FIRST_IMAGE_WAIT: Duration = Duration::from_secs(30);
+/// How often the log says what a start waits for.
+const SAY_AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// How long a new broker waits for the last seeds to join, so that the first topics get all their replicas at once.
+const ALL_SEEDS_WAIT: Duration = Duration::from_secs(2);
 
 /// The opened data directory, with everything that recovery has found in it.
 struct OpenedStorage {
     data_dir: Arc<DataDir>,
+    roster: Roster,
     disk: OsDisk,
     shards: Vec<OpenedShard<OsDisk>>,
     space: Space,
@@ -45,6 +54,7 @@ struct OpenedStorage {
 struct ShardContext {
     data_dir: Arc<DataDir>,
     space: Arc<Space>,
+    catch_up: Arc<CatchUp>,
     /// Notified when files may have been moved to `deleting/`.
     files_to_delete: Arc<Notify>,
     /// The zero point of the engines' monotonic time.
@@ -54,62 +64,109 @@ struct ShardContext {
 }
 
 impl Broker {
-    /// Locks the data directory, recovers its logs, starts, and waits until the partitions have leaders. A broker with a
-    /// new directory creates a cluster of its own. Must be called on a tokio runtime with several threads, which also
-    /// runs the broker's background tasks.
+    /// Starts a broker without a peer port, which no other broker can reach. See [`Broker::start_listening`].
     ///
     /// # Errors
     /// The broker does not run. The message says what to do.
     pub async fn start(options: Options) -> Result<Broker, StartError> {
-        options.check()?;
-        let on_disk = options.clone();
-        let opened = tokio::task::spawn_blocking(move || open_storage(&on_disk));
-        let opened = opened.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?;
-        let data_dir = Arc::clone(&opened.data_dir);
-        let cluster_created = data_dir.meta().cluster_created;
-        let broker = assemble(&options, opened)?;
-        let cluster_id = tokio::time::timeout(FIRST_IMAGE_WAIT, wait_for_cluster_id(&broker.inner.images));
-        match (cluster_id.await, cluster_created) {
-            (Ok(()), true) => {}
-            // The cluster's id is committed, so quorum 0 is durable, and must never be created again.
-            (Ok(()), false) => data_dir.set_cluster_created()?,
-            (Err(_), true) => {
-                tracing::warn!("waiting for the cluster's metadata: quorum 0 has no leader yet");
-                wait_for_cluster_id(&broker.inner.images).await;
-            }
-            (Err(_), false) => {
-                return Err(StartError::ClusterNotCreated { waited_s: FIRST_IMAGE_WAIT.as_secs() });
-            }
-        }
-        let image = broker.inner.images.current();
-        let topics = image.topics.values().filter(|topic| topic.deleted_at_ms.is_none());
-        broker.inner.wait_for_leaders(&topics.cloned().collect::<Vec<_>>()).await;
-        if let Some(finding) = health::check_open_files(&broker.inner) {
-            tracing::warn!("{}", finding.message);
-        }
-        let meta = data_dir.meta();
-        tracing::info!(broker = %meta.broker_id, cluster = meta.cluster_id, shards = options.shards, "started");
-        Ok(broker)
+        start(options, None).await
+    }
+
+    /// Locks the data directory, recovers its logs, starts, and waits until the partitions have leaders. A broker with a
+    /// new directory first founds or joins a cluster. Waits as long as it takes for the other brokers that are needed.
+    /// Must be called on a tokio runtime with several threads, which also runs the broker's background tasks.
+    ///
+    /// # Errors
+    /// The broker does not run. The message says what to do.
+    pub async fn start_listening(options: Options, peer_port: TcpListener) -> Result<Broker, StartError> {
+        start(options, Some(peer_port)).await
     }
 }
 
-/// Waits for an image with the cluster's id. The first image of a new cluster has none: the command that sets it is not
-/// committed yet.
-async fn wait_for_cluster_id(images: &Images) {
-    let mut image = images.current();
-    while image.cluster_id.is_empty() {
-        image = images.after(image.revision).await;
+async fn start(options: Options, peer_port: Option<TcpListener>) -> Result<Broker, StartError> {
+    options.check()?;
+    let on_disk = options.clone();
+    let opened = tokio::task::spawn_blocking(move || open_storage(&on_disk));
+    let opened = opened.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?;
+    let data_dir = Arc::clone(&opened.data_dir);
+    let broker = assemble(&options, opened, peer_port).await?;
+    let inner = &broker.inner;
+    tokio::select! {
+        waited = wait_for_cluster(inner, &data_dir, options.seeds.len()) => waited?,
+        why = broker.expelled() => return Err(StartError::Refused(why)),
     }
+    let image = inner.images.current();
+    let topics = image.topics.values().filter(|topic| topic.deleted_at_ms.is_none());
+    inner.wait_for_leaders(&topics.cloned().collect::<Vec<_>>()).await;
+    readiness::watch(inner);
+    if let Some(finding) = health::check_open_files(inner) {
+        tracing::warn!("{}", finding.message);
+    }
+    let meta = &inner.meta;
+    tracing::info!(broker = %meta.broker_id, cluster = meta.cluster_id, shards = options.shards, "started");
+    Ok(broker)
+}
+
+async fn wait_for_cluster(inner: &Inner, data_dir: &DataDir, seed_count: usize) -> Result<(), StartError> {
+    let what = "the cluster's metadata, which needs a majority of the brokers";
+    // The first image of a new cluster has no id: the command that sets it is not committed yet.
+    let has_id = wait_for_image(&inner.images, what, |image| !image.cluster_id.is_empty());
+    if inner.meta.cluster_created {
+        has_id.await;
+    } else {
+        let not_created = StartError::ClusterNotCreated { waited_s: FIRST_IMAGE_WAIT.as_secs() };
+        tokio::time::timeout(FIRST_IMAGE_WAIT, has_id).await.map_err(|_| not_created)?;
+        // The cluster's id is committed, so quorum 0 is durable, and must never be created again.
+        data_dir.write_meta(&Meta { cluster_created: true, ..inner.meta.clone() })?;
+        wait_for_image(&inner.images, "the other seeds to join", |image| {
+            image.brokers.len() > seed_count / 2
+        })
+        .await;
+    }
+    if !data_dir.meta().cluster_created {
+        let all = wait_for_image(&inner.images, "the last seeds", |image| image.brokers.len() >= seed_count);
+        let _ = tokio::time::timeout(ALL_SEEDS_WAIT, all).await;
+    }
+    Ok(())
+}
+
+async fn wait_for_image(images: &Images, what: &str, is_enough: impl Fn(&Image) -> bool) {
+    let mut image = images.current();
+    while !is_enough(&image) {
+        match tokio::time::timeout(SAY_AGAIN_AFTER, images.after(image.revision)).await {
+            Ok(newer) => image = newer,
+            Err(_) => tracing::warn!("waiting for {what}"),
+        }
+    }
+}
+
+fn identity(options: &Options, opened: &OpenedStorage) -> Identity {
+    let meta = opened.data_dir.meta();
+    let controller = opened.shards[0].recovered.iter().find(|found| found.quorum == QuorumId::CONTROLLER);
+    let hello = Hello {
+        cluster_id: meta.cluster_id.clone(),
+        broker: meta.broker_id,
+        directory: meta.directory_id,
+        run: rand::random(),
+        age_at_start: opened.roster.age,
+        controller_replica: controller.map(|found| found.replica),
+        levels: Levels::SUPPORTED,
+        endpoint: options.peer_endpoint.clone(),
+        seeds: options.seeds.iter().cloned().collect(),
+        ..Hello::default()
+    };
+    Identity::new(hello, opened.roster.clone(), &opened.data_dir)
 }
 
 fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
     let fresh = Meta {
-        cluster_id: uuid::Uuid::new_v4().to_string(),
+        cluster_id: String::new(),
         broker_id: options.broker_id,
         directory_id: DirectoryId(uuid::Uuid::new_v4().into_bytes()),
         cluster_created: false,
     };
     let data_dir = DataDir::open(&options.data_dir, &fresh)?;
+    let roster = data_dir.read_roster()?;
     let disk = OsDisk::with_open_files_max(data_dir.path(), options.limits.log_files_open_max);
     let log = mq_log::Options {
         segment_size_bytes_max: options.segment_size_bytes_max,
@@ -130,16 +187,25 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
     })?;
     assert_eq!(shards.len(), usize::from(options.shards), "a store for every shard");
     let clock = data_dir.open_clock(options.clock_pause_ms)?;
-    Ok(OpenedStorage { data_dir: Arc::new(data_dir), disk, shards, space, clock })
+    Ok(OpenedStorage { data_dir: Arc::new(data_dir), roster, disk, shards, space, clock })
 }
 
-fn assemble(options: &Options, opened: OpenedStorage) -> Result<Broker, StartError> {
-    let OpenedStorage { data_dir, disk, shards, space, clock } = opened;
+/// Puts a broker together. Its engines start only when it has a cluster, and no peer has objected.
+async fn assemble(
+    options: &Options,
+    opened: OpenedStorage,
+    peer_port: Option<TcpListener>,
+) -> Result<Broker, StartError> {
+    let identity = identity(options, &opened);
+    let OpenedStorage { data_dir, disk, shards, space, clock, .. } = opened;
     let limits = options.limits;
     let (views, images) = (Arc::new(Views::new()), Arc::new(Images::new()));
     let metrics = Metrics::new(Arc::clone(&views), Arc::clone(&images), limits.metrics_partitions_max);
     let inboxes = shards.iter().map(|_| Arc::new(Inbox::new(limits.shard_requests_max)));
     let inboxes: Arc<[_]> = inboxes.collect();
+    let ended = CancellationToken::new().drop_guard();
+    let peers = Peers::new(identity, Arc::clone(&inboxes), Arc::clone(&images), ended.token());
+    peer_port.into_iter().for_each(|port| peers.listen(port));
     let metrics = Arc::new(metrics);
     let corrupt_ranges = Arc::new(CorruptRanges {
         data_dir: data_dir.path().to_owned(),
@@ -149,13 +215,9 @@ fn assemble(options: &Options, opened: OpenedStorage) -> Result<Broker, StartErr
         metrics: Arc::clone(&metrics),
         by_quorum: Default::default(),
     });
-    let scrub = Scrub {
-        views: Arc::clone(&views),
-        corrupt_ranges: Arc::clone(&corrupt_ranges),
-        metrics: Arc::clone(&metrics),
-    };
     let mut broker = Inner {
-        meta: data_dir.meta().clone(),
+        meta: peers.find_cluster(&data_dir).await?,
+        peers,
         limits,
         segment_bytes_default: options.segment_size_bytes_max,
         inboxes,
@@ -169,13 +231,15 @@ fn assemble(options: &Options, opened: OpenedStorage) -> Result<Broker, StartErr
         )),
         fetch_reads: Arc::new(Semaphore::new(limits.fetch_reads_max)),
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
+        caught_up: CancellationToken::new(),
         stopping: CancellationToken::new(),
-        ended: CancellationToken::new(),
+        ended: ended.disarm(),
         threads: Mutex::new(None),
     };
     let context = ShardContext {
         data_dir,
         space: Arc::new(space),
+        catch_up: Arc::new(CatchUp::new(options.catch_up_bytes_per_second)),
         files_to_delete: Arc::new(Notify::new()),
         started_at: Instant::now(),
         clock: broker.clock.note(),
@@ -185,10 +249,23 @@ fn assemble(options: &Options, opened: OpenedStorage) -> Result<Broker, StartErr
         start_shard(options, &broker, &context, (shard, opened), &mut threads)?;
     }
     broker.threads = Mutex::new(Some(threads));
-    tokio::spawn(ticker::run(Arc::clone(&broker.inboxes), broker.ended.clone()));
     tokio::spawn(deletion::run(disk, context.files_to_delete, broker.ended.clone()));
+    let inner = Arc::new(broker);
+    start_tasks(options, &inner);
+    Ok(Broker { inner })
+}
+
+fn start_tasks(options: &Options, broker: &Arc<Inner>) {
+    // Nobody could take over from a single broker, so it waits for a hung disk.
+    let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
+    tokio::spawn(ticker::run(Arc::clone(&broker.inboxes), if_hung, broker.ended.clone()));
+    let scrub = Scrub {
+        views: Arc::clone(&broker.views),
+        corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
+        metrics: Arc::clone(&broker.metrics),
+    };
     tokio::spawn(Arc::new(scrub).run(options.scrub, broker.stopping.clone()));
-    Ok(Broker { inner: Arc::new(broker) })
+    broker.peers.start(broker);
 }
 
 /// Starts an engine on a thread of its own. If a later shard fails to start, dropping `broker` ends this thread.
@@ -203,7 +280,7 @@ fn start_shard(
         let reader = opened.store.reader(replica.quorum).expect("recovery found this replica");
         broker.views.set_reader(replica.quorum, reader);
     }
-    let engine = Engine::new(engine_options(options, context, shard), opened.recovered)?;
+    let engine = Engine::new(engine_options(options, broker, context, shard), opened.recovered)?;
     let writer_context = WriterContext {
         views: Arc::clone(&broker.views),
         metrics: Arc::clone(&broker.metrics),
@@ -215,6 +292,8 @@ fn start_shard(
         engine,
         inboxes: Arc::clone(&broker.inboxes),
         writer: Writer::new(shard, opened.store, writer_context),
+        peers: Arc::clone(&broker.peers),
+        catch_up: Arc::clone(&context.catch_up),
         fatal: Arc::clone(&options.fatal),
         views: Arc::clone(&broker.views),
         images: Arc::clone(&broker.images),
@@ -235,8 +314,13 @@ fn start_shard(
     Ok(())
 }
 
-fn engine_options(options: &Options, context: &ShardContext, shard: ShardId) -> mq_engine::Options {
-    let meta = context.data_dir.meta();
+fn engine_options(
+    options: &Options,
+    broker: &Inner,
+    context: &ShardContext,
+    shard: ShardId,
+) -> mq_engine::Options {
+    let meta = &broker.meta;
     mq_engine::Options {
         broker: meta.broker_id,
         directory: meta.directory_id,
@@ -249,10 +333,10 @@ fn engine_options(options: &Options, context: &ShardContext, shard: ShardId) -> 
             peer_endpoint: options.peer_endpoint.clone(),
             rack: options.rack.clone(),
             version: options.version.clone(),
-            levels: mq_types::Levels::SUPPORTED,
+            levels: Levels::SUPPORTED,
             disk_full: false,
         },
-        new_cluster_level: mq_types::Levels::SUPPORTED.newest,
+        new_cluster_level: broker.peers.identity.hello().cluster_level.unwrap_or_default(),
         new_cluster_id: (!meta.cluster_created).then(|| meta.cluster_id.clone()),
         controller: options.controller,
         retention_interval_ms: options.retention_interval_ms,

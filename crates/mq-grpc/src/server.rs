@@ -115,7 +115,9 @@ impl Server {
         let producer = ProducerServiceServer::new(producer).max_decoding_message_size(decode_bytes_max);
         let consumer = Consumer { options: options.clone(), stopping: stopping.clone() };
         let (reporter, health_service) = tonic_health::server::health_reporter();
-        report(&reporter, ServingStatus::Serving).await;
+        report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
+            .await;
+        let caught_up = (!broker.is_ready()).then(|| broker.caught_up());
         let routes = Routes::new(health_service)
             .add_service(reflection().build_v1().expect("our own descriptors are well formed"))
             .add_service(reflection().build_v1alpha().expect("our own descriptors are well formed"))
@@ -140,7 +142,17 @@ impl Server {
             .map_request(move |request: http::Request<tonic::body::Body>| meter(&request_budget, request))
             .service(routes);
         let stopped = async move {
-            stopped.await;
+            let becomes_ready = async {
+                if let Some(caught_up) = caught_up {
+                    caught_up.await;
+                    report(&reporter, ServingStatus::Serving).await;
+                }
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                () = stopped => {}
+                () = becomes_ready => {}
+            }
             stop_serving(reporter).await;
             stopping.cancel();
         };

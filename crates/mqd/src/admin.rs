@@ -118,8 +118,11 @@ async fn ready(State(admin): State<Arc<Admin>>) -> (StatusCode, String) {
     let Some(broker) = admin.broker.get() else {
         return unready("the broker is starting: its log says how far it is\n");
     };
-    if !broker.is_ready() {
+    if broker.is_stopping() {
         return unready("the broker is stopping\n");
+    }
+    if !broker.is_ready() {
+        return unready("the broker's replicas are catching up\n");
     }
     let findings = broker.health().into_iter();
     let findings = findings.map(|found| format!("{} {}: {}", found.code, found.subject, found.message));

@@ -48,9 +48,18 @@ pub(crate) struct Serve {
     /// The address of the gRPC API [default: 127.0.0.1:9650].
     #[arg(long, value_name = "ADDR")]
     grpc_listen: Option<String>,
-    /// The address for other brokers; reserved, not used yet [default: 127.0.0.1:9651].
+    /// The address for other brokers [default: 127.0.0.1:9651].
     #[arg(long, value_name = "ADDR")]
     peer_listen: Option<String>,
+    /// Where clients reach this broker [default: the address of --grpc-listen].
+    #[arg(long, value_name = "HOST:PORT")]
+    grpc_advertise: Option<String>,
+    /// Where other brokers reach this one [default: the address of --peer-listen].
+    #[arg(long, value_name = "HOST:PORT")]
+    peer_advertise: Option<String>,
+    /// The peer addresses of the cluster's first brokers; the same on all brokers [default: none, a single broker].
+    #[arg(long, value_name = "HOST:PORT,…")]
+    seeds: Option<String>,
     /// The address of /metrics, /livez, /readyz and /log-level [default: 127.0.0.1:9652].
     #[arg(long, value_name = "ADDR")]
     admin_listen: Option<String>,
@@ -67,11 +76,14 @@ pub(crate) struct Serve {
 
 impl Serve {
     /// Flags that set a configuration key: the flag, the key, and the value if given.
-    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 5] {
+    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 8] {
         [
             ("--data-dir", "broker.data_dir", self.data_dir.as_deref()),
             ("--grpc-listen", "grpc.listen", self.grpc_listen.as_deref()),
             ("--peer-listen", "peer.listen", self.peer_listen.as_deref()),
+            ("--grpc-advertise", "grpc.advertise", self.grpc_advertise.as_deref()),
+            ("--peer-advertise", "peer.advertise", self.peer_advertise.as_deref()),
+            ("--seeds", "peer.seeds", self.seeds.as_deref()),
             ("--admin-listen", "admin.listen", self.admin_listen.as_deref()),
             ("--broker-id", "broker.id", self.broker_id.as_deref()),
         ]

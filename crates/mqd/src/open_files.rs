@@ -8,6 +8,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const RESERVED_COUNT: u64 = 112;
 /// File descriptors reserved for each thread that serves connections, and for each shard.
 const RESERVED_PER_THREAD_COUNT: u64 = 4;
+/// File descriptors reserved in a cluster: six connections to each of 20 brokers, and handshakes.
+const RESERVED_FOR_PEERS_COUNT: u64 = 144;
 /// The fewest connections, and the fewest log files, with which a broker can work.
 const SHARE_MIN_COUNT: u64 = 16;
 /// The limit to ask for where the system sets none.
@@ -42,9 +44,10 @@ impl OpenFileLimits {
     pub(crate) fn raise_and_divide(
         connections_max_count: usize,
         threads: usize,
+        has_peers: bool,
     ) -> Result<OpenFileLimits, OpenFileLimitTooLow> {
         let limit_count = raise_limit();
-        let files = divide(limit_count, connections_max_count, threads)?;
+        let files = divide(limit_count, connections_max_count, threads, has_peers)?;
         if files.connections_max_count < connections_max_count {
             tracing::warn!(
                 "this process may have {limit_count} files open: that is enough for {} connections, and not for the \
@@ -72,8 +75,11 @@ fn divide(
     limit_count: u64,
     connections: usize,
     threads: usize,
+    has_peers: bool,
 ) -> Result<OpenFileLimits, OpenFileLimitTooLow> {
-    let reserved_count = RESERVED_COUNT + RESERVED_PER_THREAD_COUNT * threads as u64;
+    let reserved_count = RESERVED_COUNT
+        + RESERVED_PER_THREAD_COUNT * threads as u64
+        + RESERVED_FOR_PEERS_COUNT * u64::from(has_peers);
     let needed_count = reserved_count + 2 * SHARE_MIN_COUNT;
     let Some(rest) = limit_count.checked_sub(reserved_count).filter(|_| limit_count >= needed_count) else {
         return Err(OpenFileLimitTooLow { limit_count, needed_count });
@@ -97,9 +103,13 @@ mod tests {
         let files = |connections_max_count, logs_max_count| {
             Ok(OpenFileLimits { connections_max_count, logs_max_count })
         };
-        assert_eq!(divide(1 << 20, 1_000, 2), files(1_000, (1 << 20) - 120 - 1_000));
-        assert_eq!(divide(1_020, 1_000, 2), files(450, 450));
-        assert_eq!(divide(152, 1_000, 2), files(16, 16));
-        assert_eq!(divide(151, 1_000, 2), Err(OpenFileLimitTooLow { limit_count: 151, needed_count: 152 }));
+        assert_eq!(divide(1 << 20, 1_000, 2, false), files(1_000, (1 << 20) - 120 - 1_000));
+        assert_eq!(divide(1_020, 1_000, 2, false), files(450, 450));
+        assert_eq!(divide(1_020, 1_000, 2, true), files(378, 378));
+        assert_eq!(divide(152, 1_000, 2, false), files(16, 16));
+        assert_eq!(
+            divide(151, 1_000, 2, false),
+            Err(OpenFileLimitTooLow { limit_count: 151, needed_count: 152 })
+        );
     }
 }

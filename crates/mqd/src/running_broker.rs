@@ -42,14 +42,20 @@ impl RunningBroker {
     ) -> anyhow::Result<RunningBroker> {
         let grpc_options = grpc_options(config);
         let threads = grpc_options.threads_count + usize::from(shards(config));
-        let files = OpenFileLimits::raise_and_divide(grpc_options.connections_max_count, threads)?;
+        let files = OpenFileLimits::raise_and_divide(
+            grpc_options.connections_max_count,
+            threads,
+            !config.seeds.is_empty(),
+        )?;
         let grpc_options =
             mq_grpc::Options { connections_max_count: files.connections_max_count, ..grpc_options };
         // Bind the ports before recovery, which can take long: a port in use is the most frequent reason why a start
         // fails.
         let grpc_listener = bind("grpc.listen", config.grpc_listen).await?;
+        let peer_listener = bind("peer.listen", config.peer_listen).await?;
         let admin_listener = bind("admin.listen", config.admin_listen).await?;
         let grpc_address = grpc_listener.local_addr().context("the gRPC listener has no address")?;
+        let peer_address = peer_listener.local_addr().context("the peer listener has no address")?;
         let admin_address = admin_listener.local_addr().context("the admin listener has no address")?;
         // The admin port already answers during recovery: alive, but not ready.
         let admin_stop = CancellationToken::new();
@@ -58,7 +64,8 @@ impl RunningBroker {
         tokio::spawn(admin::serve(admin_listener, Arc::clone(&admin), admin_stop.clone()));
 
         let begun = Instant::now();
-        let broker = Broker::start(broker_options(config, grpc_address, files)).await?;
+        let options = broker_options(config, grpc_address, peer_address, files);
+        let broker = Broker::start_listening(options, peer_listener).await?;
         let start_duration = begun.elapsed();
         admin.started(broker.clone());
         let server = mq_grpc::Server::new(broker.clone(), grpc_options);
@@ -96,9 +103,18 @@ impl RunningBroker {
         self.start_duration
     }
 
-    /// Waits until the gRPC API ends without having been stopped, and returns the reason.
+    /// Completes when the broker's replicas have caught up, which makes it ready.
+    pub(crate) fn caught_up(&self) -> impl Future<Output = ()> + use<> {
+        self.broker.caught_up()
+    }
+
+    /// Waits until the cluster expels this broker, or the gRPC API ends without having been stopped. Returns the reason.
     pub(crate) async fn failed(&mut self) -> anyhow::Error {
-        match (&mut self.grpc).await {
+        let ended = tokio::select! {
+            why = self.broker.expelled() => return anyhow!(why),
+            ended = &mut self.grpc => ended,
+        };
+        match ended {
             Ok(()) => anyhow!("the gRPC front end ended by itself"),
             Err(error) => anyhow!(error).context("the gRPC front end was ended"),
         }
@@ -149,13 +165,23 @@ fn shards(config: &Config) -> u16 {
     }
 }
 
-fn broker_options(config: &Config, grpc_address: SocketAddr, files: OpenFileLimits) -> mq_broker::Options {
+fn broker_options(
+    config: &Config,
+    grpc_address: SocketAddr,
+    peer_address: SocketAddr,
+    files: OpenFileLimits,
+) -> mq_broker::Options {
     let defaults = mq_broker::Options::new(&config.data_dir, BrokerId(config.broker_id));
-    let advertised = Some(&config.grpc_advertise).filter(|endpoint| !endpoint.is_empty());
+    let advertised = |endpoint: &str, bound: SocketAddr| match endpoint {
+        "" => bound.to_string(),
+        _ => endpoint.to_owned(),
+    };
     mq_broker::Options {
         shards: shards(config),
-        grpc_endpoint: advertised.map_or_else(|| grpc_address.to_string(), Clone::clone),
-        peer_endpoint: config.peer_listen.to_string(),
+        grpc_endpoint: advertised(&config.grpc_advertise, grpc_address),
+        peer_endpoint: advertised(&config.peer_advertise, peer_address),
+        seeds: config.seeds.clone(),
+        catch_up_bytes_per_second: config.catch_up_bytes_per_second,
         rack: config.rack.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         controller: mq_broker::controller::Options {

@@ -46,13 +46,17 @@ async fn serve(LoadedConfig { config, ignored, .. }: &LoadedConfig) -> anyhow::R
             return Ok(());
         }
     };
-    announce(config, &running);
-    let failure = tokio::select! {
-        signal = signals.stop() => {
-            tracing::info!(signal, timeout = ?config.stop_timeout, "stopping: answering what is in flight");
-            None
+    let mut is_announced = false;
+    let failure = loop {
+        tokio::select! {
+            signal = signals.stop() => {
+                tracing::info!(signal, timeout = ?config.stop_timeout, "stopping: answering what is in flight");
+                break None;
+            }
+            () = running.caught_up(), if !is_announced => is_announced = true,
+            error = running.failed() => break Some(error),
         }
-        error = running.failed() => Some(error),
+        announce(config, &running);
     };
     signals.exit_at_next();
     let stopped = running.stop(config.stop_timeout).await;

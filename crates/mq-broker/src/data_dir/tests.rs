@@ -34,7 +34,7 @@ fn the_ids_and_the_note_that_the_cluster_was_created_survive_restarts() {
     drop(first);
     let second = DataDir::open(&path, &fresh(1, 2)).expect("it opens again");
     assert_eq!(*second.meta(), fresh(1, 1));
-    second.set_cluster_created().expect("it is writable");
+    second.write_meta(&Meta { cluster_created: true, ..fresh(1, 1) }).expect("it is writable");
     drop(second);
     let third = DataDir::open(&path, &fresh(1, 3)).expect("it opens again");
     assert_eq!(*third.meta(), Meta { cluster_created: true, ..fresh(1, 1) });

@@ -1,12 +1,14 @@
 //! A whole broker on a real disk, called as a front end calls it.
 
 mod clock;
+mod cluster;
 mod corruption;
 mod data_dir;
 mod health;
 mod limits;
 mod metrics;
 mod options;
+mod peers;
 mod produce;
 mod read;
 mod running;

@@ -76,7 +76,7 @@ fn raw(value: &DeValue<'_>) -> RawValue {
         DeValue::Boolean(on) => RawValue::Bool(*on),
         DeValue::Float(_) => RawValue::Other("a number with a fraction"),
         DeValue::Datetime(_) => RawValue::Other("a date"),
-        DeValue::Array(_) => RawValue::Other("a list"),
+        DeValue::Array(values) => RawValue::List(values.iter().map(|value| raw(value.get_ref())).collect()),
         DeValue::Table(_) => RawValue::Other("a section"),
     }
 }

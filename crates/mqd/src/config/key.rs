@@ -12,6 +12,10 @@ use std::time::Duration;
 
 /// The longest string value, in bytes.
 const TEXT_BYTES_MAX: usize = 4096;
+/// The longest `host:port`, in bytes.
+const ENDPOINT_BYTES_MAX: usize = 255;
+/// The longest list of endpoints.
+const ENDPOINTS_MAX: usize = 16;
 
 /// A value as it was written, not yet interpreted by its key.
 #[derive(Clone, Debug)]
@@ -24,6 +28,8 @@ pub(super) enum RawValue {
     Number(String),
     /// A TOML boolean.
     Bool(bool),
+    /// A TOML array.
+    List(Vec<RawValue>),
     /// A TOML type that no key accepts, by name.
     Other(&'static str),
 }
@@ -35,6 +41,7 @@ impl fmt::Display for RawValue {
             RawValue::Text(text) => write!(f, "the string {text:?}"),
             RawValue::Number(digits) => write!(f, "the number {digits}"),
             RawValue::Bool(on) => write!(f, "the boolean {on}"),
+            RawValue::List(_) => f.write_str("a list"),
             RawValue::Other(kind) => f.write_str(kind),
         }
     }
@@ -51,6 +58,8 @@ pub(super) enum Field {
     Text(fn(&mut Config) -> &mut String),
     /// `host:port`, or empty.
     Endpoint(fn(&mut Config) -> &mut String),
+    /// Different endpoints: a list, or a text with commas.
+    Endpoints(fn(&mut Config) -> &mut Vec<String>),
     Path(fn(&mut Config) -> &mut PathBuf),
     LogLevel(fn(&mut Config) -> &mut LogLevel),
     LogFormat(fn(&mut Config) -> &mut LogFormat),
@@ -81,6 +90,7 @@ impl Field {
                 let good = |text: &&str| text.is_empty() || is_endpoint(text);
                 fill(field(config), text(raw).filter(good).map(str::to_owned))
             }
+            Field::Endpoints(field) => fill(field(config), endpoints(raw)),
             Field::Path(field) => {
                 let good = |text: &&str| !text.is_empty() && !text.contains('\0');
                 fill(field(config), text(raw).filter(good).map(PathBuf::from))
@@ -110,6 +120,9 @@ impl Field {
                 format!("a string of at most {TEXT_BYTES_MAX} bytes without control characters")
             }
             Field::Endpoint(_) => "a host and a port, such as \"broker-1.example.org:9650\"".to_owned(),
+            Field::Endpoints(_) => format!(
+                "at most {ENDPOINTS_MAX} different addresses with ports, such as \"mq1:9651,mq2:9651,mq3:9651\""
+            ),
             Field::Path(_) => "the path of a directory, such as \"/var/lib/mq\"".to_owned(),
             Field::LogLevel(_) => LogLevel::EXPECTED.to_owned(),
             Field::LogFormat(_) => "\"text\" or \"json\"".to_owned(),
@@ -125,6 +138,7 @@ impl Field {
             Field::Number(field, _) => field(config).to_string(),
             Field::Bool(field) => field(config).to_string(),
             Field::Text(field) | Field::Endpoint(field) => quoted(field(config)),
+            Field::Endpoints(field) => toml::Value::from(field(config).clone()).to_string(),
             Field::Path(field) => quoted(&field(config).to_string_lossy()),
             Field::LogLevel(field) => quoted(field(config).as_str()),
             Field::LogFormat(field) => quoted(match field(config) {
@@ -146,14 +160,14 @@ fn fill<T>(field: &mut T, value: Option<T>) -> bool {
 fn text(raw: &RawValue) -> Option<&str> {
     match raw {
         RawValue::Untyped(text) | RawValue::Text(text) => Some(text),
-        RawValue::Number(_) | RawValue::Bool(_) | RawValue::Other(_) => None,
+        RawValue::Number(_) | RawValue::Bool(_) | RawValue::List(_) | RawValue::Other(_) => None,
     }
 }
 
 fn digits(raw: &RawValue) -> Option<&str> {
     match raw {
         RawValue::Untyped(digits) | RawValue::Number(digits) => Some(digits),
-        RawValue::Text(_) | RawValue::Bool(_) | RawValue::Other(_) => None,
+        RawValue::Text(_) | RawValue::Bool(_) | RawValue::List(_) | RawValue::Other(_) => None,
     }
 }
 
@@ -161,7 +175,7 @@ fn boolean(raw: &RawValue) -> Option<bool> {
     match raw {
         RawValue::Bool(on) => Some(*on),
         RawValue::Untyped(text) => text.parse().ok(),
-        RawValue::Text(_) | RawValue::Number(_) | RawValue::Other(_) => None,
+        RawValue::Text(_) | RawValue::Number(_) | RawValue::List(_) | RawValue::Other(_) => None,
     }
 }
 
@@ -171,7 +185,7 @@ fn size(raw: &RawValue) -> Option<u64> {
         RawValue::Untyped(text) | RawValue::Text(text) | RawValue::Number(text) => {
             text.parse().ok().map(|ByteSize(bytes)| bytes)
         }
-        RawValue::Bool(_) | RawValue::Other(_) => None,
+        RawValue::Bool(_) | RawValue::List(_) | RawValue::Other(_) => None,
     }
 }
 
@@ -181,6 +195,16 @@ fn format(text: &str) -> Option<LogFormat> {
         "json" => Some(LogFormat::Json),
         _ => None,
     }
+}
+
+fn endpoints(raw: &RawValue) -> Option<Vec<String>> {
+    let all: Vec<&str> = match raw {
+        RawValue::List(values) => values.iter().map(text).collect::<Option<_>>()?,
+        _ => text(raw)?.split_terminator(',').map(str::trim).collect(),
+    };
+    let is_good = |at: usize| is_endpoint(all[at]) && !all[..at].contains(&all[at]);
+    (all.len() <= ENDPOINTS_MAX && (0..all.len()).all(is_good))
+        .then(|| all.into_iter().map(str::to_owned).collect())
 }
 
 /// Whether this is `host:port`. The host may be a name or an address; names are not resolved.
@@ -194,7 +218,7 @@ fn is_endpoint(text: &str) -> bool {
                 && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
         }
     };
-    host_is_good && port.parse::<u16>().is_ok_and(|port| port > 0)
+    host_is_good && text.len() <= ENDPOINT_BYTES_MAX && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
 /// Prints a size exactly, in the largest unit that divides it.

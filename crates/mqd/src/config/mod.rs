@@ -41,6 +41,10 @@ pub(crate) struct Config {
     /// Empty: the address of `grpc_listen`.
     pub(crate) grpc_advertise: String,
     pub(crate) peer_listen: SocketAddr,
+    /// Empty: the address of `peer_listen`.
+    pub(crate) peer_advertise: String,
+    pub(crate) seeds: Vec<String>,
+    pub(crate) catch_up_bytes_per_second: u64,
     pub(crate) admin_listen: SocketAddr,
     pub(crate) request_bytes_max: u64,
     pub(crate) response_bytes_max: u64,
@@ -101,6 +105,9 @@ impl Default for Config {
             grpc_listen: loopback(9650),
             grpc_advertise: String::new(),
             peer_listen: loopback(9651),
+            peer_advertise: String::new(),
+            seeds: Vec::new(),
+            catch_up_bytes_per_second: 32 << 20,
             admin_listen: loopback(9652),
             request_bytes_max: 16 << 20,
             response_bytes_max: 3 << 20,
@@ -316,10 +323,20 @@ impl LoadedConfig {
                 }
             }
         }
-        let unreachable = config.grpc_listen.ip().is_unspecified() && config.grpc_advertise.is_empty();
-        if unreachable && config.allow_insecure_listeners {
-            let (at, address) = (self.source("grpc.listen"), config.grpc_listen);
-            problems.push(Problem::NothingToAdvertise { at, address });
+        let unadvertised = [
+            ("grpc", "clients", config.grpc_listen, config.grpc_advertise.is_empty()),
+            (
+                "peer",
+                "other brokers",
+                config.peer_listen,
+                config.peer_advertise.is_empty() && !config.seeds.is_empty(),
+            ),
+        ];
+        for (section, callers, address, is_missing) in unadvertised {
+            if is_missing && address.ip().is_unspecified() && config.allow_insecure_listeners {
+                let at = self.source(&format!("{section}.listen"));
+                problems.push(Problem::NothingToAdvertise { at, section, callers, address });
+            }
         }
         if config.preallocate_bytes > config.segment_bytes {
             let [configured, _] = self.configured_first(["log.preallocate_bytes", "log.segment_bytes"]);

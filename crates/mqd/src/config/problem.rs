@@ -103,10 +103,14 @@ pub(crate) enum Problem {
     },
     /// The broker would advertise an address such as 0.0.0.0, to which no client can connect.
     #[error(
-        "{at}: grpc.listen is {address}, which is no address that clients could connect to; set grpc.advertise \
-         to the host and port under which they reach this broker"
+        "{at}: {section}.listen is {address}, which is no address that {callers} could connect to; set \
+         {section}.advertise to the host and port under which they reach this broker"
     )]
     NothingToAdvertise {
+        /// The listener's section.
+        section: &'static str,
+        /// Who connects to the listener.
+        callers: &'static str,
         /// The source of the address.
         at: Source,
         /// The address.

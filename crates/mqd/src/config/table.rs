@@ -83,9 +83,26 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "peer.listen",
-        meaning: "The address for other brokers. Reserved: this version runs a single broker, and does not listen\n\
-                  here yet.",
+        meaning: "The address for other brokers. Whoever reaches it can read and change all data.",
         field: Field::Address(|config| &mut config.peer_listen),
+    },
+    Key {
+        name: "peer.advertise",
+        meaning: "The host:port at which other brokers reach this one. Empty: the address of peer.listen.",
+        field: Field::Endpoint(|config| &mut config.peer_advertise),
+    },
+    Key {
+        name: "peer.seeds",
+        meaning: "The peer addresses of the cluster's first brokers, usually three; the same list on all brokers.\n\
+                  They found the cluster once all of them run, and later brokers join through them. Empty: a\n\
+                  single broker.",
+        field: Field::Endpoints(|config| &mut config.seeds),
+    },
+    Key {
+        name: "peer.catch_up_bytes_per_second",
+        meaning: "How fast this broker sends old records to replicas that are new or behind, on top of what\n\
+                  producers write meanwhile. There is no limit while nobody produces.",
+        field: Field::Size(|config| &mut config.catch_up_bytes_per_second, MIB..=64 * GIB),
     },
     Key {
         name: "admin.listen",

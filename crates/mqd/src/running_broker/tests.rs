@@ -14,7 +14,9 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("broker.rack", "cellar"),
     ("broker.shards", "64"),
     ("grpc.advertise", "mq.example.org:9650"),
-    ("peer.listen", "127.0.0.1:1"),
+    ("peer.advertise", "mq.example.org:9651"),
+    ("peer.seeds", "a:1,b:1"),
+    ("peer.catch_up_bytes_per_second", "1MiB"),
     ("limits.request_bytes_max", "1MiB"),
     ("limits.response_bytes_max", "1MiB"),
     ("limits.produce_timeout_max", "1s"),
@@ -49,9 +51,10 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("scrub.interval", "1s"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 6] = [
+const USED_BY_MQD: [&str; 7] = [
     "broker.stop_timeout",
     "grpc.listen",
+    "peer.listen",
     "admin.listen",
     "telemetry.level",
     "telemetry.format",
@@ -69,6 +72,8 @@ fn handed_over(config: &Config) -> String {
         shards,
         grpc_endpoint,
         peer_endpoint,
+        seeds,
+        catch_up_bytes_per_second,
         rack,
         version,
         controller,
@@ -80,9 +85,9 @@ fn handed_over(config: &Config) -> String {
         scrub,
         limits,
         fatal: _,
-    } = broker_options(config, address, files);
-    let names = (data_dir, broker_id, shards, grpc_endpoint, peer_endpoint, rack, version);
-    let sizes = (segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
+    } = broker_options(config, address, address, files);
+    let names = (data_dir, broker_id, shards, grpc_endpoint, peer_endpoint, seeds, rack, version);
+    let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms);
     format!("{:?}", (names, sizes, controller, times, scrub, limits, grpc_options(config)))
 }

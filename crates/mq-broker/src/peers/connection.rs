@@ -1,0 +1,120 @@
+//! A TCP connection between two brokers, which carries frames.
+
+use bytes::{BufMut, Bytes};
+use mq_peer::{DecodeError, Frame, HEADER_BYTES, Header, wire};
+use socket2::{SockRef, TcpKeepalive};
+use std::io::{self, IoSlice};
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+
+/// How long a peer may take for a handshake or be silent on a control connection.
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// The kernel ends a connection whose data is not acknowledged for this long. Pings do not notice when only a bulk or a
+/// forward connection is cut, as by a firewall that has forgotten it.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(20);
+/// After how long the kernel probes an idle connection.
+const KEEPALIVE: Duration = Duration::from_secs(5);
+/// The most that is allocated for a frame on the word of its header. Beyond that the buffer grows with what arrives.
+const ALLOCATED_AHEAD_BYTES_MAX: usize = 4 << 20;
+
+/// Why a connection to a peer could not be made, or has ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the connection was closed")]
+    Closed,
+    #[error("no answer for {} s", SILENCE_MAX.as_secs())]
+    Silent,
+    #[error("what arrived is damaged or not from a broker: {0}")]
+    Decode(#[from] DecodeError),
+    #[error("the other side speaks gRPC or HTTP; clients use grpc.listen, and brokers peer.listen")]
+    Http,
+    /// This broker refuses the other one.
+    #[error(transparent)]
+    NotAdmitted(#[from] mq_peer::Refusal),
+    /// The other broker refuses this one.
+    #[error("{}", .0.message.escape_debug())]
+    Refused(wire::Refusal),
+    #[error("another broker than the expected one is there, with the id {0}")]
+    Unexpected(mq_types::BrokerId),
+}
+
+/// Both halves of a connection.
+pub(crate) struct Connection {
+    pub(crate) reader: FrameReader,
+    pub(crate) writer: FrameWriter,
+}
+
+/// The receiving half. If a read is cancelled, nothing more can be read.
+pub(crate) struct FrameReader(BufReader<OwnedReadHalf>);
+
+/// The sending half. If a write is cancelled, nothing more can be written. Dropping it tells the peer of the end.
+pub(crate) struct FrameWriter(OwnedWriteHalf);
+
+impl Connection {
+    pub(super) fn new(stream: TcpStream) -> io::Result<Connection> {
+        stream.set_nodelay(true)?;
+        let socket = SockRef::from(&stream);
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+        socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
+        let (reader, writer) = stream.into_split();
+        Ok(Connection { reader: FrameReader(BufReader::new(reader)), writer: FrameWriter(writer) })
+    }
+}
+
+impl FrameReader {
+    /// Reads the next frame, which may have `bytes_max` after its header.
+    pub(crate) async fn read<Head: prost::Message + Default>(
+        &mut self,
+        bytes_max: usize,
+    ) -> Result<Frame<Head>, PeerError> {
+        let mut header = [0; HEADER_BYTES];
+        self.0.read_exact(&mut header).await.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => PeerError::Closed,
+            _ => error.into(),
+        })?;
+        let header = Header::decode(&header, bytes_max)
+            .map_err(|error| if is_http(&header) { PeerError::Http } else { error.into() })?;
+        let mut body = Vec::with_capacity(header.body_bytes().min(ALLOCATED_AHEAD_BYTES_MAX));
+        while let missing_bytes @ 1.. = header.body_bytes() - body.len() {
+            if self.0.read_buf(&mut (&mut body).limit(missing_bytes)).await? == 0 {
+                return Err(PeerError::Closed);
+            }
+        }
+        Ok(Frame::decode(header, body.into())?)
+    }
+
+    /// Waits for the end of a connection on which the peer has nothing to send.
+    pub(crate) async fn closed(&mut self) -> PeerError {
+        self.0.fill_buf().await.map_or_else(PeerError::Io, |_| PeerError::Closed)
+    }
+}
+
+impl FrameWriter {
+    /// Sends the parts of one or more frames ([`Frame::encode`]).
+    pub(crate) async fn write(&mut self, parts: &[Bytes]) -> Result<(), PeerError> {
+        let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
+        let mut rest = &mut slices[..];
+        while !rest.is_empty() {
+            match self.0.write_vectored(rest).await? {
+                0 => return Err(PeerError::Closed),
+                written_bytes => IoSlice::advance_slices(&mut rest, written_bytes),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Fails if `work` takes longer than a peer may be silent.
+pub(super) async fn in_time<T>(work: impl Future<Output = Result<T, PeerError>>) -> Result<T, PeerError> {
+    tokio::time::timeout(SILENCE_MAX, work).await.unwrap_or(Err(PeerError::Silent))
+}
+
+/// Whether a client or a server of HTTP would begin like this. Ports are easily mixed up.
+fn is_http(bytes: &[u8]) -> bool {
+    let is_http2_settings = matches!(bytes, [0, 0, _, 4, 0, 0, 0, 0, 0, ..]);
+    is_http2_settings || [b"PRI ", b"GET ", b"POST", b"HTTP"].iter().any(|start| bytes.starts_with(*start))
+}

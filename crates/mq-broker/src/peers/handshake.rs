@@ -1,0 +1,92 @@
+//! The handshake that begins every connection between brokers, and the pings that follow it on a control connection.
+
+use super::connection::{Connection, PeerError, in_time};
+use super::link::Link;
+use super::{Peers, lock};
+use crate::clock::wall_ms;
+use mq_peer::wire::{self, Consequence, Purpose};
+use mq_peer::{Admission, Frame, HANDSHAKE_BYTES_MAX, Hello, Refusal};
+use mq_types::BrokerId;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+
+impl Peers {
+    /// Opens a connection. Returns who is at `endpoint`, if both brokers let each other in.
+    pub(super) async fn dial(
+        &self,
+        endpoint: &str,
+        purpose: Purpose,
+        to: Option<BrokerId>,
+    ) -> Result<(Hello, Connection), PeerError> {
+        let greeting = wire::Greeting {
+            hello: Some(self.introduction()),
+            purpose: purpose.into(),
+            to: to.map_or(0, |to| to.0),
+        };
+        let (answer, connection): (wire::Answer, _) = in_time(async {
+            let mut connection = Connection::new(TcpStream::connect(endpoint).await?)?;
+            connection.writer.write(&Frame::new(greeting).encode()).await?;
+            Ok((connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head, connection))
+        })
+        .await?;
+        let peer = Hello::decode(answer.hello)?;
+        let Some(refusal) = answer.refusal else {
+            self.check(&peer)?;
+            return Ok((peer, connection));
+        };
+        let must_stop = refusal.consequence() == Consequence::Stop;
+        let error = PeerError::Refused(refusal);
+        if must_stop && self.expelled.set(format!("refused by broker {}: {error}", peer.broker)).is_ok() {
+            self.tasks.cancel();
+        }
+        Err(error)
+    }
+
+    /// Answers a greeting.
+    pub(super) async fn answer(
+        &self,
+        connection: &mut Connection,
+        refusal: Option<&Refusal>,
+    ) -> Result<(), PeerError> {
+        let answer = wire::Answer { hello: Some(self.introduction()), refusal: refusal.map(Refusal::encode) };
+        in_time(connection.writer.write(&Frame::new(answer).encode())).await
+    }
+
+    /// Decides whether this broker talks to `peer`.
+    pub(super) fn check(&self, peer: &Hello) -> Result<(), Refusal> {
+        let (own, image) = (self.identity.hello(), self.images.current());
+        let connected_run = self.link(peer.broker).and_then(|link| link.connected_run());
+        Admission { own: &own, roster: &lock(&self.identity.roster), image: &image, connected_run }
+            .check(peer)
+    }
+
+    /// Connects to a broker that was let in, and to its contacts. Returns its link, if it is a peer of this broker.
+    pub(super) fn meet(self: &Arc<Peers>, peer: &Hello) -> Option<Arc<Link>> {
+        if !peer.is_peer_of(&self.identity.hello()) {
+            return None;
+        }
+        for (broker, endpoint) in peer.contacts.iter().chain([(&peer.broker, &peer.endpoint)]) {
+            self.set_endpoint(*broker, endpoint);
+        }
+        self.link(peer.broker)
+    }
+
+    /// The next ping for the broker of `link`.
+    pub(super) fn ping(&self, link: &Link) -> wire::Ping {
+        let dial_problem = link.lasting_problem().unwrap_or_default();
+        wire::Ping { age: self.identity.age(), wall_ms: wall_ms(), dial_problem }
+    }
+
+    /// Takes note of a ping. The peer is checked again, since it may have been removed after its handshake.
+    pub(super) fn heard(&self, peer: &Hello, ping: &wire::Ping) -> Result<(), Refusal> {
+        self.check(peer)?;
+        lock(&self.identity.roster).note(peer, ping.age);
+        Ok(())
+    }
+
+    fn introduction(&self) -> wire::Hello {
+        let connected = self.statuses().into_iter().filter(|peer| peer.is_connected);
+        let contacts = connected.map(|peer| (peer.broker, peer.endpoint)).collect();
+        Hello { contacts, ..self.identity.hello() }.encode()
+    }
+}

@@ -1,0 +1,69 @@
+//! Who this broker is to its peers, and its roster in memory and on the disk.
+
+use super::lock;
+use crate::data_dir::{DataDir, DataDirError};
+use mq_peer::{Hello, Roster};
+use std::sync::{Arc, Mutex, Weak};
+
+/// What a broker tells its peers and remembers of them.
+#[derive(Default)]
+pub(crate) struct Identity {
+    hello: Mutex<Hello>,
+    /// The age in here is durable. Peers that had heard of a higher one would take this broker for a copy after a crash.
+    pub(super) roster: Mutex<Roster>,
+    /// The roster as it is on the disk. Locked while the file is written.
+    stored: Arc<tokio::sync::Mutex<Roster>>,
+    /// Does not keep the directory locked when the shards have ended.
+    data_dir: Weak<DataDir>,
+}
+
+impl Identity {
+    pub(crate) fn new(hello: Hello, roster: Roster, data_dir: &Arc<DataDir>) -> Identity {
+        Identity {
+            hello: Mutex::new(hello),
+            stored: Arc::new(roster.clone().into()),
+            roster: Mutex::new(roster),
+            data_dir: Arc::downgrade(data_dir),
+        }
+    }
+
+    /// What this broker says about itself, without its contacts.
+    pub(crate) fn hello(&self) -> Hello {
+        let cluster_level = lock(&self.roster).cluster_level;
+        Hello { cluster_level, ..lock(&self.hello).clone() }
+    }
+
+    pub(super) fn set_cluster_id(&self, cluster_id: &str) {
+        cluster_id.clone_into(&mut lock(&self.hello).cluster_id);
+    }
+
+    pub(super) fn age(&self) -> u64 {
+        lock(&self.roster).age
+    }
+
+    /// Makes the roster durable if it has changed, with at least this age.
+    pub(super) async fn store(&self, age: u64) -> Result<(), DataDirError> {
+        let mut stored = Arc::clone(&self.stored).lock_owned().await;
+        let mut roster = lock(&self.roster).clone();
+        let age = age.max(stored.age);
+        roster.age = age;
+        if roster != *stored {
+            let Some(data_dir) = self.data_dir.upgrade() else { return Ok(()) };
+            let written = tokio::task::spawn_blocking(move || {
+                let written = data_dir.write_roster(&roster);
+                drop(data_dir); // before `stored` is unlocked, which tells a stop that the directory is free
+                written.map(|()| *stored = roster)
+            });
+            let Ok(written) = written.await else { return Ok(()) }; // the runtime is shutting down
+            written?;
+        }
+        let mut roster = lock(&self.roster);
+        roster.age = roster.age.max(age);
+        Ok(())
+    }
+
+    /// Waits until the file is not being written.
+    pub(super) async fn written(&self) {
+        drop(self.stored.lock().await);
+    }
+}

@@ -1,0 +1,238 @@
+//! The link to one peer: its outbox, and the three connections that this broker opens to it. If one of them fails, all
+//! are opened anew.
+
+use super::connection::{Connection, FrameReader, FrameWriter, PeerError, SILENCE_MAX, in_time};
+use super::listener::Inbound;
+use super::{Peers, lock};
+use crate::clock::wall_ms;
+use crate::forward;
+use mq_engine::PeerMessage;
+use mq_peer::wire::{self, Purpose};
+use mq_peer::{HANDSHAKE_BYTES_MAX, Hello, Lane, Outbox, Packet};
+use mq_types::{BrokerId, QuorumId};
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+const PING_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause between two attempts to connect doubles from the first of these to the second.
+const REDIAL_MIN: Duration = Duration::from_millis(20);
+const REDIAL_MAX: Duration = Duration::from_millis(500);
+/// How long results of forwarded calls are still read when another connection of the link has ended. A peer that stops
+/// sends its last results and closes all three at nearly the same moment.
+const LAST_RESULTS_WAIT: Duration = Duration::from_millis(50);
+
+/// The state of this broker's connections to another one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeerStatus {
+    /// The other broker.
+    pub broker: BrokerId,
+    /// The host:port of its peer port.
+    pub endpoint: String,
+    /// Whether this broker can send to it.
+    pub is_connected: bool,
+    /// When `is_connected` last changed, in ms since the Unix epoch.
+    pub since_ms: i64,
+    /// Why it is not connected; `None` also before the first attempt has ended.
+    pub problem: Option<String>,
+    /// How far its wall clock is behind that of this broker, in ms, while it is connected.
+    pub clock_behind_ms: Option<i64>,
+    /// Votes, heartbeats, responses and commands that wait to be sent, in bytes.
+    pub queued_control_bytes: usize,
+    /// Appends and snapshots that wait to be sent, in bytes.
+    pub queued_bulk_bytes: usize,
+    /// How many messages were dropped because too many waited.
+    pub dropped_count: u64,
+}
+
+/// The link to one peer.
+pub(super) struct Link {
+    pub(super) broker: BrokerId,
+    outbox: Mutex<Outbox>,
+    /// For each lane, notified when messages wait.
+    filled: [Notify; 2],
+    /// Notified when an attempt to connect is likely to succeed.
+    pub(super) redial: Notify,
+    /// The status without the numbers of the outbox.
+    status: Mutex<PeerStatus>,
+    /// The connections that the peer has opened to this broker.
+    pub(super) inbound: Mutex<Option<Arc<Inbound>>>,
+}
+
+impl Link {
+    pub(super) fn new(broker: BrokerId, endpoint: &str) -> Link {
+        let status = PeerStatus {
+            broker,
+            endpoint: endpoint.to_owned(),
+            since_ms: wall_ms(),
+            ..PeerStatus::default()
+        };
+        Link {
+            broker,
+            outbox: Mutex::default(),
+            filled: Default::default(),
+            redial: Notify::new(),
+            status: Mutex::new(status),
+            inbound: Mutex::default(),
+        }
+    }
+
+    /// Queues messages. Returns the quorums whose appends were dropped.
+    pub(super) fn push(&self, messages: Vec<PeerMessage>) -> Vec<QuorumId> {
+        let mut outbox = lock(&self.outbox);
+        let dropped = messages.into_iter().filter_map(|message| outbox.push(message)).collect();
+        let is_filled = Lane::ALL.map(|lane| outbox.queued_bytes(lane) > 0);
+        drop(outbox);
+        self.filled.iter().zip(is_filled).filter(|(_, is)| *is).for_each(|(filled, _)| filled.notify_one());
+        dropped
+    }
+
+    pub(super) fn set_endpoint(&self, endpoint: &str) {
+        endpoint.clone_into(&mut lock(&self.status).endpoint);
+    }
+
+    pub(super) fn status(&self) -> PeerStatus {
+        let status = lock(&self.status).clone();
+        let outbox = lock(&self.outbox);
+        let [queued_control_bytes, queued_bulk_bytes] = Lane::ALL.map(|lane| outbox.queued_bytes(lane));
+        PeerStatus {
+            queued_control_bytes,
+            queued_bulk_bytes,
+            dropped_count: outbox.dropped_count(),
+            ..status
+        }
+    }
+
+    /// The process that is connected to this broker under the peer's id.
+    pub(super) fn connected_run(&self) -> Option<u64> {
+        lock(&self.inbound).as_ref().map(|inbound| inbound.run)
+    }
+
+    /// Why this broker cannot connect, although the peer has been connected to it for a while.
+    pub(super) fn lasting_problem(&self) -> Option<String> {
+        let opened_at: Instant = lock(&self.inbound).as_ref()?.opened_at;
+        lock(&self.status).problem.clone().filter(|_| opened_at.elapsed() > SILENCE_MAX + REDIAL_MAX)
+    }
+
+    /// Keeps the peer connected until it is forgotten.
+    pub(super) async fn run(self: Arc<Link>, peers: Arc<Peers>) {
+        peers.broker.wait().await;
+        let mut pause = REDIAL_MIN;
+        while peers.link(self.broker).is_some_and(|link| Arc::ptr_eq(&link, &self)) {
+            let (broker, endpoint) = (self.broker, self.status().endpoint);
+            let Err(error) = self.connect_and_send(&peers, &endpoint).await;
+            if self.set_problem(Some(error.to_string())) {
+                tracing::warn!("lost the connection to broker {broker} at {endpoint}: {error}");
+                pause = REDIAL_MIN;
+            } else {
+                peers.complain(format!("cannot reach broker {broker} at {endpoint}: {error}"));
+            }
+            let quorums = lock(&self.outbox).connection_lost();
+            peers.report_unreachable(broker, quorums);
+            sleep(REDIAL_MIN).await;
+            let _ = timeout(pause - REDIAL_MIN, self.redial.notified()).await;
+            pause = REDIAL_MAX.min(2 * pause);
+        }
+    }
+
+    /// Returns whether the link has come up or gone down by this.
+    fn set_problem(&self, problem: Option<String>) -> bool {
+        let mut status = lock(&self.status);
+        let has_changed = status.is_connected != problem.is_none();
+        if has_changed {
+            (status.is_connected, status.since_ms, status.clock_behind_ms) =
+                (problem.is_none(), wall_ms(), None);
+        }
+        status.problem = problem;
+        has_changed
+    }
+
+    async fn connect_and_send(&self, peers: &Peers, endpoint: &str) -> Result<Infallible, PeerError> {
+        let (peer, mut control) = self.dial(peers, endpoint, Purpose::Control).await?;
+        let (_, mut bulk) = self.dial(peers, endpoint, Purpose::Bulk).await?;
+        let (_, forward) = self.dial(peers, endpoint, Purpose::Forward).await?;
+        // The first ping makes all earlier copies of this directory old, before a vote or an acknowledgement follows it.
+        let age_at_start = peers.identity.hello().age_at_start;
+        if peers.identity.age() == age_at_start {
+            peers.store_roster(age_at_start + 1).await;
+        }
+        self.set_problem(None);
+        tracing::info!("connected to broker {} at {endpoint}", self.broker);
+        let mut calls = pin!(forward::call(peers.broker.wait().await.clone(), self.broker, forward));
+        let Err(error) = tokio::select! {
+            error = &mut calls => return Err(error),
+            failed = self.send(peers, Lane::Control, &mut control.writer) => failed,
+            failed = self.send(peers, Lane::Bulk, &mut bulk.writer) => failed,
+            failed = self.receive_pings(peers, &peer, &mut control.reader) => failed,
+            error = bulk.reader.closed() => Err(error),
+        };
+        let _ = timeout(LAST_RESULTS_WAIT, calls).await;
+        Err(error)
+    }
+
+    async fn dial(
+        &self,
+        peers: &Peers,
+        endpoint: &str,
+        purpose: Purpose,
+    ) -> Result<(Hello, Connection), PeerError> {
+        let (peer, connection) = peers.dial(endpoint, purpose, Some(self.broker)).await?;
+        match peer.broker == self.broker && peer.has_cluster() {
+            true => Ok((peer, connection)),
+            false => Err(PeerError::Unexpected(peer.broker)),
+        }
+    }
+
+    async fn send(
+        &self,
+        peers: &Peers,
+        lane: Lane,
+        writer: &mut FrameWriter,
+    ) -> Result<Infallible, PeerError> {
+        let mut pings = interval(PING_INTERVAL);
+        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let ping = || Packet { messages: Vec::new(), ping: Some(peers.ping(self)) };
+        let mut packet = if lane == Lane::Control { ping() } else { self.next_packet(lane).await };
+        loop {
+            writer.write(&packet.into_frame().encode()).await?;
+            packet = tokio::select! {
+                biased;
+                _ = pings.tick(), if lane == Lane::Control => ping(),
+                packet = self.next_packet(lane) => packet,
+            };
+        }
+    }
+
+    async fn next_packet(&self, lane: Lane) -> Packet {
+        loop {
+            if let Some(packet) = lock(&self.outbox).pop(lane) {
+                return packet;
+            }
+            self.filled[lane as usize].notified().await;
+        }
+    }
+
+    async fn receive_pings(
+        &self,
+        peers: &Peers,
+        peer: &Hello,
+        reader: &mut FrameReader,
+    ) -> Result<Infallible, PeerError> {
+        loop {
+            let ping: wire::Ping = in_time(reader.read(HANDSHAKE_BYTES_MAX)).await?.head;
+            peers.heard(peer, &ping)?;
+            lock(&self.status).clock_behind_ms = Some(wall_ms().saturating_sub(ping.wall_ms));
+            if !ping.dial_problem.is_empty() {
+                let (endpoint, problem) = (peers.identity.hello().endpoint, ping.dial_problem.escape_debug());
+                peers.complain(format!(
+                    "broker {} cannot reach this broker at {endpoint}: {problem}; set peer.advertise to an address \
+                     that the other brokers reach",
+                    self.broker
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The peer port: accepts the connections of other brokers, and hands what they send to the shards.
+
+use super::connection::{Connection, PeerError, in_time};
+use super::link::Link;
+use super::tasks::Tasks;
+use super::{Peers, RECEIVED_BYTES_MAX, lock};
+use crate::forward;
+use mq_engine::{Input, PeerMessage};
+use mq_peer::wire::{self, Purpose};
+use mq_peer::{FRAME_BYTES_MAX, Frame, HANDSHAKE_BYTES_MAX, Hello, Lane, Packet};
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Connections that may be in their handshake. Another one ends the oldest, so silent strangers keep no broker out.
+const HANDSHAKES_MAX: usize = 16;
+/// The pause after a failed accept, which usually means that no file descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long a peer whose connections have ended may take to show that it still runs. If it is wrongly taken for dead,
+/// pre-votes fail and nothing changes.
+const PROBE_WAIT: Duration = Duration::from_millis(100);
+
+/// The connections that one process has opened to this broker. They end with the control connection.
+pub(super) struct Inbound {
+    pub(super) run: u64,
+    pub(super) opened_at: Instant,
+    has_bulk: AtomicBool,
+    has_forward: AtomicBool,
+    tasks: Tasks,
+}
+
+/// Accepts connections for ever.
+pub(super) async fn run(peers: Arc<Peers>, listener: TcpListener) {
+    let mut handshakes: VecDeque<CancellationToken> = VecDeque::new();
+    loop {
+        let (stream, address) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                peers.complain(format!("the peer port cannot accept a connection: {error}"));
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        handshakes.retain(|handshake| !handshake.is_cancelled());
+        if handshakes.len() == HANDSHAKES_MAX {
+            handshakes.pop_front().inspect(CancellationToken::cancel);
+        }
+        let (handshake, own) = (CancellationToken::new(), Arc::clone(&peers));
+        handshakes.push_back(handshake.clone());
+        peers.tasks.spawn(async move {
+            let served = serve(&own, stream, handshake).await;
+            if let Err(error @ (PeerError::Decode(_) | PeerError::Http | PeerError::NotAdmitted(_))) = served
+            {
+                own.refused_count.fetch_add(1, Ordering::Relaxed);
+                own.complain(format!("refused a connection from {} to the peer port: {error}", address.ip()));
+            }
+        });
+        tokio::task::yield_now().await; // lets the oldest handshake close its socket before another one is opened
+    }
+}
+
+async fn serve(peers: &Arc<Peers>, stream: TcpStream, handshake: CancellationToken) -> Result<(), PeerError> {
+    let mut connection = Connection::new(stream)?;
+    let greeted = handshake.run_until_cancelled(in_time(read_greeting(peers, &mut connection))).await;
+    handshake.cancel();
+    let (peer, purpose) = greeted.ok_or(PeerError::Silent)??;
+    if let Err(refusal) = peers.check(&peer) {
+        peers.answer(&mut connection, Some(&refusal)).await?;
+        return Err(refusal.into());
+    }
+    let link = peers.meet(&peer).inspect(|link| link.redial.notify_one());
+    let Some(link) = link.filter(|_| purpose != Purpose::Probe) else {
+        return peers.answer(&mut connection, None).await;
+    };
+    let inbound = enter(&link, &peer, purpose).ok_or(PeerError::Closed)?;
+    let receiving = async {
+        peers.answer(&mut connection, None).await?;
+        match purpose {
+            Purpose::Control => receive(peers, &link, &peer, Lane::Control, connection).await,
+            Purpose::Bulk => receive(peers, &link, &peer, Lane::Bulk, connection).await,
+            _ => Err(forward::serve(peers.broker.wait().await.clone(), peer.broker, connection).await),
+        }
+    };
+    let Err(error) = inbound.tasks.run(receiving).await.unwrap_or(Err(PeerError::Closed));
+    if purpose == Purpose::Control {
+        leave(peers, &link, &inbound).await;
+    }
+    Err(error)
+}
+
+/// Reads a greeting. Unless it is a probe, waits until the engines run.
+async fn read_greeting(peers: &Peers, connection: &mut Connection) -> Result<(Hello, Purpose), PeerError> {
+    let greeting: wire::Greeting = connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head;
+    let purpose = if greeting.to == peers.id.0 { greeting.purpose() } else { Purpose::Probe };
+    let peer = Hello::decode(greeting.hello)?;
+    if purpose != Purpose::Probe {
+        peers.broker.wait().await;
+    }
+    Ok((peer, purpose))
+}
+
+/// Adds a connection to those of its process. A control connection comes first, and replaces all earlier connections.
+fn enter(link: &Link, peer: &Hello, purpose: Purpose) -> Option<Arc<Inbound>> {
+    let mut current = lock(&link.inbound);
+    if current.as_ref().is_some_and(|inbound| inbound.run != peer.run) {
+        return None;
+    }
+    let is_first = |has: &AtomicBool| !has.swap(true, Ordering::Relaxed);
+    match purpose {
+        Purpose::Control => {
+            let (has_bulk, has_forward, tasks) = Default::default();
+            let inbound = Inbound { run: peer.run, opened_at: Instant::now(), has_bulk, has_forward, tasks };
+            current.replace(Arc::new(inbound)).inspect(|earlier| earlier.tasks.cancel());
+            current.clone()
+        }
+        Purpose::Bulk => current.clone().filter(|inbound| is_first(&inbound.has_bulk)),
+        Purpose::Forward => current.clone().filter(|inbound| is_first(&inbound.has_forward)),
+        Purpose::Probe | Purpose::Unspecified => None,
+    }
+}
+
+/// A control connection has ended. If its process is gone, the engines need not wait for their election timeouts.
+async fn leave(peers: &Peers, link: &Link, inbound: &Arc<Inbound>) {
+    // An append that came after `PeerDown` would make its follower believe in the dead leader again.
+    inbound.tasks.end().await;
+    if lock(&link.inbound).take_if(|current| Arc::ptr_eq(current, inbound)).is_none() {
+        return;
+    }
+    let endpoint = link.status().endpoint;
+    let probed = timeout(PROBE_WAIT, peers.dial(&endpoint, Purpose::Probe, None)).await;
+    let answers = matches!(probed, Ok(Ok((peer, _))) if peer.run == inbound.run);
+    if !answers && link.connected_run() != Some(inbound.run) {
+        peers.inboxes.iter().for_each(|inbox| inbox.push([Input::PeerDown { broker: link.broker }]));
+    }
+}
+
+async fn receive(
+    peers: &Peers,
+    link: &Link,
+    peer: &Hello,
+    lane: Lane,
+    Connection { mut reader, mut writer }: Connection,
+) -> Result<Infallible, PeerError> {
+    loop {
+        let frame = match lane {
+            Lane::Control => in_time(reader.read(FRAME_BYTES_MAX)).await?,
+            Lane::Bulk => reader.read(FRAME_BYTES_MAX).await?,
+        };
+        let packet = Packet::from_frame(frame, (peer.broker, peer.directory), peers.id)?;
+        if let Some(ping) = &packet.ping {
+            peers.heard(peer, ping)?;
+            in_time(writer.write(&Frame::new(peers.ping(link)).encode())).await?;
+        }
+        deliver(peers, lane, packet.messages).await;
+    }
+}
+
+/// Hands messages to their shards, as soon as there is room. A shard gives the room back after its next round, whether
+/// or not anything is committed, so brokers cannot end up waiting for each other.
+async fn deliver(peers: &Peers, lane: Lane, messages: Vec<PeerMessage>) {
+    let mut by_shard: Vec<Vec<PeerMessage>> = vec![Vec::new(); peers.inboxes.len()];
+    for message in messages {
+        by_shard[peers.shard(message.quorum())].push(message);
+    }
+    for (inbox, messages) in peers.inboxes.iter().zip(by_shard) {
+        let size_bytes = messages.iter().map(mq_peer::size_bytes).sum::<usize>().min(RECEIVED_BYTES_MAX);
+        if size_bytes > 0 {
+            let room = Arc::clone(&peers.received_bytes[lane as usize]).acquire_many_owned(size_bytes as u32);
+            inbox.push_received(messages, room.await.expect("the semaphore is never closed"));
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! What the network to other brokers does every second: it follows the metadata, compares clocks, stores the roster,
+//! and looks for peers that are missing.
+
+use super::connection::PeerError;
+use super::{Peers, lock};
+use crate::clock::wall_ms;
+use mq_engine::Input;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How often the age of the data directory is raised. A younger copy of the directory is not recognised by its age.
+const AGE_INTERVAL: Duration = Duration::from_secs(60);
+/// For how long a broker is tried that the metadata does not list. It may be joining.
+const UNLISTED_MS_MAX: i64 = 10_000;
+
+pub(super) async fn run(peers: Arc<Peers>) {
+    let (mut aged_at, mut was_skewed) = (Instant::now(), false);
+    loop {
+        follow_image(&peers);
+        let skew_ms = peers.clock_skew_ms();
+        let is_skewed = skew_ms.is_some();
+        if std::mem::replace(&mut was_skewed, is_skewed) != is_skewed {
+            match skew_ms {
+                Some(ahead_ms) => tracing::warn!(
+                    ahead_ms,
+                    "the wall clock differs from those of most brokers; set it right"
+                ),
+                None => tracing::info!("the wall clock no longer differs from those of most brokers"),
+            }
+            peers.inboxes.iter().for_each(|inbox| inbox.push([Input::ClockSkew { is_skewed }]));
+        }
+        let mut age = peers.identity.age();
+        if aged_at.elapsed() >= AGE_INTERVAL && peers.statuses().iter().any(|peer| peer.is_connected) {
+            (aged_at, age) = (Instant::now(), age + 1);
+        }
+        peers.store_roster(age).await;
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Asks the seeds while a peer is missing: it may have another address by now, which they know.
+pub(super) async fn search(peers: Arc<Peers>) {
+    let seeds = peers.identity.hello().seeds;
+    loop {
+        sleep(INTERVAL).await;
+        let statuses = peers.statuses();
+        if statuses.len() + 1 >= seeds.len() && statuses.iter().all(|peer| peer.is_connected) {
+            continue;
+        }
+        for (seed, answer) in peers.probe(&seeds).await {
+            if let Err(error @ (PeerError::Refused(_) | PeerError::Http)) = answer {
+                peers.complain(format!("refused by the seed {seed}: {error}"));
+            }
+        }
+    }
+}
+
+fn follow_image(peers: &Arc<Peers>) {
+    let image = peers.images.current();
+    if image.cluster_id.is_empty() {
+        return;
+    }
+    // An address from a handshake is newer than the one in the metadata.
+    for (broker, info) in image.brokers.iter().filter(|(broker, _)| peers.link(**broker).is_none()) {
+        peers.set_endpoint(*broker, &info.peer_endpoint);
+    }
+    for link in peers.links().into_iter().filter(|link| !image.brokers.contains_key(&link.broker)) {
+        let status = link.status();
+        if !status.is_connected
+            && link.connected_run().is_none()
+            && wall_ms() - status.since_ms > UNLISTED_MS_MAX
+        {
+            lock(&peers.links).remove(&link.broker);
+            lock(&peers.identity.roster).forget(link.broker);
+        }
+    }
+    let mut roster = lock(&peers.identity.roster);
+    roster.cluster_level = roster.cluster_level.max(Some(image.level));
+}
