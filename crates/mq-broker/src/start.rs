@@ -344,6 +344,7 @@ fn engine_options(
         clock_pause_ms: options.clock_pause_ms,
         clock: Some(context.clock),
         partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
+        catch_up: mq_engine::CatchUpLimits::default(),
     }
 }
 

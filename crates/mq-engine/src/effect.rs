@@ -35,7 +35,8 @@ pub enum Effect {
         /// The message.
         message: PeerMessage,
     },
-    /// Read log entries for a peer, then report [`crate::Input::LogRead`].
+    /// Read log entries for a peer, then report [`crate::Input::LogRead`], even if the read fails. The engine limits how
+    /// many reads are in flight ([`crate::CatchUpLimits`]).
     ReadLog {
         /// The quorum.
         quorum: QuorumId,

@@ -2,6 +2,7 @@
 //!
 //! `replica.rs` handles the inputs of one replica; `replicas.rs` decides which replicas exist.
 
+use crate::catch_up::{CatchUp, CatchUpLimits};
 use crate::clock::{ClockGuard, ClockJump};
 use crate::controller::{BrokerInfo, Command, Controller, Image, RecoverError};
 use crate::controller_driver::ControllerDriver;
@@ -63,6 +64,8 @@ pub struct Options {
     pub clock: Option<ClockNote>,
     /// How many bytes of records may wait to be committed in one partition. Beyond that, produces are refused.
     pub partition_inflight_bytes_max: usize,
+    /// The memory for followers that lag.
+    pub catch_up: CatchUpLimits,
 }
 
 /// Why an engine cannot continue from what recovery found. The broker must not start.
@@ -97,6 +100,7 @@ pub struct Engine {
     /// Whether any metadata has arrived. Until then a missing topic may still exist.
     pub(crate) is_image_known: bool,
     admission: Admission,
+    catch_up: CatchUp,
     clock: ClockGuard,
     is_clock_skewed: bool,
     is_handing_over: bool,
@@ -135,6 +139,7 @@ impl Engine {
         let newest_controller_replica = replicas.get(&QuorumId::CONTROLLER).map(Replica::id);
         let clock = ClockGuard::new(options.clock_pause_ms, options.clock);
         Ok(Engine {
+            catch_up: CatchUp::new(options.catch_up, options.shards),
             options: Arc::new(options),
             replicas,
             touched: BTreeSet::new(),
@@ -184,6 +189,7 @@ impl Engine {
         for quorum in std::mem::take(&mut self.touched) {
             self.run(quorum, &mut turn);
         }
+        self.catch_up.issue_reads(&mut self.replicas, &mut turn);
         turn.into_effects()
     }
 
@@ -202,6 +208,8 @@ impl Engine {
     fn priority(&self) -> Priority {
         if self.is_handing_over {
             Priority::Stopping
+        } else if self.admission.disk_full {
+            Priority::DiskFull
         } else if self.is_clock_skewed
             || !self.is_image_known
             || self.image.drained.contains_key(&self.options.broker)
@@ -246,6 +254,7 @@ impl Engine {
         replica.give_way_to_fitter(priority, turn.now.monotonic_ms);
         replica.carry_out_work(turn);
         replica.reply_to_transfer(turn);
+        self.catch_up.shrink_cache(replica);
         if replica.is_deleted() {
             self.forget(quorum, turn);
         }
@@ -261,6 +270,8 @@ impl Engine {
                 self.delete_if_ordered(quorum, turn);
             }
             Input::LogRead { quorum, replica, read, entries } => {
+                let found = entries.as_deref().unwrap_or_default();
+                self.catch_up.read_done((quorum, replica, read), found, turn.now.monotonic_ms);
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
                     replica.log_read(read, entries);
                 }

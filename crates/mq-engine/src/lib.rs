@@ -10,6 +10,7 @@
 mod no_asserts;
 
 pub mod api;
+mod catch_up;
 mod clock;
 pub mod controller;
 mod controller_driver;
@@ -28,6 +29,7 @@ mod state_machine;
 mod turn;
 mod writes;
 
+pub use catch_up::CatchUpLimits;
 pub use clock::ClockNote;
 pub use effect::{Effect, LogReadId, WriteNumber};
 pub use engine::{Engine, OpenError, Options};

@@ -268,6 +268,11 @@ impl Replica {
         (&mut self.machine, &mut self.writes)
     }
 
+    /// The Raft member; `None` while the replica is being created, and once it is lost or is being deleted.
+    pub(crate) fn member_mut(&mut self) -> Option<&mut Member> {
+        self.member.as_mut()
+    }
+
     /// The quorum that this replica is a member of.
     pub(crate) fn quorum(&self) -> QuorumId {
         self.quorum
@@ -436,11 +441,17 @@ impl Replica {
         if let Some(commit) = message.leader_commit().filter(|_| message.term >= member.term()) {
             self.lag.leader_committed(commit);
         }
+        let offered_log_start = message.snapshot.as_ref().map(|offered| offered.start.log_start);
         if let Err(error) = member.step(message) {
             if let StepError::ShorterThanAcknowledged { .. } = error {
                 self.mark_lost(LostReason::ShorterThanAcknowledged);
             }
             turn.event(Event::MessageRefused { quorum, from, problem: error.to_string() });
+        } else if let Some(log_start) = offered_log_start.filter(|_| turn.admission.disk_full) {
+            let status = self.status();
+            if let Some(partition) = self.machine.partition_mut() {
+                partition.follow_log_start(log_start, &status, &mut self.writes, turn);
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 //! and the views, then replies, and last commands to the controller and events. A client that has its reply must be
 //! able to read the records that were acknowledged.
 
+use crate::catch_up::WantedRead;
 use crate::controller::{Command, Image};
 use crate::engine::Options;
 use crate::{Effect, Event, Now, PartitionView, PeerMessage, Recipient, RequestId, api};
@@ -40,6 +41,8 @@ pub(crate) struct Turn {
     pub(crate) image: Arc<Image>,
     /// Reasons for refusing records.
     pub(crate) admission: Admission,
+    /// Log reads for followers. They become effects when there is room for their entries.
+    pub(crate) wanted_reads: Vec<WantedRead>,
     effects: Vec<Effect>,
     images: Vec<Effect>,
     published: Vec<Effect>,
@@ -60,6 +63,7 @@ impl Turn {
             options,
             image,
             admission,
+            wanted_reads: Vec::new(),
             effects,
             images,
             published,

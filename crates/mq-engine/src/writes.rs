@@ -12,6 +12,10 @@ use mq_types::persist::{
 use mq_types::{Index, Message, QuorumId, ReplicaId};
 use std::collections::VecDeque;
 
+/// How many messages wait for one write, which on a full disk may take for ever. The oldest are dropped, as a network might
+/// do: later answers include what they say.
+const HELD_MESSAGES_MAX: usize = 64;
+
 /// The writes of one replica.
 #[derive(Debug)]
 pub(crate) struct Writes {
@@ -123,7 +127,7 @@ impl Writes {
     pub(crate) fn hold_commit_until_next(&mut self, index: Index) -> WriteNumber {
         let number = WriteNumber(self.last.0 + 1);
         assert!(
-            self.commit_barriers.back().is_none_or(|newest| newest.0 < index),
+            self.commit_barriers.back().is_none_or(|newest| newest.0 <= index),
             "entries are applied in order"
         );
         self.commit_barriers.push_back((index, number));
@@ -232,7 +236,9 @@ impl Writes {
             self.in_flight.iter_mut().find(|flight| flight.changes.persist_number >= Some(send.number));
         match waits_for {
             Some(flight) => {
-                flight.changes.messages.extend(send.messages);
+                let held = &mut flight.changes.messages;
+                held.extend(send.messages);
+                held.drain(..held.len().saturating_sub(HELD_MESSAGES_MAX));
                 Vec::new()
             }
             None => send.messages,

@@ -6,7 +6,9 @@
 
 mod changes;
 mod elections;
+mod full_disk;
 mod install;
+mod lagging;
 mod priority;
 mod ready;
 mod state_checks;
@@ -29,7 +31,7 @@ use mq_types::message::MessageKind;
 use mq_types::persist::{RecoveredReplica, ReplicaHealth, TrimPoint, Vote};
 use mq_types::{Entry, Index, Message, Offset, ReplicaId, Term, TermHistory};
 use raft::{RawNode, ReadOnlyOption, SnapshotStatus, StateRole, eraftpb};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Why entries were not proposed. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -78,6 +80,8 @@ pub struct Member {
     pending_install: Option<PendingInstall>,
     /// How long each peer has been silent. Only a leader counts.
     peer_activity: PeerActivity,
+    /// For peers with a full disk, the record that was last withheld from them.
+    withheld: BTreeMap<ReplicaId, Index>,
     /// The role, leader and term that the owner was told last.
     reported_leadership: Leadership,
     /// The election timeout in ticks, and the term for which it was drawn.
@@ -132,6 +136,7 @@ impl Member {
             pending_change: None,
             pending_install: None,
             peer_activity: PeerActivity::default(),
+            withheld: BTreeMap::new(),
             reported_leadership: Leadership { role: Role::Follower, leader: None, term: vote.term },
             election_timeout: (Term(0), ELECTION_TICKS),
             early_campaign: None,
@@ -180,6 +185,7 @@ impl Member {
             // The `raft` crate would forward it to the leader that it knows, and two followers could forward it to
             // each other for ever.
             MessageKind::ReadIndex => !self.is_leader(),
+            MessageKind::Append => self.is_stuck_on_full_disk(),
             MessageKind::Snapshot => self.must_not_install(&message),
             _ => false,
         };

@@ -37,8 +37,8 @@ pub enum Kind {
 /// to hold for it. Each heartbeat response allows one more append, because those in the window may be lost. A peer
 /// that was reported as unreachable is sent one append until it answers.
 ///
-/// The windows of many partitions add up. The shell must limit the sum: it drops messages that wait for a peer, and
-/// reports the peer as unreachable.
+/// The windows and caches of many partitions add up, and the owner must limit the sums: it delays log reads, shrinks
+/// caches, and as a last resort drops messages that wait for a peer and reports the peer as unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The payload of one append, in bytes. A single larger entry is sent alone.

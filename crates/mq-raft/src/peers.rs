@@ -28,6 +28,11 @@ impl Peer {
     pub fn is_active(&self) -> bool {
         self.silent_ticks < ELECTION_TICKS
     }
+
+    /// Whether the peer's last message said that it has no room for records.
+    pub fn is_disk_full(&self) -> bool {
+        self.priority == Priority::DiskFull
+    }
 }
 
 /// How long each peer has been silent. Empty unless this member leads.

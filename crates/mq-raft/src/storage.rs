@@ -21,6 +21,9 @@ use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
+/// For how many entries an empty tail keeps room. Otherwise each partition would keep what its largest burst needed.
+const IDLE_CAPACITY_ENTRIES_MAX: usize = 64;
+
 /// A snapshot of the controller's image, for peers that need trimmed entries.
 struct ImageSnapshot {
     /// Where the log of such a peer begins after the snapshot.
@@ -313,20 +316,33 @@ impl RaftStorage {
     }
 
     fn evict(&mut self) {
+        self.shrink(self.start.prev_index, self.cached_bytes_max);
+    }
+
+    /// Drops entries that are kept only for peers: those up to `unwanted`, and more until at most `bytes_max` are in use.
+    pub(crate) fn shrink(&mut self, unwanted: Index, bytes_max: usize) {
+        while let Some(first) = self.first_kept_for_peers()
+            && (first.meta.index <= unwanted || self.tail_bytes > bytes_max || first.body.is_none())
+        {
+            (self.base, self.tail_bytes) = (LogEnd::after(&first.meta), self.tail_bytes - first.size_bytes());
+            self.tail.pop_front();
+        }
+        if self.tail.is_empty() {
+            self.tail.shrink_to(IDLE_CAPACITY_ENTRIES_MAX);
+        }
+    }
+
+    /// The size of all entries in memory, if any of them is kept only for peers; otherwise 0.
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.first_kept_for_peers().map_or(0, |_| self.tail_bytes)
+    }
+
+    fn first_kept_for_peers(&self) -> Option<&CachedEntry> {
         let needed_after = match &self.image_snapshot {
             Some(snapshot) => snapshot.start.prev_index.min(self.applied),
             None => self.applied,
         };
-        while let Some(first) = self.tail.front() {
-            let too_much = self.tail_bytes > self.cached_bytes_max || first.body.is_none();
-            let trimmed = first.meta.index <= self.start.prev_index;
-            if first.meta.index > needed_after || !(too_much || trimmed) {
-                return;
-            }
-            self.base = LogEnd::after(&first.meta);
-            self.tail_bytes -= first.size_bytes();
-            self.tail.pop_front();
-        }
+        self.tail.front().filter(|first| first.meta.index <= needed_after)
     }
 
     /// The entry at this index if it is in memory, perhaps without its payload.

@@ -242,6 +242,7 @@ impl Broker {
             clock_pause_ms: CLOCK_PAUSE_MS,
             clock: self.clock_note,
             partition_inflight_bytes_max: self.config.inflight_bytes_max,
+            catch_up: self.config.catch_up,
         }
     }
 

@@ -97,6 +97,7 @@ pub struct RunConfig {
     pub(crate) retention_interval_ms: u64,
     pub(crate) retention_bytes: Option<u64>,
     pub(crate) inflight_bytes_max: usize,
+    pub(crate) catch_up: mq_engine::CatchUpLimits,
     pub(crate) trash_grace_ms: u64,
     pub(crate) network: NetworkOptions,
     pub(crate) disk: DiskOptions,
@@ -138,6 +139,10 @@ impl RunConfig {
             retention_interval_ms: random.scaled(200..=5_000),
             retention_bytes: (trims && random.one_in(2)).then(|| random.scaled(8_000..=200_000)),
             inflight_bytes_max: random.scaled(4_000..=1_000_000) as usize,
+            catch_up: mq_engine::CatchUpLimits {
+                cached_bytes_max: random.scaled(1_000..=4_000_000) as usize,
+                window_bytes_max: random.scaled(100_000..=24_000_000) as usize,
+            },
             trash_grace_ms: random.scaled(1_000..=30_000),
             network: draw_network(random, &mut members, scenario),
             disk: draw_disk(random),

@@ -129,6 +129,7 @@ fn options() -> Options {
         clock_pause_ms: 3_600_000,
         clock: None,
         partition_inflight_bytes_max: 4_096,
+        catch_up: mq_engine::CatchUpLimits::default(),
     }
 }
 

@@ -34,6 +34,7 @@ fn engine() -> Engine {
         clock_pause_ms: 0,
         clock: None,
         partition_inflight_bytes_max: 1 << 20,
+        catch_up: mq_engine::CatchUpLimits::default(),
     };
     Engine::new(options, Vec::new()).expect("there is no state to refuse")
 }

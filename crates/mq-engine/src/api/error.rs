@@ -63,7 +63,7 @@ pub enum Error {
     },
     /// The disk has no room for new records.
     #[error(
-        "the broker's disk is full; reads and deletions go on, writing resumes by itself when there is room"
+        "a broker's disk is full; reads and deletions go on, writing resumes by itself when there is room"
     )]
     DiskFull,
     /// A stored record is corrupt on this broker.

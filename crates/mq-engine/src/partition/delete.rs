@@ -56,6 +56,22 @@ impl Partition {
         Ok(offset)
     }
 
+    /// Deletes the records that the leader has deleted, as far as they are committed here. A follower with a full disk
+    /// cannot wait for the control entry, which comes after records that it has no room for.
+    pub(crate) fn follow_log_start(
+        &mut self,
+        log_start: Offset,
+        status: &ReplicaStatus,
+        writes: &mut Writes,
+        turn: &mut Turn,
+    ) {
+        if !status.is_installing && writes.is_quiet() {
+            let control = Control::SetLogStart { offset: log_start.min(self.high_watermark) };
+            // The control entry may be the very next one. It will find nothing to do, and rely on this trim.
+            self.apply_control(control, status.applied.next(), status, writes, turn);
+        }
+    }
+
     /// Takes a request for a read index.
     pub(crate) fn read_index(&mut self, id: RequestId, turn: &mut Turn) {
         if !self.reads.add(id) {

@@ -127,7 +127,7 @@ impl Partition {
                 max_bytes: config.max_message_bytes,
             });
         }
-        if turn.admission.disk_full {
+        if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
         }
         let limit_bytes = turn.options.partition_inflight_bytes_max;

@@ -10,6 +10,7 @@ pub(crate) struct EntryBuilder {
     last_index: Index,
     next_offset: Offset,
     appended_at_ms: i64,
+    has_majority_with_room: bool,
     entries: Vec<Entry>,
 }
 
@@ -26,8 +27,14 @@ impl EntryBuilder {
             last_index: leader.last_index(),
             next_offset: leader.next_offset(),
             appended_at_ms: if is_a_little_before { last_ms } else { wall_ms },
+            has_majority_with_room: !leader.lacks_majority_with_room(),
             entries: Vec::new(),
         }
+    }
+
+    /// Whether records can be committed without a follower whose disk is full.
+    pub(crate) fn has_majority_with_room(&self) -> bool {
+        self.has_majority_with_room
     }
 
     /// The offset that the next record will have.

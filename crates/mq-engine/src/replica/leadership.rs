@@ -1,7 +1,7 @@
 //! Decides which replica of a quorum should lead, and moves leadership there.
 //!
-//! - A leader gives way at once to a voter of higher [`Priority`]: its own broker is about to stop, is drained or has a
-//!   wrong clock, or its log is damaged.
+//! - A leader gives way at once to a voter of higher [`Priority`]: its own broker is about to stop, is drained, has a
+//!   full disk or a wrong clock, or its log is damaged.
 //! - A leader gives way to the *preferred leader*, the first replica in the metadata, once that has been up for a
 //!   while. The engine spreads these transfers over time.
 //! - An operator may name the leader. That leader is *pinned*: it does not give way to the preferred leader until its
@@ -264,6 +264,9 @@ impl Replica {
             Some(peer) if is_fit(peer) => {
                 let lag = member.last_index().0 - peer.matched.0;
                 try_again(format!("broker {broker} is still catching up, and lacks {lag} entries"))
+            }
+            Some(peer) if peer.is_disk_full() => {
+                invalid(format!("the disk of broker {broker} is full; choose another broker"))
             }
             Some(peer) if peer.priority == Priority::Damaged => {
                 invalid(format!("the replica on broker {broker} is damaged; choose another broker"))

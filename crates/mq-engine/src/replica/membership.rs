@@ -99,7 +99,7 @@ impl MembershipContext<'_> {
 
     fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let near = |peer: &Peer| peer.matched.0.saturating_add(CAUGHT_UP_ENTRIES) >= self.commit.0;
-        self.peer(replica).is_some_and(|peer| peer.is_active() && near(peer))
+        self.peer(replica).is_some_and(|peer| peer.is_active() && !peer.is_disk_full() && near(peer))
     }
 
     /// Whether a learner may get a vote. It must also have the log up to the last membership change: in a short log, an

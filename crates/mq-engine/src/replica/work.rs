@@ -2,8 +2,9 @@
 
 use super::membership::is_sole_voter;
 use super::{EntryBuilder, Lifecycle, Replica, ReplicaStatus};
+use crate::catch_up::WantedRead;
 use crate::turn::Turn;
-use crate::{Effect, Event, LogReadId, PartitionView};
+use crate::{Event, PartitionView};
 use mq_raft::{Committed, Leadership, Member, MembershipChange, Role, Work};
 use mq_types::{Body, EntryMeta, QuorumId, ReplicaId};
 
@@ -145,13 +146,12 @@ impl Replica {
             turn.send(self.writes.hold(send));
         }
         for read in work.log_reads {
-            turn.push(Effect::ReadLog {
+            let is_urgent = self.quorum == QuorumId::CONTROLLER || !self.status().serving;
+            turn.wanted_reads.push(WantedRead {
                 quorum: self.quorum,
                 replica: self.replica,
-                read: LogReadId(read.id.0),
-                from: read.first_index,
-                until: read.end_index,
-                size_bytes_max: usize::try_from(read.bytes_max).unwrap_or(usize::MAX),
+                read,
+                is_urgent,
             });
         }
         if !work.committed.is_empty() {

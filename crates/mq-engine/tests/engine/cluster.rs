@@ -1,6 +1,7 @@
 //! A partition with replicas on three brokers. There is no controller: the tests make the image themselves.
 
 mod elections;
+mod full_disks;
 mod replicas;
 mod requests;
 mod transfers;

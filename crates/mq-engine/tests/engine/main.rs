@@ -4,6 +4,7 @@
 //! durable, when time passes and when a broker crashes.
 
 mod brokers;
+mod catch_up;
 mod clocks;
 mod cluster;
 mod control_entries;

@@ -98,6 +98,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         clock_pause_ms: 3_600_000,
         clock: None,
         partition_inflight_bytes_max: 4_096,
+        catch_up: mq_engine::CatchUpLimits { cached_bytes_max: 8_192, window_bytes_max: 4_096 },
     }
 }
 
@@ -208,10 +209,17 @@ impl Broker {
                 Effect::NoteClock(note) => self.options.clock = Some(note),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     let shard = &mut self.shards[shard];
-                    let log = shard
-                        .log
-                        .as_ref()
-                        .expect("only tests on a real log have followers that lag far behind");
+                    let Some(log) = &shard.log else {
+                        let stored = shard.disk.replicas[&quorum].entries.iter();
+                        let entries: Vec<_> = stored
+                            .skip_while(|entry| entry.index != from)
+                            .take_while(|entry| entry.index < until)
+                            .cloned()
+                            .collect();
+                        let entries = (!entries.is_empty()).then_some(entries);
+                        shard.inputs.push(Input::LogRead { quorum, replica, read, entries });
+                        continue;
+                    };
                     let reader = log.reader(quorum).filter(|reader| reader.replica() == replica);
                     let read_of = |reader: Reader<MemDisk>| reader.entries(from, until, size_bytes_max);
                     let found = reader.map(read_of);

@@ -36,6 +36,7 @@ impl Member {
         }
         self.node.tick();
         self.tick_peers();
+        self.tick_full_peers();
         self.pin_election_timeout();
         if let Some(early) = &mut self.early_campaign {
             early.ticks += 1;

@@ -13,7 +13,9 @@ use std::cmp::Reverse;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
     /// The replica's broker is about to stop. The replica refuses leadership that is transferred to it.
-    Stopping = -3,
+    Stopping = -4,
+    /// The replica's disk has no room for records. Its leader withholds them.
+    DiskFull = -3,
     /// The replica has a corrupt entry below the intact end of its log.
     Damaged = -2,
     /// The replica can lead, but its broker wants another one to.
@@ -26,7 +28,8 @@ pub enum Priority {
 impl Priority {
     pub(super) fn of(number: i64) -> Priority {
         match number {
-            ..=-3 => Priority::Stopping,
+            ..=-4 => Priority::Stopping,
+            -3 => Priority::DiskFull,
             -2 => Priority::Damaged,
             -1 => Priority::Low,
             0.. => Priority::Normal,

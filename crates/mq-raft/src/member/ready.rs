@@ -1,7 +1,8 @@
 //! Turns what the `raft` crate has ready into [`Work`]. This is the one place that orders messages after writes.
 //!
 //! Two rules decide when a message may leave:
-//! - A message of a follower or candidate waits until every write given out so far is durable.
+//! - A message of a follower or candidate waits until every write given out so far is durable. `full_disk.rs` has the
+//!   one exception.
 //! - A message of a leader waits only until the leader's term and vote are durable. The `raft` crate does not wait for
 //!   that when a sole voter elects itself; after a crash the same term could then have a second leader.
 
@@ -66,6 +67,7 @@ impl Member {
         }
         let mut messages = self.outgoing_messages(messages);
         messages.iter_mut().for_each(|message| self.mark_for_transfer(message));
+        messages.iter_mut().for_each(|message| self.withhold_records(message));
         let term_is_durable = self.durable_vote == vote;
         match self.writes_in_flight.back() {
             None => {
@@ -73,10 +75,13 @@ impl Member {
                 work.send_now = messages;
                 self.node.on_persist_ready(number);
             }
+            Some(_) if leads && term_is_durable || mq_types::planted!("sends_before_persist") => {
+                work.send_now = messages
+            }
             Some(newest) => {
-                if leads && term_is_durable || mq_types::planted!("sends_before_persist") {
-                    work.send_now = messages;
-                } else if !messages.is_empty() {
+                let overtakes = |message: &mut Message| term_is_durable && self.reports_full_disk(message);
+                work.send_now = messages.extract_if(.., overtakes).collect();
+                if !messages.is_empty() {
                     work.send_after_persist = Some(SendAfterPersist { number: newest.number, messages });
                 }
             }

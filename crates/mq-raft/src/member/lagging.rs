@@ -1,0 +1,44 @@
+//! What a leader's lagging peers need. An owner of many members asks this to share its memory among them.
+//!
+//! Only peers that answer count. A peer that comes back asks again for what it lacks.
+
+use super::Member;
+use crate::LogRead;
+use mq_types::{Index, ReplicaId};
+use raft::Progress;
+use std::ops::RangeInclusive;
+
+impl Member {
+    /// Drops applied entries from memory: those that no peer lacks, and then the oldest until at most `bytes_max` are in
+    /// use. Returns the bytes in use, or 0 if nothing is kept for peers. Call it only when there is no work.
+    pub fn shrink_cache(&mut self, bytes_max: usize) -> usize {
+        if self.node.store().cached_bytes() > 0 {
+            let everywhere = self.active_peers().map(|(_, progress)| Index(progress.matched)).min();
+            self.node.mut_store().shrink(everywhere.unwrap_or(Index(u64::MAX)), bytes_max);
+        }
+        self.node.store().cached_bytes()
+    }
+
+    /// Whether the entries of this log read would be sent to a peer now.
+    pub fn needs_log_read(&self, read: &LogRead) -> bool {
+        self.active_peers().any(|(peer, progress)| {
+            progress.next_idx == read.first_index.0
+                && !progress.is_paused()
+                && !self.is_withheld(peer, read.first_index)
+        })
+    }
+
+    /// Whether these entries, which were read for a peer, may still be on their way: they are neither acknowledged nor
+    /// rejected.
+    pub fn is_in_flight(&self, entries: &RangeInclusive<Index>) -> bool {
+        self.active_peers().any(|(peer, progress)| {
+            let next = Index(progress.next_idx);
+            progress.matched < entries.end().0 && next >= *entries.start() && !self.is_withheld(peer, next)
+        })
+    }
+
+    fn active_peers(&self) -> impl Iterator<Item = (ReplicaId, &Progress)> {
+        let members = self.node.raft.prs().iter().map(|(id, progress)| (ReplicaId(*id), progress));
+        members.filter(|(id, _)| self.peer(*id).is_some_and(|peer| peer.is_active()))
+    }
+}
