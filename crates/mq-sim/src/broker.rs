@@ -7,6 +7,7 @@ use crate::client_api::{ClientRequest, ClientResponse};
 use crate::context::{Outgoing, SimContext};
 use crate::disk::BrokerDisk;
 use crate::event_queue::{BrokerIndex, CallId, Event, Incarnation};
+use crate::failover::StopPhase;
 use crate::fetch::ReplyTo;
 use crate::peers::Peers;
 use crate::random::Random;
@@ -76,6 +77,9 @@ pub(crate) struct Process {
     pub(crate) pending_replies: BTreeMap<(usize, RequestId), (CallId, ReplyTo)>,
     /// Reads the logs in the background to find corruption, if the run has that switched on.
     pub(crate) scrubber: Option<Scrubber>,
+    /// `None`: the process was not asked to stop.
+    pub(crate) stop: Option<StopPhase>,
+    pub(crate) is_clock_skewed: bool,
     last_request: u64,
 }
 
@@ -142,6 +146,8 @@ impl Broker {
             image: Arc::new(Image::default()),
             pending_replies: BTreeMap::new(),
             scrubber: self.config.scrub.and_then(|options| Scrubber::new(options, 0)),
+            stop: None,
+            is_clock_skewed: false,
             last_request: 0,
         };
         for (shard, found) in opened.into_iter().enumerate() {
@@ -261,7 +267,7 @@ impl Broker {
         }
     }
 
-    fn write_exit_reason(&self, error: &PersistError) -> ExitReason {
+    pub(crate) fn write_exit_reason(&self, error: &PersistError) -> ExitReason {
         self.exit_reason("a round failed on a sound disk", error)
     }
 
@@ -313,6 +319,10 @@ impl Broker {
 
     /// A tick, about every 100 ms.
     pub(crate) fn tick(&mut self, context: &mut SimContext) -> Result<(), ExitReason> {
+        self.continue_stop(context)?;
+        if self.config.reports_clock_skew {
+            self.report_clock_skew(context);
+        }
         let now_ms = self.clock.read(context.now_us()).monotonic_ms;
         let Some(process) = &mut self.process else { return Ok(()) };
         let mut has_files_to_delete = false;
@@ -426,6 +436,10 @@ impl Broker {
             ClientRequest::DeleteRecords { quorum, before } => {
                 let request = Request::DeleteRecords { quorum, before, validate_only: false };
                 self.request_engine(quorum, request, (call, ReplyTo::ClientDelete(quorum)), context);
+            }
+            ClientRequest::TransferLeader { quorum, to } => {
+                let request = Request::TransferLeader { quorum, to, validate_only: false };
+                self.request_engine(quorum, request, (call, ReplyTo::Client), context);
             }
             ClientRequest::Controller(request) => {
                 let request = Request::Controller(*request);

@@ -3,7 +3,7 @@
 use mq_engine::api::{Acks, Error, Outcome};
 use mq_engine::controller;
 use mq_types::batch::ValidatedBatch;
-use mq_types::{Batch, Offset, QuorumId, Term};
+use mq_types::{Batch, BrokerId, Offset, QuorumId, Term};
 
 /// A client's request.
 #[derive(Debug)]
@@ -39,6 +39,13 @@ pub(crate) enum ClientRequest {
         quorum: QuorumId,
         /// The new log start; `None` stands for the high watermark.
         before: Option<Offset>,
+    },
+    /// Make another replica the leader.
+    TransferLeader {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The new leader's broker; `None`: the leader chooses.
+        to: Option<BrokerId>,
     },
     /// Change the cluster metadata.
     Controller(Box<controller::Request>),

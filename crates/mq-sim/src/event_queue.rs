@@ -41,6 +41,8 @@ pub(crate) enum Event {
     PeerFrame { broker: BrokerIndex, incarnation: Incarnation, frame: Box<SentFrame> },
     /// A broker learns that messages to another broker were lost.
     Unreachable { broker: BrokerIndex, incarnation: Incarnation, to: BrokerIndex },
+    /// A broker comes to believe that another one is down.
+    PeerDown { broker: BrokerIndex, peer: BrokerIndex },
     /// A client's request arrives at a broker.
     ClientRequest { broker: BrokerIndex, call: CallId, request: Box<ClientRequest> },
     /// The disk has the records that a client fetches.

@@ -13,6 +13,8 @@ pub enum FaultKind {
     PowerCutOfAll,
     /// A process is killed again and again while it starts.
     CrashLoop,
+    /// A process is asked to stop, and hands over its leadership first.
+    GracefulStop,
     /// A process stops at one operation of its disk.
     StopAtOperation,
     /// A process stops between writing a replica's log and writing its state in the same round.
@@ -47,6 +49,8 @@ pub enum FaultKind {
     Bridge,
     /// A link fails and recovers repeatedly.
     Flap,
+    /// Brokers believe that another one is down, although it runs.
+    FalseAlarm,
     /// Links lose many messages.
     Lossy,
     /// A wall clock is set to another time.
@@ -57,11 +61,12 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [FaultKind; 24] = [
+    pub const ALL: [FaultKind; 26] = [
         FaultKind::Crash,
         FaultKind::PowerCut,
         FaultKind::PowerCutOfAll,
         FaultKind::CrashLoop,
+        FaultKind::GracefulStop,
         FaultKind::StopAtOperation,
         FaultKind::StopAtRecord,
         FaultKind::StopAtEffect,
@@ -79,6 +84,7 @@ impl FaultKind {
         FaultKind::Isolate,
         FaultKind::Bridge,
         FaultKind::Flap,
+        FaultKind::FalseAlarm,
         FaultKind::Lossy,
         FaultKind::ClockJump,
         FaultKind::ClockDrift,
@@ -107,7 +113,7 @@ impl FaultKind {
         let seconds = match self {
             FaultKind::PowerCutOfAll | FaultKind::CrashLoop => 25,
             FaultKind::DiskError | FaultKind::DiskFull | FaultKind::DiskHung | FaultKind::DiskLost => 10,
-            FaultKind::Bridge | FaultKind::Isolate | FaultKind::Flap => 8,
+            FaultKind::Bridge | FaultKind::Isolate | FaultKind::Flap | FaultKind::GracefulStop => 8,
             FaultKind::Crash
             | FaultKind::PowerCut
             | FaultKind::StopAtOperation
@@ -118,7 +124,8 @@ impl FaultKind {
             | FaultKind::CutPair
             | FaultKind::CutOneWay
             | FaultKind::BitFlip
-            | FaultKind::ReadError => 3,
+            | FaultKind::ReadError
+            | FaultKind::FalseAlarm => 3,
             FaultKind::DiskSlow | FaultKind::Lossy | FaultKind::ClockJump | FaultKind::ClockDrift => 2,
         };
         seconds * 1_000_000

@@ -6,6 +6,7 @@
 use crate::broker::Broker;
 use crate::context::SimContext;
 use crate::event_queue::{BrokerIndex, Event, Incarnation};
+use crate::failover::report_down;
 use crate::fault_kind::FaultKind;
 use crate::network::Network;
 use crate::random::Random;
@@ -149,6 +150,7 @@ impl FaultInjector {
             | FaultKind::StopAtRecord
             | FaultKind::StopAtEffect
             | FaultKind::PauseAtEffect
+            | FaultKind::GracefulStop
             | FaultKind::Pause => {
                 self.process(kind, &mut brokers[broker], random, context);
                 Vec::new()
@@ -159,6 +161,10 @@ impl FaultInjector {
             | FaultKind::DiskHung
             | FaultKind::ReadError => {
                 self.disk(kind, &mut brokers[broker], random, context);
+                Vec::new()
+            }
+            FaultKind::FalseAlarm => {
+                report_down(broker, brokers.len(), random, context);
                 Vec::new()
             }
             FaultKind::ClockJump | FaultKind::ClockDrift => {
@@ -211,6 +217,7 @@ impl FaultInjector {
         }
         match kind {
             FaultKind::StopAtOperation => broker.disk.plan_stop(random.scaled(1..=200)),
+            FaultKind::GracefulStop => broker.begin_stop(context),
             FaultKind::StopAtRecord => broker.stops_in_mixed_round = true,
             FaultKind::StopAtEffect => broker.plan_effect_fault(random.scaled(1..=400), EffectFault::Stop),
             FaultKind::PauseAtEffect => {

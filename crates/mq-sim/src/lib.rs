@@ -18,6 +18,7 @@ mod disk;
 mod disk_loss;
 mod engine_events;
 mod event_queue;
+mod failover;
 mod fault_kind;
 mod faults;
 mod fetch;

@@ -5,9 +5,11 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 46] = [
+pub const ALL: [&str; 49] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
+    "a broker stopped gracefully",
+    "a broker was told that its clock is wrong",
     "a client's request met a broker that was down",
     "a clock jumped back",
     "a clock jumped by more than a day",
@@ -45,6 +47,7 @@ pub const ALL: [&str; 46] = [
     "a topic was created while faults were on",
     "a write waited for room on a full disk",
     "all brokers were down",
+    "an operator chose a leader",
     "an outbox was full",
     "the ballast was released on a full disk",
     "the controller's image was stored",

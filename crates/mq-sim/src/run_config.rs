@@ -91,6 +91,10 @@ pub struct RunConfig {
     /// Whether a shard takes turns while the disk works on its round. The thread of a real shard waits for the disk.
     pub(crate) turns_during_rounds: bool,
     pub(crate) turn_us: u64,
+    /// Whether engines are told of a wrong wall clock. If they always were, no leader would have one for long.
+    pub(crate) reports_clock_skew: bool,
+    /// Whether the administrator transfers leadership.
+    pub(crate) transfers: bool,
     /// Whether records are deleted, by requests and by retention.
     pub(crate) trims: bool,
     pub(crate) snapshot_interval_entries: u64,
@@ -134,6 +138,8 @@ impl RunConfig {
             reshards: random.one_in(4),
             turns_during_rounds: random.one_in(2),
             turn_us: random.scaled(5..=200),
+            reports_clock_skew: Random::new(seed, "skew").one_in(4),
+            transfers: Random::new(seed, "transfers").one_in(2),
             trims,
             snapshot_interval_entries: random.scaled(5..=200),
             retention_interval_ms: random.scaled(200..=5_000),

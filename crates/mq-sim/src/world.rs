@@ -7,6 +7,7 @@ use crate::clients::{ClientIo, Clients};
 use crate::context::{Outgoing, SimContext};
 use crate::disk_loss::DiskLossPolicy;
 use crate::event_queue::{BrokerIndex, Event, EventQueue};
+use crate::failover::report_down;
 use crate::faults::{FaultInjector, Kill};
 use crate::history::History;
 use crate::network::Network;
@@ -114,6 +115,10 @@ impl World {
                     self.kill(kill);
                 }
             }
+            Event::PeerDown { broker, peer } => {
+                let input = || mq_engine::Input::PeerDown { broker: broker_id(peer) };
+                self.brokers[broker].deliver_to_all(input, &mut self.context);
+            }
             Event::ClientRequest { broker, call, request } => {
                 self.brokers[broker].call(call, *request, &mut self.context);
                 self.route(broker);
@@ -199,6 +204,9 @@ impl World {
         };
         let numbers = [101, index as u64, u64::from(is_power_loss), u64::from(loses_disk)];
         self.context.step(&numbers, || format!("b{} {what}", index + 1));
+        if !is_power_loss {
+            report_down(index, self.brokers.len(), &mut self.random, &mut self.context);
+        }
         let broker = &mut self.brokers[index];
         broker.crash(is_power_loss);
         if loses_disk {

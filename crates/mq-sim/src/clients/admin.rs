@@ -1,6 +1,7 @@
 //! The administrator: creates, alters and deletes topics, moves replicas, and deletes records.
 
 use super::{ClientIo, Clients, Purpose, history_id};
+use crate::broker::broker_id;
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::Event;
 use crate::sometimes;
@@ -85,6 +86,9 @@ impl Clients {
             13..15 => self.restore(io),
             _ => self.add_partitions(io),
         }
+        if self.config.transfers && self.random.one_in(2) {
+            self.transfer_leader(io);
+        }
         if self.config.moves && self.random.one_in(3) {
             self.move_replicas(io);
         }
@@ -106,6 +110,14 @@ impl Clients {
         }
         let request = Request::ReassignPartition { topic, partition, brokers, validate_only: false };
         self.send_admin(AdminAction::Move, request, io);
+    }
+
+    fn transfer_leader(&mut self, io: &mut ClientIo<'_>) {
+        let partitions = self.partitions();
+        let quorum = *self.random.pick(&partitions);
+        let to = (!self.random.one_in(4)).then(|| broker_id(self.random_broker()));
+        let broker = self.leader(quorum);
+        self.send_request(broker, ClientRequest::TransferLeader { quorum, to }, Purpose::Transfer, io);
     }
 
     fn send_admin(&mut self, action: AdminAction, request: Request, io: &mut ClientIo<'_>) {

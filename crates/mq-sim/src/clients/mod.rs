@@ -47,6 +47,7 @@ enum Purpose {
     Delete {
         quorum: QuorumId,
     },
+    Transfer,
     Controller(AdminAction),
 }
 
@@ -203,6 +204,11 @@ impl Clients {
                     context.history.fact(context.queue.now_us(), fact);
                 }
             }
+            Purpose::Transfer => {
+                if matches!(answer, ClientResponse::Engine(Ok(_))) {
+                    crate::sometimes!("an operator chose a leader");
+                }
+            }
             Purpose::Controller(order) => {
                 self.metadata.controller = match (hint, &answer) {
                     (Some(hint), _) => hint,
@@ -229,7 +235,7 @@ impl Clients {
             Purpose::Latest { quorum, is_hinted: true } | Purpose::Delete { quorum } => {
                 self.metadata.hint(quorum, Some(None));
             }
-            Purpose::Latest { is_hinted: false, .. } => {}
+            Purpose::Latest { is_hinted: false, .. } | Purpose::Transfer => {}
             Purpose::Controller(order) => {
                 self.metadata.controller = None;
                 self.admin.unknown(order);
