@@ -25,6 +25,8 @@ const PREFERRED_UP_TICKS: usize = 20;
 /// How long after a transfer a leader that is still in office tries the next, in ms. Each try holds up writes. A
 /// leader that is about to stop tries again as soon as it has appended what has waited.
 const RETRY_MS: u64 = 5_000;
+/// The wait doubles with each transfer that fails, up to this many ms.
+const RETRY_MS_MAX: u64 = 60_000;
 /// How long an operator's request waits for the new leader, in ms.
 const REQUEST_TIMEOUT_MS: u64 = 3_000;
 /// How soon an operator's request should be repeated if it cannot be carried out now, in ms.
@@ -49,6 +51,11 @@ impl Succession {
     pub(super) fn is_quiet(&self) -> bool {
         self.request.is_none()
     }
+
+    /// The last transfer that the leader of this term has tried.
+    fn tried_in(&self, term: Term) -> Option<Transfer> {
+        self.last_transfer.filter(|last| last.term == term)
+    }
 }
 
 /// A transfer of leadership from this replica.
@@ -59,6 +66,8 @@ struct Transfer {
     term: Term,
     /// When the transfer began, on the monotonic clock.
     began_ms: u64,
+    /// How long after its beginning the next transfer may be tried, in ms.
+    retry_ms: u64,
 }
 
 /// Elections.
@@ -155,9 +164,11 @@ impl Replica {
 
     fn may_try_transfer(&self, now_ms: u64) -> bool {
         let Some(member) = self.member.as_ref().filter(|member| member.is_leader()) else { return false };
-        let is_recent = |last: Transfer| last.term == member.term() && now_ms < last.began_ms + RETRY_MS;
-        let is_due =
-            member.priority() == Priority::Stopping || !self.succession.last_transfer.is_some_and(is_recent);
+        let is_due = member.priority() == Priority::Stopping
+            || self
+                .succession
+                .tried_in(member.term())
+                .is_none_or(|last| now_ms >= last.began_ms + last.retry_ms);
         is_due && self.status().serving && !self.is_changing(member)
     }
 
@@ -182,8 +193,7 @@ impl Replica {
             let has_caught_up = peer.matched.0.saturating_add(CAUGHT_UP_ENTRIES) >= member.commit().0;
             peer.is_active() && stays && knows_that_it_votes && has_caught_up
         });
-        let failed =
-            self.succession.last_transfer.filter(|last| last.term == member.term()).map(|last| last.to);
+        let failed = self.succession.tried_in(member.term()).map(|last| last.to);
         peers.sort_by_key(|peer| {
             (
                 failed == Some(peer.replica),
@@ -196,7 +206,10 @@ impl Replica {
 
     fn transfer(&mut self, to: ReplicaId, request: Option<RequestId>, now_ms: u64) {
         let member = self.member.as_mut().expect("only a leader transfers leadership");
-        self.succession.last_transfer = Some(Transfer { to, term: member.term(), began_ms: now_ms });
+        let term = member.term();
+        let retry_ms =
+            self.succession.tried_in(term).map_or(RETRY_MS, |last| RETRY_MS_MAX.min(2 * last.retry_ms));
+        self.succession.last_transfer = Some(Transfer { to, term, began_ms: now_ms, retry_ms });
         self.succession.request = request;
         match request {
             Some(_) => member.transfer_and_pin_leader(to),

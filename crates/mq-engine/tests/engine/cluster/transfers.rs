@@ -6,6 +6,7 @@ use crate::shell::base_offset;
 use mq_engine::Input;
 use mq_engine::api::{Acks, Error, Reply, Request};
 use mq_engine::controller::Drain;
+use mq_types::message::MessageKind;
 use mq_types::{BrokerId, Offset, Term};
 
 fn transfer_to(to: Option<u32>, validate_only: bool) -> Request {
@@ -153,4 +154,21 @@ fn a_transfer_that_fails_delays_records_by_five_ticks_and_a_late_successor_by_tw
     assert_eq!(cluster.leader_and_term(), (0, Term(4)));
     let error = cluster.brokers[0].replies[&transfer].as_ref().unwrap_err().to_string();
     assert_eq!(error, "broker 1 was elected instead of broker 2; try again in 500 ms");
+}
+
+#[test]
+fn transfers_that_fail_are_tried_ever_more_rarely() {
+    let mut cluster = elected();
+    cluster.tell(0, Input::ClockSkew { is_skewed: true });
+    let mut tried_at_ms = Vec::new();
+    for tick in 0..1_400 {
+        let leader = &mut cluster.brokers[0];
+        leader.pass(100);
+        if leader.raft_messages().any(|message| message.kind == MessageKind::TimeoutNow) {
+            tried_at_ms.push(tick * 100);
+            leader.sent.clear();
+        }
+        cluster.settle();
+    }
+    assert_eq!(tried_at_ms, [0, 5_000, 15_000, 35_000, 75_000, 135_000]);
 }
