@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, path::PathBuf};
 
-const FILES: [&str; 1] = ["mq/peer/v1/peer.proto"];
+const FILES: [&str; 2] = ["mq/peer/v1/peer.proto", "mq/peer/v1/forward.proto"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");

@@ -7,15 +7,17 @@ use crate::api::{self, Error};
 use crate::clock::Clock;
 use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::Meta;
+use crate::forward::Forwarding;
 use crate::health::{self, Finding};
 use crate::inbox::{ClientRequest, Inbox, Permits};
 use crate::metrics::Metrics;
 use crate::options::Limits;
 use crate::peers::{PeerStatus, Peers};
 use crate::routing::Images;
-use crate::shutdown::Threads;
+use crate::shutdown::{EndOnDrop, Threads};
 use crate::unsent_records::UnsentRecords;
 use crate::views::Views;
+use mq_engine::PartitionView;
 use mq_engine::controller::Topic;
 use mq_types::batch::Batch;
 use mq_types::{Offset, QuorumId, Term, TopicId};
@@ -28,6 +30,9 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const RETRY_SOON_MS: u32 = mq_engine::fetch::RETRY_SOON_MS;
 /// After how long a client should try again while the broker is stopping, in ms.
 const RETRY_STOPPING_MS: u32 = 1_000;
+
+/// The refusal while no leader is known, or it cannot be reached.
+pub(crate) const NO_LEADER: Error = Error::NoLeader { retry_after_ms: RETRY_SOON_MS };
 
 /// A partition as a client names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,9 +75,10 @@ pub struct Produce {
 /// What to do with a batch when too many bytes or requests are in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WhenFull {
-    /// Fail with OVERLOADED (unary calls).
+    /// Fail with OVERLOADED (unary calls). The batch is in no order with others, so it can wait for a new leader.
     Refuse,
-    /// Wait for room (pipelined streams, which thereby stop reading).
+    /// Wait for room (pipelined streams, which thereby stop reading). Batches that a task hands over one after the other
+    /// are appended in this order. So one that a leader refuses is not sent to the next: later ones may be there already.
     Wait,
 }
 
@@ -105,6 +111,23 @@ pub struct FoundOffset {
     pub high_watermark: Offset,
 }
 
+/// Where a partition begins and ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounds {
+    /// The log start: the first offset that can still be read.
+    pub log_start: Offset,
+    /// The offset after the last committed record.
+    pub high_watermark: Offset,
+    /// The leader's term.
+    pub term: Term,
+}
+
+impl Bounds {
+    pub(crate) fn of(view: &PartitionView) -> Bounds {
+        Bounds { log_start: view.log_start, high_watermark: view.high_watermark, term: view.term }
+    }
+}
+
 /// The result of one read of a partition.
 #[derive(Debug)]
 pub struct Fetched {
@@ -127,6 +150,7 @@ pub struct Fetched {
 #[derive(Clone)]
 pub struct Broker {
     pub(crate) inner: Arc<Inner>,
+    pub(crate) end: Arc<EndOnDrop>,
 }
 
 /// The state that all handles of a broker share.
@@ -146,6 +170,7 @@ pub(crate) struct Inner {
     pub(crate) produce_bytes: Arc<Semaphore>,
     /// One permit for each read of the log that may run at the same time.
     pub(crate) fetch_reads: Arc<Semaphore>,
+    pub(crate) forwarding: Forwarding,
     /// Decompressed records that a response had no room for.
     pub(crate) unsent_records: UnsentRecords,
     /// Cancelled when the replicas have caught up after the start.
@@ -280,7 +305,7 @@ impl Inner {
     }
 }
 
-async fn acquire(
+pub(crate) async fn acquire(
     semaphore: &Arc<Semaphore>,
     permits: u32,
     when_full: WhenFull,

@@ -1,45 +1,41 @@
-//! Reads of committed records. Record bytes never pass through an engine.
+//! Reads of committed records from this broker's own replicas. Record bytes never pass through an engine.
 //!
 //! The partition's published view says which offsets may be read, and the log's reader reads them. For an offset beyond
 //! the view, the engine must first confirm the high watermark with a read index: another leader may have been elected,
 //! which this broker does not know yet.
 
 use crate::api::{self, Error, Reply};
-use crate::broker::{Fetched, FoundOffset, Inner, OffsetSpec, RETRY_SOON_MS, ResolvedPartition};
-use crate::unsent_records::FetchedRecords;
+use crate::broker::{Bounds, Fetched, FoundOffset, Inner, NO_LEADER, OffsetSpec, ResolvedPartition};
 use crate::{clock, routing};
 use mq_engine::PartitionView;
 use mq_engine::fetch::{FetchStart, confirmed_start, fetch_start, serving_view, trimmed_error};
 use mq_log::{OsDisk, ReadError, Reader};
-use mq_types::{Offset, Term};
+use mq_types::Offset;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The log start and the high watermark of a partition, as its leader has confirmed them, and the leader's term.
-struct Bounds {
-    log_start: Offset,
-    high_watermark: Offset,
-    term: Term,
-}
+/// How long a long poll of another broker waits for new bounds.
+pub(crate) const POLL_WAIT: Duration = Duration::from_secs(5);
 
 impl Inner {
-    pub(crate) async fn fetch(
+    pub(crate) async fn fetch_here(
         &self,
         partition: &ResolvedPartition,
         from: i64,
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
         let from = self.readable_offset(partition, from).await?;
-        self.fetch_from(partition, from, bytes_max).await
+        self.read_batches(partition, &self.live_view(partition)?, from, bytes_max).await
     }
 
-    async fn fetch_from(
+    /// Reads batches below the high watermark of `view`.
+    pub(crate) async fn read_batches(
         &self,
         partition: &ResolvedPartition,
+        view: &PartitionView,
         from: Offset,
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
-        let view = self.live_view(partition)?;
         let (log_start, until, term) = (view.log_start, view.high_watermark, view.term);
         let bytes_max = bytes_max.min(self.limits.fetch_bytes_max);
         let (batches, next_offset) = match from < until {
@@ -56,38 +52,35 @@ impl Inner {
         Ok(Fetched { batches, next_offset, term, log_start, high_watermark: until })
     }
 
-    pub(crate) async fn fetch_records(
+    /// The bounds of a partition that this broker leads. While they are the `known` ones, waits for `POLL_WAIT`.
+    pub(crate) async fn bounds_here(
         &self,
         partition: &ResolvedPartition,
-        from: i64,
-        bytes_max: usize,
-    ) -> Result<FetchedRecords, Error> {
-        let from = self.readable_offset(partition, from).await?;
-        if let Some(mut kept) = self.unsent_records.take(partition.quorum, from) {
-            let view = self.live_view(partition)?;
-            (kept.log_start, kept.high_watermark) = (view.log_start, view.high_watermark);
-            return Ok(kept);
+        known: Option<Bounds>,
+    ) -> Result<Bounds, Error> {
+        if let Some(known) = known {
+            self.wait_here(partition, POLL_WAIT, |now| now != known).await?;
         }
-        let fetched = self.fetch_from(partition, from, bytes_max).await?;
-        let metrics = Arc::clone(&self.metrics);
-        Ok(FetchedRecords::new(fetched, from, self.limits.decompressed_bytes_max, metrics))
+        Ok(Bounds::of(&self.live_view(partition)?))
     }
 
-    pub(crate) async fn readable_after(
+    /// Waits until `should_wake` accepts the bounds, or this broker no longer serves the partition; at most `wait`.
+    pub(crate) async fn wait_here(
         &self,
         partition: &ResolvedPartition,
-        offset: Offset,
         wait: Duration,
+        mut should_wake: impl FnMut(Bounds) -> bool,
     ) -> Result<(), Error> {
         // Subscribe before reading the present state, so that no change is missed in between.
         let mut images = self.images.watch();
-        let before = self.live_view(partition)?;
+        self.live_view(partition)?;
         let mut views =
             self.views.watch(partition.quorum).ok_or_else(|| self.unavailable_error(partition))?;
         let waiting = async {
             loop {
+                let woken = views.wait_for(|view| !view.serving || should_wake(Bounds::of(view)));
                 let ended = tokio::select! {
-                    seen = views.wait_for(|view| should_wake(&before, view, offset)) => return seen.is_ok(),
+                    seen = woken => return seen.is_ok(),
                     () = self.stopping.cancelled() => return true,
                     image = images.changed() => image.is_err(),
                 };
@@ -135,9 +128,7 @@ impl Inner {
             OffsetSpec::Earliest => view.log_start,
             OffsetSpec::Offset(asked) => self.readable_offset(partition, asked).await?,
         };
-        let view = self.live_view(partition)?;
-        let bounds =
-            Bounds { log_start: view.log_start, high_watermark: view.high_watermark, term: view.term };
+        let bounds = Bounds::of(&self.live_view(partition)?);
         if offset >= bounds.high_watermark {
             return Ok(found(offset, bounds.term, None, bounds));
         }
@@ -164,7 +155,7 @@ impl Inner {
     }
 
     /// The published view, if the topic still exists and this broker serves the partition.
-    fn live_view(&self, partition: &ResolvedPartition) -> Result<PartitionView, Error> {
+    pub(crate) fn live_view(&self, partition: &ResolvedPartition) -> Result<PartitionView, Error> {
         self.check_running()?;
         let image = self.images.current();
         routing::check_live(&image, partition)?;
@@ -197,7 +188,7 @@ impl Inner {
             }
             Ok(_) => Err(Error::Internal { what: "a read index was answered by something else" }),
             // A read index changes nothing, so the client can simply ask again.
-            Err(Error::OutcomeUnknown { .. }) => Err(Error::NoLeader { retry_after_ms: RETRY_SOON_MS }),
+            Err(Error::OutcomeUnknown { .. }) => Err(NO_LEADER),
             Err(error) => Err(error),
         }
     }
@@ -243,16 +234,9 @@ impl Inner {
         }
     }
 
-    /// The error for a partition without a replica on this broker.
-    fn unavailable_error(&self, partition: &ResolvedPartition) -> Error {
+    /// The error for a partition whose replica or leader has gone.
+    pub(crate) fn unavailable_error(&self, partition: &ResolvedPartition) -> Error {
         let live = routing::check_live(&self.images.current(), partition);
-        live.err().unwrap_or(Error::NoLeader { retry_after_ms: RETRY_SOON_MS })
+        live.err().unwrap_or(NO_LEADER)
     }
-}
-
-/// Whether a caller that waits for records from `offset` on must look at the partition again.
-fn should_wake(before: &PartitionView, now: &PartitionView, offset: Offset) -> bool {
-    now.high_watermark > offset
-        || (now.leader, now.term, now.serving, now.log_start)
-            != (before.leader, before.term, before.serving, before.log_start)
 }

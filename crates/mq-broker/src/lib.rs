@@ -23,6 +23,8 @@ mod options;
 mod peers;
 mod produce;
 mod readiness;
+mod reads;
+mod reports;
 mod routing;
 mod scrub;
 mod session;
@@ -36,7 +38,7 @@ mod views;
 mod writer;
 
 pub use broker::{
-    Broker, Fetched, FoundOffset, OffsetSpec, Produce, ResolvedPartition, TopicPartition, WhenFull,
+    Bounds, Broker, Fetched, FoundOffset, OffsetSpec, Produce, ResolvedPartition, TopicPartition, WhenFull,
 };
 pub use clock::wall_ms;
 pub use data_dir::DataDirError;
@@ -47,6 +49,7 @@ pub use mq_log::ScrubOptions;
 pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError};
 pub use peers::PeerStatus;
 pub use produce::QueuedBatch;
+pub use reports::{BrokerReport, ReportRequest};
 pub use session::{BrokerSession, Principal, Session};
 pub use unsent_records::FetchedRecords;
 

@@ -1,31 +1,85 @@
 //! Changes of the cluster metadata. The controller makes them, and the call returns when clients can use the result.
 
-use crate::api::{self, Error, Reply};
-use crate::broker::Inner;
-use mq_engine::controller::{self, Topic};
-use mq_types::QuorumId;
+use crate::api::Error;
+use crate::broker::{Inner, ResolvedPartition};
+use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
+use futures::{StreamExt, stream};
+use mq_engine::controller::{self, Image, Topic};
+use mq_types::ErrorReason;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a change waits until the other brokers show it. One that hangs or catches up delays each change by this.
+const OTHERS_WAIT: Duration = Duration::from_secs(2);
+/// How many new partitions are asked for their leader at the same time.
+const PARTITIONS_CONCURRENT_MAX_COUNT: usize = 16;
 
 impl Inner {
     pub(crate) async fn change_metadata(
         &self,
+        caller: &Caller,
         request: controller::Request,
     ) -> Result<controller::Reply, Error> {
+        // Clients do not look for the controller's leader.
+        let caller = &Caller { only_leader: None, ..caller.clone() };
         let creates_partitions = creates_partitions(&request);
-        match self.submit_and_wait(QuorumId::CONTROLLER, api::Request::Controller(request)).await? {
-            Reply::Controller(reply) => {
-                let controller::Reply::Topic(topic) = reply else { return Ok(reply) };
-                if !creates_partitions {
-                    return Ok(controller::Reply::Topic(topic));
+        let (reply, revision) = match self.call_leader(caller, Request::ChangeMetadata(request.clone())).await
+        {
+            Ok(Reply::Changed { reply, revision }) => (reply, revision),
+            Ok(_) => return Err(WRONG_REPLY),
+            Err(error) => {
+                // Of two programs that create a topic at the same time, the second one goes on to use it too.
+                if let (ErrorReason::TopicExists, controller::Request::CreateTopic { name, .. }) =
+                    (error.reason(), &request)
+                {
+                    self.wait_for_image(|image| image.topic(name).is_some()).await;
                 }
-                self.wait_for_leaders(std::slice::from_ref(&topic)).await;
-                // The newest image also shows which replicas the controller has accepted meanwhile.
-                let newest = self.images.current().topics.get(&topic.id).map(Arc::clone);
-                Ok(controller::Reply::Topic(newest.unwrap_or(topic)))
+                return Err(error);
             }
-            _ => Err(Error::Internal { what: "the controller was answered by something else" }),
+        };
+        // The client's next call may go to any broker.
+        let (others, awaited) = (self.forwarding.connected(), Request::AwaitRevision(revision));
+        let others = self.forwarding.ask(others, &caller.session, &awaited, OTHERS_WAIT);
+        tokio::join!(others.count(), self.wait_for_image(|image| image.revision >= revision));
+        match reply {
+            controller::Reply::Topic(topic) if creates_partitions => {
+                let here = self.wait_for_leaders(std::slice::from_ref(&topic));
+                tokio::join!(here, self.wait_for_leaders_elsewhere(caller, &topic));
+                // The newest image also shows which replicas the controller has accepted meanwhile.
+                let image = self.images.current();
+                let newest = image.topics.get(&topic.id).filter(|_| image.revision >= revision);
+                Ok(controller::Reply::Topic(newest.map_or(topic, Arc::clone)))
+            }
+            reply => Ok(reply),
         }
+    }
+
+    /// Waits for an image that `is_wanted`, but no longer than for any request.
+    pub(crate) async fn wait_for_image(&self, is_wanted: impl Fn(&Image) -> bool) {
+        let mut images = self.images.watch();
+        let found = async { drop(images.wait_for(|_| is_wanted(&self.images.current())).await) };
+        let _ = tokio::time::timeout(self.limits.request_timeout(), self.stopping.run_until_cancelled(found))
+            .await;
+    }
+
+    /// The same as [`Inner::wait_for_leaders`], for the partitions without a replica on this broker.
+    async fn wait_for_leaders_elsewhere(&self, caller: &Caller, topic: &Arc<Topic>) {
+        let deadline = Instant::now() + self.limits.leaders_wait();
+        let all = stream::iter(&topic.partitions).for_each_concurrent(
+            PARTITIONS_CONCURRENT_MAX_COUNT,
+            |info| async move {
+                if info.assignment.on(self.meta.broker_id).is_none() {
+                    let partition = ResolvedPartition {
+                        topic: Arc::clone(topic),
+                        partition: info.id.0,
+                        quorum: info.quorum,
+                    };
+                    let _ = self.bounds(caller, &partition).await;
+                }
+            },
+        );
+        let _ = tokio::time::timeout_at(deadline, all).await;
     }
 
     /// Waits until this broker's partitions of these topics have leaders, so that a client's first request does not

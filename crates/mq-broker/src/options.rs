@@ -72,7 +72,7 @@ pub struct Limits {
     pub decompressed_bytes_max: usize,
     /// The timeout of requests that have none of their own, in ms. Default 10 s.
     pub request_timeout_ms: u64,
-    /// How long the start, and the answer to a creation, wait until the partitions have leaders, in ms. Default 5 s.
+    /// How long the start, and calls without a timeout of their own, wait for partitions to get leaders, in ms. Default 5 s.
     pub leaders_wait_ms: u64,
     /// The reserve: free space, in bytes, below which records are refused with DISK_FULL, so that deletions still have
     /// room to work. At most a twentieth of the file system. Default 256 MiB.
@@ -151,6 +151,11 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// How long a call without a timeout of its own waits for a leader.
+    pub(crate) fn leaders_wait(&self) -> Duration {
+        Duration::from_millis(self.leaders_wait_ms)
+    }
+
     pub(crate) fn request_timeout(&self) -> Duration {
         Duration::from_millis(self.request_timeout_ms)
     }

@@ -1,30 +1,51 @@
-//! Accepts batches: validates them on the caller's task, and hands them to their shard.
+//! Accepts batches, and hands them to their shard, or to the broker that leads their partition.
 //!
 //! The engine assigns offsets, checks leadership and decides when a batch is acknowledged.
+//!
+//! Pipelined batches keep their order when the leader changes. Each is routed to the leader of a term, and is appended
+//! in that term or not at all. Later batches never get an earlier term, and those of one term take the same way.
 
-use crate::api::{self, Error, Produced, Reply, SizeLimit};
-use crate::broker::{Inner, Produce, RETRY_SOON_MS, WhenFull};
+use crate::api::{self, Error, Produced, SizeLimit};
+use crate::broker::{Inner, NO_LEADER, Produce, RETRY_SOON_MS, ResolvedPartition, WhenFull};
+use crate::forward::{Caller, Outcome, Reply, Request, WRONG_REPLY, is_not_leading};
 use crate::metrics::Metrics;
 use crate::routing;
 use crate::session::Session;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use mq_engine::controller::TopicConfig;
-use mq_types::Compression;
 use mq_types::batch::{
     Batch, BatchBuilder, BatchError, NewRecord, ValidateOptions, ValidatedBatch, validate,
 };
+use mq_types::{Compression, Offset, Term};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 /// The longest time until a batch must be acknowledged.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A batch that was handed to its shard. [`QueuedBatch::outcome`] waits for the acknowledgement.
+/// The deadline of a batch with this timeout.
+pub(crate) fn deadline_after(timeout: Duration) -> Instant {
+    Instant::now() + timeout.min(TIMEOUT_MAX)
+}
+
+/// A batch on its way to the leader. It is as the client sent it.
+#[derive(Clone, Debug)]
+pub(crate) struct Append {
+    pub(crate) partition: ResolvedPartition,
+    pub(crate) batch: Batch,
+    pub(crate) acks: api::Acks,
+    pub(crate) expected_next_offset: Option<Offset>,
+    pub(crate) deadline: Instant,
+    pub(crate) when_full: WhenFull,
+}
+
+/// A batch that the broker has accepted. [`QueuedBatch::outcome`] waits for the acknowledgement. A batch that is not
+/// pipelined goes to another broker only while its outcome is awaited.
 #[must_use = "the outcome says whether the records were appended"]
 pub struct QueuedBatch {
-    outcome: oneshot::Receiver<api::Outcome>,
-    deadline: Instant,
+    outcome: BoxFuture<'static, Outcome>,
     session: Session,
     metrics: Arc<Metrics>,
 }
@@ -33,17 +54,11 @@ impl QueuedBatch {
     /// Waits until the batch is acknowledged or has failed.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`]: the records may have been appended. After any other error they were not, and will not
-    /// be.
+    /// OUTCOME_UNKNOWN: the records may have been appended. After any other error they were not, and will not be.
     pub async fn outcome(self) -> Result<Produced, Error> {
-        let outcome = match timeout_at(self.deadline, self.outcome).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Err(Error::OutcomeUnknown { why: "the broker stopped before it could answer" }),
-            Err(_) => Err(Error::OutcomeUnknown { why: "the batch was not acknowledged before the timeout" }),
-        };
-        let produced = outcome.and_then(|reply| match reply {
+        let produced = self.outcome.await.and_then(|reply| match reply {
             Reply::Produced(produced) => Ok(produced),
-            _ => Err(Error::Internal { what: "a produce was answered by something else" }),
+            _ => Err(WRONG_REPLY),
         });
         produced.inspect_err(|error| self.session.count_error(&self.metrics, error))
     }
@@ -51,39 +66,131 @@ impl QueuedBatch {
 
 impl Inner {
     pub(crate) async fn produce(
-        &self,
-        session: &Session,
+        self: &Arc<Self>,
+        caller: &Caller,
         produce: Produce,
         when_full: WhenFull,
     ) -> Result<QueuedBatch, Error> {
-        let deadline = Instant::now() + produce.timeout.min(TIMEOUT_MAX);
+        let Produce { to, batch, acks, expected_next_offset, timeout } = produce;
+        let deadline = deadline_after(timeout);
         self.check_running()?;
-        let partition = routing::resolve(&self.images.current(), &produce.to)?;
+        let partition = routing::resolve(&self.images.current(), &to)?;
+        let append = Append { partition, batch, acks, expected_next_offset, deadline, when_full };
+        let outcome = match when_full {
+            WhenFull::Wait => self.append_in_order(caller, append).await?,
+            WhenFull::Refuse => self.append_with_retries(caller, append).await?,
+        };
+        Ok(QueuedBatch { outcome, session: caller.session.clone(), metrics: Arc::clone(&self.metrics) })
+    }
+
+    /// Gives a batch to the present leader, once.
+    async fn append_in_order(
+        &self,
+        caller: &Caller,
+        append: Append,
+    ) -> Result<BoxFuture<'static, Outcome>, Error> {
+        let (quorum, follows_leader) = (append.partition.quorum, caller.follows_leader());
+        let leader = self.leader_for(caller, Some(&append.partition)).await?;
+        // A client that leaves the way to the broker is not sent elsewhere.
+        let hide_leader =
+            move |error| if follows_leader && is_not_leading(&error) { NO_LEADER } else { error };
+        if leader.broker == self.meta.broker_id {
+            let outcome = self.append_here(append, leader.term).await.map_err(hide_leader)?;
+            return Ok(async move { outcome.await.map_err(hide_leader) }.boxed());
+        }
+        self.check_for_forwarding(&append)?;
+        let outcome = self.forwarding.send(leader, &caller.session, Request::Produce(append)).await?;
+        let leaders = Arc::clone(&self.forwarding.leaders);
+        let outcome = outcome.inspect(move |outcome| leaders.note(quorum, leader, outcome));
+        Ok(async move { outcome.await.map_err(hide_leader) }.boxed())
+    }
+
+    /// Gives a batch to one leader after the other, until one does not refuse it or its deadline has come.
+    async fn append_with_retries(
+        self: &Arc<Self>,
+        caller: &Caller,
+        append: Append,
+    ) -> Result<BoxFuture<'static, Outcome>, Error> {
+        let may_lead = caller.only_leader.is_none_or(|only| only == self.meta.broker_id);
+        let (inner, caller) = (Arc::clone(self), caller.clone());
+        let submitted = match self.views.view(append.partition.quorum).filter(|view| view.serving && may_lead)
+        {
+            Some(view) => self.append_here(append.clone(), view.term).await,
+            None => Err(NO_LEADER),
+        };
+        let first = match submitted {
+            Ok(outcome) => outcome,
+            Err(error) if is_not_leading(&error) => {
+                return Ok(inner.append_at_leader(caller, append).boxed());
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(Box::pin(async move {
+            match first.await {
+                Err(error) if is_not_leading(&error) => {
+                    Box::pin(inner.append_at_leader(caller, append)).await
+                }
+                outcome => outcome,
+            }
+        }))
+    }
+
+    async fn append_at_leader(self: Arc<Self>, caller: Caller, append: Append) -> Outcome {
+        self.check_for_forwarding(&append)?;
+        let _kept = self.forwarding.keep(append.batch.len_bytes()).await?;
+        self.call_leader(&caller, Request::Produce(append)).await
+    }
+
+    /// Refuses a batch for which the leader would end the connection, as one damaged on the way. The rest of the
+    /// validation is left to the leader.
+    fn check_for_forwarding(&self, Append { partition, batch, .. }: &Append) -> Result<(), Error> {
         let config = TopicConfig::of(&partition.topic);
-        let batch = self.validate_and_compress(&produce.batch, &config)?;
-        let (quorum, size_bytes) = (partition.quorum, batch.batch().len_bytes());
+        if batch.len_bytes() as u64 <= config.max_message_bytes && batch.checksum_matches() {
+            return Ok(());
+        }
+        self.validate_and_compress(batch, &config).map(drop)
+    }
+
+    /// Validates a batch and hands it to its shard, to be appended in `term`. Returns the future of the outcome.
+    pub(crate) async fn append_here(
+        &self,
+        append: Append,
+        term: Term,
+    ) -> Result<impl Future<Output = Outcome> + use<>, Error> {
+        let Append { partition, batch: sent, acks, expected_next_offset, deadline, when_full } = append;
+        let (quorum, config) = (partition.quorum, TopicConfig::of(&partition.topic));
+        let batch = self.validate_and_compress(&sent, &config)?;
+        let size_bytes = match when_full {
+            WhenFull::Wait => batch.batch().len_bytes(),
+            WhenFull::Refuse => batch.batch().len_bytes().max(sent.len_bytes()), // kept for the next leader
+        };
         // Nothing awaits between acquiring the permits and submitting, so the batches of one caller keep their order.
         let (permits, batch) = match self.permits(quorum, size_bytes, WhenFull::Refuse).await {
             Err(_) if when_full == WhenFull::Wait => {
                 // Only the client's bytes are counted while they wait. A batch that has grown is built again later.
-                let kept = Some(batch).filter(|_| size_bytes <= produce.batch.len_bytes());
+                let kept = Some(batch).filter(|_| size_bytes <= sent.len_bytes());
                 let permits = timeout_at(deadline, self.permits(quorum, size_bytes, when_full)).await;
                 let problem = "there was no room for this batch before its timeout".to_owned();
                 let permits =
                     permits.unwrap_or(Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }))?;
-                (permits, kept.map_or_else(|| self.validate_and_compress(&produce.batch, &config), Ok)?)
+                (permits, kept.map_or_else(|| self.validate_and_compress(&sent, &config), Ok)?)
             }
             permits => (permits?, batch),
         };
         self.check_running()?;
-        let request = api::Request::Produce(api::Produce {
-            quorum: partition.quorum,
-            batch,
-            acks: produce.acks,
-            expected_next_offset: produce.expected_next_offset,
-        });
-        let outcome = self.submit(partition.quorum, request, permits);
-        Ok(QueuedBatch { outcome, deadline, session: session.clone(), metrics: Arc::clone(&self.metrics) })
+        let request = api::Request::Produce(api::Produce { quorum, batch, acks, expected_next_offset });
+        let submitted = self.views.until_term(quorum, term, || self.submit(quorum, request, permits));
+        let outcome = submitted.ok_or_else(|| self.live_view(&partition).err().unwrap_or(NO_LEADER))?;
+        Ok(async move {
+            match timeout_at(deadline, outcome).await {
+                Ok(Ok(Ok(api::Reply::Produced(produced)))) => Ok(Reply::Produced(produced)),
+                Ok(Ok(other)) => other.and(Err(WRONG_REPLY)),
+                Ok(Err(_)) => Err(Error::OutcomeUnknown { why: "the broker stopped before it could answer" }),
+                Err(_) => {
+                    Err(Error::OutcomeUnknown { why: "the batch was not acknowledged before the timeout" })
+                }
+            }
+        })
     }
 
     /// Validates a batch, and compresses it as the topic's `compression.type` says. This runs on the client's task, so

@@ -5,7 +5,7 @@
 use crate::broker::{RETRY_SOON_MS, ResolvedPartition, TopicPartition};
 use arc_swap::ArcSwap;
 use mq_engine::api::Error;
-use mq_engine::controller::{Image, Topic};
+use mq_engine::controller::{Assignment, Image, Topic};
 use mq_types::Index;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -87,8 +87,19 @@ fn find_topic<'image>(image: &'image Image, to: &TopicPartition) -> Result<&'ima
 
 /// Fails if the partition's topic was deleted after the partition was resolved.
 pub(crate) fn check_live(image: &Image, partition: &ResolvedPartition) -> Result<(), Error> {
-    let live = image.topics.get(&partition.topic.id).is_some_and(|topic| topic.deleted_at_ms.is_none());
-    if live { Ok(()) } else { Err(Error::UnknownTopic { topic: partition.topic.name.clone() }) }
+    assignment(image, partition).map(drop)
+}
+
+/// The present replicas of a partition. Fails as [`check_live`] does.
+pub(crate) fn assignment<'image>(
+    image: &'image Image,
+    partition: &ResolvedPartition,
+) -> Result<&'image Assignment, Error> {
+    let live = image.topics.get(&partition.topic.id).filter(|topic| topic.deleted_at_ms.is_none());
+    let found = live.and_then(|topic| topic.partitions.get(partition.partition as usize));
+    found
+        .map(|found| &found.assignment)
+        .ok_or_else(|| Error::UnknownTopic { topic: partition.topic.name.clone() })
 }
 
 #[cfg(test)]

@@ -1,22 +1,29 @@
 //! The calls of clients. Each comes through a [`BrokerSession`], so that the broker always knows who is calling.
 //!
-//! Front ends only translate their protocol into these calls, so a call means the same in every protocol.
+//! Front ends only translate their protocol into these calls, so a call means the same in every protocol. Every call
+//! works on every broker: what needs the leader is forwarded to it.
 
 use crate::api::Error;
-use crate::broker::{Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
+use crate::broker::{Bounds, Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
 use crate::broker::{ResolvedPartition, TopicPartition, WhenFull};
+use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
 use crate::health::{self, Finding};
 use crate::metrics::Metrics;
 use crate::produce::QueuedBatch;
+use crate::reports::{BrokerReport, ReportRequest};
 use crate::routing;
+use crate::shutdown::EndOnDrop;
 use crate::unsent_records::FetchedRecords;
 use mq_engine::PartitionView;
 use mq_engine::controller::{self, ConfigEntry, Image, Topic, TopicConfig};
-use mq_types::{Index, Offset, QuorumId, TopicId};
+use mq_types::{BrokerId, Index, Offset, QuorumId, TopicId};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Who is calling, and from where.
 #[derive(Clone, Debug)]
@@ -26,7 +33,7 @@ pub struct Session {
     /// The client's address.
     pub address: SocketAddr,
     /// The listener that accepted the client's connection, as the configuration names it, e.g. `grpc`.
-    pub listener: &'static str,
+    pub listener: Cow<'static, str>,
 }
 
 /// Who a client is, and how it was authenticated.
@@ -39,7 +46,7 @@ pub enum Principal {
 impl Session {
     /// The session of a client that was not authenticated.
     pub fn anonymous(address: SocketAddr, listener: &'static str) -> Session {
-        Session { principal: Principal::Anonymous, address, listener }
+        Session { principal: Principal::Anonymous, address, listener: listener.into() }
     }
 
     /// Counts a failed call. At level debug, the log says whose call it was and why it failed.
@@ -62,20 +69,49 @@ impl fmt::Display for Session {
 #[derive(Clone)]
 pub struct BrokerSession {
     inner: Arc<Inner>,
-    session: Session,
+    caller: Caller,
+    _end: Arc<EndOnDrop>,
 }
 
 impl Broker {
     /// The handle for the calls of this session.
     pub fn with_session(&self, session: Session) -> BrokerSession {
-        BrokerSession { inner: Arc::clone(&self.inner), session }
+        BrokerSession {
+            inner: Arc::clone(&self.inner),
+            caller: Caller { session, only_leader: None, waits_until: None },
+            _end: Arc::clone(&self.end),
+        }
     }
 }
 
 impl BrokerSession {
     /// Who is calling.
     pub fn session(&self) -> &Session {
-        &self.session
+        &self.caller.session
+    }
+
+    /// A handle whose calls on a partition are carried out only if this broker leads it. Otherwise they fail at once,
+    /// with NOT_LEADER and the leader's address, or with NO_LEADER.
+    #[must_use]
+    pub fn without_forwarding(&self) -> BrokerSession {
+        self.only_led_by(self.inner.meta.broker_id)
+    }
+
+    /// The same as [`BrokerSession::without_forwarding`], but `leader` must lead. Calls are forwarded to it.
+    #[must_use]
+    pub fn only_led_by(&self, leader: BrokerId) -> BrokerSession {
+        let mut handle = self.clone();
+        handle.caller.only_leader = Some(leader);
+        handle
+    }
+
+    /// A handle whose calls wait for leaders for this long in all, from now on; at most for `Limits::leaders_wait_ms`.
+    /// Without this, each call waits for that limit. A batch waits for its own timeout.
+    #[must_use]
+    pub fn waiting_for_leaders(&self, wait: Duration) -> BrokerSession {
+        let mut handle = self.clone();
+        handle.caller.waits_until = Some(Instant::now() + wait.min(self.inner.limits.leaders_wait()));
+        handle
     }
 
     /// See [`Broker::is_ready`].
@@ -114,27 +150,26 @@ impl BrokerSession {
         self.inner.views.view(quorum)
     }
 
-    /// Validates a batch and hands it to the partition's shard. Batches that a task hands over one after the other are
-    /// appended in this order.
+    /// Hands a batch to the partition's leader. [`WhenFull`] says whether it keeps its order, or waits for a new leader.
     ///
     /// # Errors
     /// Nothing was appended, and nothing will be.
     pub async fn produce(&self, produce: Produce, when_full: WhenFull) -> Result<QueuedBatch, Error> {
-        self.count_if_error(self.inner.produce(&self.session, produce, when_full).await)
+        self.count_if_error(self.inner.produce(&self.caller, produce, when_full).await)
     }
 
     /// Reads committed batches from offset `from` on. Does not wait for new ones: at the high watermark the result is
     /// empty.
     ///
     /// # Errors
-    /// The offset is out of range, this broker does not serve the partition, or the stored log is corrupt there.
+    /// The offset is out of range, the partition has no leader, or the stored log is corrupt there.
     pub async fn fetch(
         &self,
         partition: &ResolvedPartition,
         from: i64,
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
-        self.count_if_error(self.inner.fetch(partition, from, bytes_max).await)
+        self.count_if_error(self.inner.fetch(&self.caller, partition, from, bytes_max).await)
     }
 
     /// The same as [`BrokerSession::fetch`], for readers of single records. If a response has no room for all records,
@@ -148,7 +183,7 @@ impl BrokerSession {
         from: i64,
         bytes_max: usize,
     ) -> Result<FetchedRecords, Error> {
-        self.count_if_error(self.inner.fetch_records(partition, from, bytes_max).await)
+        self.count_if_error(self.inner.fetch_records(&self.caller, partition, from, bytes_max).await)
     }
 
     /// Keeps records for the reader's next call, as long as there is memory for them.
@@ -156,11 +191,25 @@ impl BrokerSession {
         self.inner.unsent_records.keep(partition.quorum, records);
     }
 
+    /// Where the partition begins and ends, as its leader says.
+    ///
+    /// # Errors
+    /// The topic was deleted, or the partition has no leader.
+    pub async fn bounds(&self, partition: &ResolvedPartition) -> Result<Bounds, Error> {
+        self.count_if_error(self.inner.bounds(&self.caller, partition).await)
+    }
+
+    /// The partition's bounds, if this broker knows them without asking: it leads, or readers wait here for the leader's
+    /// records. They may be a moment old, and then [`BrokerSession::readable_after`] is about to return.
+    pub fn known_bounds(&self, partition: &ResolvedPartition) -> Option<Bounds> {
+        self.inner.known_bounds(&self.caller, partition)
+    }
+
     /// Waits until the partition's high watermark is above `offset`, or its leader, term or log start changes; at most
     /// `wait`. Returns at once when the broker is stopping.
     ///
     /// # Errors
-    /// This broker has no replica of the partition, or the replica was deleted meanwhile.
+    /// The topic or its leader has gone. Pause before waiting again.
     pub async fn readable_after(
         &self,
         partition: &ResolvedPartition,
@@ -168,7 +217,7 @@ impl BrokerSession {
         wait: Duration,
     ) -> Result<(), Error> {
         // A failure is not counted: the read that follows meets it too.
-        self.inner.readable_after(partition, offset, wait).await
+        self.inner.readable_after(&self.caller, partition, offset, wait).await
     }
 
     /// Finds an offset, with the term and the append time of the record there.
@@ -180,7 +229,10 @@ impl BrokerSession {
         partition: &ResolvedPartition,
         spec: OffsetSpec,
     ) -> Result<FoundOffset, Error> {
-        self.count_if_error(self.inner.find_offset(partition, spec).await)
+        match self.call_leader(Request::FindOffset { partition: partition.clone(), spec }).await? {
+            Reply::Found(found) => Ok(found),
+            _ => Err(WRONG_REPLY),
+        }
     }
 
     /// Moves a partition's log start up to `before` and returns the new log start. With `validate_only` nothing is
@@ -194,17 +246,52 @@ impl BrokerSession {
         before: OffsetSpec,
         validate_only: bool,
     ) -> Result<Offset, Error> {
-        self.count_if_error(self.inner.delete_records(partition, before, validate_only).await)
+        let partition = partition.clone();
+        match self.call_leader(Request::DeleteRecords { partition, before, validate_only }).await? {
+            Reply::DeletedBefore(log_start) => Ok(log_start),
+            _ => Err(WRONG_REPLY),
+        }
     }
 
-    /// Changes the cluster metadata: creates, alters, deletes and restores topics, and adds partitions. A call that
-    /// creates partitions waits until those with a replica on this broker have a leader, but no longer than
-    /// `Limits::leaders_wait_ms`.
+    /// Moves a partition's leadership to the broker `to`, or to the best other voter. Returns the new leader.
+    ///
+    /// # Errors
+    /// The broker cannot lead the partition, the partition has no leader, or the outcome is unknown.
+    pub async fn transfer_leader(
+        &self,
+        partition: &ResolvedPartition,
+        to: Option<BrokerId>,
+        validate_only: bool,
+    ) -> Result<BrokerId, Error> {
+        let partition = partition.clone();
+        match self.call_leader(Request::TransferLeader { partition, to, validate_only }).await? {
+            Reply::TransferredTo(leader) => Ok(leader),
+            _ => Err(WRONG_REPLY),
+        }
+    }
+
+    /// The reports of this broker, and of all others that answer within a quarter of a second.
+    pub async fn reports(&self, request: ReportRequest) -> BTreeMap<BrokerId, BrokerReport> {
+        self.reports_of(self.inner.forwarding.connected(), request).await
+    }
+
+    /// The same as [`BrokerSession::reports`], but of the other brokers only these are asked.
+    pub async fn reports_of(
+        &self,
+        brokers: Vec<BrokerId>,
+        request: ReportRequest,
+    ) -> BTreeMap<BrokerId, BrokerReport> {
+        self.inner.reports(&self.caller.session, brokers, request).await
+    }
+
+    /// Changes the cluster metadata: creates, alters, deletes and restores topics, and adds partitions. Returns when this
+    /// broker, and all others that keep up, show the change. A call that creates partitions also waits until they have
+    /// leaders, but no longer than `Limits::leaders_wait_ms`.
     ///
     /// # Errors
     /// The controller refused the request, or the outcome is unknown.
     pub async fn change_metadata(&self, request: controller::Request) -> Result<controller::Reply, Error> {
-        self.count_if_error(self.inner.change_metadata(request).await)
+        self.count_if_error(self.inner.change_metadata(&self.caller, request).await)
     }
 
     /// A new random topic id.
@@ -224,7 +311,11 @@ impl BrokerSession {
 
     /// Counts a request that a front end rejected without calling the broker, like any other failure.
     pub fn count_rejection(&self, error: &Error) {
-        self.session.count_error(&self.inner.metrics, error);
+        self.caller.session.count_error(&self.inner.metrics, error);
+    }
+
+    async fn call_leader(&self, request: Request) -> Result<Reply, Error> {
+        self.count_if_error(self.inner.call_leader(&self.caller, request).await)
     }
 
     fn count_if_error<T>(&self, result: Result<T, Error>) -> Result<T, Error> {

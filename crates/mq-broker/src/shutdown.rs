@@ -5,6 +5,7 @@ use crate::broker::{Broker, Inner};
 use crate::inbox::StopMode;
 use crate::options::StopError;
 use mq_log::PersistError;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -42,6 +43,8 @@ impl Broker {
         }
         inner.stopping.cancel();
         let _ = tokio::time::timeout(within / 4, inner.peers.store_roster(0)).await;
+        // Before the shards stop: a leader may need this broker's replica to commit a batch that was forwarded to it.
+        let _ = tokio::time::timeout_at(deadline.into(), inner.forwarding.finished()).await;
         inner.inboxes.iter().for_each(|inbox| inbox.stop(StopMode::Drain(deadline)));
         // Ticks continue until the shards have ended, because a shard checks its deadline only when it has a turn.
         let joined = tokio::task::spawn_blocking(move || running.join());
@@ -74,8 +77,25 @@ impl Threads {
     }
 }
 
+/// Shared by the handles of a broker, and ends it when the last one is dropped. Calls between brokers hold `Inner` too,
+/// and would keep the broker alive for ever.
+pub(crate) struct EndOnDrop(pub(crate) Arc<Inner>);
+
+impl Drop for EndOnDrop {
+    fn drop(&mut self) {
+        self.0.end_now();
+    }
+}
+
+/// For a start that fails before there is a handle.
 impl Drop for Inner {
     fn drop(&mut self) {
+        self.end_now();
+    }
+}
+
+impl Inner {
+    fn end_now(&self) {
         self.stopping.cancel();
         self.ended.cancel();
         self.inboxes.iter().for_each(|inbox| inbox.stop(StopMode::Now));

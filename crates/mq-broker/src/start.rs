@@ -6,6 +6,7 @@ use crate::catch_up::CatchUp;
 use crate::clock::Clock;
 use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::{DataDir, Meta};
+use crate::forward::Forwarding;
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
 use crate::options::{Options, StartError};
@@ -13,7 +14,7 @@ use crate::peers::{Identity, Peers};
 use crate::routing::Images;
 use crate::scrub::Scrub;
 use crate::shard::{PendingRequests, Shard};
-use crate::shutdown::Threads;
+use crate::shutdown::{EndOnDrop, Threads};
 use crate::space::Space;
 use crate::unsent_records::UnsentRecords;
 use crate::views::Views;
@@ -230,6 +231,7 @@ async fn assemble(
             limits.produce_inflight_bytes_max.min(Semaphore::MAX_PERMITS),
         )),
         fetch_reads: Arc::new(Semaphore::new(limits.fetch_reads_max)),
+        forwarding: Forwarding::new(&limits),
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
         caught_up: CancellationToken::new(),
         stopping: CancellationToken::new(),
@@ -252,7 +254,7 @@ async fn assemble(
     tokio::spawn(deletion::run(disk, context.files_to_delete, broker.ended.clone()));
     let inner = Arc::new(broker);
     start_tasks(options, &inner);
-    Ok(Broker { inner })
+    Ok(Broker { end: Arc::new(EndOnDrop(Arc::clone(&inner))), inner })
 }
 
 fn start_tasks(options: &Options, broker: &Arc<Inner>) {

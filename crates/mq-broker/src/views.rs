@@ -4,7 +4,7 @@
 
 use mq_engine::PartitionView;
 use mq_log::{OsDisk, Reader};
-use mq_types::QuorumId;
+use mq_types::{QuorumId, Term};
 use std::collections::HashMap;
 use std::sync::{PoisonError, RwLock};
 use tokio::sync::watch;
@@ -96,6 +96,32 @@ impl Views {
                 return;
             }
         }
+    }
+
+    /// Completes when the quorum's leadership is no longer as at the time of this call. Never, without a replica here.
+    pub(crate) fn leader_changed(&self, quorum: QuorumId) -> impl Future<Output = ()> + use<> {
+        let leadership = |view: &PartitionView| (view.leader, view.term, view.serving);
+        let watched = self.watch(quorum);
+        let before = watched.as_ref().map(|watched| leadership(&watched.borrow()));
+        async move {
+            match watched {
+                Some(mut watched) => drop(watched.wait_for(|view| Some(leadership(view)) != before).await),
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Runs `submit`, unless this broker's replica has gone past `term`. No view is published meanwhile. A replica
+    /// publishes a new term some turns before it leads in it, so what is submitted is not appended in a later term.
+    pub(crate) fn until_term<T>(
+        &self,
+        quorum: QuorumId,
+        term: Term,
+        submit: impl FnOnce() -> T,
+    ) -> Option<T> {
+        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let view = views.get(&quorum)?.borrow();
+        (view.term <= term).then(submit)
     }
 
     /// The newest views of all quorums, in no order.

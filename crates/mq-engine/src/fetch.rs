@@ -5,6 +5,7 @@
 use crate::PartitionView;
 use crate::api::Error;
 use crate::controller::Image;
+use mq_types::persist::ReplicaHealth;
 use mq_types::{Offset, ReplicaId};
 
 /// How soon a client should try again when another broker may lead by then, in ms.
@@ -36,6 +37,14 @@ pub fn serving_view(view: Option<PartitionView>, image: &Image) -> Result<Partit
     let Some(leader) = leader else { return Err(no_leader) };
     let endpoint = image.brokers.get(&leader).map(|info| info.grpc_endpoint.clone());
     Err(Error::NotLeader { leader, endpoint: endpoint.unwrap_or_default(), term: view.term })
+}
+
+/// Whether a replica that does not serve may read the records from `from` up to its own high watermark. Anything else
+/// is for the leader to answer: a follower may be behind, so it cannot say that an offset is the end, or out of range.
+pub fn follower_can_read(view: &PartitionView, from: Offset) -> bool {
+    !view.serving
+        && view.health == ReplicaHealth::Sound
+        && (view.log_start..view.high_watermark).contains(&from)
 }
 
 /// Where a fetch from the offset `asked` begins.

@@ -1,7 +1,6 @@
 //! How a simulated broker serves fetches: by the rules of `mq_engine::fetch`, as `mq-broker` does.
 //!
-//! Unlike `mq-broker`, it can also serve a fetch from a replica that does not lead, to check that such a replica
-//! publishes only committed records.
+//! Where `mq-broker` would forward a fetch, the simulated client is refused and asks another broker.
 
 use crate::broker::{Broker, ExitReason};
 use crate::client_api::{ClientResponse, FetchError, Fetched};
@@ -12,7 +11,7 @@ use crate::sometimes;
 use mq_engine::PartitionView;
 use mq_engine::api::{Error, Outcome, Reply, Request};
 use mq_engine::fetch::{
-    FetchStart, RETRY_SOON_MS, confirmed_start, fetch_start, serving_view, trimmed_error,
+    FetchStart, RETRY_SOON_MS, confirmed_start, fetch_start, follower_can_read, serving_view, trimmed_error,
 };
 use mq_log::ReadError;
 use mq_types::{Batch, Offset, QuorumId, Term};
@@ -70,12 +69,7 @@ impl Broker {
         }
         match fetch_start(&view, fetch.from.as_i64()) {
             Ok(FetchStart::At(_)) => self.schedule_log_read(call, fetch, view, context),
-            Ok(FetchStart::Unconfirmed(asked)) => {
-                sometimes!("a consumer's position was above a replica's high watermark");
-                if !view.serving {
-                    let error = Error::OffsetNotAvailable { asked, retry_after_ms: RETRY_SOON_MS };
-                    return refuse(call, error, Term(0), context);
-                }
+            Ok(FetchStart::Unconfirmed(_)) => {
                 let request = Request::ReadIndex { quorum: fetch.quorum };
                 self.request_engine(fetch.quorum, request, (call, ReplyTo::Fetch(fetch)), context);
             }
@@ -157,14 +151,19 @@ impl Broker {
 
     /// The view to serve a fetch from, or why this broker cannot serve it.
     fn readable(&self, fetch: &Fetch) -> Result<PartitionView, Error> {
-        let no_leader = Error::NoLeader { retry_after_ms: RETRY_SOON_MS };
-        let process = self.process.as_ref().ok_or_else(|| no_leader.clone())?;
+        let process = self.process.as_ref().ok_or(Error::NoLeader { retry_after_ms: RETRY_SOON_MS })?;
         let topic = process.image.partition(fetch.quorum).map(|(topic, _)| topic);
         if topic.is_none_or(|topic| topic.deleted_at_ms.is_some()) {
             return Err(Error::UnknownTopic { topic: format!("of quorum {}", fetch.quorum) });
         }
         let view = process.views.get(&fetch.quorum).cloned();
-        if fetch.from_any { view.ok_or(no_leader) } else { serving_view(view, &process.image) }
+        if view.as_ref().is_some_and(|view| fetch.from > view.high_watermark) {
+            sometimes!("a consumer's position was above a replica's high watermark");
+        }
+        match view {
+            Some(view) if fetch.from_any && follower_can_read(&view, fetch.from) => Ok(view),
+            view => serving_view(view, &process.image),
+        }
     }
 }
 

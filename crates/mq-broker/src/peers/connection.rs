@@ -55,7 +55,7 @@ pub(crate) struct FrameReader(BufReader<OwnedReadHalf>);
 pub(crate) struct FrameWriter(OwnedWriteHalf);
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream) -> io::Result<Connection> {
+    pub(crate) fn new(stream: TcpStream) -> io::Result<Connection> {
         stream.set_nodelay(true)?;
         let socket = SockRef::from(&stream);
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;

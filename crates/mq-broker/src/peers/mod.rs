@@ -14,7 +14,7 @@ mod listener;
 mod tasks;
 mod upkeep;
 
-pub(crate) use connection::{Connection, PeerError};
+pub(crate) use connection::{Connection, FrameReader, FrameWriter, PeerError};
 pub(crate) use identity::Identity;
 pub use link::PeerStatus;
 

@@ -1,4 +1,4 @@
-//! Waiting for a quorum's leader.
+//! Waiting for a quorum's leader, and submitting in its term.
 
 use super::*;
 use crate::tests::view;
@@ -19,4 +19,14 @@ fn the_wait_for_a_leader_ends_when_this_replica_serves_or_another_one_leads() {
         views.publish(quorum, view(leader, serving));
         assert_eq!(has_ended(), ends, "leader {leader:?}, serving {serving}");
     }
+}
+
+#[test]
+fn a_batch_that_was_routed_in_an_earlier_term_is_not_submitted() {
+    let (views, quorum) = (Views::new(), QuorumId(1_024));
+    views.publish(quorum, PartitionView { term: Term(5), ..view(Some(1), true) });
+    assert_eq!(
+        [3, 5].map(|term| views.until_term(quorum, Term(term), || "submitted")),
+        [None, Some("submitted")]
+    );
 }

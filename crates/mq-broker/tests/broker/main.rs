@@ -4,6 +4,7 @@ mod clock;
 mod cluster;
 mod corruption;
 mod data_dir;
+mod forward;
 mod health;
 mod limits;
 mod metrics;

@@ -168,6 +168,19 @@ pub enum Error {
         /// How many partitions have an error, which may be that their outcome is unknown.
         failed: usize,
     },
+    /// The error of another broker, to which the request was forwarded. It may have any reason, so callers of a broker
+    /// tell errors apart by [`Error::reason`], not by their variant.
+    #[error("{message}")]
+    Remote {
+        /// The other broker's [`Error::reason`].
+        reason: ErrorReason,
+        /// The other broker's message.
+        message: String,
+        /// The other broker's [`Error::metadata`].
+        metadata: BTreeMap<String, String>,
+        /// The other broker's [`Error::retry_after_ms`].
+        retry_after_ms: u32,
+    },
     /// The broker has a bug.
     #[error("internal error: {what}")]
     Internal {
@@ -237,6 +250,7 @@ impl Error {
             Error::OffsetOutOfRange { .. } => ErrorReason::OffsetOutOfRange,
             Error::OffsetNotAvailable { .. } => ErrorReason::OffsetNotAvailable,
             Error::PartlyAppended { .. } => ErrorReason::PartlyAppended,
+            Error::Remote { reason, .. } => *reason,
             Error::Internal { .. } => ErrorReason::Internal,
         }
     }
@@ -245,6 +259,7 @@ impl Error {
     pub fn retry_after_ms(&self) -> u32 {
         match self {
             Error::Overloaded { retry_after_ms, .. }
+            | Error::Remote { retry_after_ms, .. }
             | Error::NoLeader { retry_after_ms }
             | Error::OffsetNotAvailable { retry_after_ms, .. } => *retry_after_ms,
             Error::DiskFull => 1_000,
@@ -253,8 +268,8 @@ impl Error {
     }
 
     /// The details of the error, under the keys that the public API defines for its reason.
-    pub fn metadata(&self) -> BTreeMap<&'static str, String> {
-        let pairs: Vec<(&'static str, String)> = match self {
+    pub fn metadata(&self) -> BTreeMap<&str, String> {
+        let pairs: Vec<(&str, String)> = match self {
             Error::InvalidRequest { field, .. } => vec![("field", (*field).to_owned())],
             Error::NotLeader { leader, endpoint, term } => vec![
                 ("leader_id", leader.to_string()),
@@ -277,6 +292,9 @@ impl Error {
                 ("log_start_offset", log_start.to_string()),
                 ("high_watermark", high_watermark.to_string()),
             ],
+            Error::Remote { metadata, .. } => {
+                metadata.iter().map(|(key, value)| (key.as_str(), value.clone())).collect()
+            }
             _ => Vec::new(),
         };
         pairs.into_iter().collect()

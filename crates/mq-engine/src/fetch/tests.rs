@@ -1,6 +1,6 @@
 //! Tests of where a fetch may begin, for each offset and view.
 
-use super::{FetchStart, confirmed_start, fetch_start, serving_view, trimmed_error};
+use super::{FetchStart, confirmed_start, fetch_start, follower_can_read, serving_view, trimmed_error};
 use crate::PartitionView;
 use crate::api::Error;
 use crate::controller::{BrokerInfo, Image};
@@ -80,4 +80,12 @@ fn a_replica_that_does_not_serve_redirects_to_another_broker_or_to_none() {
         assert!(matches!(led_by(leader), Err(Error::NoLeader { .. })), "{leader:?}");
     }
     assert!(matches!(serving_view(None, &image), Err(Error::NoLeader { .. })));
+}
+
+#[test]
+fn a_follower_reads_only_committed_records_that_it_has_and_only_while_it_is_sound() {
+    let follower = PartitionView { serving: false, ..view() };
+    let can_read = [9, 10, 19, 20].map(|offset| follower_can_read(&follower, Offset(offset)));
+    assert_eq!(can_read, [false, true, true, false]);
+    assert!(!follower_can_read(&PartitionView { health: ReplicaHealth::Damaged, ..follower }, Offset(10)));
 }

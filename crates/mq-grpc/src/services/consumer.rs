@@ -3,7 +3,7 @@
 use super::convert::{
     check_isolation, failed_partition, from_ms, offset_spec, partition, to_topic_partition,
 };
-use super::cursor::{self, Cursor};
+use super::cursor::{self, Cursor, RETRY_PAUSE, wait_for_any};
 use super::deadline::time_left;
 use super::record::FRAMING_BYTES;
 use super::{fetch_stream, read};
@@ -11,12 +11,12 @@ use crate::server::Options;
 use crate::status::{item_error, rejection_status, status};
 use crate::transport::calls::Call;
 use crate::transport::response_budget::{FollowedPartitions, ResponsePermit};
-use futures::future::select_all;
 use futures::stream::{self, BoxStream, StreamExt};
 use mq_broker::api::Error;
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_proto::v1;
 use mq_proto::v1::consumer_service_server::ConsumerService;
+use mq_types::ErrorReason;
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +67,8 @@ struct Pass {
     payload_bytes: usize,
     /// A partition has failed, which the client should know at once.
     failed: bool,
+    /// A partition has no leader. The client is told so only if that lasts until the response is due.
+    lacks_leader: bool,
     /// The response is full, so that waiting for more records would not add to it.
     full: bool,
     /// Cursors at the end of their partition. The call waits for records there.
@@ -78,6 +80,8 @@ struct FetchLimits {
     bytes_max: usize,
     bytes_min: usize,
     until: Instant,
+    /// The client is willing to wait for records.
+    waits: bool,
     format: v1::BatchFormat,
 }
 
@@ -86,15 +90,15 @@ impl ConsumerService for Consumer {
     type ReadStream = BoxStream<'static, Result<v1::ReadResponse, Status>>;
 
     async fn read(&self, request: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let call = Call::of(request.extensions());
+        let call = Call::of(request.extensions()).for_reading();
         let stream = read::serve(self.clone(), request.into_inner(), call).await;
         let stream = stream.map_err(|error| status(&error))?;
         Ok(Response::new(stream))
     }
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
-        let time_left = time_left(request.metadata());
-        let call = Call::of(request.extensions());
+        let time_left = time_left(request.metadata().as_ref());
+        let call = Call::of(request.extensions()).for_reading();
         let answered = self.long_poll(request.into_inner(), time_left, &call).await;
         let (response, permit) = answered.map_err(|error| rejection_status(&call.broker, &error))?;
         call.budget.hand_over(permit);
@@ -107,9 +111,8 @@ impl ConsumerService for Consumer {
         &self,
         request: Request<Streaming<v1::FetchStreamRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
-        let no_forward = request.metadata().contains_key("mq-no-forward");
-        let call = Call::of(request.extensions());
-        Ok(Response::new(fetch_stream::serve(self.clone(), request.into_inner(), call, no_forward)))
+        let call = Call::of(request.extensions()).for_reading();
+        Ok(Response::new(fetch_stream::serve(self.clone(), request.into_inner(), call)))
     }
 
     async fn list_offsets(
@@ -156,6 +159,7 @@ impl Consumer {
             bytes_max,
             bytes_min: bytes("min_bytes", request.min_bytes, 1)?.min(bytes_max),
             until: Instant::now() + time_left.map_or(wait, |left| left.min(wait)),
+            waits: wait_ms > 0,
             format: format(request.format)?,
         })
     }
@@ -181,14 +185,16 @@ impl Consumer {
         let mut opened = Vec::with_capacity(request.partitions.len());
         for item in request.partitions {
             let asked = partition_request(item, limits.bytes_max)?;
-            opened.push(OpenedPartition { cursor: Err(Error::Internal { what: "not opened yet" }), asked });
-        }
-        // Start offsets are found only once. ANCHOR_LATEST would otherwise move past the very records that the call
-        // waits for.
-        for OpenedPartition { asked, cursor } in &mut opened {
-            *cursor = Cursor::open(&call.broker, &asked.to, asked.start).await;
+            opened.push(OpenedPartition { cursor: Err(Error::NoLeader { retry_after_ms: 0 }), asked });
         }
         loop {
+            // Start offsets are found only once. ANCHOR_LATEST would otherwise move past the very records that the call
+            // waits for.
+            for OpenedPartition { asked, cursor } in &mut opened {
+                if cursor.as_ref().is_err_and(lacks_leader) {
+                    *cursor = Cursor::open(&call.broker, &asked.to, asked.start).await;
+                }
+            }
             let permit = call.budget.acquire_in_time(held_bytes_max(&call.broker, &opened, &limits)).await?;
             let pass = read_all(&call.broker, &opened, &limits).await;
             let left = limits.until.saturating_duration_since(Instant::now());
@@ -197,16 +203,18 @@ impl Consumer {
                 return Ok((v1::FetchResponse { partitions: pass.partitions }, permit));
             }
             drop(permit); // a call that waits for records does not keep memory from others
-            let news = pass
-                .waiting
-                .iter()
-                .map(|cursor| Box::pin(call.broker.readable_after(&cursor.partition, cursor.offset(), left)));
+            let wait = if pass.lacks_leader { left.min(RETRY_PAUSE) } else { left };
+            let partitions = pass.waiting.iter().map(|cursor| (&cursor.partition, cursor.offset())).collect();
             tokio::select! {
-                _ = select_all(news) => {}
+                () = wait_for_any(&call.broker, partitions, wait) => {}
                 () = self.stopping.cancelled() => {}
             }
         }
     }
+}
+
+fn lacks_leader(error: &Error) -> bool {
+    error.reason() == ErrorReason::NoLeader
 }
 
 /// The most memory that a pass may take, in bytes: for a full response, or for a single batch that is larger.
@@ -227,6 +235,10 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
         }
         let mut from = cursor::named_offset(asked.start); // the offset from which the partition is read
         let read = match cursor {
+            Ok(cursor) if limits.waits && cursor.is_at_end(broker) => {
+                pass.waiting.push(cursor.clone());
+                continue;
+            }
             Ok(cursor) => {
                 let mut cursor = cursor.clone();
                 from = cursor.next;
@@ -247,7 +259,10 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
                 fetched
             }
             Err(error) => {
-                pass.failed = true;
+                match lacks_leader(&error) {
+                    true => pass.lacks_leader = true,
+                    false => pass.failed = true,
+                }
                 cursor::failed(broker, &asked.to, from, &error)
             }
         };

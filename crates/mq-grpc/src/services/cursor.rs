@@ -6,15 +6,19 @@ use crate::status::{item_error, rejected};
 use crate::transport::calls::Call;
 use crate::transport::response_budget::{COPIES, ResponsePermit};
 use bytes::BytesMut;
+use futures::future::select_all;
 use mq_broker::api::Error;
 use mq_broker::controller::TopicConfig;
-use mq_broker::{BrokerSession, Fetched, OffsetSpec, ResolvedPartition, TopicPartition};
+use mq_broker::{Bounds, BrokerSession, Fetched, OffsetSpec, ResolvedPartition, TopicPartition};
 use mq_proto::v1;
-use mq_types::Offset;
+use mq_types::{ErrorReason, Offset};
 use prost::Message;
+use std::time::Duration;
 
 /// The size of a response's fields that are set after the read (numbers, tags and lengths), in bytes.
 const OTHER_FIELDS_BYTES: usize = 64;
+/// The pause after a transient error, such as during an election.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The result of one read.
 pub(crate) struct ReadResult {
@@ -47,11 +51,17 @@ impl Cursor {
         Ok(Cursor { partition, next })
     }
 
+    /// Whether there is nothing to read, as far as the broker knows without asking the leader. For readers that go on
+    /// to wait for records: it saves them a call to another broker for each idle partition.
+    pub(crate) fn is_at_end(&self, broker: &BrokerSession) -> bool {
+        broker.known_bounds(&self.partition).is_some_and(|bounds| self.next == bounds.high_watermark.as_i64())
+    }
+
     /// The most memory that the next read may take, in bytes; 0 if there is nothing to read. A batch is larger only if
     /// the topic once allowed more than it does now.
     pub(crate) fn held_bytes_max(&self, broker: &BrokerSession, bytes_max: usize) -> usize {
-        let has_more =
-            broker.view(self.partition.quorum).is_some_and(|view| self.next < view.high_watermark.as_i64());
+        let known = broker.known_bounds(&self.partition);
+        let has_more = known.is_none_or(|bounds| self.next < bounds.high_watermark.as_i64());
         let batch_bytes_max = TopicConfig::of(&self.partition.topic).max_message_bytes;
         let batch_bytes_max = usize::try_from(batch_bytes_max).unwrap_or(usize::MAX);
         if has_more { bytes_max.max(batch_bytes_max).saturating_mul(record::HELD_FACTOR_MAX) } else { 0 }
@@ -159,21 +169,45 @@ impl Cursor {
     }
 
     /// Checks, without reading, that the topic still exists and that the record at the cursor's offset was not deleted.
-    pub(crate) fn check(&self, broker: &BrokerSession) -> Result<(), Error> {
+    pub(crate) async fn check(&self, broker: &BrokerSession) -> Result<(), Error> {
         let (topic, partition) = (self.partition.topic.name.clone(), i64::from(self.partition.partition));
         broker.resolve(&TopicPartition { topic, partition, topic_id: Some(self.partition.topic.id) })?;
-        match broker.view(self.partition.quorum) {
-            Some(view) if self.next < view.log_start.as_i64() => {
-                let (log_start, high_watermark) = (view.log_start, view.high_watermark);
-                Err(rejected(broker, Error::OffsetOutOfRange { asked: self.next, log_start, high_watermark }))
-            }
-            _ => Ok(()),
+        let Bounds { log_start, high_watermark, .. } = match broker.known_bounds(&self.partition) {
+            Some(bounds) => bounds,
+            None => broker.bounds(&self.partition).await?,
+        };
+        if self.next >= log_start.as_i64() {
+            return Ok(());
         }
+        Err(rejected(broker, Error::OffsetOutOfRange { asked: self.next, log_start, high_watermark }))
     }
 
     /// The cursor's offset, for waiting until there are records. A negative offset, which no log has, becomes 0.
     pub(crate) fn offset(&self) -> Offset {
         Offset(u64::try_from(self.next).unwrap_or(0))
+    }
+}
+
+/// Whether a stream tries again without telling its client of the error. NOT_LEADER comes only to clients that have
+/// asked for it, with the header `mq-no-forward`.
+pub(crate) fn is_transient(error: &Error) -> bool {
+    error.reason().retriable() && error.reason() != ErrorReason::NotLeader
+}
+
+/// Waits until one of the partitions has records from its offset on, or has otherwise changed; at most `wait`.
+pub(crate) async fn wait_for_any(
+    broker: &BrokerSession,
+    partitions: Vec<(&ResolvedPartition, Offset)>,
+    wait: Duration,
+) {
+    let mut news = Vec::with_capacity(partitions.len());
+    for (partition, offset) in partitions {
+        news.push(Box::pin(broker.readable_after(partition, offset, wait)));
+    }
+    if news.is_empty() {
+        tokio::time::sleep(wait).await;
+    } else if select_all(news).await.0.is_err() {
+        tokio::time::sleep(wait.min(RETRY_PAUSE)).await;
     }
 }
 

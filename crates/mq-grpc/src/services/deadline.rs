@@ -1,7 +1,7 @@
 //! The deadline of a call, from its header `grpc-timeout`. The client ignores a later response.
 
+use http::HeaderMap;
 use std::time::Duration;
-use tonic::metadata::MetadataMap;
 
 /// Time reserved for the response to reach the caller: a tenth of the caller's timeout, at most this.
 const RESPONSE_TIME_MAX: Duration = Duration::from_millis(100);
@@ -9,8 +9,8 @@ const RESPONSE_TIME_MAX: Duration = Duration::from_millis(100);
 const DIGITS_MAX: usize = 8;
 
 /// How long the work on a call may take; `None` if the call has no deadline.
-pub(crate) fn time_left(metadata: &MetadataMap) -> Option<Duration> {
-    let timeout = parse(metadata.get("grpc-timeout")?.to_str().ok()?)?;
+pub(crate) fn time_left(headers: &HeaderMap) -> Option<Duration> {
+    let timeout = parse(headers.get("grpc-timeout")?.to_str().ok()?)?;
     Some(timeout - (timeout / 10).min(RESPONSE_TIME_MAX))
 }
 

@@ -5,18 +5,17 @@
 
 use super::consumer::{Consumer, PartitionRequest, format, partition_request};
 use super::convert::{check_isolation, partition};
-use super::cursor::{self, Cursor};
+use super::cursor::{self, Cursor, RETRY_PAUSE, is_transient, wait_for_any};
 use super::response_stream::{self, until_stopped};
 use crate::status::{rejection_status, unreadable};
 use crate::transport::calls::Call;
 use crate::transport::response_budget::{FollowedPartitions, ResponsePermit};
-use futures::future::select_all;
 use futures::stream::{BoxStream, StreamExt};
 use mq_broker::api::Error;
 use mq_broker::{BrokerSession, TopicPartition};
 use mq_proto::v1;
 use mq_proto::v1::fetch_stream_request::Action;
-use mq_types::{ErrorReason, Offset, TopicId};
+use mq_types::{Offset, TopicId};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
@@ -29,8 +28,6 @@ const RESPONSES_WAITING_MAX_COUNT: usize = 2;
 const ERROR_BYTES: usize = 2 << 10;
 /// The longest wait for new records. Afterwards all partitions are checked again.
 const WAIT: Duration = Duration::from_secs(5);
-/// The pause after a transient error, such as during an election.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Identifies a partition of the stream: the topic, or its id where the client gives no name; and the partition's
 /// number.
@@ -51,9 +48,6 @@ struct FetchStream {
     consumer: Consumer,
     call: Call,
     format: v1::BatchFormat,
-    /// The call has the header `mq-no-forward`: the client connects to leaders itself, and is told when one has
-    /// changed. Brokers do not forward reads yet. Without the header, a partition waits while another broker leads it.
-    no_forward: bool,
     /// The credit that is left, in bytes; `None`: the client does not limit the stream.
     credit_bytes: Option<i64>,
     readers: BTreeMap<Key, PartitionReader>,
@@ -69,11 +63,10 @@ pub(crate) fn serve(
     consumer: Consumer,
     requests: Streaming<v1::FetchStreamRequest>,
     call: Call,
-    no_forward: bool,
 ) -> BoxStream<'static, Result<v1::FetchStreamResponse, Status>> {
     let stopping = consumer.stopping.clone();
     response_stream::stream_with_permits(RESPONSES_WAITING_MAX_COUNT, call.budget.clone(), |responses| {
-        until_stopped(stopping, run(consumer, requests, call, no_forward, responses))
+        until_stopped(stopping, run(consumer, requests, call, responses))
     })
 }
 
@@ -81,7 +74,6 @@ async fn run(
     consumer: Consumer,
     mut requests: Streaming<v1::FetchStreamRequest>,
     call: Call,
-    no_forward: bool,
     responses: mpsc::Sender<(v1::FetchStreamResponse, ResponsePermit)>,
 ) -> Result<(), Status> {
     let broker = call.broker.clone();
@@ -94,8 +86,8 @@ async fn run(
         let problem = "the first message of a FetchStream is `start`".to_owned();
         return Err(rejection_status(&broker, &Error::InvalidRequest { field: "action", problem }));
     };
-    let mut stream = FetchStream::start(consumer, start, call, no_forward)
-        .map_err(|error| rejection_status(&broker, &error))?;
+    let mut stream =
+        FetchStream::start(consumer, start, call).map_err(|error| rejection_status(&broker, &error))?;
     let mut open = true;
     loop {
         let pause = match stream.next_response().await {
@@ -156,12 +148,7 @@ enum Next {
 }
 
 impl FetchStream {
-    fn start(
-        consumer: Consumer,
-        start: v1::FetchStart,
-        call: Call,
-        no_forward: bool,
-    ) -> Result<FetchStream, Error> {
+    fn start(consumer: Consumer, start: v1::FetchStart, call: Call) -> Result<FetchStream, Error> {
         check_isolation(start.isolation_level)?;
         if start.credit_bytes < 0 {
             return Err(Error::InvalidRequest {
@@ -173,7 +160,6 @@ impl FetchStream {
             consumer,
             call,
             format: format(start.format)?,
-            no_forward,
             credit_bytes: (start.credit_bytes > 0).then_some(start.credit_bytes),
             readers: BTreeMap::new(),
             followed: FollowedPartitions::default(),
@@ -251,7 +237,7 @@ impl FetchStream {
                 let (mut response, permit) = match read {
                     Ok(None) => continue,
                     Ok(Some(response)) => response,
-                    Err(error) if is_transient(&error, self.no_forward) => {
+                    Err(error) if is_transient(&error) => {
                         has_transient_error = true;
                         continue;
                     }
@@ -286,18 +272,9 @@ impl FetchStream {
             .values()
             .filter(|reader| !reader.is_failed)
             .filter_map(|reader| reader.cursor.as_ref());
-        let news: Vec<_> = cursors
-            .map(|cursor| {
-                let after = if credit { cursor.offset() } else { Offset(u64::MAX) };
-                Box::pin(self.call.broker.readable_after(&cursor.partition, after, WAIT))
-            })
-            .collect();
-        if news.is_empty() {
-            return tokio::time::sleep(WAIT).await;
-        }
-        if select_all(news).await.0.is_err() {
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
+        let after = |cursor: &Cursor| if credit { cursor.offset() } else { Offset(u64::MAX) };
+        let partitions = cursors.map(|cursor| (&cursor.partition, after(cursor))).collect();
+        wait_for_any(&self.call.broker, partitions, WAIT).await;
     }
 }
 
@@ -313,7 +290,10 @@ impl PartitionReader {
         }
         let cursor = self.cursor.as_mut().expect("it was just set");
         if !credit {
-            return cursor.check(&call.broker).map(|()| None);
+            return cursor.check(&call.broker).await.map(|()| None);
+        }
+        if cursor.is_at_end(&call.broker) {
+            return Ok(None);
         }
         let from = cursor.next;
         let read = cursor.read_with_permit(call, format, self.asked.bytes_max);
@@ -328,12 +308,6 @@ impl PartitionReader {
         let next_offset = self.cursor.as_ref().map_or(named, |cursor| cursor.next);
         cursor::failed(broker, &self.asked.to, next_offset, error)
     }
-}
-
-/// Whether to try again without telling the client of the error. Clients with the header `mq-no-forward` are told when
-/// the leader has changed.
-fn is_transient(error: &Error, no_forward: bool) -> bool {
-    error.reason().retriable() && !(no_forward && error.reason() == ErrorReason::NotLeader)
 }
 
 fn key(to: &TopicPartition) -> Key {

@@ -8,7 +8,7 @@ pub(crate) mod cluster;
 pub(crate) mod consumer;
 mod convert;
 mod cursor;
-mod deadline;
+pub(crate) mod deadline;
 mod fetch_stream;
 pub(crate) mod group;
 mod produce_stream;

@@ -8,6 +8,7 @@ use super::unimplemented;
 use crate::server::Options;
 use crate::status::{item_error, partly_appended, rejection_status, status};
 use crate::transport::calls::Call;
+use futures::future::join_all;
 use futures::stream::BoxStream;
 use mq_broker::api::{Acks, Durability, Error, Produced};
 use mq_broker::controller::TopicConfig;
@@ -201,19 +202,20 @@ impl Submitted {
         let mut partitions = Vec::with_capacity(self.batches.len());
         let mut worst = None;
         let mut appended = 0;
-        for batch in self.batches {
-            let outcome = match batch.accepted {
-                Ok(accepted) => accepted.outcome().await,
-                Err(error) => Err(error),
-            };
-            let count = i32::try_from(batch.record_count).unwrap_or(i32::MAX);
+        // All at once, or each batch would wait for the leader of the one before.
+        let outcomes = self.batches.into_iter().map(|batch| async move {
+            let SubmittedBatch { to, record_indexes, record_count, accepted } = batch;
+            (to, record_indexes, record_count, async { accepted?.outcome().await }.await)
+        });
+        for (to, record_indexes, record_count, outcome) in join_all(outcomes).await {
+            let count = i32::try_from(record_count).unwrap_or(i32::MAX);
             partitions.push(match outcome {
                 Ok(produced) => {
                     appended += 1;
-                    produced_partition(batch.to, batch.record_indexes, &produced)
+                    produced_partition(to, record_indexes, &produced)
                 }
                 Err(error) => {
-                    let failed = failed_partition(batch.to, batch.record_indexes, count, &error);
+                    let failed = failed_partition(to, record_indexes, count, &error);
                     worst = Some(worse(worst, error));
                     failed
                 }
@@ -248,7 +250,7 @@ impl ProducerService for Producer {
         &self,
         request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
-        let time_left = time_left(request.metadata());
+        let time_left = time_left(request.metadata().as_ref());
         let broker = Call::of(request.extensions()).broker;
         let submitted = self.submit(&broker, request.into_inner(), WhenFull::Refuse, time_left).await;
         let submitted = submitted.map_err(|error| rejection_status(&broker, &error))?;

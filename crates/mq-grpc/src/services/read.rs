@@ -5,12 +5,11 @@
 
 use super::consumer::Consumer;
 use super::convert::{check_isolation, offset_spec, topic_name};
-use super::cursor::Cursor;
+use super::cursor::{Cursor, RETRY_PAUSE, is_transient, wait_for_any};
 use super::response_stream::{self, until_stopped};
 use crate::status::{rejected, status};
 use crate::transport::calls::Call;
 use crate::transport::response_budget::{FollowedPartitions, ResponsePermit};
-use futures::future::select_all;
 use futures::stream::BoxStream;
 use mq_broker::api::Error;
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
@@ -25,8 +24,6 @@ use tonic::Status;
 const RESPONSES_WAITING_MAX_COUNT: usize = 2;
 /// The longest wait for new records. Afterwards all partitions are checked again.
 const WAIT: Duration = Duration::from_secs(5);
-/// The pause after a transient error, such as during an election.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A Read call.
 struct ReadCall {
@@ -89,7 +86,7 @@ pub(crate) async fn serve(
         read.add(partition, start, stop)?;
         let reader = read.readers.last_mut().expect("it was just added");
         if let Err(error) = reader.find_range(&read.call.broker).await
-            && !error.reason().retriable()
+            && !is_transient(&error)
         {
             return Err(error);
         }
@@ -144,7 +141,7 @@ impl ReadCall {
                         }
                     }
                     // Errors such as those of an election are transient. The read waits, and the client is not told.
-                    Err(error) if error.reason().retriable() => pause = Some(RETRY_PAUSE),
+                    Err(error) if is_transient(&error) => pause = Some(RETRY_PAUSE),
                     Err(error) => return Err(error),
                 }
             }
@@ -185,11 +182,10 @@ impl ReadCall {
         let broker = &self.call.broker;
         let ranges =
             self.readers.iter().filter(|reader| !reader.done()).filter_map(|reader| reader.range.as_ref());
-        let news = ranges.map(|ReadRange { cursor, .. }| {
-            Box::pin(broker.readable_after(&cursor.partition, cursor.offset(), WAIT))
-        });
+        let partitions =
+            ranges.map(|ReadRange { cursor, .. }| (&cursor.partition, cursor.offset())).collect();
         tokio::select! {
-            _ = select_all(news) => {}
+            () = wait_for_any(broker, partitions, WAIT) => {}
             _ = broker.image_after(self.seen) => {}
         }
     }
@@ -223,7 +219,7 @@ impl PartitionReader {
         bytes_max: usize,
     ) -> Result<Option<(v1::ReadResponse, ResponsePermit)>, Error> {
         let range = self.find_range(&call.broker).await?;
-        if range.stop.is_some_and(|stop| range.cursor.next >= stop) {
+        if range.stop.is_some_and(|stop| range.cursor.next >= stop) || range.cursor.is_at_end(&call.broker) {
             return Ok(None);
         }
         let from = range.cursor.next;

@@ -58,6 +58,7 @@ fn every_error() -> Vec<Error> {
             | Error::OffsetOutOfRange { .. }
             | Error::OffsetNotAvailable { .. }
             | Error::PartlyAppended { .. }
+            | Error::Remote { .. }
             | Error::Internal { .. } => {}
         }
     }

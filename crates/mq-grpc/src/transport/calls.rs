@@ -5,6 +5,7 @@ use super::connection::Connection;
 use super::connections::connection_of;
 use super::response_body;
 use super::response_budget::{CallBudget, RETRY_AFTER_MS, ResponseBudget};
+use crate::services::deadline::time_left;
 use crate::status::{add_reason, rejection_status};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -14,9 +15,13 @@ use mq_broker::{Broker, BrokerSession};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::body::Body;
 use tower::Service;
+
+/// The header of clients that connect to leaders themselves. Another broker answers them with NOT_LEADER.
+const NO_FORWARD: &str = "mq-no-forward";
 
 /// A call, as its request carries it to the services.
 #[derive(Clone)]
@@ -31,6 +36,11 @@ impl Call {
     /// The call that a request with these extensions has begun.
     pub(crate) fn of(extensions: &Extensions) -> Call {
         extensions.get::<Call>().expect("every request comes through the layer of calls").clone()
+    }
+
+    /// The same call, for reading many partitions in turn: one without a leader fails at once, and holds up no other.
+    pub(crate) fn for_reading(self) -> Call {
+        Call { broker: self.broker.waiting_for_leaders(Duration::ZERO), ..self }
     }
 }
 
@@ -87,7 +97,11 @@ where
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let connection = Arc::clone(connection_of(&request));
-        let broker = self.broker.with_session(connection.session.clone());
+        let wait = time_left(request.headers()).unwrap_or(Duration::MAX);
+        let mut broker = self.broker.with_session(connection.session.clone()).waiting_for_leaders(wait);
+        if request.headers().contains_key(NO_FORWARD) {
+            broker = broker.without_forwarding();
+        }
         let Some(permit) = self.acquire_permit(&connection) else {
             return std::future::ready(Ok(self.too_many_calls(&broker).into_http())).boxed();
         };

@@ -6,6 +6,7 @@ mod error_counts;
 mod every_call;
 mod fetch;
 mod fetch_stream;
+mod forward;
 mod large_batch;
 mod limits;
 mod list_offsets;

@@ -1,5 +1,6 @@
 //! A broker with a front end on a port of its own, and short forms of the requests that the tests send.
 
+use futures::future::{join_all, try_join_all};
 use mq_broker::{Broker, BrokerSession, Session};
 use mq_grpc::Server;
 use mq_proto::v1;
@@ -51,6 +52,38 @@ pub(crate) async fn start_on(options: mq_grpc::Options, shards: u16, limits: mq_
     })
     .await
     .expect("the broker starts");
+    serve(broker, options, directory).await
+}
+
+/// A cluster of the brokers 1 to 3, all of which vote in quorum 0.
+pub(crate) async fn start_three() -> Vec<Running> {
+    let listeners = try_join_all(["127.0.0.1:0"; 3].map(tokio::net::TcpListener::bind)).await.expect("ports");
+    let address =
+        |listener: &tokio::net::TcpListener| listener.local_addr().expect("it is bound").to_string();
+    let seeds: Vec<_> = listeners.iter().map(address).collect();
+    let started = (1..).zip(listeners).map(async |(id, listener)| {
+        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
+        let options = mq_broker::Options {
+            limits: mq_broker::Limits { disk_ballast_bytes: 0, ..Default::default() },
+            preallocate_step_bytes: 1 << 20,
+            grpc_endpoint: format!("broker-{id}:9650"),
+            peer_endpoint: address(&listener),
+            seeds: seeds.clone(),
+            ..mq_broker::Options::new(directory.path(), mq_types::BrokerId(id))
+        };
+        let broker = Broker::start_listening(options, listener).await.expect("the broker starts");
+        let running = serve(broker, mq_grpc::Options::default(), directory).await;
+        let voters =
+            |view: mq_broker::PartitionView| view.members.iter().filter(|member| member.voter).count();
+        while running.local().view(mq_types::QuorumId::CONTROLLER).map(voters) != Some(3) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        running
+    });
+    within(join_all(started)).await
+}
+
+async fn serve(broker: Broker, options: mq_grpc::Options, directory: TempDir) -> Running {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
     let address = format!("http://{}", listener.local_addr().expect("it is bound"));
     let (stop, stopped) = oneshot::channel();

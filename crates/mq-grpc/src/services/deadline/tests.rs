@@ -7,7 +7,7 @@ use tonic::metadata::MetadataMap;
 fn left(timeout: &str) -> Option<Duration> {
     let mut metadata = MetadataMap::new();
     metadata.insert("grpc-timeout", timeout.parse().expect("ASCII"));
-    time_left(&metadata)
+    time_left(metadata.as_ref())
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn a_tenth_of_the_timeout_but_at_most_100_ms_is_kept_for_the_response() {
 
 #[test]
 fn a_missing_or_malformed_timeout_is_no_deadline() {
-    assert_eq!(time_left(&MetadataMap::new()), None);
+    assert_eq!(time_left(MetadataMap::new().as_ref()), None);
     for timeout in ["", "S", "12", "1s", "+1S", "-1S", "1.5S", "123456789S"] {
         assert_eq!(left(timeout), None, "{timeout}");
     }

@@ -16,11 +16,11 @@ use tonic::codec::Codec;
 fn retriable_errors_are_waited_out_unless_the_client_wants_to_follow_the_leader_itself() {
     let moved = Error::NotLeader { leader: BrokerId(2), endpoint: "two:9650".to_owned(), term: Term(5) };
     for (error, expected) in [
-        (Error::NoLeader { retry_after_ms: 1 }, [true, true]),
-        (moved, [true, false]),
-        (Error::UnknownTopic { topic: "orders".to_owned() }, [false, false]),
+        (Error::NoLeader { retry_after_ms: 1 }, true),
+        (moved, false),
+        (Error::UnknownTopic { topic: "orders".to_owned() }, false),
     ] {
-        assert_eq!([false, true].map(|no_forward| is_transient(&error, no_forward)), expected, "{error}");
+        assert_eq!(is_transient(&error), expected, "{error}");
     }
 }
 
@@ -39,7 +39,7 @@ async fn a_seek_does_not_wait_until_all_records_from_the_old_offset_are_sent() {
     let decoder = tonic_prost::ProstCodec::<(), v1::FetchStreamRequest>::default().decoder();
     let requests = Streaming::new_request(decoder, body_of(&sent, sent.len()), None, None);
     let consumer = Consumer { options: Arc::default(), stopping: CancellationToken::new() };
-    let responses = serve(consumer, requests, local.call().0, false).take(3);
+    let responses = serve(consumer, requests, local.call().0).take(3);
     let offsets =
         responses.map(|response| response.expect("no failure").fetched.expect("records").records[0].offset);
     assert_eq!(tokio::time::timeout(LONG, offsets.collect::<Vec<_>>()).await.expect("they come"), [0, 7, 8]);

@@ -1,0 +1,157 @@
+//! Requests on the wire.
+
+use super::{decode_bounds, encode_bounds};
+use crate::api::{Acks, Error};
+use crate::broker::{NO_LEADER, OffsetSpec, ResolvedPartition, TopicPartition, WhenFull};
+use crate::forward::{Call, Request};
+use crate::produce::{Append, deadline_after};
+use crate::reports::ReportRequest;
+use crate::routing;
+use crate::session::{Principal, Session};
+use mq_engine::controller::{self, Image};
+use mq_peer::Frame;
+use mq_peer::wire::call::Request as Wire;
+use mq_peer::wire::call::offset_spec::Spec;
+use mq_peer::wire::{self, call};
+use mq_types::{Batch, BrokerId, Index, Offset, QuorumId, Term, TopicId};
+use std::time::Duration;
+use tokio::time::Instant;
+
+pub(crate) fn encode_call(id: u64, Call { session, term, request }: Call) -> Frame<wire::Call> {
+    let Session { principal: Principal::Anonymous, address, listener } = session;
+    let session = Some(call::Session { address: address.to_string(), listener: listener.into_owned() });
+    let partition = request.partition().map(|partition| call::Partition {
+        topic_id: partition.topic.id.0.to_vec(),
+        partition: partition.partition,
+    });
+    let mut batches = Vec::new();
+    let request = match request {
+        Request::Produce(append) => {
+            batches.push(append.batch);
+            let acks = match append.acks {
+                Acks::None => call::Acks::None,
+                Acks::Leader => call::Acks::Leader,
+                Acks::Majority => call::Acks::Majority,
+            };
+            Wire::Produce(call::Produce {
+                acks: acks.into(),
+                expected_next_offset: append.expected_next_offset.map(|offset| offset.0),
+                timeout_ms: append.deadline.saturating_duration_since(Instant::now()).as_millis() as u64,
+                pipelined: append.when_full == WhenFull::Wait,
+            })
+        }
+        Request::Fetch { from, bytes_max, .. } => {
+            Wire::Fetch(call::Fetch { from, bytes_max: bytes_max as u64 })
+        }
+        Request::Bounds { known, .. } => Wire::GetBounds(call::GetBounds { known: known.map(encode_bounds) }),
+        Request::FindOffset { spec, .. } => Wire::FindOffset(encode_spec(spec)),
+        Request::DeleteRecords { before, validate_only, .. } => {
+            Wire::DeleteRecords(call::DeleteRecords { before: Some(encode_spec(before)), validate_only })
+        }
+        Request::TransferLeader { to, validate_only, .. } => {
+            Wire::TransferLeader(call::TransferLeader { to: to.map(|broker| broker.0), validate_only })
+        }
+        Request::ChangeMetadata(change) => Wire::ChangeMetadata(change.encode().into()),
+        Request::AwaitRevision(revision) => Wire::AwaitRevision(revision.0),
+        Request::FindLeader(quorum) => Wire::FindLeader(quorum.0),
+        Request::Report(ReportRequest { quorums, findings }) => {
+            Wire::Report(call::Report { quorums: quorums.iter().map(|quorum| quorum.0).collect(), findings })
+        }
+    };
+    let head = wire::Call { id, session, partition, term: term.0, finished: false, request: Some(request) };
+    Frame { head, batches }
+}
+
+/// # Errors
+/// The refusal to answer with.
+pub(crate) fn decode_call(Frame { head, batches }: Frame<wire::Call>, image: &Image) -> Result<Call, Error> {
+    // The caller knows the partition, so one of the two brokers has old metadata. The caller tries again, until this
+    // broker has heard of the creation, or the caller of the deletion.
+    let partition = head.partition.map(|named| resolve(&named, image).ok_or(NO_LEADER)).transpose()?;
+    let decode = || {
+        let call::Session { address, listener } = head.session?;
+        let session = Session {
+            principal: Principal::Anonymous,
+            address: address.parse().ok()?,
+            listener: listener.into(),
+        };
+        Some(Call {
+            session,
+            term: Term(head.term),
+            request: decode_request(head.request?, partition, batches)?,
+        })
+    };
+    decode().ok_or_else(|| Error::Unimplemented { what: "on the broker that leads, this call".to_owned() })
+}
+
+fn resolve(named: &call::Partition, image: &Image) -> Option<ResolvedPartition> {
+    let topic_id = Some(TopicId::from_slice(&named.topic_id)?);
+    routing::resolve(
+        image,
+        &TopicPartition { topic: String::new(), partition: named.partition.into(), topic_id },
+    )
+    .ok()
+}
+
+fn decode_request(
+    request: Wire,
+    partition: Option<ResolvedPartition>,
+    batches: Vec<Batch>,
+) -> Option<Request> {
+    Some(match request {
+        Wire::Produce(produce) => {
+            let [batch] = batches.try_into().ok()?;
+            Request::Produce(Append {
+                partition: partition?,
+                batch,
+                acks: match produce.acks() {
+                    call::Acks::None => Acks::None,
+                    call::Acks::Leader => Acks::Leader,
+                    call::Acks::Majority => Acks::Majority,
+                    call::Acks::Unspecified => return None,
+                },
+                expected_next_offset: produce.expected_next_offset.map(Offset),
+                deadline: deadline_after(Duration::from_millis(produce.timeout_ms)),
+                when_full: if produce.pipelined { WhenFull::Wait } else { WhenFull::Refuse },
+            })
+        }
+        Wire::Fetch(call::Fetch { from, bytes_max }) => {
+            Request::Fetch { partition: partition?, from, bytes_max: bytes_max.try_into().ok()? }
+        }
+        Wire::GetBounds(get) => {
+            Request::Bounds { partition: partition?, known: get.known.map(decode_bounds) }
+        }
+        Wire::FindOffset(spec) => Request::FindOffset { partition: partition?, spec: decode_spec(spec)? },
+        Wire::DeleteRecords(call::DeleteRecords { before, validate_only }) => {
+            Request::DeleteRecords { partition: partition?, before: decode_spec(before?)?, validate_only }
+        }
+        Wire::TransferLeader(call::TransferLeader { to, validate_only }) => {
+            Request::TransferLeader { partition: partition?, to: to.map(BrokerId), validate_only }
+        }
+        Wire::ChangeMetadata(bytes) => Request::ChangeMetadata(controller::Request::decode(&bytes).ok()?),
+        Wire::AwaitRevision(revision) => Request::AwaitRevision(Index(revision)),
+        Wire::FindLeader(quorum) => Request::FindLeader(QuorumId(quorum)),
+        Wire::Report(call::Report { quorums, findings }) => {
+            Request::Report(ReportRequest { quorums: quorums.into_iter().map(QuorumId).collect(), findings })
+        }
+    })
+}
+
+fn encode_spec(spec: OffsetSpec) -> call::OffsetSpec {
+    let spec = match spec {
+        OffsetSpec::Offset(offset) => Spec::Offset(offset),
+        OffsetSpec::TimeMs(time_ms) => Spec::TimeMs(time_ms),
+        OffsetSpec::Earliest => Spec::Latest(false),
+        OffsetSpec::Latest => Spec::Latest(true),
+    };
+    call::OffsetSpec { spec: Some(spec) }
+}
+
+fn decode_spec(spec: call::OffsetSpec) -> Option<OffsetSpec> {
+    Some(match spec.spec? {
+        Spec::Offset(offset) => OffsetSpec::Offset(offset),
+        Spec::TimeMs(time_ms) => OffsetSpec::TimeMs(time_ms),
+        Spec::Latest(false) => OffsetSpec::Earliest,
+        Spec::Latest(true) => OffsetSpec::Latest,
+    })
+}

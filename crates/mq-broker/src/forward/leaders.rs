@@ -1,0 +1,197 @@
+//! Finds the leader of a quorum, and has it carry out a request.
+//!
+//! A broker with a working replica knows the leader from its view. Any other broker asks those that have replicas.
+
+use super::request::{Outcome, Reply, Request};
+use super::{Caller, lock};
+use crate::api::Error;
+use crate::broker::{Inner, NO_LEADER, ResolvedPartition};
+use crate::routing;
+use futures::StreamExt;
+use mq_engine::PartitionView;
+use mq_types::persist::ReplicaHealth;
+use mq_types::{BrokerId, ErrorReason, QuorumId, ReplicaId, Term};
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Mutex;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// For how long a leader that others have named is used before they are asked again.
+const FRESH_FOR: Duration = Duration::from_secs(1);
+/// How long the replicas have to name their leader.
+const FIND_WAIT: Duration = Duration::from_millis(500);
+/// The pause after a first refusal. It doubles up to `PAUSE_MAX`, and ends early when the local view changes.
+const PAUSE_MIN: Duration = Duration::from_millis(4);
+const PAUSE_MAX: Duration = Duration::from_millis(64);
+/// The leaders of this many quorums are remembered, deleted ones included.
+const QUORUMS_MAX_COUNT: usize = 1 << 18;
+/// When there are too many quorums, those are forgotten that were not used for this long. No batch is on its way for
+/// so long, so their terms are no longer needed.
+const UNUSED_FOR: Duration = Duration::from_secs(600);
+
+/// The broker that leads a quorum in a term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Leader {
+    pub(crate) broker: BrokerId,
+    pub(crate) term: Term,
+}
+
+impl Leader {
+    pub(super) fn of(view: &PartitionView) -> Option<Leader> {
+        view.leader.map(|leader| Leader { broker: leader.broker(), term: view.term })
+    }
+}
+
+/// The newest leader that this broker has heard of, for each quorum that its clients use. The term of a quorum never
+/// goes back here: the order of pipelined batches depends on that.
+#[derive(Default)]
+pub(crate) struct Leaders(Mutex<HashMap<QuorumId, Known>>);
+
+#[derive(Clone, Copy)]
+struct Known {
+    leader: Leader,
+    heard_at: Instant,
+    has_refused: bool,
+}
+
+impl Leaders {
+    /// Notes a leader, and returns the newest one.
+    fn learn(&self, quorum: QuorumId, leader: Leader) -> Leader {
+        let mut all = lock(&self.0);
+        if all.len() >= QUORUMS_MAX_COUNT && !all.contains_key(&quorum) {
+            all.retain(|_, known| known.heard_at.elapsed() < UNUSED_FOR);
+        }
+        let heard = Known { leader, heard_at: Instant::now(), has_refused: false };
+        let known = all.entry(quorum).or_insert(heard);
+        // An only replica that is lost has no term any more, and still serves reads.
+        if leader.term >= known.leader.term || leader.broker == known.leader.broker {
+            *known = Known { leader: Leader { term: leader.term.max(known.leader.term), ..leader }, ..heard };
+        }
+        known.leader
+    }
+
+    /// Learns from the outcome of a request to `leader`. Only an append proves that it leads: a deposed leader that
+    /// has not noticed yet still answers reads.
+    pub(crate) fn note(&self, quorum: QuorumId, leader: Leader, outcome: &Outcome) {
+        match outcome {
+            Ok(Reply::Produced(_)) => _ = self.learn(quorum, leader),
+            Err(error) if is_not_leading(error) => {
+                lock(&self.0).entry(quorum).and_modify(|known| known.has_refused |= known.leader == leader);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Whether a request was certainly not carried out, and the next leader may take it.
+pub(crate) fn is_not_leading(error: &Error) -> bool {
+    matches!(error.reason(), ErrorReason::NotLeader | ErrorReason::NoLeader)
+}
+
+impl Inner {
+    /// Has the leader carry out a request: that of the request's partition, or else the controller's. While the
+    /// leader is changing, tries again for as long as the caller waits.
+    pub(crate) async fn call_leader(&self, caller: &Caller, request: Request) -> Outcome {
+        let quorum = request.partition().map_or(QuorumId::CONTROLLER, |partition| partition.quorum);
+        let deadline = match &request {
+            Request::Produce(append) => append.deadline,
+            _ => caller.waits_until.unwrap_or_else(|| Instant::now() + self.limits.leaders_wait()),
+        };
+        let mut pause = PAUSE_MIN;
+        loop {
+            self.check_running()?;
+            let changed = self.views.leader_changed(quorum);
+            // Boxed, so that the future of a call is small while it waits.
+            match Box::pin(self.try_leader(caller, quorum, request.clone())).await {
+                Err(error) if caller.follows_leader() && is_not_leading(&error) => {}
+                outcome => return outcome,
+            }
+            // An attempt at the last moment would turn a certain refusal into an unknown outcome.
+            if Instant::now() + 2 * pause >= deadline {
+                return Err(NO_LEADER);
+            }
+            let _ = timeout_at(Instant::now() + pause, changed).await;
+            pause = PAUSE_MAX.min(2 * pause);
+        }
+    }
+
+    async fn try_leader(&self, caller: &Caller, quorum: QuorumId, request: Request) -> Outcome {
+        let changed = self.views.leader_changed(quorum);
+        let leader = self.leader_for(caller, request.partition()).await?;
+        let outcome = if leader.broker == self.meta.broker_id {
+            self.execute(request, leader.term).await
+        } else {
+            let only_reads = request.only_reads();
+            let answered = async { self.forwarding.send(leader, &caller.session, request).await?.await };
+            tokio::select! {
+                outcome = answered => outcome,
+                // A leader whose disk hangs does not notice that it was replaced.
+                () = changed, if only_reads => Err(NO_LEADER),
+            }
+        };
+        self.forwarding.leaders.note(quorum, leader, &outcome);
+        outcome
+    }
+
+    /// The leader to give this caller's request to: that of the partition, or else the controller's.
+    ///
+    /// # Errors
+    /// The topic was deleted, no leader is known, or the caller insists on a broker that does not lead.
+    pub(crate) async fn leader_for(
+        &self,
+        caller: &Caller,
+        partition: Option<&ResolvedPartition>,
+    ) -> Result<Leader, Error> {
+        let image = self.images.current();
+        let (quorum, assignment) = match partition {
+            Some(partition) => (partition.quorum, routing::assignment(&image, partition)?),
+            None => (QuorumId::CONTROLLER, &image.controller_assignment),
+        };
+        let leader = match self.views.view(quorum).filter(knows_its_leader) {
+            Some(view) => Leader::of(&view).map(|leader| self.forwarding.leaders.learn(quorum, leader)),
+            None => self.find_leader(caller, quorum, assignment.ids().map(ReplicaId::broker).collect()).await,
+        };
+        match leader.ok_or(NO_LEADER)? {
+            Leader { broker, term } if caller.only_leader.is_some_and(|only| only != broker) => {
+                let endpoint = image.brokers.get(&broker).map(|info| info.grpc_endpoint.clone());
+                Err(Error::NotLeader { leader: broker, endpoint: endpoint.unwrap_or_default(), term })
+            }
+            leader => Ok(leader),
+        }
+    }
+
+    /// Asks the brokers that have replicas, unless they were asked a moment ago.
+    async fn find_leader(&self, caller: &Caller, quorum: QuorumId, brokers: Vec<BrokerId>) -> Option<Leader> {
+        let leaders = &self.forwarding.leaders;
+        let usable = || {
+            let known = lock(&leaders.0).get(&quorum).copied();
+            known.filter(|known| !known.has_refused && self.forwarding.is_connected(known.leader.broker))
+        };
+        if let Some(known) = usable().filter(|known| known.heard_at.elapsed() < FRESH_FOR) {
+            return Some(known.leader);
+        }
+        // A single replica may be behind. In a majority, one has seen the latest election.
+        let mut missing_count = brokers.len() / 2 + 1;
+        let request = Request::FindLeader(quorum);
+        let mut replies = pin!(self.forwarding.ask(brokers, &caller.session, &request, FIND_WAIT));
+        while let Some((_, reply)) = replies.next().await {
+            let Reply::Leader(leader) = reply else { continue };
+            leaders.learn(quorum, leader);
+            missing_count -= 1;
+            if missing_count == 0 {
+                break;
+            }
+        }
+        usable().map(|known| known.leader)
+    }
+}
+
+/// Whether a replica is told of each new leader. One that is new or lost may hear nothing, although there is a leader.
+fn knows_its_leader(view: &PartitionView) -> bool {
+    let takes_part = matches!(view.health, ReplicaHealth::Sound | ReplicaHealth::Damaged);
+    view.serving || (takes_part && (view.leader.is_some() || view.caught_up))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,145 @@
+//! The requests that one broker may have to send to another, and how a broker carries them out itself.
+
+use super::leaders::Leader;
+use crate::api::{self, Error, Produced};
+use crate::broker::{Bounds, Fetched, FoundOffset, Inner, NO_LEADER, OffsetSpec, ResolvedPartition};
+use crate::produce::Append;
+use crate::reports::{BrokerReport, ReportRequest};
+use mq_engine::controller;
+use mq_types::{BrokerId, Index, Offset, QuorumId, Term};
+
+/// The error for a reply that does not belong to its kind of request.
+pub(crate) const WRONG_REPLY: Error = Error::Internal { what: "a request was answered by something else" };
+
+/// A request to one broker.
+#[derive(Clone, Debug)]
+pub(crate) enum Request {
+    Produce(Append),
+    Fetch {
+        partition: ResolvedPartition,
+        from: i64,
+        bytes_max: usize,
+    },
+    /// With `known`, a long poll for other bounds than these.
+    Bounds {
+        partition: ResolvedPartition,
+        known: Option<Bounds>,
+    },
+    FindOffset {
+        partition: ResolvedPartition,
+        spec: OffsetSpec,
+    },
+    DeleteRecords {
+        partition: ResolvedPartition,
+        before: OffsetSpec,
+        validate_only: bool,
+    },
+    TransferLeader {
+        partition: ResolvedPartition,
+        to: Option<BrokerId>,
+        validate_only: bool,
+    },
+    ChangeMetadata(controller::Request),
+    AwaitRevision(Index),
+    FindLeader(QuorumId),
+    Report(ReportRequest),
+}
+
+/// The replies, in the order of their requests.
+#[derive(Debug)]
+pub(crate) enum Reply {
+    Produced(Produced),
+    Fetched(Fetched),
+    Bounds(Bounds),
+    Found(FoundOffset),
+    DeletedBefore(Offset),
+    TransferredTo(BrokerId),
+    Changed { reply: controller::Reply, revision: Index },
+    Revision(Index),
+    Leader(Leader),
+    Report(BrokerReport),
+}
+
+pub(crate) type Outcome = Result<Reply, Error>;
+
+impl Request {
+    /// The partition whose leader must carry out this request.
+    pub(super) fn partition(&self) -> Option<&ResolvedPartition> {
+        match self {
+            Request::Produce(Append { partition, .. })
+            | Request::Fetch { partition, .. }
+            | Request::Bounds { partition, .. }
+            | Request::FindOffset { partition, .. }
+            | Request::DeleteRecords { partition, .. }
+            | Request::TransferLeader { partition, .. } => Some(partition),
+            Request::ChangeMetadata(_)
+            | Request::AwaitRevision(_)
+            | Request::FindLeader(_)
+            | Request::Report(_) => None,
+        }
+    }
+
+    /// Whether the request changes nothing, and so may be sent again when its answer is missing.
+    pub(super) fn only_reads(&self) -> bool {
+        match self {
+            Request::Produce(_) | Request::ChangeMetadata(_) => false,
+            Request::DeleteRecords { validate_only, .. } | Request::TransferLeader { validate_only, .. } => {
+                *validate_only
+            }
+            Request::Fetch { .. }
+            | Request::Bounds { .. }
+            | Request::FindOffset { .. }
+            | Request::AwaitRevision(_)
+            | Request::FindLeader(_)
+            | Request::Report(_) => true,
+        }
+    }
+}
+
+impl Inner {
+    /// Carries out a request on this broker, which the caller takes for the leader in `term`. Nothing below this
+    /// function calls another broker, so a request makes one hop at most.
+    pub(super) async fn execute(&self, request: Request, term: Term) -> Outcome {
+        match request {
+            Request::Produce(append) => self.append_here(append, term).await?.await,
+            Request::Fetch { partition, from, bytes_max } => {
+                self.fetch_here(&partition, from, bytes_max).await.map(Reply::Fetched)
+            }
+            Request::Bounds { partition, known } => {
+                self.bounds_here(&partition, known).await.map(Reply::Bounds)
+            }
+            Request::FindOffset { partition, spec } => {
+                self.find_offset(&partition, spec).await.map(Reply::Found)
+            }
+            Request::DeleteRecords { partition, before, validate_only } => {
+                self.delete_records(&partition, before, validate_only).await.map(Reply::DeletedBefore)
+            }
+            Request::TransferLeader { partition: ResolvedPartition { quorum, .. }, to, validate_only } => {
+                match self
+                    .submit_and_wait(quorum, api::Request::TransferLeader { quorum, to, validate_only })
+                    .await?
+                {
+                    api::Reply::Transferred { leader } => Ok(Reply::TransferredTo(leader)),
+                    _ => Err(WRONG_REPLY),
+                }
+            }
+            Request::ChangeMetadata(change) => {
+                match self.submit_and_wait(QuorumId::CONTROLLER, api::Request::Controller(change)).await? {
+                    // The engine publishes the image before it replies.
+                    api::Reply::Controller(reply) => {
+                        Ok(Reply::Changed { reply, revision: self.images.current().revision })
+                    }
+                    _ => Err(WRONG_REPLY),
+                }
+            }
+            Request::AwaitRevision(revision) => {
+                self.wait_for_image(|image| image.revision >= revision).await;
+                Ok(Reply::Revision(self.images.current().revision))
+            }
+            Request::FindLeader(quorum) => {
+                self.views.view(quorum).as_ref().and_then(Leader::of).map(Reply::Leader).ok_or(NO_LEADER)
+            }
+            Request::Report(request) => Ok(Reply::Report(self.report(&request))),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The serving end of a connection: carries out the requests of another broker.
+//!
+//! A stopping broker says so, and keeps the connection open until the caller says that it has all responses. Simply
+//! closing it would leave the outcome of calls on the way unknown, and could destroy the last responses.
+
+use super::codec::{decode_call, encode_response};
+use super::windows::{CALLS_MAX_COUNT, Windows};
+use super::{Call, FRAMES_PER_WRITE_MAX_COUNT, Outcome, Request, lock};
+use crate::broker::{Inner, WhenFull};
+use crate::peers::{Connection, FrameReader, FrameWriter, PeerError};
+use crate::produce::Append;
+use crate::session::Session;
+use mq_peer::{FRAME_BYTES_MAX, Frame, wire};
+use mq_types::{BrokerId, Term};
+use std::convert::Infallible;
+use std::sync::{Arc, Weak};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::task::JoinSet;
+
+/// A response that waits for the socket, and the room that its call has taken.
+type Unwritten = (Frame<wire::Response>, Option<OwnedSemaphorePermit>);
+
+/// What is needed to respond to one call.
+struct Responder {
+    id: u64,
+    session: Session,
+    permit: OwnedSemaphorePermit,
+    responses: mpsc::Sender<Unwritten>,
+}
+
+impl Responder {
+    /// Responds from a task that ends with `tasks`.
+    fn spawn(self, tasks: &mut JoinSet<()>, outcome: impl Future<Output = Outcome> + Send + 'static) {
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(async move {
+            // Errors are counted only by the broker that tells the client.
+            let outcome = outcome.await.inspect_err(|error| {
+                tracing::debug!(client = %self.session, error = error.to_string(), "a forwarded call failed");
+            });
+            let _ = self.responses.send((encode_response(self.id, outcome), Some(self.permit))).await;
+        });
+    }
+}
+
+/// Answers the calls of `peer` until the connection fails.
+pub(crate) async fn serve(broker: Weak<Inner>, peer: BrokerId, connection: Connection) -> PeerError {
+    let Connection { mut reader, mut writer } = connection;
+    let Some(inner) = broker.upgrade() else { return PeerError::Closed };
+    let served = Arc::clone(lock(&inner.forwarding.served).entry(peer).or_default());
+    let _served = served.lock().await;
+    let (responses, unwritten) = mpsc::channel(FRAMES_PER_WRITE_MAX_COUNT);
+    let (pipeline, batches) = mpsc::channel(CALLS_MAX_COUNT);
+    let Err(error) = tokio::select! {
+        failed = receive_calls(&inner, &mut reader, &pipeline, &responses) => failed,
+        failed = append_pipelined(&inner, batches) => failed,
+        failed = send_responses(&inner, &mut writer, unwritten) => failed,
+    };
+    error
+}
+
+async fn receive_calls(
+    inner: &Arc<Inner>,
+    reader: &mut FrameReader,
+    pipeline: &mpsc::Sender<(Append, Term, Responder)>,
+    responses: &mpsc::Sender<Unwritten>,
+) -> Result<Infallible, PeerError> {
+    let unfinished = inner.forwarding.unfinished.subscribe();
+    let (windows, mut tasks) = (Windows::new(), JoinSet::new());
+    loop {
+        let frame: Frame<wire::Call> = reader.read(FRAME_BYTES_MAX).await?;
+        if frame.head.finished {
+            drop(unfinished);
+            return Err(reader.closed().await);
+        }
+        let id = frame.head.id;
+        let Call { session, term, request } = match decode_call(frame, &inner.images.current()) {
+            Ok(call) => call,
+            Err(error) => {
+                responses
+                    .send((encode_response(id, Err(error)), None))
+                    .await
+                    .map_err(|_| PeerError::Closed)?;
+                continue;
+            }
+        };
+        // Only a caller that ignores its own windows has to wait here.
+        let permit = windows.acquire(&request).await;
+        let responder = Responder { id, session, permit, responses: responses.clone() };
+        match request {
+            Request::Produce(append) if append.when_full == WhenFull::Wait => {
+                pipeline.send((append, term, responder)).await.map_err(|_| PeerError::Closed)?;
+            }
+            request => {
+                let inner = Arc::clone(inner);
+                responder.spawn(&mut tasks, async move { inner.execute(request, term).await });
+            }
+        }
+    }
+}
+
+/// Hands batches to their shards in the order of their calls. While one waits for room, other calls are still read.
+async fn append_pipelined(
+    inner: &Inner,
+    mut batches: mpsc::Receiver<(Append, Term, Responder)>,
+) -> Result<Infallible, PeerError> {
+    let mut tasks = JoinSet::new();
+    loop {
+        let (append, term, responder) = batches.recv().await.ok_or(PeerError::Closed)?;
+        let submitted = inner.append_here(append, term).await;
+        responder.spawn(&mut tasks, async move { submitted?.await });
+    }
+}
+
+async fn send_responses(
+    inner: &Inner,
+    writer: &mut FrameWriter,
+    mut unwritten: mpsc::Receiver<Unwritten>,
+) -> Result<Infallible, PeerError> {
+    let (mut responses, mut has_said_stopping) = (Vec::new(), false);
+    loop {
+        tokio::select! {
+            _ = unwritten.recv_many(&mut responses, FRAMES_PER_WRITE_MAX_COUNT) => {}
+            () = inner.stopping.cancelled(), if !has_said_stopping => {
+                has_said_stopping = true;
+                responses.push((Frame::new(wire::Response { stopping: true, ..wire::Response::default() }), None));
+            }
+        }
+        let parts: Vec<_> = responses.iter().flat_map(|(frame, _)| frame.encode()).collect();
+        writer.write(&parts).await?;
+        responses.clear();
+    }
+}

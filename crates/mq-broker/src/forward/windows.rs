@@ -1,0 +1,77 @@
+//! How many calls may be without an answer on one connection. The limits are constants of the protocol.
+//!
+//! The caller waits for room before it sends, so the serving broker can always read on. Each kind of call has a window
+//! of its own: batches that wait for the leader's memory, or long polls, hold up nothing else.
+
+use super::request::Request;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The window for batches, in bytes. A larger batch takes the whole window.
+const PRODUCE_BYTES_MAX: u32 = 32 << 20;
+/// What the smallest batch takes of the window, in bytes: its call needs memory too.
+const PRODUCE_BYTES_MIN: u32 = 4 << 10;
+/// Fetches are few, because each answer may have `Limits::fetch_bytes_max`.
+const FETCHES_MAX_COUNT: u32 = 8;
+/// A broker has at most one long poll for each partition.
+const POLLS_MAX_COUNT: u32 = 32_768;
+/// Calls that wait for a quorum, which may take seconds.
+const SLOW_CALLS_MAX_COUNT: u32 = 1_024;
+/// Calls that are answered from memory.
+const QUICK_CALLS_MAX_COUNT: u32 = 64;
+
+/// How many calls fit into all windows together.
+pub(super) const CALLS_MAX_COUNT: usize = (PRODUCE_BYTES_MAX / PRODUCE_BYTES_MIN
+    + FETCHES_MAX_COUNT
+    + POLLS_MAX_COUNT
+    + SLOW_CALLS_MAX_COUNT
+    + QUICK_CALLS_MAX_COUNT) as usize;
+
+/// The windows of one end of a connection.
+pub(super) struct Windows {
+    produce_bytes: Arc<Semaphore>,
+    fetches: Arc<Semaphore>,
+    polls: Arc<Semaphore>,
+    slow_calls: Arc<Semaphore>,
+    quick_calls: Arc<Semaphore>,
+}
+
+impl Windows {
+    pub(super) fn new() -> Windows {
+        let window = |size: u32| Arc::new(Semaphore::new(size as usize));
+        Windows {
+            produce_bytes: window(PRODUCE_BYTES_MAX),
+            fetches: window(FETCHES_MAX_COUNT),
+            polls: window(POLLS_MAX_COUNT),
+            slow_calls: window(SLOW_CALLS_MAX_COUNT),
+            quick_calls: window(QUICK_CALLS_MAX_COUNT),
+        }
+    }
+
+    /// Waits until there is room for this request.
+    pub(super) async fn acquire(&self, request: &Request) -> OwnedSemaphorePermit {
+        let (window, size) = match request {
+            Request::Produce(append) => {
+                let bytes = u32::try_from(append.batch.len_bytes()).unwrap_or(u32::MAX);
+                (&self.produce_bytes, bytes.clamp(PRODUCE_BYTES_MIN, PRODUCE_BYTES_MAX))
+            }
+            Request::Fetch { .. } => (&self.fetches, 1),
+            Request::Bounds { known: Some(_), .. } => (&self.polls, 1),
+            Request::FindOffset { .. }
+            | Request::DeleteRecords { .. }
+            | Request::TransferLeader { .. }
+            | Request::ChangeMetadata(_)
+            | Request::AwaitRevision(_) => (&self.slow_calls, 1),
+            Request::Bounds { known: None, .. } | Request::FindLeader(_) | Request::Report(_) => {
+                (&self.quick_calls, 1)
+            }
+        };
+        Arc::clone(window).acquire_many_owned(size).await.expect("the semaphore is never closed")
+    }
+
+    /// Waits until all calls that may change something are answered.
+    pub(super) async fn changes_answered(&self) {
+        drop(self.produce_bytes.acquire_many(PRODUCE_BYTES_MAX).await);
+        drop(self.slow_calls.acquire_many(SLOW_CALLS_MAX_COUNT).await);
+    }
+}

@@ -1,0 +1,132 @@
+//! Decides where a client's read is served: by this broker as the leader, by its follower replica, or by the leader.
+//!
+//! A follower reads the records that it has from its own disk, but asks the leader for the bounds. Its own may be
+//! behind: a reader would stop before records that were acknowledged, or get records whose deletion was.
+
+use crate::api::Error;
+use crate::broker::{Bounds, Fetched, Inner, ResolvedPartition};
+use crate::forward::{Caller, Reply, Request, WRONG_REPLY, is_not_leading};
+use crate::routing;
+use crate::unsent_records::FetchedRecords;
+use mq_engine::fetch::follower_can_read;
+use mq_types::Offset;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Inner {
+    pub(crate) async fn fetch(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Result<Fetched, Error> {
+        let bytes_max = bytes_max.min(self.limits.fetch_bytes_max);
+        if let Some(fetched) = self.fetch_as_follower(caller, partition, from, bytes_max).await {
+            return Ok(fetched);
+        }
+        match self
+            .call_leader(caller, Request::Fetch { partition: partition.clone(), from, bytes_max })
+            .await?
+        {
+            Reply::Fetched(fetched) => Ok(fetched),
+            _ => Err(WRONG_REPLY),
+        }
+    }
+
+    /// `None` leaves the fetch to the leader, also after an error: the leader's copy may be good.
+    async fn fetch_as_follower(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Option<Fetched> {
+        self.check_running().ok()?;
+        let from = Offset(u64::try_from(from).ok()?);
+        let view = self
+            .views
+            .view(partition.quorum)
+            .filter(|view| caller.follows_leader() && follower_can_read(view, from))?;
+        let bounds = match self.bounds(&caller.without_waiting(), partition).await {
+            Ok(bounds) => bounds,
+            // Committed records stay readable while there is no leader.
+            Err(error) if is_not_leading(&error) => Bounds::of(&view),
+            Err(_) => return None,
+        };
+        if from < bounds.log_start {
+            return None;
+        }
+        let fetched = self.read_batches(partition, &view, from, bytes_max).await.ok()?;
+        Some(Fetched {
+            log_start: fetched.log_start.max(bounds.log_start),
+            high_watermark: fetched.high_watermark.max(bounds.high_watermark),
+            ..fetched
+        })
+    }
+
+    pub(crate) async fn fetch_records(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Result<FetchedRecords, Error> {
+        let offset = u64::try_from(from).ok().map(Offset);
+        if let Some(mut kept) = offset.and_then(|offset| self.unsent_records.take(partition.quorum, offset))
+            && let Ok(bounds) = self.bounds(&caller.without_waiting(), partition).await
+            && bounds.log_start <= kept.next_offset
+        {
+            kept.log_start = kept.log_start.max(bounds.log_start);
+            kept.high_watermark = kept.high_watermark.max(bounds.high_watermark);
+            return Ok(kept);
+        }
+        let fetched = self.fetch(caller, partition, from, bytes_max).await?;
+        let from = offset.ok_or(Error::Internal { what: "a negative offset was read" })?;
+        Ok(FetchedRecords::new(fetched, from, self.limits.decompressed_bytes_max, Arc::clone(&self.metrics)))
+    }
+
+    pub(crate) async fn bounds(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+    ) -> Result<Bounds, Error> {
+        match self.call_leader(caller, Request::Bounds { partition: partition.clone(), known: None }).await? {
+            Reply::Bounds(bounds) => Ok(bounds),
+            _ => Err(WRONG_REPLY),
+        }
+    }
+
+    pub(crate) fn known_bounds(&self, caller: &Caller, partition: &ResolvedPartition) -> Option<Bounds> {
+        self.check_running().ok()?;
+        routing::check_live(&self.images.current(), partition).ok()?;
+        match self.views.view(partition.quorum) {
+            Some(view) if view.serving => Some(Bounds::of(&view)),
+            _ => self.forwarding.watches.bounds(partition.quorum).filter(|_| caller.follows_leader()),
+        }
+    }
+
+    pub(crate) async fn readable_after(
+        self: &Arc<Self>,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        offset: Offset,
+        wait: Duration,
+    ) -> Result<(), Error> {
+        self.check_running()?;
+        let mut first = None;
+        let mut should_wake = |now: Bounds| {
+            let before = *first.get_or_insert(now);
+            now.high_watermark > offset || (now.term, now.log_start) != (before.term, before.log_start)
+        };
+        if !caller.follows_leader() || self.views.view(partition.quorum).is_some_and(|view| view.serving) {
+            return self.wait_here(partition, wait, should_wake).await;
+        }
+        let mut bounds = self.watch_leader(caller, partition);
+        let woken = bounds.wait_for(|now| now.is_some_and(&mut should_wake));
+        match tokio::time::timeout(wait, woken).await {
+            Ok(Err(_)) => Err(self.unavailable_error(partition)),
+            Ok(Ok(_)) | Err(_) => Ok(()),
+        }
+    }
+}

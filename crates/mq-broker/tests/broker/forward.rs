@@ -1,0 +1,215 @@
+//! Any broker answers any call: as the leader, as a follower, or without a replica.
+
+use crate::cluster::{Cluster, eventually};
+use crate::running::{
+    LONG, batch, client, create, create_with, partition, produce, read_all, request, resolved,
+};
+use futures::future::join_all;
+use mq_broker::api::{Error, Produced};
+use mq_broker::{BrokerSession, OffsetSpec, Produce, ReportRequest, WhenFull};
+use mq_types::{Batch, BrokerId, ErrorReason, Offset, QuorumId};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+fn one(topic: &str, value: &str) -> Produce {
+    request(partition(topic, 0), batch([value]))
+}
+
+async fn unary(session: &BrokerSession, produce: Produce) -> Result<Produced, Error> {
+    session.produce(produce, WhenFull::Refuse).await?.outcome().await
+}
+
+/// Creates a topic. Returns its leader and another broker.
+async fn with_topic(cluster: &Cluster, topic: &str, replicas: u32) -> (u32, u32) {
+    let quorum = cluster.create(topic, Some(replicas)).await.partitions[0].quorum;
+    cluster.wait_for_voters(quorum, replicas as usize).await;
+    let leader = cluster.leader(quorum).await;
+    (leader, leader % 3 + 1)
+}
+
+/// Four brokers, so that one has no replica of the topic "three".
+async fn of_four() -> Cluster {
+    let mut cluster = Cluster::of_three().await;
+    with_topic(&cluster, "three", 3).await;
+    cluster.start(&[4]).await;
+    eventually("broker 4 is connected", || {
+        (cluster[4].peers().iter().filter(|peer| peer.is_connected).count() == 3).then_some(())
+    })
+    .await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_written_or_deleted_through_one_broker_is_seen_at_once_through_the_next() {
+    let cluster = Cluster::of_three().await;
+    for (topic, replicas) in [("one", 1), ("three", 3)] {
+        with_topic(&cluster, topic, replicas).await;
+        let at = resolved(&cluster[1], topic, 0);
+        for (id, offset) in [(1, 0), (2, 2), (3, 4)] {
+            let (here, next) = (client(&cluster[id]), client(&cluster[id % 3 + 1]));
+            assert_eq!(unary(&here, one(topic, "a")).await.unwrap().base_offset, Some(Offset(offset)));
+            produce(&cluster[id], topic, 0, &["b"]).await;
+            let read = read_all(&cluster[id % 3 + 1], topic, 0, offset as i64).await;
+            assert_eq!(read, [(offset, "a".to_owned()), (offset + 1, "b".to_owned())]);
+            assert_eq!(next.find_offset(&at, OffsetSpec::Latest).await.unwrap().offset, Offset(offset + 2));
+            assert_eq!(next.find_offset(&at, OffsetSpec::Earliest).await.unwrap().offset, Offset(offset));
+            assert_eq!(here.delete_records(&at, OffsetSpec::Latest, false).await, Ok(Offset(offset + 2)));
+            let gone = next.fetch(&at, offset as i64, 1).await.unwrap_err();
+            let end = Offset(offset + 2);
+            let expected =
+                Error::OffsetOutOfRange { asked: offset as i64, log_start: end, high_watermark: end };
+            assert_eq!((gone.reason(), gone.to_string()), (expected.reason(), expected.to_string()));
+            assert_eq!(gone.metadata(), expected.metadata());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_created_through_any_broker_takes_records_at_once_through_the_next() {
+    let cluster = Cluster::of_three().await;
+    for (id, topic) in [(1, "a"), (2, "b"), (3, "c")] {
+        create(&cluster[id], topic, 3).await;
+        let next = &cluster[id % 3 + 1];
+        for number in 0..3 {
+            assert_eq!(produce(next, topic, number, &["a"]).await.base_offset, Some(Offset(0)));
+        }
+        assert_eq!(create_with(next, topic, 1, &[]).await.unwrap_err().reason(), ErrorReason::TopicExists);
+    }
+    let (session, asked) =
+        (client(&cluster[1]), ReportRequest { quorums: vec![QuorumId::CONTROLLER], findings: true });
+    let all_report =
+        async { while session.reports(asked.clone()).await.values().flat_map(|of| &of.views).count() < 3 {} };
+    tokio::time::timeout(LONG, all_report).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_batch_is_refused_and_does_not_end_the_connection_to_the_leader() {
+    let cluster = Cluster::of_three().await;
+    let (_, other) = with_topic(&cluster, "one", 1).await;
+    let mut bytes = batch(["a"]).to_bytes().to_vec();
+    *bytes.last_mut().unwrap() ^= 1;
+    let corrupt = || request(partition("one", 0), Batch::decode(bytes.clone().into()).unwrap());
+    let session = client(&cluster[other]);
+    let refused =
+        [unary(&session, corrupt()).await.err(), session.produce(corrupt(), WhenFull::Wait).await.err()];
+    assert_eq!(refused.map(|error| error.unwrap().reason()), [ErrorReason::CorruptBatch; 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_that_forward_to_each_other_go_on_although_each_has_room_for_one_batch_only() {
+    let mut cluster = Cluster::new();
+    let mut options = [1, 2, 3].map(|id| cluster.options(id));
+    options.iter_mut().for_each(|options| options.limits.produce_inflight_bytes_max = 1);
+    cluster.start_with(options.into()).await;
+    cluster.wait_for_voters(QuorumId::CONTROLLER, 3).await;
+    create(&cluster[1], "orders", 3).await;
+    let producers = cluster.brokers.values().map(client).map(|session| async move {
+        let mut queued = Vec::new();
+        for number in 0..15 {
+            let produce = request(partition("orders", number % 3), batch(["a"]));
+            queued.push(session.produce(produce, WhenFull::Wait).await.unwrap().outcome());
+        }
+        join_all(queued).await.into_iter().flatten().count()
+    });
+    assert_eq!(join_all(producers).await, [15; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pipelined_batches_keep_their_order_while_leadership_moves() {
+    let cluster = of_four().await;
+    let (at, is_done) = (resolved(&cluster[1], "three", 0), AtomicBool::new(false));
+    let pipeline = async |id: u32| {
+        let (session, mut queued) = (client(&cluster[id]), Vec::new());
+        while !is_done.load(Ordering::Relaxed) {
+            let accepted =
+                session.produce(one("three", &format!("{id} {:06}", queued.len())), WhenFull::Wait).await;
+            queued.push(tokio::spawn(async { accepted?.outcome().await }));
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        (id, join_all(queued).await)
+    };
+    let transfers = async {
+        for to in [1, 2, 1, 3, 2, 1] {
+            // An overloaded machine may let a transfer time out. The order must hold all the same.
+            let _ = client(&cluster[4]).transfer_leader(&at, Some(BrokerId(to)), false).await;
+            tokio::time::sleep(Duration::from_millis(30)).await;
+        }
+        is_done.store(true, Ordering::Relaxed);
+    };
+    let (pipelines, ()) = tokio::join!(join_all([pipeline(1), pipeline(4)]), transfers);
+    let stored = read_all(&cluster[4], "three", 0, 0).await;
+    for (id, outcomes) in pipelines {
+        let own =
+            Vec::from_iter(stored.iter().filter_map(|(_, value)| value.strip_prefix(&format!("{id} "))));
+        assert!(own.is_sorted_by(|a, b| a < b), "through broker {id}: {own:?}");
+        let mut terms = Vec::new();
+        for (number, outcome) in outcomes.into_iter().enumerate() {
+            let outcome =
+                outcome.unwrap().map(|produced| terms.push(produced.term)).map_err(|error| error.reason());
+            let is_stored = own.binary_search(&format!("{number:06}").as_str()).is_ok();
+            let expected = if is_stored { Ok(()) } else { Err(ErrorReason::NoLeader) };
+            assert!(
+                outcome == expected || outcome == Err(ErrorReason::OutcomeUnknown),
+                "{number}: {outcome:?}"
+            );
+        }
+        assert!(terms.first() < terms.last(), "leadership has moved");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producers_on_other_brokers_see_no_error_when_the_leader_stops() {
+    let mut cluster = of_four().await;
+    let leader = cluster.leader(resolved(&cluster[1], "three", 0).quorum).await;
+    let is_done = AtomicBool::new(false);
+    let sessions = [leader % 3 + 1, 4].map(|id| client(&cluster[id]));
+    let producers = join_all(sessions.iter().map(async |session| {
+        let mut count = 0;
+        while count < 3 || !is_done.load(Ordering::Relaxed) {
+            unary(session, one("three", "a")).await.unwrap();
+            count += 1;
+        }
+        count
+    }));
+    let stop = async {
+        cluster.stop(leader).await;
+        is_done.store(true, Ordering::Relaxed);
+    };
+    let (counts, ()) = tokio::join!(producers, stop);
+    assert_eq!(read_all(&cluster[4], "three", 0, 0).await.len(), counts.iter().sum());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_broker_answers_what_it_has_forwarded_and_what_was_forwarded_to_it() {
+    let mut cluster = Cluster::of_three().await;
+    let (leader, other) = with_topic(&cluster, "one", 1).await;
+    for (through, stops) in [(other, other), (other % 3 + 1, leader)] {
+        let (session, mut queued) = (client(&cluster[through]), Vec::new());
+        for _ in 0..200 {
+            queued.push(session.produce(one("one", "a"), WhenFull::Wait).await.unwrap().outcome());
+        }
+        cluster.stop(stops).await;
+        for error in join_all(queued).await.into_iter().filter_map(Result::err) {
+            assert_eq!((stops, error.reason()), (leader, ErrorReason::NoLeader));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_leader_a_follower_still_reads_what_it_has_and_refuses_records_for_certain() {
+    let mut cluster = Cluster::of_three().await;
+    let (leader, other) = with_topic(&cluster, "three", 3).await;
+    let (session, at) = (client(&cluster[other]), resolved(&cluster[other], "three", 0));
+    let (woken, _) =
+        tokio::join!(session.readable_after(&at, Offset(0), LONG), unary(&session, one("three", "a")));
+    assert_eq!(woken, Ok(()));
+    eventually("it is replicated", || session.view(at.quorum).filter(|view| view.high_watermark.0 == 1))
+        .await;
+    cluster.kill(other % 3 + 1).await;
+    let (woken, ()) = tokio::join!(session.readable_after(&at, Offset(1), LONG), cluster.kill(leader));
+    assert_eq!(woken.unwrap_err().reason(), ErrorReason::NoLeader);
+    eventually("the leader is missed", || session.view(at.quorum).filter(|view| view.leader.is_none())).await;
+    assert_eq!(read_all(&cluster[other], "three", 0, 0).await, [(0, "a".to_owned())]);
+    let hurried = Produce { timeout: Duration::from_millis(100), ..one("three", "b") };
+    assert_eq!(unary(&session, hurried).await.unwrap_err().reason(), ErrorReason::NoLeader);
+}

@@ -1,0 +1,112 @@
+//! Calls to a broker that does not lead, with and without the header `mq-no-forward`.
+
+use crate::running::{
+    Running, at_offset, from, item_reason, reason, start_three, to_partition, values, within,
+};
+use mq_broker::{ResolvedPartition, TopicPartition};
+use mq_proto::v1;
+use mq_proto::v1::fetch_stream_request::Action;
+use mq_types::BrokerId;
+use tonic::Request;
+
+fn no_forward<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("mq-no-forward", 1.into());
+    request
+}
+
+/// Creates a topic with the record "a". Returns its partition, and the position of its leader in `brokers`.
+async fn create(brokers: &[Running], topic: &str, replication_factor: i32) -> (ResolvedPartition, usize) {
+    let request = v1::CreateTopicRequest {
+        topic: topic.to_owned(),
+        partition_count: 1,
+        replication_factor,
+        ..Default::default()
+    };
+    brokers[2]
+        .admin()
+        .create_topic(no_forward(request))
+        .await
+        .expect("changes of topics are always forwarded");
+    brokers[1].append(topic, 0, &["a"]).await;
+    let to = TopicPartition { topic: topic.to_owned(), partition: 0, topic_id: None };
+    let partition = brokers[0].local().resolve(&to).expect("all brokers know it");
+    let leads = |broker: &Running| broker.local().view(partition.quorum).is_some_and(|view| view.serving);
+    let leader = brokers.iter().position(leads).expect("one of them leads");
+    (partition, leader)
+}
+
+fn fetch(topic: &str, offset: i64) -> v1::FetchRequest {
+    let partitions = vec![from(topic, 0, at_offset(offset))];
+    v1::FetchRequest { partitions, max_wait_ms: Some(30_000), ..Default::default() }
+}
+
+fn start(topic: &str) -> tokio_stream::Once<v1::FetchStreamRequest> {
+    let start = v1::FetchStart { partitions: vec![from(topic, 0, at_offset(0))], ..Default::default() };
+    tokio_stream::once(v1::FetchStreamRequest { action: Some(Action::Start(start)) })
+}
+
+fn read(topic: &str) -> v1::ReadRequest {
+    v1::ReadRequest { topic: topic.to_owned(), ..Default::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readers_wait_on_any_broker_and_go_on_when_leadership_moves() {
+    let brokers = start_three().await;
+    for (topic, replicas) in [("one", 1), ("three", 3)] {
+        let (partition, leader) = create(&brokers, topic, replicas).await;
+        let other = (leader + 1) % 3;
+        let (here, mut consumer) = (&brokers[other], brokers[other].consumer());
+        let mut reading = consumer.read(read(topic)).await.unwrap().into_inner();
+        let mut stream = consumer.fetch_stream(start(topic)).await.unwrap().into_inner();
+        let mut expect = async |value| {
+            assert_eq!(values(&within(reading.message()).await.unwrap().unwrap().records), [value]);
+            assert_eq!(
+                values(&within(stream.message()).await.unwrap().unwrap().fetched.unwrap().records),
+                [value]
+            );
+        };
+        expect("a").await;
+        for (offset, value, to) in [(1, "b", other), (2, "c", (other + 1) % 3), (3, "d", leader)] {
+            let write = async {
+                if replicas == 3 {
+                    here.local()
+                        .transfer_leader(&partition, Some(BrokerId(to as u32 + 1)), false)
+                        .await
+                        .unwrap();
+                }
+                here.append(topic, 0, &[value]).await
+            };
+            let (polled, _) = tokio::join!(consumer.fetch(fetch(topic, offset)), write);
+            assert_eq!(values(&polled.unwrap().get_ref().partitions[0].records), [value]);
+            expect(value).await;
+        }
+        here.delete(topic).await;
+        let ended = within(stream.message()).await.unwrap().unwrap().fetched.unwrap();
+        assert_eq!(item_reason(ended.error.as_ref()), v1::ErrorReason::UnknownTopic);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_that_find_leaders_themselves_are_told_where_to_go() {
+    let brokers = start_three().await;
+    for (topic, replicas) in [("one", 1), ("three", 3)] {
+        let (partition, leader) = create(&brokers, topic, replicas).await;
+        let other = (leader + 1) % 3;
+        let here = &brokers[other];
+        let fetched = here.consumer().fetch(no_forward(fetch(topic, 0))).await.unwrap().into_inner();
+        let error = fetched.partitions[0].error.as_ref().unwrap();
+        assert_eq!(error.metadata["leader_endpoint"], format!("broker-{}:9650", leader + 1));
+        let refused = here.producer().produce(no_forward(to_partition(topic, 0, &["b"]))).await;
+        assert_eq!(reason(&refused.unwrap_err()), "NOT_LEADER");
+        assert_eq!(reason(&here.consumer().read(no_forward(read(topic))).await.unwrap_err()), "NOT_LEADER");
+        if replicas == 3 {
+            let mut stream =
+                brokers[leader].consumer().fetch_stream(no_forward(start(topic))).await.unwrap().into_inner();
+            within(stream.message()).await.unwrap();
+            here.local().transfer_leader(&partition, Some(BrokerId(other as u32 + 1)), false).await.unwrap();
+            let moved = within(stream.message()).await.unwrap().unwrap().fetched.unwrap();
+            assert_eq!(moved.error.unwrap().metadata["leader_id"], (other + 1).to_string());
+        }
+    }
+}
