@@ -170,6 +170,8 @@ pub(crate) struct Inner {
     pub(crate) produce_bytes: Arc<Semaphore>,
     /// One permit for each read of the log that may run at the same time.
     pub(crate) fetch_reads: Arc<Semaphore>,
+    /// One permit for each survey of the cluster that may run at the same time.
+    pub(crate) surveys: Semaphore,
     pub(crate) forwarding: Forwarding,
     /// Decompressed records that a response had no room for.
     pub(crate) unsent_records: UnsentRecords,

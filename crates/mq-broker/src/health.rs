@@ -1,13 +1,14 @@
 //! The health check: the problems of this broker, and what to do about each.
 //!
-//! Reads the published views, the image and the metrics only. Nothing here repairs anything.
+//! Nothing here asks another broker or repairs anything. `diagnosis` has the problems of the whole cluster.
 
 use crate::broker::Inner;
 use crate::corrupt_ranges::CorruptionReport;
+use crate::peers::PeerStatus;
 use mq_engine::PartitionView;
 use mq_engine::controller::{Assignment, Image, PartitionInfo, Topic};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{BrokerId, Offset, QuorumId, ShardId};
+use mq_types::{BrokerId, QuorumId, ShardId};
 use std::path::Path;
 
 /// How bad a finding is.
@@ -36,10 +37,43 @@ pub struct Finding {
     pub since_ms: Option<i64>,
 }
 
+impl Finding {
+    pub(crate) fn new(
+        severity: Severity,
+        code: &str,
+        subject: impl Into<String>,
+        message: impl Into<String>,
+    ) -> Finding {
+        Finding {
+            code: code.to_owned(),
+            subject: subject.into(),
+            message: message.into(),
+            severity,
+            since_ms: None,
+        }
+    }
+
+    pub(crate) fn since(self, since_ms: Option<i64>) -> Finding {
+        Finding { since_ms, ..self }
+    }
+}
+
+pub(crate) fn broker_subject(broker: BrokerId) -> String {
+    format!("broker {broker}")
+}
+
+pub(crate) fn partition_subject(topic: &Topic, partition: &PartitionInfo) -> String {
+    format!("{}/{}", topic.name, partition.id)
+}
+
+/// The subject of findings about quorum 0.
+pub(crate) const CONTROLLER: &str = "controller";
+/// The code of a finding whose subject is a broker that the reporting one cannot connect to.
+pub(crate) const PEER_UNREACHABLE: &str = "PEER_UNREACHABLE";
 /// A log keeps two files open: its newest segment, and the index of that segment.
 const FILES_PER_LOG: usize = 2;
 /// What clients can do while nobody leads quorum 0.
-const WITHOUT_CONTROLLER: &str = "topics can be read and written but not created, altered or deleted";
+pub(crate) const WITHOUT_CONTROLLER: &str = "topics cannot be created, altered, moved or deleted";
 /// Corrupt ranges of one log that a message names.
 const RANGES_NAMED_MAX: usize = 3;
 /// The most findings that one health check returns. An operator with more problems begins with the first ones.
@@ -47,26 +81,70 @@ const FINDINGS_MAX: usize = 1_000;
 
 /// Checks everything that this broker should serve.
 pub(crate) fn check(inner: &Inner) -> Vec<Finding> {
+    let image = inner.images.current();
+    let is_leaderless = |quorum| !has_leader(inner.views.view(quorum).as_ref());
+    let controller = is_leaderless(QuorumId::CONTROLLER).then(|| {
+        let message =
+            format!("quorum 0 has no leader: {WITHOUT_CONTROLLER}; `mqctl cluster health` says why");
+        Finding::new(Severity::Error, "LEADERLESS_CONTROLLER", CONTROLLER, message)
+    });
+    let partitions = own_partitions(inner, &image).filter(|(_, partition)| is_leaderless(partition.quorum));
+    let partitions = partitions.map(|(topic, partition)| {
+        let message = "the partition has no leader; `mqctl explain partition` says why";
+        Finding::new(Severity::Error, "LEADERLESS_PARTITION", partition_subject(topic, partition), message)
+    });
+    own_findings(inner).into_iter().chain(controller).chain(partitions).take(FINDINGS_MAX).collect()
+}
+
+/// The problems that only this broker can see: those of its disk, its clock, its connections and its replicas.
+pub(crate) fn own_findings(inner: &Inner) -> Vec<Finding> {
     let (broker, image) = (inner.meta.broker_id, inner.images.current());
     let shards = u16::try_from(inner.inboxes.len()).expect("options allow no more shards");
-    let full = (0..shards)
-        .filter(|shard| inner.metrics.is_disk_full(ShardId(*shard)))
-        .map(|_| disk_full_finding(broker, inner.metrics.disk_ballast_bytes()))
-        .take(1);
-    let controller = check_controller(inner, &image);
-    let topics = image.topics.values().filter(|topic| topic.deleted_at_ms.is_none());
-    let partitions =
-        topics.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
-    let partitions = partitions.flat_map(|(topic, partition)| check_partition(inner, topic, partition));
-    let files = check_open_files(inner);
-    let clock = Some(inner.clock.note()).filter(|note| !note.is_believed()).map(|note| Finding {
-        code: "CLOCK_JUMPED".to_owned(),
-        since_ms: None,
-        subject: format!("broker {broker}"),
-        message: clock_jump_message(note.ahead_ms(), inner.clock.pause_ms().saturating_sub(note.steady_ms)),
-        severity: Severity::Warning,
+    let is_full = (0..shards).any(|shard| inner.metrics.is_disk_full(ShardId(shard)));
+    let full = is_full.then(|| disk_full_finding(broker, inner.metrics.disk_ballast_bytes()));
+    let jump = Some(inner.clock.note()).filter(|note| !note.is_believed()).map(|note| {
+        let message =
+            clock_jump_message(note.ahead_ms(), inner.clock.pause_ms().saturating_sub(note.steady_ms));
+        Finding::new(Severity::Warning, "CLOCK_JUMPED", broker_subject(broker), message)
     });
-    full.chain(files).chain(clock).chain(controller).chain(partitions).take(FINDINGS_MAX).collect()
+    let skew = inner.peers.clock_skew_ms().map(|ahead_ms| clock_skew_finding(broker, ahead_ms));
+    let peers = inner.peers.statuses().into_iter().filter(|peer| image.brokers.contains_key(&peer.broker));
+    let controller =
+        check_replica(inner, QuorumId::CONTROLLER, &image.controller_assignment, || CONTROLLER.to_owned());
+    let partitions = own_partitions(inner, &image).filter_map(|(topic, partition)| {
+        check_replica(inner, partition.quorum, &partition.assignment, || partition_subject(topic, partition))
+    });
+    let own = [full, check_open_files(inner), jump, skew, controller].into_iter().flatten();
+    own.chain(peers.filter_map(|peer| check_peer(broker, peer)))
+        .chain(partitions)
+        .take(FINDINGS_MAX)
+        .collect()
+}
+
+/// The partitions of live topics that have a replica on this broker.
+fn own_partitions<'image>(
+    inner: &Inner,
+    image: &'image Image,
+) -> impl Iterator<Item = (&'image Topic, &'image PartitionInfo)> {
+    let live = image.partitions().filter(|(topic, _)| topic.deleted_at_ms.is_none());
+    live.filter(|(_, partition)| partition.assignment.on(inner.meta.broker_id).is_some())
+}
+
+fn check_peer(own: BrokerId, peer: PeerStatus) -> Option<Finding> {
+    let problem = peer.problem.filter(|_| !peer.is_connected)?;
+    let message = format!("broker {own} cannot reach it at {}: {problem}", peer.endpoint);
+    let finding = Finding::new(Severity::Warning, PEER_UNREACHABLE, broker_subject(peer.broker), message);
+    Some(finding.since(Some(peer.since_ms)))
+}
+
+fn clock_skew_finding(broker: BrokerId, ahead_ms: i64) -> Finding {
+    let (by, direction) =
+        (duration_text(ahead_ms.unsigned_abs()), if ahead_ms > 0 { "ahead of" } else { "behind" });
+    let message = format!(
+        "its wall clock is {by} {direction} those of most brokers, so it gives leadership away and deletes nothing by \
+         age; set the clock right"
+    );
+    Finding::new(Severity::Warning, "CLOCK_SKEW", broker_subject(broker), message)
 }
 
 /// A finding if this broker's logs have more files than may be open at the same time.
@@ -76,7 +154,7 @@ pub(crate) fn check_open_files(inner: &Inner) -> Option<Finding> {
     Some(Finding {
         code: "LOW_OPEN_FILES_LIMIT".to_owned(),
         since_ms: None,
-        subject: format!("broker {}", inner.meta.broker_id),
+        subject: broker_subject(inner.meta.broker_id),
         message: format!(
             "{logs} logs have {} files, and the limit on open files leaves room for {open_max}: idle ones are closed and \
              opened again, which makes writes to many partitions slow; raise the limit by {} (ulimit -n in a \
@@ -119,7 +197,7 @@ fn disk_full_finding(broker: BrokerId, ballast_bytes: i64) -> Finding {
     Finding {
         code: "DISK_FULL".to_owned(),
         since_ms: None,
-        subject: format!("broker {broker}"),
+        subject: broker_subject(broker),
         message: format!(
             "the disk is full: records are refused, reads and deletions go on, with {ballast_bytes} bytes of ballast \
              left for when it is full to the last byte; free space, lower retention or purge topics, and writing \
@@ -150,86 +228,47 @@ fn damaged_message(broker: BrokerId, report: Option<&CorruptionReport>, data_dir
     )
 }
 
-fn check_controller(inner: &Inner, image: &Image) -> Vec<Finding> {
-    let subject = "controller".to_owned();
-    let view = inner.views.view(QuorumId::CONTROLLER);
-    let mut findings = Vec::new();
-    if !has_leader(view.as_ref()) {
-        findings.push(Finding {
-            code: "LEADERLESS_CONTROLLER".to_owned(),
-            since_ms: None,
-            subject: subject.clone(),
-            message: format!("quorum 0 has no leader: {WITHOUT_CONTROLLER}; see the log for why"),
-            severity: Severity::Error,
-        });
-    }
-    let quorum = (QuorumId::CONTROLLER, &image.controller_assignment);
-    findings.extend(view.and_then(|view| check_replica(inner, subject, quorum, &view, WITHOUT_CONTROLLER)));
-    findings
-}
-
-fn check_partition(inner: &Inner, topic: &Topic, partition: &PartitionInfo) -> Vec<Finding> {
-    if partition.assignment.on(inner.meta.broker_id).is_none() {
-        return Vec::new();
-    }
-    let subject = format!("{}/{}", topic.name, partition.id);
-    let view = inner.views.view(partition.quorum);
-    let mut findings = Vec::new();
-    if !has_leader(view.as_ref()) {
-        findings.push(Finding {
-            code: "LEADERLESS_PARTITION".to_owned(), since_ms: None,
-            subject: subject.clone(),
-            message: "the partition has no leader and serves nobody; wait for an election, or see the other findings"
-                .to_owned(),
-            severity: Severity::Error,
-        });
-    }
-    let end = view.as_ref().map_or(Offset(0), |view| view.high_watermark);
-    let if_lost = format!(
-        "its records before offset {end} can be read, acknowledged records from there on may be gone, and nothing can \
-         be written to it"
-    );
-    let quorum = (partition.quorum, &partition.assignment);
-    findings.extend(view.and_then(|view| check_replica(inner, subject, quorum, &view, &if_lost)));
-    findings
-}
-
 /// Whether a quorum has a leader, as far as this broker's replica knows.
 fn has_leader(view: Option<&PartitionView>) -> bool {
     view.is_some_and(|view| view.serving || view.leader.is_some())
 }
 
-/// A finding if this broker's replica of a quorum is damaged or lost. `if_lost` tells what clients can still do then.
+/// A finding if this broker's replica of a quorum is damaged or lost.
 fn check_replica(
     inner: &Inner,
-    subject: String,
-    (quorum, assignment): (QuorumId, &Assignment),
-    view: &PartitionView,
-    if_lost: &str,
+    quorum: QuorumId,
+    assignment: &Assignment,
+    subject: impl FnOnce() -> String,
 ) -> Option<Finding> {
-    let (broker, corrupt_ranges) = (inner.meta.broker_id, &inner.corrupt_ranges);
-    match view.health {
+    let (broker, data_dir) = (inner.meta.broker_id, inner.corrupt_ranges.data_dir());
+    let (view, is_only) = (inner.views.view(quorum)?, assignment.replicas.len() <= 1);
+    let (code, message) = match view.health {
         ReplicaHealth::Damaged => {
-            let report = corrupt_ranges.report(quorum, view.log_start);
-            let message = damaged_message(broker, report.as_ref(), corrupt_ranges.data_dir());
-            // Without another replica, nobody can read the corrupt entries any more.
-            let is_only = assignment.replicas.len() <= 1;
-            let severity = if is_only { Severity::Error } else { Severity::Warning };
-            Some(Finding { code: "DAMAGED_REPLICA".to_owned(), since_ms: None, subject, message, severity })
+            let report = inner.corrupt_ranges.report(quorum, view.log_start);
+            ("DAMAGED_REPLICA", damaged_message(broker, report.as_ref(), data_dir))
         }
-        ReplicaHealth::Lost(reason) => Some(Finding {
-            code: "LOST_REPLICA".to_owned(),
-            since_ms: None,
-            subject,
-            message: format!(
-                "broker {broker}'s copy has lost something that it had promised to keep ({reason:?}): {if_lost}. \
+        ReplicaHealth::Lost(reason) => {
+            let effect = match (is_only || view.serving, quorum) {
+                (false, _) => "it is replaced by itself once the other replicas have a leader".to_owned(),
+                (true, QuorumId::CONTROLLER) => WITHOUT_CONTROLLER.to_owned(),
+                (true, _) => format!(
+                    "its records before offset {} can be read, acknowledged records from there on may be gone, and \
+                     nothing can be written to it",
+                    view.high_watermark
+                ),
+            };
+            let message = format!(
+                "broker {broker}'s copy has lost something that it had promised to keep ({reason:?}): {effect}. \
                  When the broker is stopped, `mqctl log repair {} --dry-run` says what is gone",
-                corrupt_ranges.data_dir().display()
-            ),
-            severity: Severity::Error,
-        }),
-        ReplicaHealth::Sound | ReplicaHealth::Deleted => None,
-    }
+                data_dir.display()
+            );
+            ("LOST_REPLICA", message)
+        }
+        ReplicaHealth::Sound | ReplicaHealth::Deleted => return None,
+    };
+    // Other replicas still have what is corrupt here. A lost replica serves only if no other one has a vote.
+    let is_final = is_only || (view.serving && view.health != ReplicaHealth::Damaged);
+    Some(Finding::new(if is_final { Severity::Error } else { Severity::Warning }, code, subject(), message))
 }
 
 #[cfg(test)]

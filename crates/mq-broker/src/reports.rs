@@ -1,4 +1,4 @@
-//! What each broker knows of its own replicas and problems. Descriptions of the cluster are put together from that.
+//! What each broker knows of its own replicas and problems. `survey` puts the reports together.
 
 use crate::broker::Inner;
 use crate::forward::{Reply, Request};
@@ -11,37 +11,35 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-/// How long other brokers have for their reports. Clients ask for a description just when a leader hangs.
-const REPORT_WAIT: Duration = Duration::from_millis(250);
-
 /// What brokers should report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReportRequest {
+pub(crate) struct ReportRequest {
     /// The quorums whose views are wanted.
-    pub quorums: Vec<QuorumId>,
+    pub(crate) quorums: Vec<QuorumId>,
     /// Whether each broker should check its health.
-    pub findings: bool,
+    pub(crate) findings: bool,
 }
 
 /// The report of one broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BrokerReport {
+pub(crate) struct BrokerReport {
     /// The views of those wanted quorums of which the broker has a replica.
-    pub views: BTreeMap<QuorumId, PartitionView>,
+    pub(crate) views: BTreeMap<QuorumId, PartitionView>,
     /// The broker's own problems.
-    pub findings: Vec<Finding>,
+    pub(crate) findings: Vec<Finding>,
 }
 
 impl Inner {
+    /// The reports of this broker, and of the connected ones that answer within `wait`.
     pub(crate) async fn reports(
         &self,
         session: &Session,
-        brokers: Vec<BrokerId>,
         request: ReportRequest,
+        wait: Duration,
     ) -> BTreeMap<BrokerId, BrokerReport> {
         let mut reports = BTreeMap::new();
         let asked = Request::Report(request.clone());
-        let mut replies = pin!(self.forwarding.ask(brokers, session, &asked, REPORT_WAIT));
+        let mut replies = pin!(self.forwarding.ask(self.forwarding.connected(), session, &asked, wait));
         while let Some((broker, reply)) = replies.next().await {
             if let Reply::Report(report) = reply {
                 reports.insert(broker, report);
@@ -54,7 +52,7 @@ impl Inner {
     /// This broker's own report.
     pub(crate) fn report(&self, request: &ReportRequest) -> BrokerReport {
         let views = request.quorums.iter().filter_map(|&quorum| Some((quorum, self.views.view(quorum)?)));
-        let findings = if request.findings { health::check(self) } else { Vec::new() };
+        let findings = if request.findings { health::own_findings(self) } else { Vec::new() };
         BrokerReport { views: views.collect(), findings }
     }
 }

@@ -7,12 +7,13 @@ use crate::api::Error;
 use crate::broker::{Bounds, Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
 use crate::broker::{ResolvedPartition, TopicPartition, WhenFull};
 use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
-use crate::health::{self, Finding};
+use crate::health::Finding;
 use crate::metrics::Metrics;
 use crate::produce::QueuedBatch;
-use crate::reports::{BrokerReport, ReportRequest};
+use crate::reports::ReportRequest;
 use crate::routing;
 use crate::shutdown::EndOnDrop;
+use crate::survey::{BrokerState, Survey};
 use crate::unsent_records::FetchedRecords;
 use mq_engine::PartitionView;
 use mq_engine::controller::{self, ConfigEntry, Image, Topic, TopicConfig};
@@ -270,20 +271,6 @@ impl BrokerSession {
         }
     }
 
-    /// The reports of this broker, and of all others that answer within a quarter of a second.
-    pub async fn reports(&self, request: ReportRequest) -> BTreeMap<BrokerId, BrokerReport> {
-        self.reports_of(self.inner.forwarding.connected(), request).await
-    }
-
-    /// The same as [`BrokerSession::reports`], but of the other brokers only these are asked.
-    pub async fn reports_of(
-        &self,
-        brokers: Vec<BrokerId>,
-        request: ReportRequest,
-    ) -> BTreeMap<BrokerId, BrokerReport> {
-        self.inner.reports(&self.caller.session, brokers, request).await
-    }
-
     /// Changes the cluster metadata: creates, alters, deletes and restores topics, and adds partitions. Returns when this
     /// broker, and all others that keep up, show the change. A call that creates partitions also waits until they have
     /// leaders, but no longer than `Limits::leaders_wait_ms`.
@@ -304,9 +291,39 @@ impl BrokerSession {
         TopicConfig::describe(topic, self.inner.segment_bytes_default)
     }
 
-    /// The problems of this broker, and what to do about each.
-    pub fn health(&self) -> Vec<Finding> {
-        health::check(&self.inner)
+    /// The id of this broker.
+    pub fn broker_id(&self) -> BrokerId {
+        self.inner.meta.broker_id
+    }
+
+    /// The brokers of this image as this broker sees them, without asking any.
+    pub fn broker_states(&self, image: &Image) -> BTreeMap<BrokerId, BrokerState> {
+        self.inner.broker_states(image)
+    }
+
+    /// Asks all brokers about these quorums. A broker that hangs delays this by a second and a half.
+    pub async fn survey(&self, quorums: Vec<QuorumId>) -> Survey {
+        self.inner.survey(self.session(), self.image(), ReportRequest { quorums, findings: false }).await
+    }
+
+    /// A quick survey that is good for leaders and terms only. It asks nobody if they are known here.
+    pub async fn survey_leaders(&self, quorums: Vec<QuorumId>) -> Survey {
+        self.inner.survey_leaders(self.session(), quorums).await
+    }
+
+    /// The problems of the whole cluster, the worst first, and what to do about each.
+    pub async fn cluster_health(&self) -> Vec<Finding> {
+        let image = self.image();
+        let quorums =
+            image.partitions().map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
+        self.inner.survey(self.session(), image, ReportRequest { quorums, findings: true }).await.health()
+    }
+
+    /// Why a partition is stuck or at risk, since when, and what to do. Empty if it is neither.
+    pub async fn explain(&self, partition: &ResolvedPartition) -> Vec<Finding> {
+        let request = ReportRequest { quorums: vec![partition.quorum, QuorumId::CONTROLLER], findings: true };
+        let survey = self.inner.survey(self.session(), self.image(), request).await;
+        survey.explain(&partition.topic, &partition.topic.partitions[partition.partition as usize])
     }
 
     /// Counts a request that a front end rejected without calling the broker, like any other failure.

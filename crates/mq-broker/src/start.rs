@@ -231,6 +231,7 @@ async fn assemble(
             limits.produce_inflight_bytes_max.min(Semaphore::MAX_PERMITS),
         )),
         fetch_reads: Arc::new(Semaphore::new(limits.fetch_reads_max)),
+        surveys: Semaphore::new(crate::survey::SURVEYS_MAX),
         forwarding: Forwarding::new(&limits),
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
         caught_up: CancellationToken::new(),

@@ -23,3 +23,11 @@ fn a_clock_jump_is_told_with_its_direction_and_in_a_fitting_unit() {
         assert!(message.starts_with(&format!("the wall clock is {words}")), "{message}");
     }
 }
+
+#[test]
+fn a_skewed_clock_is_told_with_its_direction() {
+    for (ahead_ms, words) in [(300_000, "is 5 min ahead of those"), (-300_000, "is 5 min behind those")] {
+        let message = clock_skew_finding(BrokerId(2), ahead_ms).message;
+        assert!(message.contains(words), "{message}");
+    }
+}

@@ -6,7 +6,7 @@ use crate::running::{
 };
 use futures::future::join_all;
 use mq_broker::api::{Error, Produced};
-use mq_broker::{BrokerSession, OffsetSpec, Produce, ReportRequest, WhenFull};
+use mq_broker::{BrokerSession, OffsetSpec, Produce, WhenFull};
 use mq_types::{Batch, BrokerId, ErrorReason, Offset, QuorumId};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -75,10 +75,11 @@ async fn a_topic_created_through_any_broker_takes_records_at_once_through_the_ne
         }
         assert_eq!(create_with(next, topic, 1, &[]).await.unwrap_err().reason(), ErrorReason::TopicExists);
     }
-    let (session, asked) =
-        (client(&cluster[1]), ReportRequest { quorums: vec![QuorumId::CONTROLLER], findings: true });
-    let all_report =
-        async { while session.reports(asked.clone()).await.values().flat_map(|of| &of.views).count() < 3 {} };
+    let all_report = async {
+        while !client(&cluster[1]).cluster_health().await.is_empty() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
     tokio::time::timeout(LONG, all_report).await.unwrap();
 }
 

@@ -166,6 +166,6 @@ pub(crate) async fn wait_until(what: &str, is_so: impl Fn() -> bool) {
 
 /// The findings of the health check, each as `Severity CODE subject`.
 pub(crate) fn findings(broker: &Broker) -> Vec<String> {
-    let findings = client(broker).health();
+    let findings = broker.health();
     findings.iter().map(|found| format!("{:?} {} {}", found.severity, found.code, found.subject)).collect()
 }

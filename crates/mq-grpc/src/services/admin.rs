@@ -1,13 +1,12 @@
 //! AdminService: topics and their configs.
 
-use super::convert::{failed_partition, from_ms, offset_spec, partition, topic_id, topic_id_bytes};
+use super::convert::{failed_partition, offset_spec, partition, topic_id};
+use super::describe::{surveyed_topic, topic_without_partitions};
 use crate::server::Options;
 use crate::status::{invalid, item_error, rejection_status, status};
 use crate::transport::calls::Call;
 use mq_broker::api::Error;
-use mq_broker::controller::{
-    ConfigEntry, PartitionInfo, ReplicaInfo, Reply, Request as MetadataRequest, Topic,
-};
+use mq_broker::controller::{ConfigEntry, Reply, Request as MetadataRequest, Topic};
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_proto::v1;
 use mq_proto::v1::admin_service_server::AdminService;
@@ -52,7 +51,7 @@ impl AdminService for Admin {
     ) -> Result<Response<v1::DescribeTopicResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let topic = find_topic(&broker, &request.get_ref().topic)?;
-        Ok(Response::new(v1::DescribeTopicResponse { topic: Some(describe(&broker, &topic)) }))
+        Ok(Response::new(v1::DescribeTopicResponse { topic: Some(surveyed_topic(&broker, &topic).await) }))
     }
 
     async fn list_topics(
@@ -75,7 +74,7 @@ impl AdminService for Admin {
         let more = found.len() > page_size;
         found.truncate(page_size);
         let next_page_token = found.last().filter(|_| more).map(|topic| page_key(topic)).unwrap_or_default();
-        let topics = found.into_iter().map(|topic| describe_without_partitions(topic)).collect();
+        let topics = found.into_iter().map(|topic| topic_without_partitions(topic)).collect();
         Ok(Response::new(v1::ListTopicsResponse { topics, next_page_token }))
     }
 
@@ -221,7 +220,7 @@ fn configs(broker: &BrokerSession, topic: &Topic) -> Vec<v1::Config> {
 /// Lets the controller change a topic, and describes the result.
 async fn change_topic(broker: &BrokerSession, request: MetadataRequest) -> Result<v1::Topic, Status> {
     let reply = broker.change_metadata(request).await.map_err(|error| status(&error))?;
-    Ok(describe(broker, &*topic_of(broker, reply)?))
+    Ok(surveyed_topic(broker, &*topic_of(broker, reply)?).await)
 }
 
 /// Deletes records of one partition.
@@ -241,44 +240,6 @@ async fn delete_records_of(
     };
     let topic_partition = Some(failed_partition(broker, to));
     v1::DeletedRecords { topic_partition, error, log_start_offset }
-}
-
-/// A topic as this broker sees it now.
-pub(crate) fn describe(broker: &BrokerSession, topic: &Topic) -> v1::Topic {
-    let partitions = topic.partitions.iter().map(|partition| describe_partition(broker, partition));
-    v1::Topic { partitions: partitions.collect(), ..describe_without_partitions(topic) }
-}
-
-/// A partition as this broker sees it now.
-pub(crate) fn describe_partition(broker: &BrokerSession, partition: &PartitionInfo) -> v1::Partition {
-    let view = broker.view(partition.quorum);
-    let leader = view.as_ref().and_then(|view| view.leader);
-    let replica = |replica: &ReplicaInfo| v1::Replica {
-        broker_id: replica.replica.broker().0 as i32,
-        // The controller knows neither which replicas vote now, nor which of them have caught up.
-        voter: true,
-        in_sync: replica.accepted_directory.is_some(),
-        lag_entries: -1,
-        removing: false,
-    };
-    v1::Partition {
-        id: partition.id.0 as i32,
-        leader_id: leader.map_or(0, |leader| leader.broker().0 as i32),
-        leader_epoch: view.as_ref().map_or(0, |view| i32::try_from(view.term.0).unwrap_or(i32::MAX)),
-        replicas: partition.assignment.replicas.iter().map(replica).collect(),
-    }
-}
-
-fn describe_without_partitions(topic: &Topic) -> v1::Topic {
-    v1::Topic {
-        name: topic.name.clone(),
-        topic_id: topic_id_bytes(topic.id),
-        partition_count: topic.partitions.len() as i32,
-        replication_factor: topic.replication_factor as i32,
-        configs: topic.configs.clone(),
-        partitions: Vec::new(),
-        deleted_at: topic.deleted_at_ms.map(from_ms),
-    }
 }
 
 fn topic_of(broker: &BrokerSession, reply: Reply) -> Result<Arc<Topic>, Status> {
@@ -305,7 +266,7 @@ fn check_scope(broker: &BrokerSession, scope: i32) -> Result<(), Status> {
 }
 
 /// A count in a request. `None` for 0, which leaves the choice to the broker.
-fn count(broker: &BrokerSession, field: &'static str, given: i32) -> Result<Option<u32>, Status> {
+pub(crate) fn count(broker: &BrokerSession, field: &'static str, given: i32) -> Result<Option<u32>, Status> {
     let given = u32::try_from(given).map_err(|_| invalid(broker, field, format!("{given} is negative")))?;
     Ok((given > 0).then_some(given))
 }

@@ -1,19 +1,24 @@
-//! ClusterService: brokers, partitions and their health, as this broker knows them.
+//! ClusterService: describes brokers, partitions and their health, and passes on the changes that operators ask for.
 
-use super::admin::{describe, describe_partition, page_size};
-use super::convert::{from_ms, topic_id_bytes};
-use super::unimplemented;
+use super::admin::{count, page_size};
+use super::convert::{partition, topic_id_bytes};
+use super::{describe, unimplemented};
 use crate::server::Options;
-use crate::status::invalid;
+use crate::status::{invalid, rejection_status, status};
 use crate::transport::calls::Call;
-use mq_broker::controller::Topic;
-use mq_broker::{BrokerSession, Severity};
+use mq_broker::api::Error;
+use mq_broker::controller::{Drain, Image, Move, Reply, Request as MetadataRequest};
+use mq_broker::{BROKERS_MAX, BrokerSession, BrokerState, MoveProgress, ResolvedPartition, Severity};
 use mq_proto::v1;
 use mq_proto::v1::cluster_service_server::ClusterService;
+use mq_proto::v1::explain_request::Subject;
+use mq_types::{BrokerId, Level, QuorumId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
+const WRONG_REPLY: Error =
+    Error::Internal { what: "a change of the cluster was answered with something else" };
 /// Features of this version that the first version did not have. Clients check for a feature before they use it.
 const FEATURES: [&str; 0] = [];
 
@@ -29,28 +34,34 @@ impl ClusterService for Cluster {
         request: Request<v1::DescribeClusterRequest>,
     ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
-        let image = broker.image();
-        let brokers = image.brokers.iter().map(|(id, info)| v1::Broker {
-            broker_id: id.0 as i32,
-            grpc_endpoint: info.grpc_endpoint.clone(),
-            kafka_endpoint: String::new(),
-            rack: info.rack.clone(),
-            version: info.version.clone(),
-            state: v1::BrokerState::Up.into(),
-            ..Default::default()
-        });
-        let named = self.named(&broker, &request.get_ref().topics)?;
-        let topics = named.into_iter().filter_map(|name| image.topic(name));
+        let (request, image) = (request.into_inner(), broker.image());
+        let named: Vec<_> =
+            self.named(&broker, &request.topics)?.into_iter().filter_map(|name| image.topic(name)).collect();
+        let quorums = named.iter().flat_map(|topic| describe::quorums(topic)).collect();
+        // Clients and health checks call this without topics. They must not wait for other brokers.
+        let survey = match request.omit_replicas || named.is_empty() {
+            true => broker.survey_leaders(quorums).await,
+            false => broker.survey(quorums).await,
+        };
+        let mut topics: Vec<_> = named.iter().map(|topic| describe::topic(&survey, topic)).collect();
+        if request.omit_replicas {
+            topics
+                .iter_mut()
+                .flat_map(|topic| &mut topic.partitions)
+                .for_each(|partition| partition.replicas.clear());
+        }
+        let controller_leader = broker.view(QuorumId::CONTROLLER).and_then(|view| view.leader);
+        let states = broker.broker_states(&image).into_iter();
         Ok(Response::new(v1::DescribeClusterResponse {
             cluster_id: image.cluster_id.clone(),
-            brokers: brokers.collect(),
-            topics: topics.map(|topic| describe(&broker, topic)).collect(),
-            metadata_revision: i64::try_from(image.revision.0).unwrap_or(i64::MAX),
+            brokers: states.map(|(id, state)| describe_broker(&image, id, state)).collect(),
+            topics,
+            metadata_revision: describe::signed(image.revision.0),
             features: FEATURES.iter().map(|&feature| feature.to_owned()).collect(),
-            broker_id: broker
-                .view(mq_types::QuorumId::CONTROLLER)
-                .map_or(0, |view| view.replica.broker().0 as i32),
-            ..Default::default()
+            broker_id: describe::broker_id(broker.broker_id()),
+            controller_leader_id: controller_leader.map_or(0, |leader| describe::broker_id(leader.broker())),
+            level: image.level.0 as i32,
+            ready: broker.is_ready(),
         }))
     }
 
@@ -59,21 +70,9 @@ impl ClusterService for Cluster {
         request: Request<v1::CheckHealthRequest>,
     ) -> Result<Response<v1::CheckHealthResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
-        let findings = broker.health();
+        let findings = broker.cluster_health().await;
         let healthy = findings.iter().all(|finding| finding.severity != Severity::Error);
-        let findings = findings.into_iter().map(|finding| v1::HealthFinding {
-            code: finding.code,
-            subject: finding.subject,
-            message: finding.message,
-            since: finding.since_ms.map(from_ms),
-            severity: match finding.severity {
-                Severity::Info => v1::Severity::Info,
-                Severity::Warning => v1::Severity::Warning,
-                Severity::Error => v1::Severity::Error,
-            }
-            .into(),
-        });
-        Ok(Response::new(v1::CheckHealthResponse { healthy, findings: findings.collect() }))
+        Ok(Response::new(v1::CheckHealthResponse { healthy, findings: describe::findings(findings) }))
     }
 
     async fn list_partitions(
@@ -86,84 +85,128 @@ impl ClusterService for Cluster {
         let after = page_token(&broker, &request.page_token)?;
         let image = broker.image();
         let named = self.named(&broker, &request.topics)?;
-        let topics = image.names.iter().filter(|(name, _)| named.is_empty() || named.contains(name.as_str()));
-        let topics = topics.map(|(_, id)| &image.topics[id]);
-        let all = topics.flat_map(|topic| (0..topic.partitions.len()).map(move |number| (topic, number)));
-        let is_before = |(topic, number): &(&Arc<Topic>, usize)| match &after {
-            Some((name, after)) => (topic.name.as_str(), *number) <= (name.as_str(), *after),
-            None => false,
-        };
-        let mut found = Vec::new();
-        let mut next_page_token = String::new();
-        // Moving partitions is not built yet, so a request for moving partitions only finds none.
-        for (topic, number) in all.skip_while(is_before).filter(|_| !request.moving_only) {
-            let status = partition_status(&broker, topic, number);
-            if request.unhealthy_only && status.partition.as_ref().is_some_and(is_healthy) {
-                continue;
-            }
-            if found.len() == page_size {
-                next_page_token = token_after(found.last());
-                break;
-            }
-            found.push(status);
-        }
-        Ok(Response::new(v1::ListPartitionsResponse { partitions: found, next_page_token }))
+        // One partition more than a page shows whether another page follows.
+        let candidates_max =
+            if request.unhealthy_only || request.moving_only { usize::MAX } else { page_size + 1 };
+        let candidates: Vec<_> = image
+            .names
+            .iter()
+            .filter(|(name, _)| named.is_empty() || named.contains(name.as_str()))
+            .map(|(_, id)| &image.topics[id])
+            .flat_map(|topic| topic.partitions.iter().map(move |info| (topic, info)))
+            .filter(|(topic, info)| Some((topic.name.as_str(), info.id.0)) > after)
+            .take(candidates_max)
+            .collect();
+        let survey = broker.survey(candidates.iter().map(|(_, info)| info.quorum).collect()).await;
+        let mut found = candidates.into_iter().filter_map(|(topic, info)| {
+            let state = survey.partition(info);
+            let is_healthy = state.leader.is_some() && !state.is_under_replicated;
+            let is_left_out =
+                (request.unhealthy_only && is_healthy) || (request.moving_only && state.moving().is_none());
+            (!is_left_out).then(|| describe::partition_status(topic, info, &state))
+        });
+        let partitions: Vec<_> = found.by_ref().take(page_size).collect();
+        let next_page_token = token_after(found.next().and(partitions.last()));
+        Ok(Response::new(v1::ListPartitionsResponse { partitions, next_page_token }))
     }
 
     async fn explain(
         &self,
         request: Request<v1::ExplainRequest>,
     ) -> Result<Response<v1::ExplainResponse>, Status> {
-        Err(unimplemented(&request, "Explain"))
+        let broker = Call::of(request.extensions()).broker;
+        let named = match &request.get_ref().subject {
+            Some(Subject::TopicPartition(named)) => Some(named.clone()),
+            Some(Subject::Group(_)) => return Err(unimplemented(&request, "explaining a group")),
+            None => None,
+        };
+        let findings = broker.explain(&resolve(&broker, named)?).await;
+        Ok(Response::new(v1::ExplainResponse { findings: describe::findings(findings) }))
     }
 
     async fn move_partition(
         &self,
         request: Request<v1::MovePartitionRequest>,
     ) -> Result<Response<v1::MovePartitionResponse>, Status> {
-        Err(unimplemented(&request, "moving partitions"))
+        let broker = Call::of(request.extensions()).broker;
+        let v1::MovePartitionRequest { topic_partition, to_broker_ids, validate_only } = request.into_inner();
+        let moved = resolve(&broker, topic_partition)?;
+        if to_broker_ids.len() > BROKERS_MAX {
+            let problem =
+                format!("{} are named; no cluster has more than {BROKERS_MAX}", to_broker_ids.len());
+            return Err(invalid(&broker, "to_broker_ids", problem));
+        }
+        let brokers = to_broker_ids.into_iter().map(|id| broker_id(&broker, id)).collect::<Result<_, _>>()?;
+        let (topic, partition) = (moved.topic.name.clone(), moved.partition);
+        let request = MetadataRequest::ReassignPartition { topic, partition, brokers, validate_only };
+        Ok(Response::new(v1::MovePartitionResponse { planned: begin_moves(&broker, request).await?.pop() }))
     }
 
     async fn transfer_leader(
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        Err(unimplemented(&request, "transferring leaders"))
+        let broker = Call::of(request.extensions()).broker;
+        let v1::TransferLeaderRequest { topic_partition, to_broker_id, validate_only } = request.into_inner();
+        let partition = resolve(&broker, topic_partition)?;
+        let to = (to_broker_id != 0).then(|| broker_id(&broker, to_broker_id)).transpose()?;
+        let leader =
+            broker.transfer_leader(&partition, to, validate_only).await.map_err(|error| status(&error))?;
+        Ok(Response::new(v1::TransferLeaderResponse { leader_id: describe::broker_id(leader) }))
     }
 
     async fn drain_broker(
         &self,
         request: Request<v1::DrainBrokerRequest>,
     ) -> Result<Response<v1::DrainBrokerResponse>, Status> {
-        Err(unimplemented(&request, "draining brokers"))
+        let broker = Call::of(request.extensions()).broker;
+        let v1::DrainBrokerRequest { broker_id: id, leaders_only, validate_only } = request.into_inner();
+        let request =
+            MetadataRequest::DrainBroker { broker: broker_id(&broker, id)?, leaders_only, validate_only };
+        Ok(Response::new(v1::DrainBrokerResponse { moves: begin_moves(&broker, request).await? }))
     }
 
     async fn undrain_broker(
         &self,
         request: Request<v1::UndrainBrokerRequest>,
     ) -> Result<Response<v1::UndrainBrokerResponse>, Status> {
-        Err(unimplemented(&request, "draining brokers"))
+        let broker = Call::of(request.extensions()).broker;
+        let v1::UndrainBrokerRequest { broker_id: id, validate_only } = request.into_inner();
+        change(&broker, MetadataRequest::UndrainBroker { broker: broker_id(&broker, id)?, validate_only })
+            .await?;
+        Ok(Response::new(v1::UndrainBrokerResponse {}))
     }
 
     async fn remove_broker(
         &self,
         request: Request<v1::RemoveBrokerRequest>,
     ) -> Result<Response<v1::RemoveBrokerResponse>, Status> {
-        Err(unimplemented(&request, "removing brokers"))
+        let broker = Call::of(request.extensions()).broker;
+        let v1::RemoveBrokerRequest { broker_id: id, validate_only } = request.into_inner();
+        let request = MetadataRequest::RemoveBroker { broker: broker_id(&broker, id)?, validate_only };
+        Ok(Response::new(v1::RemoveBrokerResponse { moves: begin_moves(&broker, request).await? }))
     }
 
     async fn rebalance(
         &self,
         request: Request<v1::RebalanceRequest>,
     ) -> Result<Response<v1::RebalanceResponse>, Status> {
-        Err(unimplemented(&request, "rebalancing"))
+        let broker = Call::of(request.extensions()).broker;
+        let request = MetadataRequest::Rebalance { validate_only: request.get_ref().validate_only };
+        Ok(Response::new(v1::RebalanceResponse { moves: begin_moves(&broker, request).await? }))
     }
 
     async fn raise_level(
         &self,
         request: Request<v1::RaiseLevelRequest>,
     ) -> Result<Response<v1::RaiseLevelResponse>, Status> {
-        Err(unimplemented(&request, "raising the level"))
+        let broker = Call::of(request.extensions()).broker;
+        let v1::RaiseLevelRequest { level, validate_only } = request.into_inner();
+        let level = count(&broker, "level", level)?.map(Level);
+        match change(&broker, MetadataRequest::RaiseLevel { level, validate_only }).await? {
+            Reply::Level(level) => Ok(Response::new(v1::RaiseLevelResponse { level: level.0 as i32 })),
+            _ => Err(rejection_status(&broker, &WRONG_REPLY)),
+        }
     }
 }
 
@@ -186,36 +229,81 @@ impl Cluster {
     }
 }
 
-fn partition_status(broker: &BrokerSession, topic: &Topic, number: usize) -> v1::PartitionStatus {
-    let partition = &topic.partitions[number];
-    let view = broker.view(partition.quorum);
-    v1::PartitionStatus {
-        topic_partition: Some(v1::TopicPartition {
-            topic: topic.name.clone(),
-            partition: number as i32,
-            topic_id: topic_id_bytes(topic.id),
-        }),
-        partition: Some(describe_partition(broker, partition)),
-        log_start_offset: view.as_ref().map_or(-1, |view| view.log_start.as_i64()),
-        high_watermark: view.as_ref().map_or(-1, |view| view.high_watermark.as_i64()),
-        size_bytes: view.as_ref().map_or(-1, |view| i64::try_from(view.size_bytes).unwrap_or(i64::MAX)),
-        moving: None,
-        under_replicated: false,
+fn describe_broker(image: &Image, id: BrokerId, state: BrokerState) -> v1::Broker {
+    let info = &image.brokers[&id];
+    let drain = match image.drained.get(&id) {
+        None => v1::Drain::Unspecified,
+        Some(Drain::Leaders) => v1::Drain::Leaders,
+        Some(Drain::Replicas) => v1::Drain::Replicas,
+    };
+    v1::Broker {
+        broker_id: describe::broker_id(id),
+        grpc_endpoint: info.grpc_endpoint.clone(),
+        kafka_endpoint: String::new(),
+        rack: info.rack.clone(),
+        version: info.version.clone(),
+        state: if state.is_up { v1::BrokerState::Up } else { v1::BrokerState::Down }.into(),
+        drain: drain.into(),
+        replica_count: state.replica_count as i32,
+        controller_voter: state.is_controller_voter,
+        oldest_level: info.levels.oldest.0 as i32,
+        newest_level: info.levels.newest.0 as i32,
     }
 }
 
-/// Whether the partition has a leader, and all its replicas are in sync.
-fn is_healthy(partition: &v1::Partition) -> bool {
-    partition.leader_id != 0 && partition.replicas.iter().all(|replica| replica.in_sync)
+fn resolve(broker: &BrokerSession, named: Option<v1::TopicPartition>) -> Result<ResolvedPartition, Status> {
+    let named = partition(named).map_err(|error| rejection_status(broker, &error))?;
+    broker.resolve(&named).map_err(|error| status(&error))
+}
+
+/// A broker's id as a client gives it. Whether the broker exists is for the leader to say, whose image is the newest.
+fn broker_id(broker: &BrokerSession, given: i32) -> Result<BrokerId, Status> {
+    let unknown = |_| rejection_status(broker, &Error::UnknownBroker { broker: given.into() });
+    u32::try_from(given).map(BrokerId).map_err(unknown)
+}
+
+async fn change(broker: &BrokerSession, request: MetadataRequest) -> Result<Reply, Status> {
+    broker.change_metadata(request).await.map_err(|error| status(&error))
+}
+
+/// Lets the controller make a change that moves replicas, and describes the moves with their sizes.
+async fn begin_moves(
+    broker: &BrokerSession,
+    request: MetadataRequest,
+) -> Result<Vec<v1::PartitionMove>, Status> {
+    let Reply::Moves(moves) = change(broker, request).await? else {
+        return Err(rejection_status(broker, &WRONG_REPLY));
+    };
+    let image = broker.image();
+    // A topic in the trash is not found by its name. Its moves have no topic id and no size.
+    let find = |planned: &Move| {
+        let topic = image.topic(&planned.topic)?;
+        Some((topic.id, topic.partitions.get(planned.partition as usize)?))
+    };
+    let quorums = moves.iter().filter_map(find).map(|(_, info)| info.quorum).collect();
+    let survey = broker.survey(quorums).await;
+    let described = moves.into_iter().map(|planned| {
+        let found =
+            find(&planned).map(|(id, info)| (topic_id_bytes(id), survey.partition(info).size_bytes()));
+        let (topic_id, size_bytes) = found.unwrap_or_default();
+        let Move { topic, partition, from, to } = planned;
+        let total_bytes = size_bytes * to.iter().filter(|broker| !from.contains(broker)).count() as u64;
+        let named = v1::TopicPartition { topic, partition: partition as i32, topic_id };
+        describe::partition_move(named, MoveProgress { from, to, total_bytes, done_bytes: 0 })
+    });
+    Ok(described.collect())
 }
 
 /// Parses a page token: "topic/partition", the last partition of the previous page.
-fn page_token(broker: &BrokerSession, token: &str) -> Result<Option<(String, usize)>, Status> {
+fn page_token<'token>(
+    broker: &BrokerSession,
+    token: &'token str,
+) -> Result<Option<(&'token str, u32)>, Status> {
     if token.is_empty() {
         return Ok(None);
     }
     let parsed = token.rsplit_once('/').and_then(|(topic, partition)| Some((topic, partition.parse().ok()?)));
-    parsed.map(|(topic, partition): (&str, usize)| Some((topic.to_owned(), partition))).ok_or_else(|| {
+    parsed.map(Some).ok_or_else(|| {
         invalid(broker, "page_token", "it is not one that this call gave; begin with an empty one")
     })
 }
@@ -225,6 +313,3 @@ fn token_after(last: Option<&v1::PartitionStatus>) -> String {
         .map(|partition| format!("{}/{}", partition.topic, partition.partition))
         .unwrap_or_default()
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,7 +1,7 @@
 //! The services: one file each, which converts requests, calls the broker, and converts the results back.
 //!
 //! `read`, `fetch_stream` and `produce_stream` are the streams of their services. Several services use `convert`
-//! (partitions, offsets, timestamps), `record`, and `cursor` (reads a partition from an offset on).
+//! (partitions, offsets, timestamps), `describe`, `record`, and `cursor` (reads a partition from an offset on).
 
 pub(crate) mod admin;
 pub(crate) mod cluster;
@@ -9,6 +9,7 @@ pub(crate) mod consumer;
 mod convert;
 mod cursor;
 pub(crate) mod deadline;
+mod describe;
 mod fetch_stream;
 pub(crate) mod group;
 mod produce_stream;

@@ -107,6 +107,11 @@ async fn an_invalid_request_is_counted_once() {
         ),
         case("AdminService/AlterConfigs", ()),
         case!("ClusterService/DescribeCluster", DescribeClusterRequest { topics: vec!["a".into(); 21] }),
+        case("ClusterService/Explain", ()),
+        case("ClusterService/MovePartition", ()),
+        case("ClusterService/TransferLeader", ()),
+        case!("ClusterService/RaiseLevel", RaiseLevelRequest { level: -1 }),
+        case!("ClusterService/RemoveBroker", RemoveBrokerRequest { broker_id: 1 }),
         case!("ClusterService/ListPartitions", ListPartitionsRequest { page_token: "nope".into() }),
         case!("ConsumerService/Read", ReadRequest { isolation_level: 9 }),
         case!("ConsumerService/Read", ReadRequest { stop: Some(at_offset(-1)) }),
@@ -135,7 +140,10 @@ async fn a_call_that_is_not_built_is_counted_once() {
             "AdminService/DescribeConfigs",
             DescribeConfigsRequest { scope: v1::ConfigScope::Group.into() }
         ),
-        case("ClusterService/Explain", ()),
+        case!(
+            "ClusterService/Explain",
+            ExplainRequest { subject: Some(v1::explain_request::Subject::Group("g".into())) }
+        ),
         case("GroupService/Consume", ()),
         case("GroupService/ListGroups", ()),
         case("ProducerService/InitProducer", ()),

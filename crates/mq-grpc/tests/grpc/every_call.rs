@@ -13,7 +13,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 18] = [
+const SERVED: [&str; 26] = [
     "AdminService/AddPartitions",
     "AdminService/AlterConfigs",
     "AdminService/CreateTopic",
@@ -25,7 +25,15 @@ const SERVED: [&str; 18] = [
     "AdminService/RestoreTopic",
     "ClusterService/CheckHealth",
     "ClusterService/DescribeCluster",
+    "ClusterService/DrainBroker",
+    "ClusterService/Explain",
     "ClusterService/ListPartitions",
+    "ClusterService/MovePartition",
+    "ClusterService/RaiseLevel",
+    "ClusterService/Rebalance",
+    "ClusterService/RemoveBroker",
+    "ClusterService/TransferLeader",
+    "ClusterService/UndrainBroker",
     "ConsumerService/Fetch",
     "ConsumerService/FetchStream",
     "ConsumerService/ListOffsets",

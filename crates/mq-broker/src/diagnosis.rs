@@ -1,0 +1,156 @@
+//! The problems of the whole cluster, and why one partition is stuck. Both follow from a [`Survey`] alone.
+//!
+//! One cause gives one finding, however many partitions it affects. `quorum` has the problems of a single quorum, and
+//! `health` those that only a broker itself can see.
+
+mod quorum;
+
+use crate::health::{CONTROLLER, Finding, PEER_UNREACHABLE, Severity, broker_subject, partition_subject};
+use crate::survey::{REPORT_WAIT, Survey};
+use mq_engine::controller::{Drain, PartitionInfo, Topic};
+use mq_types::BrokerId;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// How many findings of one code are listed. One more finding counts the rest.
+const FINDINGS_PER_CODE_MAX: usize = 10;
+/// How many of its partitions a finding names.
+const PARTITIONS_NAMED_MAX: usize = 3;
+
+impl Survey {
+    /// All problems, the worst first. The survey must have the findings of the brokers, and all quorums.
+    pub(crate) fn health(&self) -> Vec<Finding> {
+        let mut findings = self.broker_findings();
+        findings.extend(self.controller_finding());
+        let live = self.image.names.values().map(|id| &self.image.topics[id]);
+        let partitions =
+            live.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
+        findings.extend(merge(
+            partitions.flat_map(|(topic, partition)| self.partition_findings(topic, partition)),
+        ));
+        findings.extend(self.level_finding());
+        let mut findings = shorten(findings);
+        findings.sort_by_key(|finding| Reverse(finding.severity));
+        findings
+    }
+
+    /// The problems of a partition, and then those of its brokers. The survey must have the findings of the brokers,
+    /// the partition, and quorum 0.
+    pub(crate) fn explain(&self, topic: &Topic, partition: &PartitionInfo) -> Vec<Finding> {
+        let mut findings = self.partition_findings(topic, partition);
+        let mut subjects: Vec<_> = partition.assignment.ids().map(|id| broker_subject(id.broker())).collect();
+        subjects.push(partition_subject(topic, partition));
+        let mut causes = self.broker_findings();
+        // Only replicas that are created, moved or replaced need the controller.
+        if !findings.is_empty() && self.controller().leader.is_none() {
+            subjects.push(CONTROLLER.to_owned());
+            causes.extend(self.controller_finding());
+        }
+        causes.retain(|finding| subjects.contains(&finding.subject));
+        causes.sort_by_key(|finding| Reverse(finding.severity));
+        findings.extend(causes);
+        findings.extend(self.lag_findings(topic, partition));
+        findings
+    }
+
+    /// The brokers that are down or drained, and everything that the brokers have reported.
+    fn broker_findings(&self) -> Vec<Finding> {
+        let reported = self.reports.values().flat_map(|report| report.findings.iter().cloned());
+        let (links, own): (Vec<_>, Vec<_>) = reported.partition(|finding| finding.code == PEER_UNREACHABLE);
+        let mut findings = Vec::new();
+        for &broker in self.image.brokers.keys() {
+            let subject = broker_subject(broker);
+            let links: Vec<_> = links.iter().filter(|link| link.subject == subject).cloned().collect();
+            if self.reports.contains_key(&broker) || (1..self.reports.len()).contains(&links.len()) {
+                // Somebody reaches the broker, so the fault lies in the network or in an address.
+                findings.extend(links);
+            } else {
+                findings.push(self.down_finding(broker, &links));
+            }
+            findings.extend(self.drain_finding(broker));
+        }
+        findings.extend(own);
+        findings
+    }
+
+    /// The finding for a broker that has not answered. `links` are the complaints of all others, or of none.
+    fn down_finding(&self, broker: BrokerId, links: &[Finding]) -> Finding {
+        let subject = broker_subject(broker);
+        let Some(first) = links.iter().min_by_key(|link| link.since_ms) else {
+            let message = format!(
+                "it has not answered within {} ms: it is starting, paused or overloaded; see its log",
+                REPORT_WAIT.as_millis()
+            );
+            return Finding::new(Severity::Warning, "BROKER_SILENT", subject, message);
+        };
+        let message = format!(
+            "{}; start it or check the network; if it is gone for good, `mqctl cluster remove {broker}`",
+            first.message
+        );
+        Finding::new(Severity::Error, "BROKER_DOWN", subject, message).since(first.since_ms)
+    }
+
+    fn drain_finding(&self, broker: BrokerId) -> Option<Finding> {
+        let state = match self.image.drained.get(&broker)? {
+            _ if self.image.leaving.contains(&broker) => {
+                "it is removed as soon as its quorums can do without it"
+            }
+            Drain::Leaders => "it is drained of leadership",
+            Drain::Replicas => "it is drained of replicas",
+        };
+        let message = format!("{state}; `mqctl cluster undrain {broker}` ends that");
+        Some(Finding::new(Severity::Info, "BROKER_DRAINED", broker_subject(broker), message))
+    }
+
+    fn level_finding(&self) -> Option<Finding> {
+        let level = self.image.level;
+        let supported = self.image.brokers.values().map(|info| info.levels.newest).min()?;
+        let message = format!(
+            "the cluster has level {level}, and all brokers support level {supported}; once you will not go back to \
+             the older version, `mqctl cluster raise-level` ends the upgrade"
+        );
+        (supported > level).then(|| Finding::new(Severity::Info, "LEVEL_CAN_BE_RAISED", "cluster", message))
+    }
+}
+
+/// Makes one finding of those that say the same about several partitions.
+fn merge(findings: impl Iterator<Item = Finding>) -> impl Iterator<Item = Finding> {
+    let mut by_message: BTreeMap<String, Vec<Finding>> = BTreeMap::new();
+    for finding in findings {
+        by_message.entry(finding.message.clone()).or_default().push(finding);
+    }
+    by_message.into_iter().map(|(message, same)| {
+        if let [only] = same.as_slice() {
+            return only.clone();
+        }
+        let named: Vec<_> = same.iter().take(PARTITIONS_NAMED_MAX).map(|one| one.subject.as_str()).collect();
+        let more = if same.len() > named.len() { ", …" } else { "" };
+        Finding {
+            subject: format!("{} partitions", same.len()),
+            message: format!("{}{more}: {message}", named.join(", ")),
+            since_ms: same.iter().filter_map(|one| one.since_ms).min(),
+            ..same[0].clone()
+        }
+    })
+}
+
+/// Keeps the first findings of each code and severity, and counts the others.
+fn shorten(mut findings: Vec<Finding>) -> Vec<Finding> {
+    let mut counts: BTreeMap<(String, Severity), usize> = BTreeMap::new();
+    findings.retain(|finding| {
+        let count = counts.entry((finding.code.clone(), finding.severity)).or_default();
+        *count += 1;
+        *count <= FINDINGS_PER_CODE_MAX
+    });
+    for ((code, severity), count) in counts.into_iter().filter(|(_, count)| *count > FINDINGS_PER_CODE_MAX) {
+        let message = format!(
+            "and {} more of this kind; `mqctl explain partition` shows all that concern one partition",
+            count - FINDINGS_PER_CODE_MAX
+        );
+        findings.push(Finding::new(severity, &code, "cluster", message));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests;

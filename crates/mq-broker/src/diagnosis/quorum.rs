@@ -1,0 +1,176 @@
+//! Why a quorum has no leader, or too few replicas in sync.
+//!
+//! Messages here name brokers in ascending order, and nothing that differs between partitions with the same problem.
+//! Otherwise they could not be merged.
+
+use crate::health::{CONTROLLER, Finding, Severity, WITHOUT_CONTROLLER, partition_subject};
+use crate::survey::{QuorumState, ReplicaState, Survey};
+use mq_engine::controller::{Assignment, PartitionInfo, ReportedHealth, Topic};
+use mq_types::BrokerId;
+use mq_types::persist::ReplicaHealth;
+use std::collections::BTreeSet;
+
+/// The way out of a lost majority.
+const RECOVER: &str =
+    "stop all brokers and run `mqd recover`, which says what may be lost before it changes anything";
+
+/// What keeps a replica from voting or from storing records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    Lost,
+    Silent,
+    NotCreated,
+    DiskFull,
+}
+
+impl Survey {
+    pub(super) fn controller_finding(&self) -> Option<Finding> {
+        let (assignment, mut state) = (&self.image.controller_assignment, self.controller());
+        if state.leader.is_none() {
+            let message = format!("{WITHOUT_CONTROLLER}: {}", self.why_leaderless(assignment, &state));
+            let finding = Finding::new(Severity::Error, "LEADERLESS_CONTROLLER", CONTROLLER, message);
+            return Some(finding.since(leaderless_since_ms(&state)));
+        }
+        // The other replicas of quorum 0 are learners on purpose.
+        let wanted = self.image.controller_voters();
+        state.replicas.retain(|replica| replica.is_voter || wanted.contains(&replica.id));
+        self.under_replicated_finding(CONTROLLER, assignment, &state)
+    }
+
+    pub(super) fn partition_findings(&self, topic: &Topic, partition: &PartitionInfo) -> Vec<Finding> {
+        let (assignment, state) = (&partition.assignment, self.partition(partition));
+        let subject = partition_subject(topic, partition);
+        if state.leader.is_none() {
+            let message = format!("nothing can be written: {}", self.why_leaderless(assignment, &state));
+            let finding = Finding::new(Severity::Error, "LEADERLESS_PARTITION", subject, message);
+            return vec![finding.since(leaderless_since_ms(&state))];
+        }
+        let mut findings = Vec::from_iter(self.under_replicated_finding(&subject, assignment, &state));
+        let (placed, wanted) = (assignment.replicas.len(), partition.replication_factor as usize);
+        // Who runs a single broker knows that there is one copy.
+        if placed < wanted && self.image.brokers.len() > 1 && !state.is_under_replicated {
+            let message = format!("there are brokers for only {placed} of {wanted} replicas; add a broker");
+            findings.push(Finding::new(Severity::Info, "TOO_FEW_BROKERS", &subject, message));
+        }
+        if state.moving().is_some() {
+            let new = state.replicas.iter().filter(|replica| !replica.is_voter && !replica.is_removing);
+            let stuck = new.filter(|replica| {
+                matches!(self.obstacle(assignment, replica), Some(Obstacle::Silent | Obstacle::DiskFull))
+            });
+            findings.push(match self.describe(assignment, stuck) {
+                Some(stuck) => {
+                    let message =
+                        format!("{stuck}; mend that, or choose other brokers with `mqctl partition move`");
+                    Finding::new(Severity::Warning, "MOVE_STUCK", subject, message)
+                }
+                None => {
+                    let message = "replicas are being moved; `mqctl partition list --moving` shows how far";
+                    Finding::new(Severity::Info, "MOVING", subject, message)
+                }
+            });
+        }
+        findings
+    }
+
+    /// How far each replica that is not in sync lies behind the leader.
+    pub(super) fn lag_findings(&self, topic: &Topic, partition: &PartitionInfo) -> Vec<Finding> {
+        let state = self.partition(partition);
+        let finding = |replica: &ReplicaState<'_>| {
+            let (broker, leader) = (replica.id.broker(), state.leader?);
+            let lag = replica.lag_entries.filter(|lag| *lag > 0 && !replica.is_in_sync)?;
+            let message =
+                format!("broker {broker} has not confirmed {lag} of the log entries of broker {leader}");
+            let finding =
+                Finding::new(Severity::Info, "REPLICA_BEHIND", partition_subject(topic, partition), message);
+            Some(finding.since(replica.behind_since_ms))
+        };
+        state.replicas.iter().filter_map(finding).collect()
+    }
+
+    fn why_leaderless(&self, assignment: &Assignment, state: &QuorumState<'_>) -> String {
+        let voters = || state.replicas.iter().filter(|replica| replica.is_voter);
+        let needed = voters().count() / 2 + 1;
+        // The worst obstacle that must be overcome for a majority decides what to do.
+        for (worst, advice) in [
+            (Obstacle::Lost, format!("the majority is lost for good: {RECOVER}")),
+            (Obstacle::Silent, format!("start what is down; if its data is gone for good, {RECOVER}")),
+            (Obstacle::NotCreated, "new replicas need the controller and room on the disk".to_owned()),
+        ] {
+            let (out, left): (Vec<_>, Vec<_>) = voters()
+                .partition(|voter| self.obstacle(assignment, voter).is_some_and(|found| found <= worst));
+            if let Some(out) = self.describe(assignment, out.into_iter()).filter(|_| left.len() < needed) {
+                return format!("a leader needs {needed} of {} votes, but {out}; {advice}", voters().count());
+            }
+        }
+        "an election is under way; if that lasts, look for slow disks and for brokers that cannot reach each other"
+            .to_owned()
+    }
+
+    fn under_replicated_finding(
+        &self,
+        subject: &str,
+        assignment: &Assignment,
+        state: &QuorumState<'_>,
+    ) -> Option<Finding> {
+        let leader = state.leader.filter(|_| state.is_under_replicated)?;
+        let (good, behind): (Vec<&ReplicaState<'_>>, _) =
+            state.replicas.iter().partition(|replica| replica.is_voter && replica.is_in_sync);
+        let since_ms = behind.iter().filter_map(|replica| replica.behind_since_ms).min();
+        let count = match good.len() {
+            0 => "no replica is".to_owned(),
+            1 => "only 1 replica is".to_owned(),
+            count => format!("only {count} replicas are"),
+        };
+        let message = match (state.leader_view, self.describe(assignment, behind.into_iter())) {
+            (None, _) => format!("the leader, broker {leader}, has not said which replicas are in sync"),
+            (Some(_), Some(behind)) => format!("{count} in sync: {behind}"),
+            (Some(_), None) => {
+                format!("{count} placed; the rest follows when another broker is up and has room")
+            }
+        };
+        Some(Finding::new(Severity::Warning, "UNDER_REPLICATED", subject, message).since(since_ms))
+    }
+
+    /// Says of each of these replicas why it does not count; `None`: there are none.
+    fn describe<'state>(
+        &self,
+        assignment: &Assignment,
+        replicas: impl Iterator<Item = &'state ReplicaState<'state>>,
+    ) -> Option<String> {
+        let sorted: BTreeSet<(BrokerId, _)> =
+            replicas.map(|replica| (replica.id.broker(), self.obstacle(assignment, replica))).collect();
+        let texts = sorted.into_iter().map(|(broker, obstacle)| match obstacle {
+            Some(Obstacle::Lost) => format!("broker {broker} has lost its replica"),
+            Some(Obstacle::Silent) => format!("broker {broker} does not answer"),
+            Some(Obstacle::NotCreated) => format!("broker {broker} is still creating its replica"),
+            Some(Obstacle::DiskFull) => format!("broker {broker} has a full disk"),
+            None => format!("broker {broker} has yet to catch up"),
+        });
+        texts.reduce(|all, next| format!("{all} and {next}"))
+    }
+
+    fn obstacle(&self, assignment: &Assignment, replica: &ReplicaState<'_>) -> Option<Obstacle> {
+        let info =
+            assignment.replicas.iter().chain(&assignment.removing).find(|info| info.replica == replica.id)?;
+        let broker = self.image.brokers.get(&replica.id.broker())?;
+        let is_lost = info.health == ReportedHealth::Lost
+            || info.accepted_directory.is_some_and(|directory| directory != broker.directory)
+            || replica.view.is_some_and(|view| matches!(view.health, ReplicaHealth::Lost(_)));
+        if is_lost {
+            Some(Obstacle::Lost)
+        } else if !self.reports.contains_key(&replica.id.broker()) {
+            Some(Obstacle::Silent)
+        } else if replica.view.is_none() || info.accepted_directory.is_none() {
+            Some(Obstacle::NotCreated)
+        } else {
+            broker.disk_full.then_some(Obstacle::DiskFull)
+        }
+    }
+}
+
+/// Since when the first of the working replicas has been without a leader.
+fn leaderless_since_ms(state: &QuorumState<'_>) -> Option<i64> {
+    let views = state.replicas.iter().filter_map(|replica| replica.view);
+    let waiting = views.filter(|view| view.leader.is_none() && !view.members.is_empty());
+    waiting.map(|view| view.leader_changed_at_ms).min()
+}

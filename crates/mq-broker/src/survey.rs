@@ -1,0 +1,213 @@
+//! The state of brokers and quorums in the whole cluster.
+//!
+//! The image says where replicas should be. Only the replicas know who leads and votes, and only a leader knows who is
+//! in sync. A *survey* asks the brokers for their views, and puts them together.
+
+use crate::broker::Inner;
+use crate::reports::{BrokerReport, ReportRequest};
+use crate::session::Session;
+use mq_engine::PartitionView;
+use mq_engine::controller::{Assignment, Drain, Image, PartitionInfo};
+use mq_types::{BrokerId, QuorumId, ReplicaId, Term};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Full surveys that may run at the same time. Each holds the views of up to all partitions.
+pub(crate) const SURVEYS_MAX: usize = 16;
+/// How long brokers have for their reports. A busy broker must not be taken for one that is down.
+pub(crate) const REPORT_WAIT: Duration = Duration::from_millis(1_500);
+/// The same if only leaders are wanted. Clients look them up just when one of them hangs.
+const LEADERS_WAIT: Duration = Duration::from_millis(250);
+
+/// What the brokers have said about some quorums.
+pub struct Survey {
+    pub(crate) image: Arc<Image>,
+    /// Brokers that have not answered are missing.
+    pub(crate) reports: BTreeMap<BrokerId, BrokerReport>,
+}
+
+/// A broker as this one sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BrokerState {
+    /// Whether this broker can reach it.
+    pub is_up: bool,
+    /// Whether it votes in quorum 0.
+    pub is_controller_voter: bool,
+    /// Its replicas of partitions, including those in the trash and those that are being removed.
+    pub replica_count: usize,
+}
+
+/// A quorum as its replicas see it.
+#[derive(Clone, Debug)]
+pub struct QuorumState<'survey> {
+    /// The leader's broker.
+    pub leader: Option<BrokerId>,
+    /// The highest term that a replica has reported.
+    pub term: Term,
+    /// The leader's view, if it serves and has answered.
+    pub leader_view: Option<&'survey PartitionView>,
+    /// The assigned replicas, the preferred leader first, and then those that are being removed.
+    pub replicas: Vec<ReplicaState<'survey>>,
+    /// Whether there is a leader, but it does not confirm as many voters in sync as there should be.
+    pub is_under_replicated: bool,
+}
+
+/// One replica of a quorum.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicaState<'survey> {
+    /// The replica.
+    pub id: ReplicaId,
+    /// Its own view, if it exists and its broker has answered.
+    pub view: Option<&'survey PartitionView>,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// Whether it is being removed.
+    pub is_removing: bool,
+    /// Whether the leader confirms that it keeps up.
+    pub is_in_sync: bool,
+    /// How many committed entries it lacks, if the leader has said so.
+    pub lag_entries: Option<u64>,
+    /// Since when the leader has seen it out of sync, in ms since the Unix epoch.
+    pub behind_since_ms: Option<i64>,
+}
+
+/// How far the move of a partition has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MoveProgress {
+    /// The brokers that had a replica before.
+    pub from: Vec<BrokerId>,
+    /// The brokers that will have one, the preferred leader first.
+    pub to: Vec<BrokerId>,
+    /// The size of the leader's log, once for each new replica.
+    pub total_bytes: u64,
+    /// How much of that the new replicas have.
+    pub done_bytes: u64,
+}
+
+impl Inner {
+    pub(crate) async fn survey(
+        &self,
+        session: &Session,
+        image: Arc<Image>,
+        request: ReportRequest,
+    ) -> Survey {
+        let _permit = self.surveys.acquire().await;
+        Survey { image, reports: self.reports(session, request, REPORT_WAIT).await }
+    }
+
+    /// Asks other brokers only about the quorums whose leader is not known here.
+    pub(crate) async fn survey_leaders(&self, session: &Session, quorums: Vec<QuorumId>) -> Survey {
+        let is_unknown =
+            |quorum: &QuorumId| self.views.view(*quorum).is_none_or(|view| view.leader.is_none());
+        let unknown: Vec<_> = quorums.iter().copied().filter(is_unknown).collect();
+        let mut reports = match unknown.is_empty() {
+            true => BTreeMap::new(),
+            false => {
+                self.reports(session, ReportRequest { quorums: unknown, findings: false }, LEADERS_WAIT).await
+            }
+        };
+        reports.insert(self.meta.broker_id, self.report(&ReportRequest { quorums, findings: false }));
+        Survey { image: self.images.current(), reports }
+    }
+
+    pub(crate) fn broker_states(&self, image: &Image) -> BTreeMap<BrokerId, BrokerState> {
+        let mut states: BTreeMap<_, _> =
+            image.brokers.keys().map(|id| (*id, BrokerState::default())).collect();
+        let connected = self.peers.statuses().into_iter().filter(|peer| peer.is_connected);
+        for broker in connected.map(|peer| peer.broker).chain([self.meta.broker_id]) {
+            states.entry(broker).and_modify(|state| state.is_up = true);
+        }
+        for member in self.views.view(QuorumId::CONTROLLER).iter().flat_map(|view| view.members.iter()) {
+            states
+                .entry(member.replica.broker())
+                .and_modify(|state| state.is_controller_voter |= member.voter);
+        }
+        for replica in image.partitions().flat_map(|(_, partition)| partition.assignment.ids()) {
+            states.entry(replica.broker()).and_modify(|state| state.replica_count += 1);
+        }
+        states
+    }
+}
+
+impl Survey {
+    /// The state of a partition that this survey has asked about.
+    pub fn partition(&self, partition: &PartitionInfo) -> QuorumState<'_> {
+        // A cluster that is too small for the replication factor is not broken.
+        let emptied = self.image.drained.values().filter(|drain| **drain == Drain::Replicas).count();
+        let possible = (partition.replication_factor as usize).min(self.image.brokers.len() - emptied);
+        self.quorum(
+            partition.quorum,
+            &partition.assignment,
+            possible.max(partition.assignment.replicas.len()),
+        )
+    }
+
+    pub(crate) fn controller(&self) -> QuorumState<'_> {
+        self.quorum(
+            QuorumId::CONTROLLER,
+            &self.image.controller_assignment,
+            self.image.controller_voters().len(),
+        )
+    }
+
+    fn quorum(&self, quorum: QuorumId, assignment: &Assignment, wanted_voters: usize) -> QuorumState<'_> {
+        let views: Vec<_> = self.reports.values().filter_map(|report| report.views.get(&quorum)).collect();
+        let view_of = |id: ReplicaId| views.iter().copied().find(|view| view.replica == id);
+        // A leader of an earlier term is deposed, whether it knows that or not.
+        let term = views.iter().map(|view| view.term).max().unwrap_or_default();
+        let named = views.iter().filter(|view| view.term == term).find_map(|view| view.leader);
+        let leader = named.filter(|leader| view_of(*leader).is_none_or(|own| own.leader == named));
+        let leader_view = leader.and_then(view_of).filter(|view| view.serving);
+        let informed = views.iter().filter(|view| !view.members.is_empty());
+        let best = informed.max_by_key(|view| (view.term, view.serving, view.high_watermark));
+        let replica = |id: ReplicaId| {
+            let member =
+                |view: &PartitionView| view.members.iter().find(|member| member.replica == id).copied();
+            let progress = leader_view.and_then(member);
+            ReplicaState {
+                id,
+                view: view_of(id),
+                is_voter: best.is_none_or(|view| member(view).is_some_and(|member| member.voter)),
+                is_removing: assignment.is_being_removed(id),
+                is_in_sync: progress.is_some_and(|member| member.in_sync),
+                lag_entries: progress.map(|member| member.lag_entries),
+                behind_since_ms: progress.and_then(|member| member.behind_since_ms),
+            }
+        };
+        let replicas: Vec<_> = assignment.ids().map(replica).collect();
+        let in_sync = replicas.iter().filter(|replica| replica.is_voter && replica.is_in_sync).count();
+        let is_under_replicated = leader.is_some() && in_sync < wanted_voters;
+        QuorumState {
+            leader: leader.map(ReplicaId::broker),
+            term,
+            leader_view,
+            replicas,
+            is_under_replicated,
+        }
+    }
+}
+
+impl QuorumState<'_> {
+    /// The move of this partition; `None`: all assigned replicas vote, and none is being removed.
+    pub fn moving(&self) -> Option<MoveProgress> {
+        if self.replicas.iter().all(|replica| replica.is_voter && !replica.is_removing) {
+            return None;
+        }
+        let (old, new): (Vec<&ReplicaState<'_>>, _) =
+            self.replicas.iter().partition(|replica| replica.is_voter || replica.is_removing);
+        let assigned = self.replicas.iter().filter(|replica| !replica.is_removing);
+        let copies = new.iter().filter_map(|replica| replica.view);
+        Some(MoveProgress {
+            from: old.iter().map(|replica| replica.id.broker()).collect(),
+            to: assigned.map(|replica| replica.id.broker()).collect(),
+            total_bytes: self.size_bytes() * new.len() as u64,
+            done_bytes: copies.map(|view| view.size_bytes.min(self.size_bytes())).sum(),
+        })
+    }
+
+    /// The size of the leader's log; 0 if no leader has answered.
+    pub fn size_bytes(&self) -> u64 {
+        self.leader_view.map_or(0, |view| view.size_bytes)
+    }
+}
