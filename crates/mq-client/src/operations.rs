@@ -1,12 +1,26 @@
-//! The calls that change a cluster: they move replicas and leaders, drain and remove brokers, and raise the level.
+//! The calls of operators: they move replicas and leaders, drain and remove brokers, and raise the level.
 //!
 //! Replicas are moved in the background. [`Client::list_partitions`] shows the progress.
 
 use mq_proto::v1::{self, PartitionMove};
 
-use crate::{client::Client, error::ClientError};
+use crate::{client::Client, connection::Connection, error::ClientError, options::Options};
 
 impl Client {
+    /// Asks the broker at this endpoint, once and no other, to describe the cluster. The response has its id, and says
+    /// whether it is ready.
+    pub async fn describe_broker(
+        endpoint: &str,
+        options: &Options,
+    ) -> Result<v1::DescribeClusterResponse, ClientError> {
+        let connected = Connection::new(endpoint, options)?.connect_again().await;
+        let broker = connected.map_err(|attempt| ClientError::Unreachable { attempts: vec![attempt] })?;
+        let mut request = tonic::Request::new(v1::DescribeClusterRequest::default());
+        request.set_timeout(options.request_timeout);
+        let response = broker.cluster().describe_cluster(request).await;
+        response.map(tonic::Response::into_inner).map_err(|status| broker.error(&status))
+    }
+
     /// Begins to move the replicas of a partition to other brokers.
     pub async fn move_partition(
         &self,

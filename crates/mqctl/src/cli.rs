@@ -2,6 +2,7 @@
 //! below each help text are in `examples`.
 
 pub mod bench;
+pub mod cluster;
 pub mod log;
 
 use std::path::PathBuf;
@@ -76,12 +77,15 @@ pub enum Command {
     /// Print records
     #[command(after_help = examples::CONSUME)]
     Consume(Consume),
-    /// Show the cluster, its brokers and its health
+    /// Show the cluster and its health; drain, remove and rebalance brokers
     #[command(subcommand, after_help = examples::CLUSTER)]
-    Cluster(Cluster),
-    /// List partitions with their leaders and replicas
+    Cluster(cluster::Cluster),
+    /// List partitions; move their replicas and their leadership
     #[command(subcommand, after_help = examples::PARTITION)]
-    Partition(Partition),
+    Partition(cluster::Partition),
+    /// Say why a partition is stuck, since when, and what to do
+    #[command(subcommand, after_help = examples::EXPLAIN)]
+    Explain(cluster::Explain),
     /// Read, check and repair the logs of a stopped broker
     #[command(subcommand, after_help = examples::LOG)]
     Log(log::Log),
@@ -91,7 +95,7 @@ pub enum Command {
     /// Generate shell completion scripts
     #[command(subcommand, after_help = examples::GENERATE)]
     Generate(Generate),
-    /// Check that a broker is ready: exit code 0 if one is, else 10
+    /// Check that each broker in --brokers is ready: exit code 0 if so, else 10
     #[command(after_help = examples::HEALTHCHECK)]
     Healthcheck(Healthcheck),
     /// Print the version
@@ -370,61 +374,6 @@ pub struct Consume {
     /// json means the same as -f json; the short form -o is taken by the offset
     #[arg(long = "output", id = "leaf_output", value_name = "FORMAT", value_enum)]
     pub output: Option<OutputFormat>,
-}
-
-/// The cluster and its brokers.
-#[derive(Debug, Subcommand)]
-pub enum Cluster {
-    /// Show the cluster's id, its features and its brokers
-    #[command(after_help = examples::CLUSTER_INFO)]
-    Info(ClusterInfo),
-    /// List everything that is wrong; exit with 10 if anything is
-    #[command(after_help = examples::CLUSTER_HEALTH)]
-    Health(ClusterHealth),
-    /// List the brokers
-    #[command(after_help = examples::CLUSTER_BROKERS)]
-    Brokers(ClusterInfo),
-}
-
-/// `cluster info` and `cluster brokers`.
-#[derive(Debug, Args)]
-pub struct ClusterInfo {
-    #[command(flatten)]
-    pub output: OutputArgs,
-}
-
-/// `cluster health`.
-#[derive(Debug, Args)]
-pub struct ClusterHealth {
-    /// Check every two seconds and print changes, until ctrl-C
-    #[arg(short, long)]
-    pub watch: bool,
-    #[command(flatten)]
-    pub output: OutputArgs,
-}
-
-/// Partitions.
-#[derive(Debug, Subcommand)]
-pub enum Partition {
-    /// List partitions with their leaders, offsets and sizes
-    #[command(after_help = examples::PARTITION)]
-    List(PartitionList),
-}
-
-/// `partition list`.
-#[derive(Debug, Args)]
-pub struct PartitionList {
-    /// Only partitions of these topics
-    #[arg(value_name = "TOPIC")]
-    pub topics: Vec<String>,
-    /// Only partitions without a leader
-    #[arg(long)]
-    pub leaderless: bool,
-    /// Only partitions with a replica that is not in sync
-    #[arg(long)]
-    pub under_replicated: bool,
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 /// Files for other tools.

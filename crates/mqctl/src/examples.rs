@@ -30,12 +30,40 @@ pub(crate) const CLUSTER: &str = "\
 Examples:
   mqctl cluster info
   mqctl cluster health -w
-  mqctl cluster brokers -o json";
+  mqctl cluster drain 2 --dry-run";
 
 pub(crate) const PARTITION: &str = "\
 Examples:
+  mqctl partition list --under-replicated
+  mqctl partition move orders/0 --to 2,3,4
+  mqctl partition transfer orders/0 --to 2";
+
+pub(crate) const PARTITION_MOVE: &str = "\
+Examples:
+  mqctl partition move orders/0 --to 2,3,4 --dry-run
+  mqctl partition move orders/0 --to 2,3,4
+  mqctl partition move orders/0 --to 4,2,3 --no-wait
+
+The partition is read and written as usual meanwhile. The old replicas stay until the new ones have caught up.";
+
+pub(crate) const PARTITION_TRANSFER: &str = "\
+Examples:
+  mqctl partition transfer orders/0
+  mqctl partition transfer orders/0 --to 2
+  mqctl partition transfer orders/0 --to 2 --dry-run -o json
+
+That lasts until the next election. To choose a leader for good, name it first in mqctl partition move.";
+
+pub(crate) const EXPLAIN: &str = "\
+Examples:
+  mqctl explain partition orders/0
+  mqctl explain partition orders/0 -o json
+  mqctl explain partition orders/0 --brokers 10.0.0.7:9650";
+
+pub(crate) const PARTITION_LIST: &str = "\
+Examples:
   mqctl partition list
-  mqctl partition list orders
+  mqctl partition list orders --moving
   mqctl partition list --leaderless --under-replicated -o json";
 
 pub(crate) const LOG: &str = "\
@@ -176,6 +204,42 @@ Examples:
   mqctl cluster brokers
   mqctl cluster brokers -o wide
   mqctl cluster brokers -o json";
+
+pub(crate) const CLUSTER_DRAIN: &str = "\
+Examples:
+  mqctl cluster drain 2 --dry-run
+  mqctl cluster drain 2
+  mqctl cluster drain --self --leaders-only --timeout 20s
+
+A broker stays drained, also after a restart, until mqctl cluster undrain.";
+
+pub(crate) const CLUSTER_UNDRAIN: &str = "\
+Examples:
+  mqctl cluster undrain 2
+  mqctl cluster undrain 2 --dry-run
+  mqctl cluster undrain --self --leaders-only --brokers 10.0.0.7:9650";
+
+pub(crate) const CLUSTER_REMOVE: &str = "\
+Examples:
+  mqctl cluster remove 2 --dry-run
+  mqctl cluster remove 2
+  mqctl cluster remove 2 --yes --no-wait
+
+Drain a running broker first. The replicas of a broker that is down are copied from the others.";
+
+pub(crate) const CLUSTER_REBALANCE: &str = "\
+Examples:
+  mqctl cluster rebalance --dry-run
+  mqctl cluster rebalance
+  mqctl cluster rebalance --timeout 6h -o json";
+
+pub(crate) const CLUSTER_RAISE_LEVEL: &str = "\
+Examples:
+  mqctl cluster raise-level --dry-run
+  mqctl cluster raise-level
+  mqctl cluster raise-level 2 --yes
+
+Upgrade all brokers first, one after the other. Until the level is raised, each can go back to its old version.";
 
 pub(crate) const LOG_DUMP: &str = "\
 Examples:

@@ -1,13 +1,16 @@
 //! The JSON that `-o json` prints. Scripts rely on these shapes: fields may be added, but never renamed or removed.
 //! Unknown offsets are null, topic ids are UUIDs, times are ms since the Unix epoch.
 
+mod cluster;
+
 use std::collections::BTreeMap;
 
-use mq_client::v1::{self, BrokerState, ConfigSource, Severity};
+use mq_client::v1::{self, ConfigSource};
 use mq_types::TopicId;
 use serde::Serialize;
 
 use crate::record_format::timestamp_ms;
+pub use cluster::{Broker, Change, Cluster, Finding, Health, Healthcheck, Move, RaisedLevel, Transfer};
 
 /// A topic. Lists of topics leave out `partitions`.
 #[derive(Debug, Serialize)]
@@ -24,7 +27,7 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
 }
 
-/// A partition. Offsets and size are null where its leader was not asked.
+/// A partition. The fields from the offsets on are null where its leader was not asked.
 #[derive(Debug, Serialize)]
 #[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct Partition {
@@ -36,6 +39,8 @@ pub struct Partition {
     pub log_start_offset: Option<i64>,
     pub high_watermark: Option<i64>,
     pub size_bytes: Option<i64>,
+    pub under_replicated: Option<bool>,
+    pub moving: Option<Move>,
 }
 
 /// The replica of a partition on one broker.
@@ -45,6 +50,8 @@ pub struct Replica {
     pub broker_id: i32,
     pub voter: bool,
     pub in_sync: bool,
+    pub lag_entries: Option<i64>,
+    pub removing: bool,
 }
 
 /// A topic config.
@@ -65,54 +72,6 @@ pub struct TopicDescription {
     #[serde(flatten)]
     pub topic: Topic,
     pub effective_configs: Vec<Config>,
-}
-
-/// `cluster info`.
-#[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-pub struct Cluster {
-    pub cluster_id: String,
-    pub metadata_revision: i64,
-    pub features: Vec<String>,
-    pub brokers: Vec<Broker>,
-}
-
-/// A broker.
-#[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-pub struct Broker {
-    pub broker_id: i32,
-    pub state: &'static str,
-    pub grpc_endpoint: String,
-    pub rack: String,
-    pub version: String,
-}
-
-/// `cluster health`.
-#[derive(Debug, PartialEq, Eq, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-pub struct Health {
-    pub healthy: bool,
-    pub findings: Vec<Finding>,
-}
-
-/// `healthcheck`: which broker answered, or why none did.
-#[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-pub struct Healthcheck {
-    pub answers: bool,
-    pub endpoint: Option<String>,
-    pub error: Option<String>,
-}
-
-/// One problem of the cluster.
-#[derive(Debug, PartialEq, Eq, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-pub struct Finding {
-    pub severity: &'static str,
-    pub code: String,
-    pub subject: String,
-    pub message: String,
 }
 
 /// An error, printed instead of any other output. `reason` is the broker's reason (see `error.proto`), or a word for
@@ -285,7 +244,13 @@ impl From<v1::Topic> for Topic {
 impl Partition {
     /// A partition from the metadata alone, without offsets and size.
     pub fn new(topic: &str, partition: v1::Partition) -> Partition {
-        let replica = |r: v1::Replica| Replica { broker_id: r.broker_id, voter: r.voter, in_sync: r.in_sync };
+        let replica = |r: v1::Replica| Replica {
+            broker_id: r.broker_id,
+            voter: r.voter,
+            in_sync: r.in_sync,
+            lag_entries: known(r.lag_entries),
+            removing: r.removing,
+        };
         Partition {
             topic: topic.to_owned(),
             partition: partition.id,
@@ -295,6 +260,8 @@ impl Partition {
             log_start_offset: None,
             high_watermark: None,
             size_bytes: None,
+            under_replicated: None,
+            moving: None,
         }
     }
 }
@@ -307,6 +274,8 @@ impl From<v1::PartitionStatus> for Partition {
         partition.log_start_offset = known(status.log_start_offset);
         partition.high_watermark = known(status.high_watermark);
         partition.size_bytes = known(status.size_bytes);
+        partition.under_replicated = Some(status.under_replicated);
+        partition.moving = status.moving.map(Move::from);
         partition
     }
 }
@@ -322,46 +291,6 @@ impl From<v1::Config> for Config {
         };
         let v1::Config { key, value, default_value, documentation, .. } = config;
         Config { key, value, source, default_value, documentation }
-    }
-}
-
-impl From<v1::DescribeClusterResponse> for Cluster {
-    fn from(cluster: v1::DescribeClusterResponse) -> Cluster {
-        Cluster {
-            cluster_id: cluster.cluster_id,
-            metadata_revision: cluster.metadata_revision,
-            features: cluster.features,
-            brokers: cluster.brokers.into_iter().map(Broker::from).collect(),
-        }
-    }
-}
-
-impl From<v1::Broker> for Broker {
-    fn from(broker: v1::Broker) -> Broker {
-        let state = match broker.state() {
-            BrokerState::Unspecified => "unknown",
-            BrokerState::Up => "up",
-            BrokerState::Down => "down",
-        };
-        let v1::Broker { broker_id, grpc_endpoint, rack, version, .. } = broker;
-        Broker { broker_id, state, grpc_endpoint, rack, version }
-    }
-}
-
-impl From<v1::CheckHealthResponse> for Health {
-    fn from(health: v1::CheckHealthResponse) -> Health {
-        let findings = health.findings.into_iter().map(|finding| Finding {
-            severity: match finding.severity() {
-                Severity::Unspecified => "unknown",
-                Severity::Info => "info",
-                Severity::Warning => "warning",
-                Severity::Error => "error",
-            },
-            code: finding.code,
-            subject: finding.subject,
-            message: finding.message,
-        });
-        Health { healthy: health.healthy, findings: findings.collect() }
     }
 }
 

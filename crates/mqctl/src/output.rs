@@ -11,6 +11,7 @@ use std::{
 use anyhow::Context;
 use clap::ValueEnum;
 use comfy_table::{Cell, Color, Table, presets};
+use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use tokio::{io::Interest, net::unix::pipe};
 
@@ -73,6 +74,35 @@ pub(crate) fn print_message(message: &str) {
     let _ = writeln!(io::stderr(), "{message}");
 }
 
+/// A line of progress on stderr. It is removed when this is dropped.
+pub(crate) struct Spinner(ProgressBar);
+
+impl Spinner {
+    /// `None` if stderr is not a terminal.
+    pub(crate) fn on_terminal() -> Option<Spinner> {
+        let style = ProgressStyle::with_template("{spinner} {msg}");
+        let style = style.unwrap_or_else(|_| ProgressStyle::default_spinner());
+        io::stderr().is_terminal().then(|| Spinner(ProgressBar::new_spinner().with_style(style)))
+    }
+
+    /// Replaces the line.
+    pub(crate) fn show(&self, line: String) {
+        self.0.set_message(line);
+        self.0.tick();
+    }
+
+    /// Prints a message that stays.
+    pub(crate) fn print_above(&self, message: &str) {
+        self.0.suspend(|| print_message(message));
+    }
+}
+
+impl Drop for Spinner {
+    fn drop(&mut self) {
+        self.0.finish_and_clear();
+    }
+}
+
 /// Returns when the reader of stdout has closed it, as `head` does once it has enough. A command that waits for records
 /// would otherwise notice only at its next output. Never returns if stdout is a file.
 pub(crate) async fn stdout_closed() {
@@ -116,6 +146,12 @@ pub(crate) fn counted(number: impl Into<i128>, word: &str) -> String {
         1 => format!("1 {word}"),
         many => format!("{many} {word}s"),
     }
+}
+
+/// Broker ids as one word: "1,2,3", or "-" for none.
+pub(crate) fn joined(ids: impl IntoIterator<Item = i32>) -> String {
+    let ids: Vec<String> = ids.into_iter().map(|id| id.to_string()).collect();
+    if ids.is_empty() { "-".to_owned() } else { ids.join(",") }
 }
 
 fn colour_is_wanted() -> bool {

@@ -16,7 +16,7 @@ use crate::{
     cli::Globals,
     endpoint::endpoints,
     exit::usage,
-    output::{Output, print_message},
+    output::{Output, joined, print_message},
     suggest::nearest,
 };
 
@@ -25,6 +25,8 @@ use crate::{
 pub struct Session {
     /// The client.
     pub client: Client,
+    /// The addresses of brokers that the user has given. The client may call others.
+    pub given_endpoints: Vec<String>,
     /// Prints the results.
     pub output: Output,
     /// Print errors only.
@@ -58,11 +60,12 @@ impl Session {
     pub async fn open(globals: &Globals, output: Output) -> anyhow::Result<Session> {
         let options = options(&globals.settings)?;
         let brokers = endpoints(&globals.brokers).map_err(usage)?;
+        let given_endpoints = brokers.clone();
         let client = Client::connect(brokers, options).await?;
         if globals.verbose {
             print_message(&format!("mqctl: connected to {}", client.endpoint()));
         }
-        Ok(Session { client, output, quiet: globals.quiet, verbose: globals.verbose })
+        Ok(Session { client, given_endpoints, output, quiet: globals.quiet, verbose: globals.verbose })
     }
 
     /// Prints a message on stderr, unless `-q` is given.
@@ -108,6 +111,23 @@ impl Session {
             Ok(topic) => Ok(topic),
             Err(error) => Err(self.explain(error, name).await),
         }
+    }
+
+    /// Like [`Session::wait_for`], with a hint if the request names a topic or a broker that does not exist.
+    pub async fn call<T>(&self, answer: impl Future<Output = Result<T, ClientError>>) -> anyhow::Result<T> {
+        let error = match self.wait_for(answer).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        if error.reason() == ErrorReason::UnknownBroker
+            && let Ok(cluster) = self.client.describe_cluster(&[]).await
+        {
+            let ids = joined(cluster.brokers.iter().map(|broker| broker.broker_id));
+            return Err(ErrorWithHint { error, hint: format!("the cluster has {ids}") }.into());
+        }
+        let ClientError::Refused(failure) = &error else { return Err(error.into()) };
+        let topic = failure.metadata.get("topic").cloned().unwrap_or_default();
+        Err(self.explain(error, &topic).await)
     }
 
     /// Adds a hint to the error if the topic does not exist: the most similar name, or how to find or create one.
@@ -180,7 +200,7 @@ pub fn confirm(question: &str, yes: bool) -> anyhow::Result<bool> {
 }
 
 /// Parses the connection settings of `-X key=value`.
-fn options(settings: &[(String, String)]) -> anyhow::Result<Options> {
+pub(crate) fn options(settings: &[(String, String)]) -> anyhow::Result<Options> {
     let mut options = Options { client_id: "mqctl".to_owned(), ..Options::default() };
     for (key, value) in settings {
         let milliseconds = || {

@@ -6,7 +6,9 @@ use std::{
 };
 
 use anyhow::Context;
-use comfy_table::{Cell, Color, Table};
+use comfy_table::{Cell, Color, ColumnConstraint, ContentArrangement, Table};
+use jiff::Timestamp;
+use mq_client::v1::ListPartitionsRequest;
 
 use crate::{
     exit::Exit,
@@ -20,11 +22,16 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// `cluster info`: prints the cluster and its brokers.
 pub(super) async fn info(session: &Session) -> anyhow::Result<Exit> {
-    let cluster = json::Cluster::from(session.wait_for(session.client.describe_cluster(&[])).await?);
+    let cluster = describe(session).await?;
     if !session.output.is_json() {
-        let json::Cluster { cluster_id, metadata_revision, features, .. } = &cluster;
+        let json::Cluster { cluster_id, metadata_revision, level, features, .. } = &cluster;
         let features = if features.is_empty() { "none".to_owned() } else { features.join(", ") };
-        let head = format!("cluster   {cluster_id}\nrevision  {metadata_revision}\nfeatures  {features}\n");
+        let controller =
+            cluster.controller_leader_id.map_or("no leader".to_owned(), |id| format!("broker {id}"));
+        let head = format!(
+            "cluster     {cluster_id}\ncontroller  {controller}\nlevel       {level}\n\
+             revision    {metadata_revision}\nfeatures    {features}\n"
+        );
         writeln!(io::stdout(), "{head}").context(NOT_PRINTED)?;
     }
     session.output.print(&cluster, |wide| broker_table(&cluster.brokers, wide).trim_fmt())?;
@@ -33,9 +40,16 @@ pub(super) async fn info(session: &Session) -> anyhow::Result<Exit> {
 
 /// `cluster brokers`: prints the brokers alone.
 pub(super) async fn brokers(session: &Session) -> anyhow::Result<Exit> {
-    let brokers = json::Cluster::from(session.wait_for(session.client.describe_cluster(&[])).await?).brokers;
+    let brokers = describe(session).await?.brokers;
     session.output.print(&brokers, |wide| broker_table(&brokers, wide).trim_fmt())?;
     Ok(Exit::Ok)
+}
+
+async fn describe(session: &Session) -> anyhow::Result<json::Cluster> {
+    let cluster = session.wait_for(session.client.describe_cluster(&[])).await?;
+    let partitions =
+        session.wait_for(session.client.list_partitions(ListPartitionsRequest::default())).await?;
+    Ok(json::Cluster::new(cluster, &partitions))
 }
 
 /// `cluster health`: prints everything that is wrong, once or until ctrl-C.
@@ -59,6 +73,7 @@ async fn watch_health(session: &Session, health: &mut json::Health) -> anyhow::R
         let now = check(session).await.unwrap_or_else(|error| no_answer(&error));
         if now != *health {
             *health = now;
+            session.say(&format!("\n{:.0}", Timestamp::now()));
             print_health(session, health)?;
         }
     }
@@ -75,44 +90,76 @@ fn no_answer(error: &anyhow::Error) -> json::Health {
         code: "NO_ANSWER".to_owned(),
         subject: "cluster".to_owned(),
         message: error.to_string(),
+        since_ms: None,
     };
     json::Health { healthy: false, findings: vec![finding] }
 }
 
 fn print_health(session: &Session, health: &json::Health) -> anyhow::Result<()> {
-    session.output.print(health, |_| {
-        if health.findings.is_empty() {
-            return if health.healthy { "healthy" } else { "not healthy" }.to_owned();
-        }
-        let mut table = table(&["SEVERITY", "SUBJECT", "CODE", "MESSAGE"]);
-        for finding in &health.findings {
-            let colour = if finding.severity == "error" { Color::Red } else { Color::Yellow };
-            table.add_row([
-                coloured(finding.severity, colour),
-                Cell::new(&finding.subject),
-                Cell::new(&finding.code),
-                Cell::new(&finding.message),
-            ]);
-        }
-        table.trim_fmt()
+    let verdict = if health.healthy { "healthy" } else { "not healthy" };
+    session.output.print(health, |_| match health.findings.is_empty() {
+        true => verdict.to_owned(),
+        false => format!("{verdict}\n{}", findings_text(&health.findings)),
     })
 }
 
+/// A table with one row per finding. On a terminal the messages are wrapped.
+pub(super) fn findings_text(findings: &[json::Finding]) -> String {
+    let mut table = table(&["SEVERITY", "SUBJECT", "CODE", "FOR", "MESSAGE"]);
+    table
+        .set_content_arrangement(ContentArrangement::Dynamic)
+        .set_constraints([ColumnConstraint::ContentWidth; 4]);
+    let now_ms = Timestamp::now().as_millisecond();
+    for finding in findings {
+        let colour = if finding.severity == "error" { Color::Red } else { Color::Yellow };
+        table.add_row([
+            coloured(finding.severity, colour),
+            Cell::new(&finding.subject),
+            Cell::new(&finding.code),
+            Cell::new(finding.since_ms.map_or("-".to_owned(), |since_ms| age_text(now_ms - since_ms))),
+            Cell::new(&finding.message),
+        ]);
+    }
+    table.trim_fmt()
+}
+
+/// An age as one word. It is 0 if the broker's clock is ahead of this machine's by more than the age.
+fn age_text(age_ms: i64) -> String {
+    match age_ms.max(0) / 1_000 {
+        seconds @ 0..120 => format!("{seconds}s"),
+        seconds @ 120..7_200 => format!("{}m", seconds / 60),
+        seconds => format!("{}h", seconds / 3_600),
+    }
+}
+
 fn broker_table(brokers: &[json::Broker], wide: bool) -> Table {
-    let mut headings = vec!["BROKER", "STATE", "ENDPOINT"];
+    let mut headings = vec!["BROKER", "STATE", "ENDPOINT", "LEADS", "REPLICAS"];
     if wide {
-        headings.extend(["RACK", "VERSION"]);
+        headings.extend(["CONTROLLER", "LEVELS", "VERSION", "RACK"]);
     }
     let mut table = table(&headings);
     for broker in brokers {
-        let colour = if broker.state == "up" { Color::Green } else { Color::Yellow };
+        let drain = match (broker.drain, broker.replica_count) {
+            (None, _) => "",
+            (Some("leaders"), _) => ",leaders-drained",
+            (Some(_), 0) => ",drained",
+            (Some(_), _) => ",draining",
+        };
+        let state = format!("{}{drain}", broker.state);
         let mut row = vec![
             Cell::new(broker.broker_id),
-            coloured(broker.state, colour),
+            coloured(&state, if state == "up" { Color::Green } else { Color::Yellow }),
             Cell::new(&broker.grpc_endpoint),
+            Cell::new(broker.leader_count),
+            Cell::new(broker.replica_count),
         ];
         if wide {
-            row.extend([Cell::new(&broker.rack), Cell::new(&broker.version)]);
+            row.extend([
+                Cell::new(if broker.controller_voter { "voter" } else { "learner" }),
+                Cell::new(format!("{}-{}", broker.oldest_level, broker.newest_level)),
+                Cell::new(&broker.version),
+                Cell::new(&broker.rack),
+            ]);
         }
         table.add_row(row);
     }

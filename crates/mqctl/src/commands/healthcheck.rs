@@ -1,7 +1,7 @@
-//! `mqctl healthcheck`, for containers: whether a broker is ready. A broker answers calls only while it is, so any answer
-//! will do. Problems do not count: a container must not be restarted because another broker is down.
+//! `mqctl healthcheck`, for containers and rolling restarts: whether a broker is ready. No other broker answers in its
+//! place. Problems do not count: a container must not be restarted because another broker is down.
 
-use mq_client::ClientError;
+use mq_client::Client;
 
 use crate::{
     cli::{Globals, Healthcheck},
@@ -9,33 +9,33 @@ use crate::{
     exit::{Exit, usage},
     json,
     output::{Output, print_message},
-    session::Session,
+    session::options,
 };
 
-/// Exits with 0 if a broker answers within the timeout, else with 10.
+/// Exits with 0 if every broker that is named says within the timeout that it is ready, else with 10.
 pub(super) async fn run(globals: &Globals, output: Output, args: Healthcheck) -> anyhow::Result<Exit> {
-    let asked = async {
-        let session = Session::open(globals, output).await?;
-        session.client.describe_cluster(&[]).await?;
-        anyhow::Ok(session.client.endpoint())
-    };
-    let error = match tokio::time::timeout(args.timeout, asked).await {
-        Ok(Ok(endpoint)) => {
-            if !globals.quiet {
-                print_message(&format!("{endpoint} answers"));
-            }
-            output.print_json(&json::Healthcheck { answers: true, endpoint: Some(endpoint), error: None })?;
-            return Ok(Exit::Ok);
-        }
-        Ok(Err(error)) if error.is::<ClientError>() => format!("{error:#}"),
-        Ok(Err(error)) => return Err(error),
-        Err(_) => {
-            let brokers = endpoints(&globals.brokers).map_err(usage)?.join(", ");
-            let seconds = args.timeout.as_secs_f32();
-            format!("no answer from {brokers} within {seconds} s")
-        }
-    };
-    print_message(&format!("mqctl: {error}"));
-    output.print_json(&json::Healthcheck { answers: false, endpoint: None, error: Some(error) })?;
-    Ok(Exit::Unhealthy)
+    let options = options(&globals.settings)?;
+    for endpoint in endpoints(&globals.brokers).map_err(usage)? {
+        let error =
+            match tokio::time::timeout(args.timeout, Client::describe_broker(&endpoint, &options)).await {
+                Ok(Ok(described)) if described.ready => {
+                    if !globals.quiet {
+                        print_message(&format!("{endpoint} is ready"));
+                    }
+                    continue;
+                }
+                Ok(Ok(_)) => format!("{endpoint} answers, but is catching up or stopping"),
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => format!("no answer from {endpoint} within {} s", args.timeout.as_secs_f32()),
+            };
+        print_message(&format!("mqctl: {error}"));
+        output.print_json(&json::Healthcheck {
+            ready: false,
+            endpoint: Some(endpoint),
+            error: Some(error),
+        })?;
+        return Ok(Exit::Unhealthy);
+    }
+    output.print_json(&json::Healthcheck { ready: true, endpoint: None, error: None })?;
+    Ok(Exit::Ok)
 }

@@ -1,9 +1,12 @@
 //! One file per command. This one only dispatches to them.
 
 pub mod bench;
+mod change;
 mod cluster;
+mod cluster_change;
 mod completion;
 mod consume;
+mod explain;
 mod healthcheck;
 mod log;
 mod log_repair;
@@ -18,7 +21,11 @@ mod topic_trim;
 mod version;
 
 use crate::{
-    cli::{Cli, Cluster, Command, Generate, Globals, OutputArgs, Partition, Topic, Trash, log::Log},
+    cli::{
+        Cli, Command, Generate, Globals, OutputArgs, Topic, Trash,
+        cluster::{Cluster, Explain, Partition},
+        log::Log,
+    },
     exit::Exit,
     output::{Output, OutputFormat},
     session::Session,
@@ -35,17 +42,10 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
             let output = Output { format: args.output.or(format).unwrap_or_default() };
             consume::run(&globals, output, args).await
         }
-        Command::Cluster(Cluster::Info(args)) => {
-            cluster::info(&Session::open(&globals, output(args.output)).await?).await
-        }
-        Command::Cluster(Cluster::Brokers(args)) => {
-            cluster::brokers(&Session::open(&globals, output(args.output)).await?).await
-        }
-        Command::Cluster(Cluster::Health(args)) => {
-            cluster::health(&Session::open(&globals, output(args.output)).await?, args.watch).await
-        }
-        Command::Partition(Partition::List(args)) => {
-            partition::list(&Session::open(&globals, output(args.output)).await?, args).await
+        Command::Cluster(command) => cluster(&globals, format, command).await,
+        Command::Partition(command) => partition(&globals, format, command).await,
+        Command::Explain(Explain::Partition(args)) => {
+            explain::partition(&Session::open(&globals, output(args.output)).await?, args).await
         }
         Command::Log(Log::Dump(args)) => log::dump(output(args.output), &args, globals.quiet),
         Command::Log(Log::Verify(args)) => log::verify(output(args.output), &args, globals.quiet),
@@ -71,5 +71,32 @@ async fn topic(globals: &Globals, before: Option<OutputFormat>, command: Topic) 
             topic_trash::restore(&open(args.output).await?, &args.topic).await
         }
         Topic::Trash(Trash::Purge(args)) => topic_trash::purge(&open(args.output).await?, args).await,
+    }
+}
+
+async fn cluster(globals: &Globals, before: Option<OutputFormat>, command: Cluster) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        Cluster::Info(args) => cluster::info(&open(args.output).await?).await,
+        Cluster::Brokers(args) => cluster::brokers(&open(args.output).await?).await,
+        Cluster::Health(args) => cluster::health(&open(args.output).await?, args.watch).await,
+        Cluster::Drain(args) => cluster_change::drain(&open(args.change.output).await?, args).await,
+        Cluster::Undrain(args) => cluster_change::undrain(&open(args.output).await?, args).await,
+        Cluster::Remove(args) => cluster_change::remove(&open(args.change.output).await?, args).await,
+        Cluster::Rebalance(args) => cluster_change::rebalance(&open(args.output).await?, args).await,
+        Cluster::RaiseLevel(args) => cluster_change::raise_level(&open(args.output).await?, args).await,
+    }
+}
+
+async fn partition(
+    globals: &Globals,
+    before: Option<OutputFormat>,
+    command: Partition,
+) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        Partition::List(args) => partition::list(&open(args.output).await?, args).await,
+        Partition::Move(args) => partition::move_replicas(&open(args.change.output).await?, args).await,
+        Partition::Transfer(args) => partition::transfer(&open(args.output).await?, args).await,
     }
 }

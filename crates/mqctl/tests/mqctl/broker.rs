@@ -17,14 +17,11 @@ pub(crate) struct Broker {
 
 impl Broker {
     pub(crate) async fn start(directory: &Path, endpoint: &str) -> (Broker, Mqctl) {
-        let mut options = mq_broker::Options {
-            shards: 1,
-            preallocate_step_bytes: 64 << 10,
-            fatal: Arc::new(|error| panic!("{error}")),
-            ..mq_broker::Options::new(directory, mq_types::BrokerId(1))
-        };
-        options.limits.disk_ballast_bytes = 0;
-        let broker = mq_broker::Broker::start(options).await.expect("the broker starts");
+        let broker = mq_broker::Broker::start(options(directory)).await.expect("the broker starts");
+        Broker::serve(broker, endpoint).await
+    }
+
+    pub(crate) async fn serve(broker: mq_broker::Broker, endpoint: &str) -> (Broker, Mqctl) {
         let listener = TcpListener::bind(endpoint).await.expect("the port is free");
         let endpoint = listener.local_addr().expect("it is bound").to_string();
         let server = mq_grpc::Server::new(broker.clone(), mq_grpc::Options::default());
@@ -36,6 +33,17 @@ impl Broker {
         self.broker.stop(DEADLINE).await.expect("the broker stops");
         in_time(self.server).await.expect("the server stops");
     }
+}
+
+pub(crate) fn options(directory: &Path) -> mq_broker::Options {
+    let mut options = mq_broker::Options {
+        shards: 1,
+        preallocate_step_bytes: 64 << 10,
+        fatal: Arc::new(|error| panic!("{error}")),
+        ..mq_broker::Options::new(directory, mq_types::BrokerId(1))
+    };
+    options.limits.disk_ballast_bytes = 0;
+    options
 }
 
 /// Refuses connections to this address, and keeps other tests from getting its port until the socket is dropped.

@@ -20,6 +20,8 @@ pub(crate) struct Cluster {
     health: Mutex<VecDeque<v1::CheckHealthResponse>>,
     /// DescribeCluster is never answered.
     hangs: bool,
+    /// The broker is not ready.
+    catches_up: bool,
 }
 
 impl Cluster {
@@ -36,7 +38,7 @@ impl Cluster {
             healthy: severity.is_none(),
             findings: severity.iter().map(finding).collect(),
         });
-        Cluster { health: Mutex::new(health.collect()), hangs: false }
+        Cluster { health: Mutex::new(health.collect()), ..Cluster::default() }
     }
 
     pub(crate) async fn start(self) -> Mqctl {
@@ -48,19 +50,26 @@ impl Cluster {
     }
 }
 
-fn description() -> v1::DescribeClusterResponse {
+fn description(ready: bool) -> v1::DescribeClusterResponse {
     let broker = |broker_id, state: v1::BrokerState| v1::Broker {
         broker_id,
         grpc_endpoint: format!("b{broker_id}:9650"),
         rack: "east".to_owned(),
         version: "1.2.3".to_owned(),
         state: state.into(),
+        replica_count: 3,
+        controller_voter: broker_id == 1,
+        oldest_level: 1,
+        newest_level: 2,
         ..Default::default()
     };
     let brokers = vec![broker(1, v1::BrokerState::Up), broker(2, v1::BrokerState::Down)];
     v1::DescribeClusterResponse {
         cluster_id: "c".to_owned(),
         metadata_revision: 7,
+        controller_leader_id: 1,
+        level: 1,
+        ready,
         brokers,
         ..Default::default()
     }
@@ -80,14 +89,28 @@ fn partition(id: i32, leader_id: i32, second_is_in_sync: bool) -> v1::PartitionS
         log_start_offset,
         high_watermark,
         size_bytes,
-        moving: None,
+        moving: (!second_is_in_sync).then(endless_move),
         under_replicated: !second_is_in_sync,
+    }
+}
+
+fn endless_move() -> v1::PartitionMove {
+    v1::PartitionMove {
+        topic_partition: Some(v1::TopicPartition {
+            topic: "t".to_owned(),
+            partition: 1,
+            ..Default::default()
+        }),
+        from_broker_ids: vec![1],
+        to_broker_ids: vec![1, 2],
+        bytes_total: 100,
+        bytes_done: 25,
     }
 }
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// Implements the service. The calls listed are those that `mqctl` does not make.
+/// Implements the service. The calls listed are those that these tests do not make.
 macro_rules! service_without {
     ($($name:ident($request:ident) -> $response:ident;)*) => {
         #[tonic::async_trait]
@@ -96,7 +119,7 @@ macro_rules! service_without {
                 &self,
                 _: Request<v1::DescribeClusterRequest>,
             ) -> Answer<v1::DescribeClusterResponse> {
-                if self.hangs { std::future::pending().await } else { Ok(Response::new(description())) }
+                if self.hangs { std::future::pending().await } else { Ok(Response::new(description(!self.catches_up))) }
             }
 
             async fn check_health(&self, _: Request<v1::CheckHealthRequest>) -> Answer<v1::CheckHealthResponse> {
@@ -110,6 +133,14 @@ macro_rules! service_without {
             ) -> Answer<v1::ListPartitionsResponse> {
                 let partitions = vec![partition(0, 1, true), partition(1, 1, false), partition(2, 0, true)];
                 Ok(Response::new(v1::ListPartitionsResponse { partitions, ..Default::default() }))
+            }
+
+            async fn rebalance(&self, _: Request<v1::RebalanceRequest>) -> Answer<v1::RebalanceResponse> {
+                Ok(Response::new(v1::RebalanceResponse { moves: vec![endless_move()] }))
+            }
+
+            async fn raise_level(&self, _: Request<v1::RaiseLevelRequest>) -> Answer<v1::RaiseLevelResponse> {
+                Ok(Response::new(v1::RaiseLevelResponse { level: 2 }))
             }
 
             $(async fn $name(&self, _: Request<v1::$request>) -> Answer<v1::$response> {
@@ -126,11 +157,9 @@ service_without! {
     drain_broker(DrainBrokerRequest) -> DrainBrokerResponse;
     undrain_broker(UndrainBrokerRequest) -> UndrainBrokerResponse;
     remove_broker(RemoveBrokerRequest) -> RemoveBrokerResponse;
-    rebalance(RebalanceRequest) -> RebalanceResponse;
-    raise_level(RaiseLevelRequest) -> RaiseLevelResponse;
 }
 
-const FINDINGS: &str = "SEVERITY  SUBJECT  CODE        MESSAGE\nerror     t/2      LEADERLESS  no leader\n";
+const FINDINGS: &str = "not healthy\nSEVERITY  SUBJECT  CODE        FOR  MESSAGE\nerror     t/2      LEADERLESS  -    no leader\n";
 
 #[tokio::test]
 async fn the_cluster_is_printed_with_its_brokers() {
@@ -139,17 +168,23 @@ async fn the_cluster_is_printed_with_its_brokers() {
         rows(&mqctl.ok("cluster info").await),
         [
             "cluster c",
+            "controller broker 1",
+            "level 1",
             "revision 7",
             "features none",
             "",
-            "BROKER STATE ENDPOINT",
-            "1 up b1:9650",
-            "2 down b2:9650"
+            "BROKER STATE ENDPOINT LEADS REPLICAS",
+            "1 up b1:9650 2 3",
+            "2 down b2:9650 0 3"
         ]
     );
     assert_eq!(
         rows(&mqctl.ok("cluster brokers -o wide").await),
-        ["BROKER STATE ENDPOINT RACK VERSION", "1 up b1:9650 east 1.2.3", "2 down b2:9650 east 1.2.3"]
+        [
+            "BROKER STATE ENDPOINT LEADS REPLICAS CONTROLLER LEVELS VERSION RACK",
+            "1 up b1:9650 2 3 voter 1-2 1.2.3 east",
+            "2 down b2:9650 0 3 learner 1-2 1.2.3 east"
+        ]
     );
     assert_eq!(mqctl.json("cluster info").await["cluster_id"], "c");
 }
@@ -157,11 +192,12 @@ async fn the_cluster_is_printed_with_its_brokers() {
 #[tokio::test]
 async fn partitions_are_chosen_by_what_is_wrong_with_them() {
     let mqctl = Cluster::default().start().await;
-    let (good, lagging) = ("t 0 1 2 9 7 100 4 1,2 1,2", "t 1 1 2 9 7 100 4 1,2 1");
-    let leaderless = "t 2 none - - - - 4 1,2 1,2";
+    let (good, lagging) = ("t 0 1 1,2 1,2 2 9 7 100 4 0,0", "t 1 1 1,2 1 2 9 7 100 4 0,0 1,2 25%");
+    let leaderless = "t 2 none 1,2 1,2 - - - - 4 0,0";
     for (options, expected) in [
         ("", vec![good, lagging, leaderless]),
         ("--leaderless", vec![leaderless]),
+        ("--moving", vec![lagging]),
         ("--under-replicated", vec![lagging]),
         ("--leaderless --under-replicated", vec![lagging, leaderless]),
     ] {
@@ -184,7 +220,10 @@ async fn an_unhealthy_cluster_has_its_findings_printed_and_exit_code_10() {
 async fn a_watch_prints_changes_only_and_outlives_the_broker() {
     let mut watch = Cluster::finding(&[None, None]).start().await.start("cluster health -w");
     let printed = watch.printed_until("NO_ANSWER").await;
-    assert_eq!(rows(&printed), ["healthy", "SEVERITY SUBJECT CODE MESSAGE", "error cluster NO_ANSWER"]);
+    assert_eq!(
+        rows(&printed),
+        ["healthy", "not healthy", "SEVERITY SUBJECT CODE FOR MESSAGE", "error cluster NO_ANSWER"]
+    );
     watch.interrupt().await;
     assert_eq!(watch.finish().await.status.code(), Some(10));
 }
@@ -198,9 +237,9 @@ async fn a_command_that_waits_says_what_is_wrong_with_the_cluster() {
 #[tokio::test]
 async fn a_healthcheck_passes_although_another_broker_is_down() {
     let mqctl = Cluster::default().start().await;
-    assert_eq!(mqctl.says("healthcheck --timeout 1m").await, format!("{} answers", mqctl.endpoint));
+    assert_eq!(mqctl.says("healthcheck --timeout 1m").await, format!("{} is ready", mqctl.endpoint));
     let ran = mqctl.run("healthcheck --timeout 1m -q -o json").await;
-    assert_eq!(json_of(&ran), json!({ "answers": true, "endpoint": mqctl.endpoint, "error": null }));
+    assert_eq!(json_of(&ran), json!({ "ready": true, "endpoint": null, "error": null }));
     assert_eq!(text(&ran.stderr), "");
 }
 
@@ -213,4 +252,37 @@ async fn a_broker_that_hangs_is_given_up_after_the_time_asked_for() {
     let ran = mqctl.run("cluster info -X connect.timeout.ms=60000 -X request.timeout.ms=50 -o json").await;
     assert_eq!(json_of(&ran)["reason"], "TIMED_OUT", "{ran:?}");
     assert!(text(&ran.stderr).contains("within 0.05 s"), "{ran:?}");
+}
+
+#[tokio::test]
+async fn a_healthcheck_fails_while_the_broker_catches_up() {
+    let mqctl = Cluster { catches_up: true, ..Cluster::default() }.start().await;
+    let expected = format!("mqctl: {} answers, but is catching up or stopping", mqctl.endpoint);
+    assert_eq!(mqctl.fails(10, "healthcheck --timeout 1m").await, expected);
+}
+
+#[tokio::test]
+async fn a_change_shows_its_progress_and_is_left_running_after_the_timeout() {
+    let mqctl = Cluster::default().start().await;
+    mqctl.start("cluster rebalance").said_until("1 of 1 partition left, 75 B to copy\n").await;
+    let said = mqctl.fails(1, "cluster rebalance --timeout 50ms -q").await;
+    assert!(
+        said.starts_with("mqctl: not done after 50ms: ") && said.contains("the change goes on"),
+        "{said}"
+    );
+    let planned = json!({
+        "topic": "t", "partition": 1, "from_broker_ids": [1], "to_broker_ids": [1, 2],
+        "bytes_total": 100, "bytes_done": 25,
+    });
+    let expected = json!({ "dry_run": false, "complete": false, "moves": [planned] });
+    assert_eq!(mqctl.json("cluster rebalance --no-wait").await, expected);
+}
+
+#[tokio::test]
+async fn the_level_is_raised_only_after_a_confirmation() {
+    let mqctl = Cluster::default().start().await;
+    assert_eq!(mqctl.says("cluster raise-level --dry-run").await, "would raise the level from 1 to 2");
+    assert!(mqctl.fails(2, "cluster raise-level").await.contains("add --yes"));
+    let expected = json!({ "dry_run": false, "previous_level": 1, "level": 2 });
+    assert_eq!(mqctl.json("cluster raise-level --yes").await, expected);
 }

@@ -161,7 +161,7 @@ fn a_healthcheck_without_a_broker_is_unhealthy() {
     let ran = mqctl(&["--brokers", &free_endpoint(), "healthcheck", "-o", "json"]);
     assert_eq!(ran.status.code(), Some(10), "{}", text(&ran.stderr));
     let answer: serde_json::Value = serde_json::from_slice(&ran.stdout).expect("it is JSON");
-    assert_eq!((&answer["answers"], &answer["endpoint"]), (&false.into(), &serde_json::Value::Null));
+    assert_eq!(answer["ready"], false);
     assert!(answer["error"].as_str().is_some_and(|error| error.contains("connection refused")), "{answer}");
 }
 

@@ -78,8 +78,9 @@ fn a_topic() {
         "deleted_at_ms": null,
         "partitions": [{
             "topic": "orders", "partition": 0, "leader_id": null, "leader_epoch": 4,
-            "replicas": [{"broker_id": 1, "voter": true, "in_sync": false}],
+            "replicas": [{"broker_id": 1, "voter": true, "in_sync": false, "lag_entries": null, "removing": false}],
             "log_start_offset": null, "high_watermark": null, "size_bytes": null,
+            "under_replicated": null, "moving": null,
         }],
     });
     assert_eq!(shape(json::Topic::from(topic())), expected);
@@ -102,7 +103,7 @@ fn a_partition_as_its_leader_sees_it() {
     };
     let expected = json!({
         "topic": "orders", "partition": 2, "leader_id": 1, "leader_epoch": 1, "replicas": [],
-        "log_start_offset": 5, "high_watermark": 9, "size_bytes": null,
+        "log_start_offset": 5, "high_watermark": 9, "size_bytes": null, "under_replicated": false, "moving": null,
     });
     assert_eq!(shape(json::Partition::from(status)), expected);
 }
@@ -130,13 +131,14 @@ fn health() {
         subject: "orders/0".to_owned(),
         message: "no leader".to_owned(),
         severity: v1::Severity::Error.into(),
-        since: None,
+        since: Some(prost_types::Timestamp { seconds: 2, nanos: 0 }),
     };
     let health = v1::CheckHealthResponse { healthy: false, findings: vec![finding] };
     let expected = json!({
         "healthy": false,
         "findings": [{
             "severity": "error", "code": "LEADERLESS_PARTITION", "subject": "orders/0", "message": "no leader",
+            "since_ms": 2000,
         }],
     });
     assert_eq!(shape(json::Health::from(health)), expected);
@@ -158,10 +160,12 @@ fn a_cluster() {
         ..Default::default()
     };
     let expected = json!({
-        "cluster_id": "c", "metadata_revision": 3, "features": [],
+        "cluster_id": "c", "metadata_revision": 3, "controller_leader_id": null, "level": 0, "features": [],
         "brokers": [{
             "broker_id": 1, "state": "up", "grpc_endpoint": "127.0.0.1:9650", "rack": "", "version": "0.1.0",
+            "drain": null, "replica_count": 0, "leader_count": 0, "controller_voter": false,
+            "oldest_level": 0, "newest_level": 0,
         }],
     });
-    assert_eq!(shape(json::Cluster::from(cluster)), expected);
+    assert_eq!(shape(json::Cluster::new(cluster, &[])), expected);
 }

@@ -20,6 +20,7 @@ mod json_shapes;
 mod log;
 mod log_repair;
 mod offset_range;
+mod operating;
 mod produce;
 #[cfg(target_os = "linux")]
 mod terminal;

@@ -87,15 +87,15 @@ async fn a_description_has_the_offsets_and_configs_of_that_topic_alone() {
         "TOPIC PARTITIONS REPLICAS ID CONFIGS",
         &format!("t 1 1 {id} segment.ms=5000"),
         "",
-        "TOPIC PARTITION LEADER LOG START HIGH WATERMARK RECORDS",
-        "t 0 1 0 3 3",
+        "TOPIC PARTITION LEADER REPLICAS IN SYNC LOG START HIGH WATERMARK RECORDS",
+        "t 0 1 1 1 0 3 3",
         "",
         "CONFIG VALUE SOURCE",
         "cleanup.policy delete default",
     ];
     assert_eq!(described[..8], expected);
     assert!(described.iter().any(|row| row == "segment.ms 5000 topic"), "{described:?}");
-    assert_eq!(rows(&mqctl.ok("partition list u").await)[1..], ["u 0 1 0 0 0"]);
+    assert_eq!(rows(&mqctl.ok("partition list u").await)[1..], ["u 0 1 1 1 0 0 0"]);
 }
 
 #[tokio::test]
@@ -193,6 +193,6 @@ async fn a_trim_beyond_the_end_of_a_partition_fails_there_and_deletes_nothing_of
     assert_eq!(ran.status.code(), Some(1));
     let trimmed = json!([{ "topic": "t", "partition": 0, "log_start_offset": 3, "error": null }]);
     assert_eq!(mqctl.json("topic trim t --to -1 -p 0 --yes").await, trimmed);
-    assert_eq!(rows(&mqctl.ok("partition list").await)[1..], ["t 0 1 3 4 1", "t 1 1 0 1 1"]);
+    assert_eq!(rows(&mqctl.ok("partition list").await)[1..], ["t 0 1 1 1 3 4 1", "t 1 1 1 1 0 1 1"]);
     assert_eq!(mqctl.fails(2, "topic trim t --to start").await, "mqctl: --to start would delete nothing");
 }

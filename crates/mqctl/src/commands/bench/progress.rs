@@ -1,15 +1,12 @@
 //! Shows the progress of a bench on stderr. On a terminal one line is updated; elsewhere a line is written now and
 //! then.
 
-use std::{
-    io::{self, IsTerminal},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use indicatif::{HumanCount, ProgressBar, ProgressStyle};
+use indicatif::HumanCount;
 
 use super::{report::milliseconds, tally::Tally};
-use crate::output::print_message;
+use crate::output::{Spinner, print_message};
 
 /// How often the line on a terminal is updated, and the delay of the first line elsewhere.
 const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,35 +24,20 @@ pub(super) enum ShownCount {
 
 /// Shows the progress until this future is dropped.
 pub(super) async fn show(tally: &Tally, shown: ShownCount) -> std::convert::Infallible {
-    let bar = io::stderr().is_terminal().then(|| {
-        let style = ProgressStyle::with_template("{spinner} {msg}");
-        Bar(ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner())))
-    });
+    let spinner = Spinner::on_terminal();
     let mut before = (Instant::now(), 0);
     let mut pause = TERMINAL_INTERVAL;
     loop {
         tokio::time::sleep(pause).await;
-        if bar.is_none() {
+        if spinner.is_none() {
             pause = LINES_INTERVAL;
         }
         let (line, records) = line(tally, shown, before);
         before = (Instant::now(), records);
-        match &bar {
-            Some(Bar(bar)) => {
-                bar.set_message(line);
-                bar.tick();
-            }
+        match &spinner {
+            Some(spinner) => spinner.show(line),
             None => print_message(&line),
         }
-    }
-}
-
-/// A progress bar that is removed from the terminal when dropped.
-struct Bar(ProgressBar);
-
-impl Drop for Bar {
-    fn drop(&mut self) {
-        self.0.finish_and_clear();
     }
 }
 

@@ -1,0 +1,234 @@
+//! The commands that show and change a cluster: `cluster`, `partition` and `explain`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use mq_client::v1::TopicPartition;
+
+use super::OutputArgs;
+use crate::examples;
+
+/// The cluster and its brokers.
+#[derive(Debug, Subcommand)]
+pub enum Cluster {
+    /// Show the cluster's id, its controller, its level and its brokers
+    #[command(after_help = examples::CLUSTER_INFO)]
+    Info(ClusterInfo),
+    /// List everything that is wrong; exit with 10 if there is an error among it
+    #[command(after_help = examples::CLUSTER_HEALTH)]
+    Health(ClusterHealth),
+    /// List the brokers
+    #[command(after_help = examples::CLUSTER_BROKERS)]
+    Brokers(ClusterInfo),
+    /// Move all replicas away from a broker, or only its leadership
+    #[command(after_help = examples::CLUSTER_DRAIN)]
+    Drain(ClusterDrain),
+    /// Let a drained broker lead and take replicas again
+    #[command(after_help = examples::CLUSTER_UNDRAIN)]
+    Undrain(ClusterUndrain),
+    /// Remove a broker that is drained or will never return
+    #[command(after_help = examples::CLUSTER_REMOVE)]
+    Remove(ClusterRemove),
+    /// Spread the replicas evenly over the brokers
+    #[command(after_help = examples::CLUSTER_REBALANCE)]
+    Rebalance(SlowChange),
+    /// End an upgrade: begin to use what the new version has added
+    #[command(after_help = examples::CLUSTER_RAISE_LEVEL)]
+    RaiseLevel(ClusterRaiseLevel),
+}
+
+/// `cluster info` and `cluster brokers`.
+#[derive(Debug, Args)]
+pub struct ClusterInfo {
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `cluster health`.
+#[derive(Debug, Args)]
+pub struct ClusterHealth {
+    /// Check every two seconds and print changes, until ctrl-C
+    #[arg(short, long)]
+    pub watch: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// The options of a change that the cluster carries out in the background.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct SlowChange {
+    /// Only show what would be done
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Return as soon as the change has begun
+    #[arg(long, conflicts_with = "timeout")]
+    pub no_wait: bool,
+    /// Stop waiting after this time and exit with 1; the change goes on
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
+    pub timeout: Duration,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// A broker, named by its id or as the one that is called.
+#[derive(Clone, Copy, Debug, Args)]
+#[group(required = true, multiple = false)]
+pub struct BrokerChoice {
+    /// The id of the broker
+    #[arg(value_name = "BROKER", value_parser = broker_id)]
+    pub id: Option<i32>,
+    /// The broker at the address that --brokers names
+    #[arg(long = "self")]
+    pub is_self: bool,
+}
+
+/// `cluster drain`.
+#[derive(Debug, Args)]
+pub struct ClusterDrain {
+    #[command(flatten)]
+    pub broker: BrokerChoice,
+    /// Leave the replicas where they are, as before a restart
+    #[arg(long)]
+    pub leaders_only: bool,
+    #[command(flatten)]
+    pub change: SlowChange,
+}
+
+/// `cluster undrain`.
+#[derive(Debug, Args)]
+pub struct ClusterUndrain {
+    #[command(flatten)]
+    pub broker: BrokerChoice,
+    /// Undo only a drain with --leaders-only, as after a restart
+    #[arg(long)]
+    pub leaders_only: bool,
+    /// Only show what would be done
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `cluster remove`.
+#[derive(Debug, Args)]
+pub struct ClusterRemove {
+    /// The id of the broker
+    #[arg(value_parser = broker_id)]
+    pub broker: i32,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub change: SlowChange,
+}
+
+/// `cluster raise-level`.
+#[derive(Debug, Args)]
+pub struct ClusterRaiseLevel {
+    /// The new level [default: the newest that all brokers support]
+    #[arg(value_parser = clap::value_parser!(i32).range(1..))]
+    pub level: Option<i32>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Only show what would be done
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// Partitions.
+#[derive(Debug, Subcommand)]
+pub enum Partition {
+    /// List partitions with their leaders, replicas and offsets
+    #[command(after_help = examples::PARTITION_LIST)]
+    List(PartitionList),
+    /// Move the replicas of a partition to other brokers
+    #[command(after_help = examples::PARTITION_MOVE)]
+    Move(PartitionMove),
+    /// Make another replica the leader of a partition
+    #[command(after_help = examples::PARTITION_TRANSFER)]
+    Transfer(PartitionTransfer),
+}
+
+/// `partition list`. Several filters choose the partitions that any of them chooses.
+#[derive(Debug, Args)]
+pub struct PartitionList {
+    /// Only partitions of these topics
+    #[arg(value_name = "TOPIC")]
+    pub topics: Vec<String>,
+    /// Only partitions without a leader
+    #[arg(long)]
+    pub leaderless: bool,
+    /// Only partitions that have a leader, but too few replicas in sync
+    #[arg(long)]
+    pub under_replicated: bool,
+    /// Only partitions whose replicas are being moved
+    #[arg(long)]
+    pub moving: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `partition move`.
+#[derive(Debug, Args)]
+pub struct PartitionMove {
+    /// The partition, e.g. orders/3
+    #[arg(value_name = "TOPIC/N", value_parser = topic_partition)]
+    pub partition: TopicPartition,
+    /// The ids of all brokers that should have a replica, the preferred leader first
+    #[arg(long, required = true, value_name = "A,B,C", value_delimiter = ',', value_parser = broker_id)]
+    pub to: Vec<i32>,
+    #[command(flatten)]
+    pub change: SlowChange,
+}
+
+/// `partition transfer`.
+#[derive(Debug, Args)]
+pub struct PartitionTransfer {
+    /// The partition, e.g. orders/3
+    #[arg(value_name = "TOPIC/N", value_parser = topic_partition)]
+    pub partition: TopicPartition,
+    /// The id of the broker that should lead [default: the present leader chooses]
+    #[arg(long, value_name = "BROKER", value_parser = broker_id)]
+    pub to: Option<i32>,
+    /// Only show what would be done
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// Why something makes no progress.
+#[derive(Debug, Subcommand)]
+pub enum Explain {
+    /// Say why a partition is stuck, since when, and what to do; exit with 10 if there is an error
+    #[command(after_help = examples::EXPLAIN)]
+    Partition(ExplainPartition),
+}
+
+/// `explain partition`.
+#[derive(Debug, Args)]
+pub struct ExplainPartition {
+    /// The partition, e.g. orders/3
+    #[arg(value_name = "TOPIC/N", value_parser = topic_partition)]
+    pub partition: TopicPartition,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+fn broker_id(text: &str) -> Result<i32, &'static str> {
+    let id = text.parse().ok().filter(|id| *id > 0);
+    id.ok_or("write the id of a broker, a number from 1 on; mqctl cluster brokers lists them")
+}
+
+fn topic_partition(text: &str) -> Result<TopicPartition, &'static str> {
+    let parsed = text.rsplit_once('/').and_then(|(topic, number)| Some((topic, number.parse().ok()?)));
+    match parsed {
+        Some((topic, partition @ 0..)) if !topic.is_empty() => {
+            Ok(TopicPartition { topic: topic.to_owned(), partition, ..Default::default() })
+        }
+        _ => Err("write the topic, a slash and the partition's number, e.g. orders/0"),
+    }
+}

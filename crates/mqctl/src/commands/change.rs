@@ -1,0 +1,138 @@
+//! Changes that the cluster carries out in the background: prints the plan, shows the progress, and reports the end.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::bail;
+use bytesize::ByteSize;
+use mq_client::{
+    ClientError,
+    v1::{ListPartitionsRequest, PartitionMove},
+};
+use tokio::time::Instant;
+
+use crate::{
+    cli::cluster::SlowChange,
+    exit::Exit,
+    json,
+    output::{Spinner, counted, joined, table},
+    session::{REMINDER_INTERVAL, Session},
+};
+
+/// The pause before the second look at the progress. It doubles each time, since most changes are short.
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The longest pause between two looks at the progress.
+const POLL_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// What a user who stops waiting must know.
+const GOES_ON: &str = "the change goes on: see mqctl cluster info and mqctl partition list --moving";
+
+/// How far a change has come, in words for the user.
+pub(super) enum Progress {
+    /// What is left to do.
+    Left(String),
+    /// The result.
+    Done(String),
+}
+
+/// Prints the moves of a change that the cluster has accepted, and waits for its end if the options say so. `action`
+/// completes "would …", e.g. "drain broker 2".
+pub(super) async fn follow(
+    session: &Session,
+    options: SlowChange,
+    action: &str,
+    moves: &[json::Move],
+    progress: impl AsyncFn() -> Result<Progress, ClientError>,
+) -> anyhow::Result<Exit> {
+    if !session.output.is_json() && !moves.is_empty() {
+        session.output.print(&moves, |_| move_table(moves))?;
+    }
+    let complete = !options.dry_run && !options.no_wait;
+    session.say(&format!("{} {action}", if options.dry_run { "would" } else { "began to" }));
+    if complete {
+        let mut left = "the cluster has not answered".to_owned();
+        let waited = tokio::select! {
+            waited = tokio::time::timeout(options.timeout, wait(session, progress, &mut left)) => waited,
+            _ = tokio::signal::ctrl_c() => bail!("stopped waiting; {GOES_ON}"),
+        };
+        let Ok(result) = waited else {
+            bail!("not done after {}: {left}; {GOES_ON}", humantime::format_duration(options.timeout));
+        };
+        session.say(&format!("done: {result}"));
+    }
+    session.output.print_json(&json::Change { dry_run: options.dry_run, complete, moves })?;
+    Ok(Exit::Ok)
+}
+
+/// Returns the result of the change. Until then, `left` holds what is left to do.
+async fn wait(
+    session: &Session,
+    progress: impl AsyncFn() -> Result<Progress, ClientError>,
+    left: &mut String,
+) -> String {
+    let spinner = Spinner::on_terminal().filter(|_| !session.quiet);
+    let (mut pause, mut told_at) = (POLL_PAUSE_MIN, Instant::now());
+    loop {
+        let now_left = match progress().await {
+            Ok(Progress::Done(result)) => return result,
+            Ok(Progress::Left(left)) => left,
+            // The change does not depend on the broker that is asked, which may be restarting.
+            Err(error) => error.to_string(),
+        };
+        match &spinner {
+            Some(spinner) => spinner.show(now_left.clone()),
+            None if now_left != *left => session.say(&now_left),
+            None => {}
+        }
+        if now_left != *left {
+            (*left, told_at) = (now_left, Instant::now());
+        } else if told_at.elapsed() >= REMINDER_INTERVAL {
+            let reason = format!("still waiting: {}", session.waiting_reason().await);
+            spinner.as_ref().map_or_else(|| session.say(&reason), |spinner| spinner.print_above(&reason));
+            told_at = Instant::now();
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(POLL_PAUSE_MAX);
+    }
+}
+
+/// The progress of these moves. `result` is what to say once they are complete.
+pub(super) async fn progress_of(
+    session: &Session,
+    planned: &[json::Move],
+    result: &str,
+) -> Result<Progress, ClientError> {
+    let names: BTreeSet<_> =
+        planned.iter().map(|planned| (planned.topic.as_str(), planned.partition)).collect();
+    let request = ListPartitionsRequest { moving_only: true, ..Default::default() };
+    let moving =
+        session.client.list_partitions(request).await?.into_iter().filter_map(|status| status.moving);
+    let mut left = to_json(moving);
+    left.retain(|moving| names.contains(&(moving.topic.as_str(), moving.partition)));
+    if left.is_empty() {
+        return Ok(Progress::Done(result.to_owned()));
+    }
+    let bytes = size(left.iter().map(|moving| moving.bytes_total - moving.bytes_done).sum());
+    let all = counted(planned.len() as u64, "partition");
+    Ok(Progress::Left(format!("{} of {all} left, {bytes} to copy", left.len())))
+}
+
+pub(super) fn to_json(moves: impl IntoIterator<Item = PartitionMove>) -> Vec<json::Move> {
+    moves.into_iter().map(json::Move::from).collect()
+}
+
+fn move_table(moves: &[json::Move]) -> String {
+    let mut table = table(&["TOPIC", "PARTITION", "FROM", "TO", "TO COPY"]);
+    for planned in moves {
+        table.add_row([
+            planned.topic.clone(),
+            planned.partition.to_string(),
+            joined(planned.from_broker_ids.iter().copied()),
+            joined(planned.to_broker_ids.iter().copied()),
+            size(planned.bytes_total).to_string(),
+        ]);
+    }
+    table.trim_fmt()
+}
+
+fn size(bytes: i64) -> ByteSize {
+    ByteSize(u64::try_from(bytes).unwrap_or(0))
+}
