@@ -51,7 +51,9 @@ impl Image {
             Command::ReplaceReplica { quorum, replica } => self.replace_replica(*quorum, *replica),
             Command::ReassignPartition { quorum, brokers } => self.reassign_partition(*quorum, brokers),
             Command::AnnounceLeader { quorum, term } => self.announce_leader(*quorum, *term),
-            Command::MembersRemoved { quorum, replicas } => self.members_removed(*quorum, replicas),
+            Command::MembersRemoved { quorum, replicas, revivals } => {
+                self.members_removed(*quorum, replicas, *revivals)
+            }
             Command::ReplicaDeleted { quorum, replica } => self.replica_deleted(*quorum, *replica),
             Command::Cluster(command) => self.change_cluster(command),
         };
@@ -260,7 +262,7 @@ impl Image {
         if let Some(broker) = old.blocked_brokers().into_iter().find(|broker| brokers.contains(broker)) {
             return Err(Rejection::StillRemoving { quorum, broker });
         }
-        let keep = |broker: &BrokerId| old.on(*broker).copied();
+        let keep = |broker: &BrokerId| old.kept_on(*broker).copied();
         let desired: Vec<ReplicaInfo> = brokers
             .iter()
             .map(|broker| {
@@ -277,8 +279,16 @@ impl Image {
         Ok(Reply::Done)
     }
 
-    fn members_removed(&mut self, quorum: QuorumId, replicas: &[ReplicaId]) -> Result<Reply, Rejection> {
+    fn members_removed(
+        &mut self,
+        quorum: QuorumId,
+        replicas: &[ReplicaId],
+        revivals: u64,
+    ) -> Result<Reply, Rejection> {
         let assignment = self.assignment_mut(quorum).ok_or(Rejection::UnknownQuorum { quorum })?;
+        if assignment.revivals != revivals {
+            return Err(Rejection::StaleReport { quorum });
+        }
         let (removed, removing): (Vec<_>, _) =
             assignment.removing.drain(..).partition(|removed| replicas.contains(&removed.replica));
         assignment.removing = removing;

@@ -140,7 +140,7 @@ impl Image {
     pub(super) fn advance_removals(&mut self) {
         for broker in self.leaving.clone() {
             let is_needed = self.partitions().any(|(_, partition)| partition.assignment.involves(broker));
-            if is_needed {
+            if is_needed && !mq_types::planted!("broker_removed_too_early") {
                 continue;
             }
             let controller = &mut self.controller_assignment;

@@ -18,6 +18,9 @@ pub struct Assignment {
     pub removing: Vec<ReplicaInfo>,
     /// The term of the last [`super::Command::AnnounceLeader`]; 0: there was none.
     pub announced_term: Term,
+    /// How often a replica that was being removed has been assigned again. Such a replica may have become a voter
+    /// again, so no earlier report of its removal may count.
+    pub revivals: u64,
 }
 
 /// What the image stores about a replica.
@@ -90,12 +93,19 @@ impl Assignment {
         self.ids().any(|id| id.broker() == broker)
     }
 
-    /// The brokers that cannot be assigned a replica yet, because an old one is being removed from them. A broker
-    /// creates a new replica only after the old one was deleted. If all new replicas had to wait for that, the old ones
-    /// could never be removed.
+    /// The replica that this broker keeps if the quorum is assigned to it. That may be one that is being removed: so a
+    /// move that is stuck can be taken back.
+    pub(super) fn kept_on(&self, broker: BrokerId) -> Option<&ReplicaInfo> {
+        let can_be_revived =
+            |info: &&ReplicaInfo| info.replica.broker() == broker && info.health != ReportedHealth::Lost;
+        self.on(broker).or_else(|| self.removing.iter().find(can_be_revived))
+    }
+
+    /// The brokers that cannot be assigned a replica yet, because a lost one is being removed from them. A successor
+    /// would have the lost replica deleted, before a leader has shown that the quorum works without it.
     pub(super) fn blocked_brokers(&self) -> Vec<BrokerId> {
         let brokers = self.removing.iter().map(|info| info.replica.broker());
-        brokers.filter(|broker| self.on(*broker).is_none()).collect()
+        brokers.filter(|broker| self.kept_on(*broker).is_none()).collect()
     }
 
     /// Whether most of the brokers that may have a vote in this quorum can use it. During a move this is an estimate:
@@ -138,6 +148,8 @@ impl Assignment {
         let old = std::mem::replace(&mut self.replicas, desired);
         let dropped: Vec<ReplicaInfo> =
             old.into_iter().filter(|info| self.get(info.replica).is_none()).collect();
+        let revived = self.removing.extract_if(.., |info| self.replicas.contains(info));
+        self.revivals += revived.count() as u64;
         self.removing.extend(dropped);
         self.let_unaccepted_begin_empty();
     }

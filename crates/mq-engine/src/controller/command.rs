@@ -136,6 +136,8 @@ pub enum Command {
         quorum: QuorumId,
         /// The replicas that are no longer members.
         replicas: Vec<ReplicaId>,
+        /// [`super::Assignment::revivals`] in the leader's metadata. If it differs, the command is refused.
+        revivals: u64,
     },
     /// The leader of a partition wants to give a replica a vote. An image that shows the leader's term is newer than its
     /// election, and so lists no replica as assigned that an earlier leader has reported as removed.

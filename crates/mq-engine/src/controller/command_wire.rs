@@ -150,6 +150,8 @@ struct MembersRemoved {
     quorum: u64,
     #[prost(uint64, repeated, tag = "2")]
     replicas: Vec<u64>,
+    #[prost(uint64, tag = "3")]
+    revivals: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -291,10 +293,13 @@ impl From<&Command> for Change {
             Command::AnnounceLeader { quorum, term } => {
                 Change::AnnounceLeader(AnnounceLeader { quorum: quorum.0, term: term.0 })
             }
-            Command::MembersRemoved { quorum, replicas } => Change::MembersRemoved(MembersRemoved {
-                quorum: quorum.0,
-                replicas: replicas.iter().map(|replica| replica.0).collect(),
-            }),
+            Command::MembersRemoved { quorum, replicas, revivals } => {
+                Change::MembersRemoved(MembersRemoved {
+                    quorum: quorum.0,
+                    replicas: replicas.iter().map(|replica| replica.0).collect(),
+                    revivals,
+                })
+            }
         }
     }
 }
@@ -365,6 +370,7 @@ impl TryFrom<Change> for Command {
             Change::MembersRemoved(wire) => Command::MembersRemoved {
                 quorum: QuorumId(wire.quorum),
                 replicas: wire.replicas.into_iter().map(ReplicaId).collect(),
+                revivals: wire.revivals,
             },
         })
     }

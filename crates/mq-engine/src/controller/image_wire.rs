@@ -95,6 +95,8 @@ struct PartitionWire {
     /// Left out if it is that of the topic.
     #[prost(uint32, optional, tag = "6")]
     replication_factor: Option<u32>,
+    #[prost(uint64, tag = "7")]
+    revivals: u64,
     #[prost(uint64, tag = "9")]
     announced_term: u64,
 }
@@ -205,6 +207,7 @@ impl PartitionWire {
         PartitionWire {
             quorum: quorum.0,
             replication_factor: None,
+            revivals: assignment.revivals,
             replicas: assignment.replicas.iter().map(replica).collect(),
             removing: assignment.removing.iter().map(replica).collect(),
             announced_term: assignment.announced_term.0,
@@ -221,6 +224,7 @@ impl TryFrom<PartitionWire> for Assignment {
         Ok(Assignment {
             replicas: infos(wire.replicas)?,
             removing: infos(wire.removing)?,
+            revivals: wire.revivals,
             announced_term: Term(wire.announced_term),
         })
     }

@@ -139,10 +139,14 @@ pub enum Rejection {
         /// The quorum in the command.
         quorum: QuorumId,
     },
-    /// An earlier replica of the quorum is still being removed from this broker.
-    #[error(
-        "an earlier replica of quorum {quorum} is still being removed from broker {broker}; try again later"
-    )]
+    /// A replica was assigned again after the leader had got the metadata by which it reports removed members.
+    #[error("the report of the removed members of quorum {quorum} is out of date")]
+    StaleReport {
+        /// The quorum.
+        quorum: QuorumId,
+    },
+    /// A lost replica of the quorum is still being removed from this broker.
+    #[error("a lost replica of quorum {quorum} is still being removed from broker {broker}; try again later")]
     StillRemoving {
         /// The quorum.
         quorum: QuorumId,
@@ -204,7 +208,7 @@ impl From<Rejection> for api::Error {
             }
             Rejection::StillRemoving { broker, .. } => api::Error::Overloaded {
                 problem: format!(
-                    "an earlier replica of this partition is still being removed from broker {broker}"
+                    "a lost replica of this partition is still being removed from broker {broker}"
                 ),
                 retry_after_ms: REASSIGNMENT_RETRY_MS,
             },
@@ -231,6 +235,7 @@ impl From<Rejection> for api::Error {
             Rejection::ClusterExists { .. }
             | Rejection::NoClusterId
             | Rejection::BrokerIdZero
+            | Rejection::StaleReport { .. }
             | Rejection::DirectoryRemoved { .. }
             | Rejection::UnknownReplica { .. }
             | Rejection::UnknownQuorum { .. }

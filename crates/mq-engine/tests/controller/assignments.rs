@@ -80,15 +80,29 @@ fn half_of_the_initial_replicas_are_too_few_to_move_a_partition() {
 }
 
 #[test]
-fn a_partition_moves_back_to_a_broker_only_after_its_old_replica_there_was_removed() {
+fn a_partition_moves_back_to_a_broker_only_after_its_lost_replica_there_was_removed() {
     let (mut image, old) = (with_partition(&[1], 1), replica(1, 2));
+    lose(&mut image, QUORUM, old);
     apply(&mut image, &reassign(&[2])).unwrap();
     refused(&mut image, &reassign(&[1]), &Rejection::StillRemoving { quorum: QUORUM, broker: BrokerId(1) });
     assert!(!image.was_removed(QUORUM, old));
 
-    apply(&mut image, &Command::MembersRemoved { quorum: QUORUM, replicas: vec![old] }).unwrap();
+    apply(&mut image, &Command::MembersRemoved { quorum: QUORUM, replicas: vec![old], revivals: 0 }).unwrap();
     assert!(image.was_removed(QUORUM, old));
     assert!(!image.was_removed(QUORUM, replica(1, 3)), "this id is newer than the image");
     apply(&mut image, &reassign(&[1])).unwrap();
     assert_eq!(assigned(&image, QUORUM), [(replica(1, 3), true)]);
+}
+
+#[test]
+fn a_move_back_revives_the_old_replica_and_voids_earlier_reports_of_its_removal() {
+    let (mut image, old) = (with_partition(&[1], 1), replica(1, 2));
+    let report = |revivals| Command::MembersRemoved { quorum: QUORUM, replicas: vec![old], revivals };
+    apply(&mut image, &reassign(&[2])).unwrap();
+    apply(&mut image, &reassign(&[1])).unwrap();
+    assert_eq!(assigned(&image, QUORUM), [(old, false)]);
+    apply(&mut image, &reassign(&[3])).unwrap();
+    refused(&mut image, &report(0), &Rejection::StaleReport { quorum: QUORUM });
+    apply(&mut image, &report(1)).unwrap();
+    assert_eq!(image.replicas_to_delete[&QUORUM], [old]);
 }

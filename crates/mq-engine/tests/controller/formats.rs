@@ -1,7 +1,10 @@
 //! The byte formats of commands and images. Golden bytes make sure that the bytes of older versions can still be read.
 
-use mq_engine::controller::{BrokerInfo, Command, DecodeError, Image, InvalidImage, ReportedHealth};
-use mq_types::{BrokerId, DirectoryId, Index, Level, QuorumId, ReplicaId, TopicId};
+use mq_engine::controller::{
+    BrokerInfo, ClusterCommand, Command, DecodeError, Drain, Image, InvalidImage, Move, PlannedMove, Reply,
+    ReportedHealth, Request,
+};
+use mq_types::{BrokerId, DirectoryId, Index, Level, Levels, QuorumId, ReplicaId, TopicId};
 use std::collections::BTreeMap;
 
 const TOPIC: TopicId = TopicId([0xaa; 16]);
@@ -27,6 +30,32 @@ fn configs() -> BTreeMap<String, String> {
 }
 
 fn commands() -> Vec<Command> {
+    [topic_commands(), cluster_commands()].concat()
+}
+
+fn cluster_commands() -> Vec<Command> {
+    let [one, two, three] = [1, 2, 3].map(BrokerId);
+    let levels = Levels { oldest: Level(1), newest: Level(2) };
+    let join = |broker| Command::JoinBroker {
+        broker,
+        info: BrokerInfo { levels, disk_full: true, ..info() },
+        seed: 9,
+    };
+    let moves = vec![PlannedMove { topic_id: TOPIC, partition: 0, from: vec![one], to: vec![one, two] }];
+    let changes = [
+        ClusterCommand::Move { moves: moves.clone(), balanced: vec![one] },
+        ClusterCommand::Drain { broker: one, drain: Drain::Leaders, moves: moves.clone() },
+        ClusterCommand::Undrain { broker: two },
+        ClusterCommand::SwapVoter { voter: one, learner: two },
+        ClusterCommand::Remove { broker: two, moves },
+        ClusterCommand::Remove { broker: BrokerId(4), moves: Vec::new() },
+        ClusterCommand::RaiseLevel { level: Level(2) },
+    ];
+    let register = Command::RegisterBroker { broker: BrokerId(4), info: info() };
+    [join(one), join(two), join(three), register].into_iter().chain(changes.map(Command::Cluster)).collect()
+}
+
+fn topic_commands() -> Vec<Command> {
     let placement = vec![vec![BrokerId(1), BrokerId(2)], vec![BrokerId(2), BrokerId(1)]];
     let (quorum, replica) = (QuorumId(1025), ReplicaId::new(BrokerId(2), 3));
     vec![
@@ -67,7 +96,11 @@ fn commands() -> Vec<Command> {
         },
         Command::ReplaceReplica { quorum: QuorumId(1028), replica: ReplicaId::new(BrokerId(1), 7) },
         Command::ReassignPartition { quorum: QuorumId(1028), brokers: vec![BrokerId(1)] },
-        Command::MembersRemoved { quorum: QuorumId(1028), replicas: vec![ReplicaId::new(BrokerId(1), 7)] },
+        Command::MembersRemoved {
+            quorum: QuorumId(1028),
+            replicas: vec![ReplicaId::new(BrokerId(1), 7)],
+            revivals: 0,
+        },
         Command::RestartTrashGrace { topic_id: TOPIC, in_trash_since_ms: 1_000 },
     ]
 }
@@ -86,6 +119,28 @@ fn image(count: usize) -> Image {
     image
 }
 
+fn operated_image() -> Image {
+    let mut image = image(18);
+    for command in cluster_commands() {
+        image.apply(&command, image.revision.next(), 1_000).unwrap();
+    }
+    image
+}
+
+#[test]
+fn the_bytes_of_requests_and_replies_never_change() {
+    let drain = Request::DrainBroker { broker: BrokerId(2), leaders_only: true, validate_only: true };
+    assert_eq!(hex(&drain.encode()), "0807100160026801");
+    let moved = Move { topic: "t".to_owned(), partition: 1, from: vec![BrokerId(2)], to: vec![BrokerId(3)] };
+    for (reply, bytes) in
+        [(Reply::Moves(vec![moved]), "1a0d0a0b0a017410011a0102220103"), (Reply::Deleted, "1200")]
+    {
+        assert_eq!((hex(&reply.encode()), Reply::decode(&unhex(bytes))), (bytes.to_owned(), Ok(reply)));
+    }
+    assert_eq!(Request::decode(&[0x08, 99]), Err(DecodeError::Missing { field: "the request" }));
+    assert_eq!(Reply::decode(&[]), Err(DecodeError::Missing { field: "the reply" }));
+}
+
 #[test]
 fn the_bytes_of_commands_never_change() {
     let found: Vec<String> = commands().iter().map(|command| hex(&command.encode())).collect();
@@ -98,7 +153,7 @@ fn the_bytes_of_commands_never_change() {
 
 #[test]
 fn the_bytes_of_images_never_change() {
-    let images = [Image::default(), image(8), image(11), image(18)];
+    let images = [Image::default(), image(8), image(11), image(18), operated_image()];
     let found: Vec<String> = images.iter().map(|image| hex(&image.encode())).collect();
     let golden: Vec<&str> = include_str!("../golden/images.hex").lines().collect();
     assert_eq!(found, golden);

@@ -8,6 +8,8 @@ mod formats;
 mod images;
 mod log;
 mod machine;
+mod operations;
+mod operator;
 mod placement;
 mod properties;
 mod requests;

@@ -1,6 +1,8 @@
 //! Properties of the image that hold after any sequence of commands.
 
-use mq_engine::controller::{BrokerInfo, Command, Image, ReportedHealth};
+use mq_engine::controller::{
+    BrokerInfo, ClusterCommand, Command, Drain, Image, PlannedMove, Reply, ReportedHealth, Request,
+};
 use mq_types::{BrokerId, DirectoryId, Index, Level, QuorumId, ReplicaId, TopicId};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -50,6 +52,20 @@ fn info() -> impl Strategy<Value = BrokerInfo> {
     })
 }
 
+fn cluster_command() -> impl Strategy<Value = ClusterCommand> {
+    let broker = || (1..=4_u32).prop_map(BrokerId);
+    let planned = (topic_id(), 0..3_u32, vec(broker(), 1), vec(broker(), 0..3))
+        .prop_map(|(topic_id, partition, from, to)| PlannedMove { topic_id, partition, from, to });
+    (0..6, broker(), broker(), vec(planned, 0..8)).prop_map(|(kind, broker, other, moves)| match kind {
+        0 => ClusterCommand::Drain { broker, drain: Drain::Leaders, moves },
+        1 => ClusterCommand::Undrain { broker },
+        2 => ClusterCommand::Remove { broker, moves },
+        3 => ClusterCommand::Move { moves, balanced: vec![broker] },
+        4 => ClusterCommand::SwapVoter { voter: broker, learner: other },
+        _ => ClusterCommand::RaiseLevel { level: Level(broker.0) },
+    })
+}
+
 fn command() -> impl Strategy<Value = Command> {
     let key = || "[ab]";
     prop_oneof![
@@ -90,7 +106,8 @@ fn command() -> impl Strategy<Value = Command> {
         }),
         3 => (quorum(), 0..9u64).prop_map(|(quorum, term)| Command::AnnounceLeader { quorum, term: mq_types::Term(term) }),
         12 => (quorum(), vec(replica(), 0..3))
-            .prop_map(|(quorum, replicas)| Command::MembersRemoved { quorum, replicas }),
+            .prop_map(|(quorum, replicas)| Command::MembersRemoved { quorum, replicas, revivals: 0 }),
+        8 => cluster_command().prop_map(Command::Cluster),
     ]
 }
 
@@ -164,9 +181,10 @@ impl Step {
                 let ids = ids(image);
                 *quorum = ids.iter().nth(aim % ids.len().max(1)).map_or(*quorum, |there| there.0);
             }
-            Command::MembersRemoved { quorum, replicas } => {
+            Command::MembersRemoved { quorum, replicas, revivals } => {
                 let ids = ids(image);
                 *quorum = ids.iter().nth(aim % ids.len().max(1)).map_or(*quorum, |there| there.0);
+                *revivals = image.assignment(*quorum).map_or(0, |assignment| assignment.revivals);
                 let assignment = image.assignment(*quorum).into_iter();
                 replicas
                     .extend(assignment.flat_map(|assignment| &assignment.removing).map(|info| info.replica));
@@ -204,12 +222,12 @@ fn the_generated_histories_apply_every_kind_of_command() {
         for step in history().new_tree(&mut runner).unwrap().current() {
             let command = step.aimed(&image);
             if image.apply(&command, step.index(&image), 7).is_ok() {
-                let name = format!("{command:?}").split(' ').next().unwrap().to_owned();
+                let name = format!("{command:?}").split([' ', '(']).next().unwrap().to_owned();
                 *carried_out.entry(name).or_default() += 1;
             }
         }
     }
-    assert_eq!(carried_out.len(), 16, "{carried_out:?}");
+    assert_eq!(carried_out.len(), 17, "{carried_out:?}");
     assert!(carried_out.values().all(|count| *count >= 10), "{carried_out:?}");
 }
 
@@ -225,6 +243,8 @@ proptest! {
     fn the_decoders_never_panic(bytes in vec(any::<u8>(), 0..200)) {
         let _ = Command::decode(&bytes);
         let _ = Image::decode(&bytes);
+        let _ = Request::decode(&bytes);
+        let _ = Reply::decode(&bytes);
     }
 
     /// Decoding a damaged image fails, or gives one that keeps every invariant. It never panics.

@@ -38,6 +38,7 @@ fn two_topics() -> Log {
 }
 
 fn plan(request: Request) -> Result<Plan, Error> {
+    assert_eq!(Request::decode(&request.encode()).as_ref(), Ok(&request));
     let log = two_topics();
     let before = log.controller.image().clone();
     let planned = log.controller.plan(&LeaderView::default(), AT_MS, request);

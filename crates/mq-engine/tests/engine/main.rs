@@ -16,6 +16,7 @@ mod install_snapshots;
 mod lifecycle;
 mod lost;
 mod members;
+mod operations;
 mod power_cuts;
 mod produce;
 mod real_log;

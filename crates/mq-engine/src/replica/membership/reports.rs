@@ -54,7 +54,8 @@ impl Replica {
         let removing = self.desired.assignment.removing.iter().map(|info| info.replica);
         let replicas: Vec<ReplicaId> = removing.filter(is_removed).collect();
         if !replicas.is_empty() {
-            turn.command(Command::MembersRemoved { quorum, replicas });
+            let revivals = self.desired.assignment.revivals;
+            turn.command(Command::MembersRemoved { quorum, replicas, revivals });
         }
     }
 }
