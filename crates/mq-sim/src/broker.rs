@@ -240,6 +240,7 @@ impl Broker {
             new_cluster_level: mq_types::Level::FIRST,
             controller: controller::Options {
                 snapshot_interval_entries: self.config.snapshot_interval_entries,
+                rebalance_on_join: self.config.moves,
                 trash_grace_ms: self.config.trash_grace_ms,
                 ..controller::Options::default()
             },

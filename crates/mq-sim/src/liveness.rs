@@ -9,10 +9,10 @@ use crate::redundancy;
 use crate::world::World;
 use mq_checker::history::{Fact, FinalContent, FinalLog, PlacedRecord, RunningHash};
 use mq_engine::PartitionView;
-use mq_engine::controller::Assignment;
+use mq_engine::controller::{Assignment, Drain};
 use mq_log::ReadError;
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Index, Offset, QuorumId};
+use mq_types::{BrokerId, Index, Offset, QuorumId};
 use std::ops::Range;
 
 /// How often to check a condition, in microseconds.
@@ -77,7 +77,16 @@ fn all_is_read(world: &World) -> Result<(), String> {
 }
 
 fn membership_is_settled(world: &World) -> Result<(), String> {
-    redundancy::settled_image(&world.brokers, &world.context.history)?;
+    let image = redundancy::settled_image(&world.brokers, &world.context.history)?;
+    let stays = |broker: &&BrokerId| image.drained.get(broker) != Some(&Drain::Replicas);
+    for (_, partition) in image.partitions() {
+        let possible = image.brokers.keys().filter(stays).count().min(partition.replication_factor as usize);
+        if partition.assignment.brokers().iter().filter(stays).count() != possible {
+            return Err(format!(
+                "{possible} replicas should be on brokers that are not drained: {partition:?}"
+            ));
+        }
+    }
     // All members are in place now, and most replicas of each quorum are sound, so a sound one must lead.
     let is_led_by_damaged = |quorum: &QuorumId| {
         let views = views(world, *quorum);

@@ -5,10 +5,12 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 49] = [
+pub const ALL: [&str; 52] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",
+    "a broker was drained",
+    "a broker was removed",
     "a broker was told that its clock is wrong",
     "a client's request met a broker that was down",
     "a clock jumped back",
@@ -50,6 +52,7 @@ pub const ALL: [&str; 49] = [
     "an operator chose a leader",
     "an outbox was full",
     "the ballast was released on a full disk",
+    "the cluster was rebalanced",
     "the controller's image was stored",
     "the log start moved",
     "the members of a partition changed",

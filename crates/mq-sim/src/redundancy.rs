@@ -31,6 +31,9 @@ pub(crate) fn settled_image(brokers: &[Broker], history: &History) -> Result<Arc
     if brokers.iter().any(|broker| image.controller_assignment.on(broker_id(broker.index)).is_none()) {
         return Err(format!("not every broker is a member of quorum 0: {:?}", image.controller_assignment));
     }
+    if let Some(broker) = image.leaving.first() {
+        return Err(format!("broker {broker} is still being removed"));
+    }
     for (quorum, assignment, voters) in quorums(image) {
         check_quorum(brokers, history, quorum, assignment, &voters)
             .map_err(|what| format!("quorum {quorum}: {what}"))?;

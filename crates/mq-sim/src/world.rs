@@ -99,6 +99,7 @@ impl World {
                     self.clients.observe_image(&process.image, &mut self.context);
                 }
                 self.with_clients(Clients::administer);
+                self.replace_removed_broker(broker);
             }
             Event::ClientResponse { call, response } => {
                 self.with_clients(|clients, io| clients.handle_response(call, *response, io));
@@ -185,6 +186,18 @@ impl World {
                 self.end_process(Kill { broker: index, is_power_loss, loses_disk: false, down_us });
                 Ok(())
             }
+        }
+    }
+
+    /// Destroys the disk of a broker that is removed according to the image of `informed`. The broker then joins again.
+    fn replace_removed_broker(&mut self, informed: BrokerIndex) {
+        let Some(process) = &self.brokers[informed].process else { return };
+        let is_removed =
+            |broker: &Broker| broker.process.is_some() && process.image.is_removed(broker.directory);
+        if let Some(broker) = self.brokers.iter().position(is_removed) {
+            sometimes!("a broker was removed");
+            let down_us = self.random.scaled(50_000..=4_000_000);
+            self.kill(Kill { broker, is_power_loss: true, loses_disk: true, down_us });
         }
     }
 

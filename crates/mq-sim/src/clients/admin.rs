@@ -1,4 +1,5 @@
-//! The administrator: creates, alters and deletes topics, moves replicas, and deletes records.
+//! The administrator: creates, alters and deletes topics, moves replicas, drains and removes brokers, and
+//! deletes records.
 
 use super::{ClientIo, Clients, Purpose, history_id};
 use crate::broker::broker_id;
@@ -6,7 +7,7 @@ use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::Event;
 use crate::sometimes;
 use mq_checker::history::Fact;
-use mq_engine::controller::Request;
+use mq_engine::controller::{Drain, Request};
 use mq_types::{BrokerId, Offset, QuorumId, TopicId};
 use std::collections::BTreeMap;
 
@@ -25,6 +26,8 @@ pub(crate) enum AdminAction {
     Create,
     Restore,
     Move,
+    Drain,
+    Rebalance,
     Other,
 }
 
@@ -49,7 +52,13 @@ impl Admin {
             }
             AdminAction::Restore if is_done => sometimes!("a deleted topic was restored"),
             AdminAction::Move if is_done => sometimes!("a partition was reassigned"),
-            AdminAction::Restore | AdminAction::Move | AdminAction::Other => {}
+            AdminAction::Drain if is_done => sometimes!("a broker was drained"),
+            AdminAction::Rebalance if is_done => sometimes!("the cluster was rebalanced"),
+            AdminAction::Restore
+            | AdminAction::Move
+            | AdminAction::Drain
+            | AdminAction::Rebalance
+            | AdminAction::Other => {}
         }
     }
 
@@ -92,6 +101,30 @@ impl Clients {
         if self.config.moves && self.random.one_in(3) {
             self.move_replicas(io);
         }
+        if self.config.moves && self.random.one_in(6) {
+            self.operate(io);
+        }
+    }
+
+    /// Drains, undrains or removes a broker, or rebalances the cluster. It is the same broker throughout a run, so that
+    /// enough others stay.
+    fn operate(&mut self, io: &mut ClientIo<'_>) {
+        let broker = BrokerId((self.config.seed % self.config.brokers as u64) as u32 + 1);
+        let drain = self.metadata.drained.get(&broker).copied();
+        // A removal may drop the replicas that were not moved away before.
+        let keeps_copies = drain == Some(Drain::Replicas) && self.config.brokers > REPLICAS as usize;
+        let validate_only = false;
+        let (action, request) = match (drain, self.random.below(3)) {
+            (None, 0) => (AdminAction::Rebalance, Request::Rebalance { validate_only }),
+            (None, kind) => {
+                (AdminAction::Drain, Request::DrainBroker { broker, leaders_only: kind == 1, validate_only })
+            }
+            (Some(_), 1..) if keeps_copies || self.config.copies_min == 1 => {
+                (AdminAction::Other, Request::RemoveBroker { broker, validate_only })
+            }
+            (Some(_), _) => (AdminAction::Other, Request::UndrainBroker { broker, validate_only }),
+        };
+        self.send_admin(action, request, io);
     }
 
     /// Assigns a partition's replicas to other brokers, possibly with another replication factor.

@@ -4,8 +4,8 @@ use crate::broker::{broker_id, broker_index};
 use crate::context::SimContext;
 use crate::event_queue::BrokerIndex;
 use mq_checker::history::Fact;
-use mq_engine::controller::{Image, TopicConfig};
-use mq_types::{Index, QuorumId, ReplicaId, Term, TopicId};
+use mq_engine::controller::{Drain, Image, TopicConfig};
+use mq_types::{BrokerId, Index, QuorumId, ReplicaId, Term, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A partition, as clients know it.
@@ -46,6 +46,7 @@ pub(crate) struct Metadata {
     /// The presumed leader of the controller.
     pub(crate) controller: Option<BrokerIndex>,
     pub(crate) brokers: usize,
+    pub(crate) drained: BTreeMap<BrokerId, Drain>,
     /// All topics by name, including deleted ones that can be restored.
     pub(crate) names: BTreeMap<String, TopicId>,
     pub(crate) trash: Vec<TopicId>,
@@ -63,6 +64,7 @@ impl Metadata {
         }
         self.revision = image.revision;
         self.brokers = image.brokers.len();
+        self.drained = image.drained.clone();
         self.names = image.names.clone();
         let in_trash = image.topics.values().filter(|topic| topic.deleted_at_ms.is_some());
         self.trash = in_trash.map(|topic| topic.id).collect();
