@@ -48,6 +48,8 @@ pub(crate) fn log(event: &Event, image: &Image) {
         Event::MessageRefused { quorum, from, problem } => {
             tracing::warn!(partition = name(quorum), %quorum, %from, problem, "refused a peer's message");
         }
+        #[cfg(mq_next_level)]
+        Event::NextLevelUsed => tracing::info!("the next level is in use"),
         Event::ClockJumped { ahead_ms, pause_ms } => {
             tracing::warn!(ahead_ms, pause_ms, "{}", health::clock_jump_message(*ahead_ms, *pause_ms));
         }

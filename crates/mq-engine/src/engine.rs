@@ -296,6 +296,10 @@ impl Engine {
                     controller.queue_command(command);
                 }
             }
+            #[cfg(mq_next_level)]
+            Input::Peer(PeerMessage::Greeting(broker)) => {
+                self.handle(crate::next_level::greeted(broker), turn);
+            }
             Input::Peer(PeerMessage::Joined { replica, seed }) => self.joined(replica, seed, turn),
             Input::Image(image) => {
                 assert_ne!(self.options.shard, ShardId(0), "shard 0 makes the image, it is not given it");

@@ -95,6 +95,9 @@ pub enum Event {
         /// What is wrong with the message.
         problem: String,
     },
+    /// See `next_level`.
+    #[cfg(mq_next_level)]
+    NextLevelUsed,
     /// The wall clock has jumped, perhaps while the broker was down. Nothing is deleted by age until the clock has run
     /// steadily for a while.
     ClockJumped {

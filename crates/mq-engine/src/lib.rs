@@ -19,6 +19,8 @@ mod engine;
 mod event;
 pub mod fetch;
 mod input;
+#[cfg(mq_next_level)]
+mod next_level;
 pub mod partition;
 mod partition_view;
 mod peer;

@@ -22,6 +22,9 @@ pub enum PeerMessage {
     Raft(Message),
     /// A command for the controller to propose. Repeated until the image shows its effect.
     Command(Command),
+    /// See `next_level`.
+    #[cfg(mq_next_level)]
+    Greeting(BrokerId),
     /// The reply to a [`Command::JoinBroker`]: the receiver may join the cluster.
     Joined {
         /// The receiver's new replica of quorum 0.
@@ -36,6 +39,8 @@ impl PeerMessage {
     pub fn quorum(&self) -> QuorumId {
         match self {
             PeerMessage::Raft(message) => message.quorum,
+            #[cfg(mq_next_level)]
+            PeerMessage::Greeting(_) => QuorumId::CONTROLLER,
             PeerMessage::Command(_) | PeerMessage::Joined { .. } => QuorumId::CONTROLLER,
         }
     }

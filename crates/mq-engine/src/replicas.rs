@@ -104,6 +104,8 @@ impl Engine {
                 self.report_deleted_replicas(*quorum, turn);
             }
         }
+        #[cfg(mq_next_level)]
+        self.report_greeting(&old, turn);
         self.delete_orphans(turn);
         if !was_known {
             self.report_broker(turn);
@@ -302,6 +304,8 @@ impl Engine {
                 level: self.options.new_cluster_level,
             });
         }
+        #[cfg(mq_next_level)]
+        self.greet(turn);
         // A single broker has nobody to tell of its full disk, and the command would need room.
         let disk_full = turn.admission.disk_full && self.image.brokers.len() > 1;
         let (broker, info) = (self.options.broker, BrokerInfo { disk_full, ..self.options.info.clone() });

@@ -41,6 +41,8 @@ impl Packet {
         let messages = self.messages.into_iter().map(|message| match message {
             PeerMessage::Raft(message) => Kind::Raft(encode_raft(message, &mut batches)),
             PeerMessage::Command(command) => Kind::Command(command.encode().into()),
+            #[cfg(mq_next_level)]
+            PeerMessage::Greeting(broker) => Kind::Greeting(broker.0),
             PeerMessage::Joined { replica, seed } => Kind::Joined(wire::Joined { replica: replica.0, seed }),
         });
         let messages = messages.map(|kind| wire::Message { kind: Some(kind) }).collect();
@@ -64,6 +66,10 @@ impl Packet {
                 Kind::Command(bytes) => PeerMessage::Command(
                     Command::decode(&bytes).map_err(|_| DecodeError::Invalid("a command"))?,
                 ),
+                #[cfg(mq_next_level)]
+                Kind::Greeting(broker) => PeerMessage::Greeting(BrokerId(broker)),
+                #[cfg(not(mq_next_level))]
+                Kind::Greeting(_) => return Err(DecodeError::Invalid("the kind of a message")),
                 Kind::Joined(wire::Joined { replica, seed }) => {
                     PeerMessage::Joined { replica: ReplicaId(replica), seed }
                 }
@@ -85,6 +91,8 @@ impl Packet {
 fn is_between(message: &PeerMessage, from: (BrokerId, DirectoryId), to: BrokerId) -> bool {
     match message {
         PeerMessage::Raft(message) => (message.from.broker(), message.to.broker()) == (from.0, to),
+        #[cfg(mq_next_level)]
+        PeerMessage::Greeting(broker) => *broker == from.0,
         PeerMessage::Joined { replica, .. } => replica.broker() == to,
         PeerMessage::Command(command) => match command {
             Command::JoinBroker { broker, info, .. } | Command::RegisterBroker { broker, info } => {

@@ -27,6 +27,8 @@ impl Image {
                 Ok(self.start_moves(moves))
             }
             ClusterCommand::SwapVoter { voter, learner } => self.swap_voter(*voter, *learner),
+            #[cfg(mq_next_level)]
+            ClusterCommand::Greeting(broker) => Ok(self.add_greeting(*broker)),
             ClusterCommand::RaiseLevel { level } => self.raise_level(*level),
         }
     }

@@ -11,7 +11,8 @@ use prost::Message;
 pub(super) struct ClusterCommandWire {
     #[prost(message, repeated, tag = "1")]
     moves: Vec<PlannedMoveWire>,
-    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7")]
+    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7"))]
+    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 100"))]
     kind: Option<Kind>,
 }
 
@@ -29,6 +30,9 @@ enum Kind {
     SwapVoter(SwapVoter),
     #[prost(uint32, tag = "7")]
     RaiseLevel(u32),
+    #[cfg(mq_next_level)]
+    #[prost(uint32, tag = "100")]
+    Greeting(u32),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -79,6 +83,8 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             ClusterCommand::SwapVoter { voter, learner } => {
                 (Kind::SwapVoter(SwapVoter { voter: voter.0, learner: learner.0 }), &[])
             }
+            #[cfg(mq_next_level)]
+            ClusterCommand::Greeting(broker) => (Kind::Greeting(broker.0), &[]),
             ClusterCommand::RaiseLevel { level } => (Kind::RaiseLevel(level.0), &[]),
         };
         let moves = moves.iter().map(|planned| PlannedMoveWire {
@@ -112,6 +118,8 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
             Kind::SwapVoter(SwapVoter { voter, learner }) => {
                 ClusterCommand::SwapVoter { voter: BrokerId(voter), learner: BrokerId(learner) }
             }
+            #[cfg(mq_next_level)]
+            Kind::Greeting(broker) => ClusterCommand::Greeting(BrokerId(broker)),
             Kind::RaiseLevel(level) => ClusterCommand::RaiseLevel { level: Level(level) },
         })
     }

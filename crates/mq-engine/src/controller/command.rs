@@ -196,6 +196,9 @@ pub enum ClusterCommand {
         /// The broker that is to vote instead.
         learner: BrokerId,
     },
+    /// See `next_level`.
+    #[cfg(mq_next_level)]
+    Greeting(BrokerId),
     /// Raise the cluster's level. Refused unless all registered brokers support the new one.
     RaiseLevel {
         /// The new level.

@@ -249,6 +249,9 @@ impl Controller {
     pub fn take_snapshot_if_due(&mut self, applied: Index) -> Option<Snapshot> {
         assert_eq!(applied, self.applied, "a snapshot is taken of what was applied");
         let entries = applied.0 - self.snapshot_index.0;
+        // The test of upgrades must not wait for a snapshot in the new format.
+        #[cfg(mq_next_level)]
+        let entries = if self.image.has_next_level() && entries > 0 { u64::MAX } else { entries };
         if entries < self.options.snapshot_interval_entries.max(1) {
             return None;
         }

@@ -19,6 +19,9 @@ pub struct Image {
     pub cluster_id: String,
     /// The cluster's level. All registered brokers support it.
     pub level: Level,
+    /// See `next_level`.
+    #[cfg(mq_next_level)]
+    pub greetings: BTreeSet<BrokerId>,
     /// All registered brokers.
     pub brokers: BTreeMap<BrokerId, BrokerInfo>,
     /// The brokers that an operator has drained.
@@ -124,6 +127,8 @@ impl Default for Image {
             revision: Index(0),
             cluster_id: String::new(),
             level: Level::FIRST,
+            #[cfg(mq_next_level)]
+            greetings: BTreeSet::new(),
             brokers: BTreeMap::new(),
             drained: BTreeMap::new(),
             leaving: BTreeSet::new(),

@@ -65,6 +65,9 @@ struct ImageWire {
     unbalanced: Vec<u32>,
     #[prost(bytes = "vec", repeated, tag = "14")]
     removed_directories: Vec<Vec<u8>>,
+    #[cfg(mq_next_level)]
+    #[prost(uint32, repeated, tag = "100")]
+    greetings: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -129,6 +132,9 @@ impl From<&Image> for ImageWire {
                 replicas: replicas.iter().map(|replica| replica.0).collect(),
             });
         ImageWire {
+            #[cfg(mq_next_level)]
+            version: FORMAT_VERSION + u32::from(image.has_next_level()),
+            #[cfg(not(mq_next_level))]
             version: FORMAT_VERSION,
             revision: image.revision.0,
             cluster_id: image.cluster_id.clone(),
@@ -141,6 +147,8 @@ impl From<&Image> for ImageWire {
                 .then(|| PartitionWire::of(QuorumId::CONTROLLER, &image.controller_assignment)),
             level: level_to_wire(image.level),
             drained: image.drained.iter().map(|(broker, drain)| (broker.0, drain_to_wire(*drain))).collect(),
+            #[cfg(mq_next_level)]
+            greetings: brokers_to_wire(&image.greetings),
             leaving: brokers_to_wire(&image.leaving),
             unbalanced: brokers_to_wire(&image.unbalanced),
             removed_directories: image.removed_directories.iter().map(|id| id.0.to_vec()).collect(),
@@ -163,6 +171,8 @@ impl TryFrom<ImageWire> for Image {
                 .transpose()?
                 .unwrap_or_default(),
             level: level_from_wire(wire.level),
+            #[cfg(mq_next_level)]
+            greetings: brokers_from_wire(wire.greetings),
             leaving: brokers_from_wire(wire.leaving),
             unbalanced: brokers_from_wire(wire.unbalanced),
             ..Image::default()

@@ -50,7 +50,8 @@ pub enum DecodeError {
 }
 
 pub(super) fn check_version(found: u32) -> Result<(), DecodeError> {
-    if found == FORMAT_VERSION { Ok(()) } else { Err(DecodeError::Version { found }) }
+    let is_known = found == FORMAT_VERSION || cfg!(mq_next_level) && found == FORMAT_VERSION + 1;
+    if is_known { Ok(()) } else { Err(DecodeError::Version { found }) }
 }
 
 pub(super) fn topic_id(bytes: &[u8]) -> Result<TopicId, DecodeError> {
