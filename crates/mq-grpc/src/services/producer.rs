@@ -15,7 +15,7 @@ use mq_broker::controller::TopicConfig;
 use mq_broker::{BrokerSession, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
 use mq_proto::v1;
 use mq_proto::v1::producer_service_server::ProducerService;
-use mq_types::{Batch, Compression, ErrorReason, Offset, TopicId, partitioner};
+use mq_types::{Batch, BrokerId, Compression, ErrorReason, Offset, TopicId, partitioner};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -67,6 +67,11 @@ impl Producer {
         if request.producer.is_some() {
             return Err(Error::Unimplemented { what: "idempotent produce (`producer`)".to_owned() });
         }
+        let broker = match u32::try_from(request.leader_id) {
+            Ok(0) => broker,
+            Ok(leader) => &broker.only_led_by(BrokerId(leader)),
+            Err(_) => return Err(field("leader_id", "it is negative; give a broker's id, or 0 for any")),
+        };
         let acks = acks(request.acks)?;
         let timeout = self.timeout(request.timeout_ms)?;
         let (began, timeout) = (Instant::now(), time_left.map_or(timeout, |left| left.min(timeout)));

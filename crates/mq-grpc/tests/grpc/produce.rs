@@ -202,6 +202,22 @@ async fn a_conditional_append_happens_at_the_expected_offset_only() {
     running.stop().await;
 }
 
+#[tokio::test]
+async fn a_request_that_names_a_leader_is_appended_by_no_other() {
+    let running = start().await;
+    running.create("orders", 1).await;
+    let naming = |leader_id| v1::ProduceRequest { leader_id, ..to_partition("orders", 0, &["a"]) };
+    let mut producer = running.producer();
+    let refused = producer.produce(naming(2)).await.expect_err("broker 1 leads");
+    assert_refused(&refused, Code::Unavailable, "NOT_LEADER");
+    assert_eq!(error_info(&refused).metadata["leader_id"], "1");
+    let refused = producer.produce(naming(-1)).await.expect_err("no broker has this id");
+    assert_eq!(error_info(&refused).metadata["field"], "leader_id");
+    let produced = producer.produce(naming(1)).await.expect("it leads").into_inner();
+    assert_eq!(produced.partitions[0].base_offset, 0);
+    running.stop().await;
+}
+
 fn error_info(status: &tonic::Status) -> pb::ErrorInfo {
     let details = pb::Status::decode(status.details()).expect("google.rpc.Status").details;
     let info = details.iter().find(|any| any.type_url.ends_with("google.rpc.ErrorInfo"));
