@@ -14,6 +14,7 @@
 //! for a new one. A broker that joins a cluster writes 1 at once.
 
 use crate::clock::{self, Clock};
+use crate::lost_majority::RECOVERING;
 use mq_peer::Roster;
 use mq_types::{BrokerId, DirectoryId, Level, Levels};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -132,6 +133,12 @@ pub enum DataDirError {
         /// The cluster's level.
         level: Level,
     },
+    /// The directory is half way from one cluster to another.
+    #[error("`mqd recover` was interrupted in {}; run it again", .path.display())]
+    Recovering {
+        /// The data directory.
+        path: PathBuf,
+    },
     /// The directory belongs to another broker.
     #[error(
         "{} belongs to broker {recorded}, and this is broker {asked}; start it with --broker-id {recorded}, or give it \
@@ -184,11 +191,33 @@ impl DataDir {
             }
             Err(error) => return Err(failed("read", &path.join(META))(error)),
         };
+        if path.join(RECOVERING).exists() {
+            return Err(DataDirError::Recovering { path: path.to_owned() });
+        }
         if meta.broker_id != fresh.broker_id {
             let (recorded, asked) = (meta.broker_id, fresh.broker_id);
             return Err(DataDirError::OtherBroker { path: path.to_owned(), recorded, asked });
         }
         Ok(DataDir { path: path.to_owned(), meta, _lock: lock })
+    }
+
+    /// Locks the directory of whichever broker has used it.
+    pub(crate) fn open_existing(path: &Path) -> Result<DataDir, DataDirError> {
+        let file = path.join(META);
+        let meta = decode(&file, &fs::read(&file).map_err(failed("read", &file))?)?;
+        Ok(DataDir { path: path.to_owned(), meta, _lock: lock(path)? })
+    }
+
+    /// Creates or replaces a small file, durably.
+    pub(crate) fn write_file(&self, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
+        replace_file(&self.path, name, bytes)
+    }
+
+    /// Deletes a file, durably.
+    pub(crate) fn remove_file(&self, name: &str) -> Result<(), DataDirError> {
+        let file = self.path.join(name);
+        fs::remove_file(&file).map_err(failed("delete", &file))?;
+        sync_directory(&self.path)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -248,12 +277,7 @@ fn create(path: &Path) -> Result<(), DataDirError> {
     }
     let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
     fs::create_dir_all(path).map_err(failed("create", path))?;
-    for made in missing.into_iter().rev() {
-        let parent = parent_of(made);
-        let directory = File::open(&parent).map_err(failed("open", &parent))?;
-        directory.sync_all().map_err(failed("sync", &parent))?;
-    }
-    Ok(())
+    missing.into_iter().rev().try_for_each(|made| sync_directory(&parent_of(made)))
 }
 
 /// Without this check, creating the directory would fail with "File exists", which helps nobody.
@@ -326,6 +350,10 @@ fn replace_file(path: &Path, name: &str, bytes: &[u8]) -> Result<(), DataDirErro
     written.write_all(bytes).map_err(failed("write", &new))?;
     written.sync_all().map_err(failed("sync", &new))?;
     fs::rename(&new, &file).map_err(failed("rename", &new))?;
+    sync_directory(path)
+}
+
+fn sync_directory(path: &Path) -> Result<(), DataDirError> {
     let directory = File::open(path).map_err(failed("open", path))?;
     directory.sync_all().map_err(failed("sync", path))
 }

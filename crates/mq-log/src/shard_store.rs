@@ -11,8 +11,8 @@ use crate::state_log::{StateIoError, StateLog};
 use crate::state_record::{ReplicaState, StateBlock, StateFileSet, SyncedIndex};
 use crate::{Disk, Options, merge, paths};
 use mq_types::persist::ReplicaWrite;
-use mq_types::persist::{LogStatus, ReplicaHealth};
-use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber, ShardId};
+use mq_types::persist::{LogStatus, Membership, ReplicaHealth, Vote};
+use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber, ShardId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
@@ -145,6 +145,36 @@ impl<D: Disk> ShardStore<D> {
             store.execute_round(allocated, &mut report)
         })?;
         Ok(report)
+    }
+
+    /// Gives those of these quorums that are here other members and a new term, without an entry in their logs. This
+    /// breaks Raft's promises; it is for an operator who has given up a majority.
+    pub fn force_members(
+        &mut self,
+        members: &BTreeMap<QuorumId, (Term, Membership)>,
+    ) -> Result<(), PersistError> {
+        self.guarded(|store| {
+            let forced = members.iter().filter_map(|(quorum, (term, membership))| {
+                let state = store.replicas.get(quorum)?.state.clone();
+                assert!(*term >= state.vote.term, "the term fell from {} to {term}", state.vote.term);
+                Some(ReplicaState {
+                    version: state.version + 1,
+                    vote: Vote { term: *term, voted_for: None },
+                    membership: membership.clone(),
+                    members_are_ahead: true, // their index says nothing about what is committed here
+                    ..state
+                })
+            });
+            let block = StateBlock { records: forced.collect(), ..StateBlock::default() };
+            store.allocate_state_bytes(block.encoded_bytes())?;
+            store.state_log.append(&block)?;
+            store.state_log.sync()?;
+            for record in block.records {
+                let replica = store.replicas.get_mut(&record.quorum).expect("its record was just made");
+                replica.state = record;
+            }
+            Ok(())
+        })
     }
 
     /// A reader for the log of this quorum's replica, to be used beside the writer; `None`: the store has no such

@@ -12,6 +12,7 @@ mod frame;
 mod hello;
 mod outbox;
 mod packet;
+mod recovery;
 mod roster;
 
 /// The code that is generated from `proto/mq/peer/v1`.
@@ -27,4 +28,5 @@ pub use frame::{DecodeError, FRAME_BYTES_MAX, Frame, HANDSHAKE_BYTES_MAX, HEADER
 pub use hello::{BROKERS_MAX, Hello};
 pub use outbox::{Lane, Outbox, OutboxLimits, size_bytes};
 pub use packet::Packet;
+pub use recovery::{Loss, PlanError, RecoveryPlan};
 pub use roster::Roster;

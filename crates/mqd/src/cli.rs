@@ -18,6 +18,16 @@ Examples:
   mqd demo /etc/services       the lines of this file
   mqd demo | cat               without colours, as with NO_COLOR=1";
 
+const RECOVER_EXAMPLES: &str = "\
+A last resort: acknowledged records may be lost. If the other brokers can come back with their data, wait for them.
+Stop all brokers first.
+
+Examples:
+  mqd recover --data-dir mq-data --dry-run      the only survivor: what would be lost?
+  mqd recover --data-dir mq-data                the same; then it asks, and does it
+  mqd recover --data-dir mq-data --describe b1  several survivors: first this on each of them,
+  mqd recover --data-dir mq-data b1 b2          then this on each, with the descriptions of all";
+
 /// mq: a durable, replicated log with a gRPC API. Without a command, mqd serves one broker.
 #[derive(Debug, Parser)]
 #[command(name = "mqd", version, after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
@@ -34,6 +44,9 @@ pub(crate) enum Command {
     /// Runs a broker in a temporary directory, produces the lines of a file, reads them back and compares them.
     #[command(after_help = DEMO_EXAMPLES)]
     Demo(Demo),
+    /// Makes a new cluster of the brokers that are left, when a majority is gone for good.
+    #[command(after_help = RECOVER_EXAMPLES)]
+    Recover(Recover),
 }
 
 /// The flags for serving.
@@ -98,4 +111,23 @@ pub(crate) struct Demo {
     pub(crate) brokers: u32,
     /// The file to produce, one record per line [default: mq's README].
     pub(crate) file: Option<PathBuf>,
+}
+
+/// The arguments of `mqd recover`.
+#[derive(Debug, Args)]
+pub(crate) struct Recover {
+    /// The data directory of a surviving broker.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: PathBuf,
+    /// Only writes a description of this broker, for the other survivors.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["descriptions", "dry_run", "yes"])]
+    pub(crate) describe: Option<PathBuf>,
+    /// The descriptions of all survivors, this one included [default: this broker is the only survivor].
+    pub(crate) descriptions: Vec<PathBuf>,
+    /// Only says what would be lost.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Does not ask.
+    #[arg(long)]
+    pub(crate) yes: bool,
 }

@@ -7,6 +7,7 @@ mod cli;
 mod config;
 mod demo;
 mod open_files;
+mod recover;
 mod running_broker;
 mod serve;
 mod signals;
@@ -34,6 +35,7 @@ fn main() -> ExitCode {
     };
     let ended = match &cli.command {
         Some(cli::Command::Demo(demo)) => runtime.block_on(demo::run(demo)),
+        Some(cli::Command::Recover(flags)) => recover::run(flags),
         None => runtime.block_on(serve::run(&cli.serve)),
     };
     runtime.shutdown_timeout(SHUTDOWN_WAIT);

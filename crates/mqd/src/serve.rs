@@ -25,7 +25,7 @@ pub(crate) async fn run(flags: &Serve) -> anyhow::Result<()> {
 }
 
 /// Prints to stdout. A closed pipe is no error (`mqd --print-config | head`).
-fn print(text: &str) -> anyhow::Result<()> {
+pub(crate) fn print(text: &str) -> anyhow::Result<()> {
     match std::io::stdout().write_all(text.as_bytes()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         written => written.context("could not write to stdout"),

@@ -243,3 +243,29 @@ fn it_keeps_serving_after_garbage_on_every_port() {
     mqd.signal(Signal::TERM);
     assert_eq!(mqd.wait(), Some(0), "{}", mqd.log());
 }
+
+#[test]
+fn recover_changes_the_cluster_only_of_a_stopped_broker_and_only_when_told_to() {
+    let directory = directory();
+    let data = directory.path().join("data");
+    let recover = |flags: &[&str]| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_mqd"));
+        command.args(["recover", "--data-dir"]).arg(&data).args(flags);
+        output(command)
+    };
+    let meta = || std::fs::read(data.join("broker.meta")).unwrap();
+    let (running, before) = (Mqd::start(directory.path(), &[]), meta());
+    assert!(recover(&["--yes"]).2.contains("another mqd is using"));
+    drop(running);
+    assert!(
+        recover(&["--dry-run", "--yes"])
+            .1
+            .starts_with("Survivors: broker 1\nGiven up: none\n0 of 0 partitions")
+    );
+    assert_eq!(recover(&[]).2, "mqd: nothing was changed; add --yes to go on without a question\n");
+    assert!(recover(&["--yes", "Cargo.toml"]).2.contains("Cargo.toml is no description of a survivor"));
+    assert_eq!(meta(), before);
+    assert_eq!(recover(&["--yes"]).0, Some(0));
+    assert_ne!(meta(), before);
+    Mqd::start(directory.path(), &[]);
+}

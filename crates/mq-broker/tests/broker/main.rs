@@ -7,6 +7,7 @@ mod data_dir;
 mod forward;
 mod health;
 mod limits;
+mod lost_majority;
 mod metrics;
 mod options;
 mod peers;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Three brokers with the topic "orders", whose record "a" is on all of them.
-async fn with_a_record() -> (Cluster, QuorumId) {
+pub(crate) async fn with_a_record() -> (Cluster, QuorumId) {
     let cluster = Cluster::of_three().await;
     let quorum = cluster.create("orders", Some(3)).await.partitions[0].quorum;
     append(&cluster, quorum, "a").await;
@@ -16,7 +16,7 @@ async fn with_a_record() -> (Cluster, QuorumId) {
 }
 
 /// Appends a record, and waits until all running brokers have it.
-async fn append(cluster: &Cluster, quorum: QuorumId, value: &str) {
+pub(crate) async fn append(cluster: &Cluster, quorum: QuorumId, value: &str) {
     let end = produce(&cluster[cluster.leader(quorum).await], "orders", 0, &[value]).await.high_watermark;
     for broker in cluster.brokers.values() {
         eventually("it is replicated", || {
@@ -26,12 +26,12 @@ async fn append(cluster: &Cluster, quorum: QuorumId, value: &str) {
     }
 }
 
-async fn values(cluster: &Cluster, quorum: QuorumId) -> String {
+pub(crate) async fn values(cluster: &Cluster, quorum: QuorumId) -> String {
     let records = read_all(&cluster[cluster.leader(quorum).await], "orders", 0, 0).await;
     records.into_iter().map(|(_, value)| value).collect()
 }
 
-async fn refusal(options: Options) -> String {
+pub(crate) async fn refusal(options: Options) -> String {
     try_start(options).await.err().expect("the broker is refused").to_string()
 }
 

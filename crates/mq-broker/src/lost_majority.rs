@@ -1,0 +1,142 @@
+//! Makes a stopped broker part of a new cluster, when a majority of its old one is gone for good. `mq-peer` has the plan.
+//!
+//! The descriptions of all survivors go into the file `recovering` first, which is deleted last. A broker does not start
+//! while it is there, and a second attempt continues with the same plan.
+
+use crate::data_dir::{DataDir, DataDirError, Meta};
+use mq_log::{OpenError, OpenedShard, OsDisk, PersistError};
+use mq_peer::wire::{Survivor, Survivors};
+use mq_peer::{Frame, PlanError, RecoveryPlan};
+use mq_types::QuorumId;
+use mq_types::persist::{ReplicaHealth, ReplicaWrite, Snapshot, TrimPoint};
+use std::path::{Path, PathBuf};
+use uuid::Uuid;
+
+/// The name of the file that says that a recovery has begun.
+pub(crate) const RECOVERING: &str = "recovering";
+/// Files of logs that are open at the same time: few enough for any limit of the process.
+const OPEN_FILES_MAX: usize = 128;
+
+/// Why a recovery has not been made, or not completely.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the variants are")]
+pub enum RecoverError {
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    #[error("could not open the log: {0}")]
+    Log(OpenError),
+    #[error("{0}; then run the same command again")]
+    Write(PersistError),
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    #[error("{} is no description of a survivor ({why}); `mqd recover --describe` writes one", .file.display())]
+    Description { file: PathBuf, why: String },
+    #[error(
+        "none of the descriptions is that of broker {0} as it is now; describe all survivors while they are stopped, \
+         and give all descriptions to each"
+    )]
+    NotDescribed(u32),
+}
+
+/// The locked data directory of a broker that has survived.
+pub struct SurvivingBroker {
+    data_dir: DataDir,
+    shard: OpenedShard<OsDisk>,
+    /// The descriptions of all survivors.
+    survivors: Vec<Survivor>,
+}
+
+impl SurvivingBroker {
+    /// Opens a data directory as a start does. `descriptions` are files with what [`SurvivingBroker::describe`] has
+    /// returned on each survivor, this one included. Without any, this broker is the only one.
+    ///
+    /// # Errors
+    /// The directory or a description cannot be read, or this broker has changed since it was described.
+    pub fn open(path: &Path, descriptions: &[PathBuf]) -> Result<SurvivingBroker, RecoverError> {
+        let data_dir = DataDir::open_existing(path)?;
+        data_dir.read_roster()?; // refuses a level that this version does not support
+        let disk = OsDisk::with_open_files_max(path, OPEN_FILES_MAX);
+        let shard =
+            mq_log::open(disk, mq_log::Options::new(1, rand::random())).map_err(RecoverError::Log)?.remove(0);
+        if path.join(RECOVERING).exists() {
+            return Ok(SurvivingBroker { data_dir, shard, survivors: read(&path.join(RECOVERING))? });
+        }
+        let meta = data_dir.meta();
+        let mut own = Survivor {
+            cluster_id: meta.cluster_id.clone(),
+            broker: meta.broker_id.0,
+            directory: meta.directory_id.0.to_vec(),
+            nonce: Uuid::new_v4().into_bytes().to_vec(),
+            ..Survivor::default()
+        };
+        shard.recovered.iter().for_each(|found| own.add(found));
+        let mut survivors =
+            descriptions.iter().map(|file| read(file)).collect::<Result<Vec<_>, _>>()?.concat();
+        if survivors.is_empty() {
+            survivors.push(own);
+        } else if !survivors
+            .iter()
+            .any(|given| (&given.directory, &given.replicas) == (&own.directory, &own.replicas))
+        {
+            return Err(RecoverError::NotDescribed(own.broker));
+        }
+        Ok(SurvivingBroker { data_dir, shard, survivors })
+    }
+
+    /// What the other survivors need to know of this one: the metadata, and how far its logs reach.
+    pub fn describe(&self) -> Vec<u8> {
+        Frame::new(Survivors { survivors: self.survivors.clone() }).encode().concat()
+    }
+
+    /// What [`SurvivingBroker::recover`] would do.
+    ///
+    /// # Errors
+    /// The survivors cannot become a cluster.
+    pub fn plan(&self) -> Result<RecoveryPlan, RecoverError> {
+        // Survivors that were given different descriptions get different ids, and so refuse each other.
+        let nonces = self.survivors.iter().filter_map(|survivor| Uuid::from_slice(&survivor.nonce).ok());
+        let cluster_id = Uuid::from_u128(nonces.fold(0, |id, nonce| id ^ nonce.as_u128()));
+        Ok(RecoveryPlan::new(&self.survivors, cluster_id.to_string())?)
+    }
+
+    /// Carries out the plan on this broker.
+    ///
+    /// # Errors
+    /// The disk has failed. The broker does not start until this was repeated with success.
+    pub fn recover(self) -> Result<(), RecoverError> {
+        let plan = self.plan()?;
+        self.data_dir.write_file(RECOVERING, &self.describe())?;
+        rewrite(self.shard, &plan).map_err(RecoverError::Write)?;
+        let cluster_id = plan.image.cluster_id;
+        self.data_dir.write_meta(&Meta {
+            cluster_id,
+            cluster_created: true,
+            ..self.data_dir.meta().clone()
+        })?;
+        Ok(self.data_dir.remove_file(RECOVERING)?)
+    }
+}
+
+fn rewrite(mut shard: OpenedShard<OsDisk>, plan: &RecoveryPlan) -> Result<(), PersistError> {
+    shard.store.force_members(&plan.members)?;
+    let (index, (term, membership)) = (plan.image.revision, plan.members[&QuorumId::CONTROLLER].clone());
+    let controller = shard.recovered.iter().find(|found| found.quorum == QuorumId::CONTROLLER);
+    let due = controller
+        .filter(|found| found.last_index < index && !matches!(found.health, ReplicaHealth::Lost(_)));
+    if let Some(found) = due {
+        shard.store.persist_round(vec![ReplicaWrite {
+            install: Some((TrimPoint { prev_index: index, prev_term: term, ..found.start }, membership)),
+            snapshot: Some(Snapshot { index, data: plan.image.encode() }),
+            commit: index,
+            ..ReplicaWrite::new(found.quorum, found.replica)
+        }])?;
+    }
+    shard.store.close()
+}
+
+fn read(file: &Path) -> Result<Vec<Survivor>, RecoverError> {
+    let failed = |why: String| RecoverError::Description { file: file.to_owned(), why };
+    let bytes = std::fs::read(file).map_err(|error| failed(error.to_string()))?;
+    let frame = Frame::<Survivors>::decode_whole(&bytes.into()).map_err(|error| failed(error.to_string()))?;
+    Ok(frame.head.survivors)
+}

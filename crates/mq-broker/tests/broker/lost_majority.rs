@@ -1,0 +1,84 @@
+//! A new cluster from the brokers that are left.
+
+use crate::cluster::{Cluster, eventually};
+use crate::peers::{append, refusal, values, with_a_record};
+use crate::running::client;
+use mq_broker::SurvivingBroker;
+use mq_types::Offset;
+use std::fs;
+
+fn losses(survivor: &SurvivingBroker) -> Vec<(String, Option<Offset>)> {
+    let losses = survivor.plan().expect("there is a plan").losses.into_iter();
+    let mut losses = Vec::from_iter(losses.map(|loss| (loss.partition, loss.next_offset)));
+    losses.sort();
+    losses
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_survivor_of_three_goes_on_and_the_others_are_refused_until_they_are_wiped() {
+    let (mut cluster, quorum) = with_a_record().await;
+    let single = cluster.create("single", Some(1)).await.partitions[0].clone();
+    let gone = single.assignment.brokers()[0].0;
+    let (kept, other) = (gone % 3 + 1, (gone + 1) % 3 + 1);
+    for id in [gone, other, kept] {
+        cluster.kill(id).await;
+    }
+    let open = || SurvivingBroker::open(&cluster.data_dir(kept), &[]).expect("it is stopped");
+    assert_eq!(losses(&open()), [("orders/0".to_owned(), Some(Offset(1))), ("single/0".to_owned(), None)]);
+
+    // The first attempt fails when the logs are changed already.
+    let obstacle = cluster.data_dir(kept).join("broker.meta.new");
+    fs::create_dir(&obstacle).expect("it is writable");
+    open().recover().expect_err("broker.meta cannot be written");
+    assert!(refusal(cluster.options(kept)).await.contains("`mqd recover` was interrupted"));
+    fs::remove_dir(&obstacle).expect("it is writable");
+    open().recover().expect("the second attempt completes it");
+
+    cluster.start(&[kept]).await;
+    append(&cluster, quorum, "b").await;
+    assert_eq!(cluster.leader(single.quorum).await, kept);
+    cluster.start(&[gone, other]).await;
+    let problems = || cluster[gone].peers().into_iter().filter_map(|peer| peer.problem);
+    eventually("they are refused", || problems().find(|problem| problem.contains("belongs to the cluster")))
+        .await;
+    for id in [gone, other] {
+        cluster.kill(id).await;
+        fs::remove_dir_all(cluster.data_dir(id)).expect("it is writable");
+    }
+    cluster.start(&[gone, other]).await;
+    cluster.wait_for_voters(quorum, 3).await;
+    cluster.stop(kept).await;
+    assert_eq!(values(&cluster, quorum).await, "ab");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_survivors_of_five_keep_the_longer_log_and_the_newer_metadata() {
+    let mut cluster = Cluster::new();
+    cluster.start(&[1, 2, 3, 4, 5]).await;
+    cluster.wait_for_voters(mq_types::QuorumId::CONTROLLER, 5).await;
+    let quorum = cluster.create("orders", Some(5)).await.partitions[0].quorum;
+    append(&cluster, quorum, "a").await;
+    cluster.stop(2).await;
+    append(&cluster, quorum, "b").await;
+    cluster.create("later", Some(1)).await;
+    for id in [3, 4, 5, 1] {
+        cluster.kill(id).await;
+    }
+    let open = |id, files| SurvivingBroker::open(&cluster.data_dir(id), files);
+    let files = [1, 2].map(|id| cluster.data_dir(id).with_extension("survivor"));
+    for (id, file) in (1..).zip(&files) {
+        fs::write(file, open(id, &[]).expect("it is stopped").describe()).expect("it is writable");
+    }
+    let refused = open(3, &files).err().expect("it is not described").to_string();
+    assert!(refused.starts_with("none of the descriptions is that of broker 3"), "{refused}");
+    for id in [1, 2] {
+        let survivor = open(id, &files).expect("it is described");
+        assert_eq!(losses(&survivor).pop(), Some(("orders/0".to_owned(), Some(Offset(2)))));
+        survivor.recover().expect("the disk works");
+    }
+    cluster.start(&[1, 2]).await;
+    cluster.wait_for_voters(quorum, 2).await;
+    append(&cluster, quorum, "c").await;
+    assert_eq!(values(&cluster, quorum).await, "abc");
+    assert!(client(&cluster[2]).image().topic("later").is_some());
+}

@@ -1,0 +1,227 @@
+//! Plans a new cluster from the brokers that are left when a majority is gone for good.
+//!
+//! The plan follows from the survivors' descriptions alone, so each of them computes the same one, without a network.
+//! In each partition the best surviving replica becomes the only voter, and the others its learners. From there the
+//! ordinary rules give the votes back, and add replicas when brokers join. No log is cut or deleted by the plan.
+
+use crate::wire::{SurvivingReplica, Survivor};
+use mq_engine::controller::{self, Assignment, Controller, Image, ReplicaInfo, ReportedHealth};
+use mq_types::persist::{Membership, RecoveredReplica, ReplicaHealth};
+use mq_types::{Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Why the survivors cannot become a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say what the variants are")]
+pub enum PlanError {
+    #[error("broker {0} is described twice; give one description of each survivor")]
+    Twice(u32),
+    #[error("brokers {0} and {1} belong to different clusters")]
+    TwoClusters(u32, u32),
+    #[error("no survivor has the cluster's metadata; `mqctl log verify` says what is wrong with quorum 0")]
+    NoMetadata,
+}
+
+/// What is left of a partition that has lost its majority.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// The partition, as `topic/number`.
+    pub partition: String,
+    /// Acknowledged records from this offset on may be gone. `None`: no copy is left, and the partition begins anew.
+    pub next_offset: Option<Offset>,
+}
+
+/// The new cluster.
+#[derive(Clone, Debug)]
+pub struct RecoveryPlan {
+    /// Its metadata, which replaces the log of quorum 0 up to the image's revision.
+    pub image: Image,
+    /// The members of each quorum that has survivors, and a term above all that they have seen.
+    pub members: BTreeMap<QuorumId, (Term, Membership)>,
+    /// The brokers that are given up.
+    pub given_up: Vec<BrokerId>,
+    /// The partitions that may lack records.
+    pub losses: Vec<Loss>,
+}
+
+/// A replica, and the broker that holds it.
+type Held<'a> = (&'a Survivor, &'a SurvivingReplica);
+
+impl Survivor {
+    /// Adds a replica that recovery has found on this broker.
+    pub fn add(&mut self, found: &RecoveredReplica) {
+        let is_lost = matches!(found.health, ReplicaHealth::Lost(_));
+        if found.quorum == QuorumId::CONTROLLER && !is_lost {
+            self.image = newest_image(found).unwrap_or_default();
+        }
+        let voters = found.membership.voters.iter().filter(|_| found.membership.voters_outgoing.is_empty());
+        let replica = SurvivingReplica {
+            replica: found.replica.0,
+            is_lost,
+            term: found.vote.term.0,
+            commit: found.commit.0,
+            last_index: found.last_index.0,
+            next_offset: found.next_offset.0,
+            terms: found.term_history.runs().iter().map(|run| (run.first_index.0, run.term.0)).collect(),
+            voters: voters.map(|voter| voter.0).collect(),
+        };
+        self.replicas.insert(found.quorum.0, replica);
+    }
+}
+
+/// Commands beyond the stored commit index count too: they may have been acknowledged.
+fn newest_image(found: &RecoveredReplica) -> Option<Vec<u8>> {
+    let mut controller =
+        Controller::recover(found.snapshot.as_ref()?, controller::Options::default()).ok()?;
+    for entry in &found.tail {
+        if let Some(Body::Command(command)) = &entry.body {
+            controller.apply(&entry.meta, command);
+        }
+    }
+    Some(controller.image().encode().into())
+}
+
+impl RecoveryPlan {
+    /// Plans the cluster of these brokers, in whatever order they are given. It gets the id `cluster_id`.
+    ///
+    /// # Errors
+    /// The descriptions do not belong together, or lack the metadata.
+    pub fn new(survivors: &[Survivor], cluster_id: String) -> Result<RecoveryPlan, PlanError> {
+        let mut survivors = Vec::from_iter(survivors);
+        survivors.sort_by_key(|survivor| survivor.broker);
+        for pair in survivors.windows(2) {
+            if pair[0].broker == pair[1].broker {
+                return Err(PlanError::Twice(pair[0].broker));
+            }
+            if pair[0].cluster_id != pair[1].cluster_id {
+                return Err(PlanError::TwoClusters(pair[0].broker, pair[1].broker));
+            }
+        }
+        let copies = copies_of(&survivors, QuorumId::CONTROLLER);
+        let image = best(&copies).and_then(|(survivor, _)| Image::decode(&survivor.image).ok());
+        let image = image.filter(|image| !image.cluster_id.is_empty()).ok_or(PlanError::NoMetadata)?;
+        let image = Image { cluster_id, ..image };
+        let mut plan =
+            RecoveryPlan { image, members: BTreeMap::new(), given_up: Vec::new(), losses: Vec::new() };
+        plan.keep_brokers(&survivors);
+        plan.assign_controller(&copies);
+        let mut topics = std::mem::take(&mut plan.image.topics);
+        for topic in topics.values_mut().map(Arc::make_mut) {
+            for partition in &mut topic.partitions {
+                let name = format!("{}/{}", topic.name, partition.id);
+                partition.assignment = plan.assign_partition(&survivors, partition.quorum, name);
+            }
+        }
+        plan.image.topics = topics;
+        assert_eq!(plan.image.check(), Ok(()), "the planned image is sound");
+        Ok(plan)
+    }
+
+    fn keep_brokers(&mut self, survivors: &[&Survivor]) {
+        let image = &mut self.image;
+        let kept: BTreeSet<BrokerId> = survivors.iter().map(|survivor| BrokerId(survivor.broker)).collect();
+        self.given_up = image.brokers.keys().copied().filter(|broker| !kept.contains(broker)).collect();
+        image.brokers.retain(|broker, _| kept.contains(broker));
+        (image.drained, image.leaving, image.unbalanced, image.removed_directories) = Default::default();
+        image.replicas_to_delete.remove(&QuorumId::CONTROLLER);
+        image.replicas_to_delete.retain(|_, replicas| {
+            replicas.retain(|replica| kept.contains(&replica.broker()));
+            !replicas.is_empty()
+        });
+        // A survivor may have replicas that the surviving metadata is too old to know. Their ids stay used.
+        for (quorum, held) in survivors.iter().flat_map(|survivor| &survivor.replicas) {
+            let replica = ReplicaId(held.replica);
+            let next = image.next_allocation.entry(replica.broker()).or_insert(Image::FIRST_ALLOCATION);
+            *next = (*next).max(replica.allocation() + 1);
+            image.next_quorum = image.next_quorum.max(quorum + 1);
+        }
+    }
+
+    /// All survivors get the same log, so all can vote. One whose replica is lost joins again by itself.
+    fn assign_controller(&mut self, copies: &[Held<'_>]) {
+        let replicas: Vec<ReplicaInfo> =
+            copies.iter().filter(|(_, held)| !held.is_lost).map(accepted).collect();
+        let conf_index =
+            Index(copies.iter().map(|(_, held)| held.last_index).max().unwrap_or_default()).next();
+        let voters = replicas.iter().map(|info| info.replica).collect();
+        let membership = Membership { conf_index, voters, ..Membership::default() };
+        self.members.insert(QuorumId::CONTROLLER, (next_term(copies), membership));
+        self.image.controller_assignment = Assignment { replicas, ..Assignment::default() };
+        self.image.revision = conf_index;
+    }
+
+    fn assign_partition(
+        &mut self,
+        survivors: &[&Survivor],
+        quorum: QuorumId,
+        partition: String,
+    ) -> Assignment {
+        let mut copies = copies_of(survivors, quorum);
+        let ids =
+            |copies: &[Held<'_>]| Vec::from_iter(copies.iter().map(|(_, held)| ReplicaId(held.replica)));
+        self.image.replicas_to_delete.remove(&quorum);
+        let Some((_, best)) = best(&copies) else {
+            self.losses.push(Loss { partition, next_offset: None });
+            self.image.replicas_to_delete.extend((!copies.is_empty()).then(|| (quorum, ids(&copies))));
+            return self.begin_anew(BrokerId(survivors[quorum.0 as usize % survivors.len()].broker));
+        };
+        let votes = copies.iter().filter(|(_, held)| !held.is_lost && best.voters.contains(&held.replica));
+        if votes.count() * 2 <= best.voters.len() {
+            self.losses.push(Loss { partition, next_offset: Some(Offset(best.next_offset)) });
+        }
+        copies.sort_by_key(|(_, held)| held.replica != best.replica);
+        let (conf_index, voters, learners) = (Index(best.last_index), ids(&copies[..1]), ids(&copies[1..]));
+        let membership = Membership { conf_index, voters, learners, ..Membership::default() };
+        self.members.insert(quorum, (next_term(&copies), membership));
+        Assignment { replicas: copies.iter().map(accepted).collect(), ..Assignment::default() }
+    }
+
+    fn begin_anew(&mut self, broker: BrokerId) -> Assignment {
+        let next = self.image.next_allocation.entry(broker).or_insert(Image::FIRST_ALLOCATION);
+        let (replica, health) = (ReplicaId::new(broker, *next), ReportedHealth::Sound);
+        *next += 1;
+        let replicas = vec![ReplicaInfo { replica, accepted_directory: None, begins_empty: false, health }];
+        Assignment { replicas, ..Assignment::default() }
+    }
+}
+
+fn copies_of<'a>(survivors: &[&'a Survivor], quorum: QuorumId) -> Vec<Held<'a>> {
+    survivors.iter().filter_map(|survivor| Some((*survivor, survivor.replicas.get(&quorum.0)?))).collect()
+}
+
+/// The replica that would win an election among the survivors. A lost one counts only if there is no other, and stays
+/// readable until it is repaired.
+fn best<'a>(copies: &[Held<'a>]) -> Option<Held<'a>> {
+    let has_log =
+        |held: &SurvivingReplica| if held.is_lost { held.next_offset > 0 } else { held.last_index > 0 };
+    let candidates = copies.iter().copied().filter(|(_, held)| has_log(held));
+    let (_, surest) = candidates.clone().max_by_key(|(_, held)| (!held.is_lost, held.commit))?;
+    // Without a majority, the log with the newest term may lack an entry that another survivor knows to be committed.
+    let has_committed = |held: &SurvivingReplica| {
+        let is_same = |term| Some(term) == term_at(surest, surest.commit);
+        held.last_index >= surest.commit && term_at(held, surest.commit).is_none_or(is_same)
+    };
+    candidates.max_by_key(|(_, held)| {
+        (!held.is_lost, has_committed(held), term_at(held, held.last_index), held.last_index)
+    })
+}
+
+/// `None`: the entry is trimmed.
+fn term_at(held: &SurvivingReplica, index: u64) -> Option<u64> {
+    held.terms.range(..=index).next_back().map(|(_, term)| *term)
+}
+
+fn next_term(copies: &[Held<'_>]) -> Term {
+    Term(copies.iter().map(|(_, held)| held.term).max().unwrap_or_default() + 1)
+}
+
+/// A broker reports again if its replica is damaged or lost.
+fn accepted((survivor, held): &Held<'_>) -> ReplicaInfo {
+    ReplicaInfo {
+        replica: ReplicaId(held.replica),
+        accepted_directory: DirectoryId::from_slice(&survivor.directory),
+        begins_empty: true,
+        health: ReportedHealth::Sound,
+    }
+}

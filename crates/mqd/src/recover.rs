@@ -1,0 +1,77 @@
+//! `mqd recover`: says what a new cluster of the surviving brokers would lack, asks, and makes this broker part of it.
+
+use crate::cli::Recover;
+use crate::serve::print;
+use anyhow::{Context, bail, ensure};
+use mq_broker::{RecoveryPlan, SurvivingBroker};
+use mq_types::BrokerId;
+use std::io::IsTerminal;
+use std::os::unix::fs::MetadataExt;
+
+/// Does what the flags ask for.
+///
+/// # Errors
+/// The directory cannot be used, or the operator has not agreed.
+pub(crate) fn run(flags: &Recover) -> anyhow::Result<()> {
+    if let Ok(found) = std::fs::metadata(flags.data_dir.join("broker.meta")) {
+        let (owner, user) = (found.uid(), rustix::process::geteuid().as_raw());
+        ensure!(
+            owner == user,
+            "run this as the user {owner}, or the broker could not use the files that it makes"
+        );
+    }
+    let survivor = SurvivingBroker::open(&flags.data_dir, &flags.descriptions)?;
+    if let Some(file) = &flags.describe {
+        std::fs::write(file, survivor.describe())
+            .with_context(|| format!("could not write {}", file.display()))?;
+        return print(&format!("Copy {} to all survivors, and leave this broker stopped.\n", file.display()));
+    }
+    let plan = survivor.plan()?;
+    print(&account(&plan))?;
+    if flags.dry_run {
+        return Ok(());
+    }
+    if !flags.yes {
+        ask()?;
+    }
+    survivor.recover()?;
+    print(&format!(
+        "This broker now belongs to the new cluster {}. Start the survivors, and then the other brokers with empty \
+         data directories. Restart the clients.\n",
+        plan.image.cluster_id
+    ))
+}
+
+fn account(plan: &RecoveryPlan) -> String {
+    let mut text =
+        format!("Survivors: {}\nGiven up: {}\n", list(plan.image.brokers.keys()), list(&plan.given_up));
+    for loss in &plan.losses {
+        text += &match loss.next_offset {
+            Some(offset) => {
+                format!("  {}: acknowledged records from offset {offset} on may be gone\n", loss.partition)
+            }
+            None => format!("  {}: no copy is left; it begins again, empty, at offset 0\n", loss.partition),
+        };
+    }
+    let (losses, all) = (plan.losses.len(), plan.image.partition_count());
+    text + &format!(
+        "{losses} of {all} partitions may lack records, and the last changes of topics may be undone.\n"
+    )
+}
+
+fn list<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>) -> String {
+    let names = Vec::from_iter(brokers.into_iter().map(|broker| format!("broker {broker}")));
+    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+}
+
+fn ask() -> anyhow::Result<()> {
+    if !std::io::stdin().is_terminal() {
+        bail!("nothing was changed; add --yes to go on without a question");
+    }
+    eprint!(
+        "This cannot be undone, and the brokers that are given up can never bring their data back. Type yes: "
+    );
+    let answer = std::io::stdin().lines().next().transpose().context("could not read the answer")?;
+    ensure!(answer.is_some_and(|answer| answer.trim() == "yes"), "nothing was changed");
+    Ok(())
+}
