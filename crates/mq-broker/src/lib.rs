@@ -2,7 +2,8 @@
 //!
 //! Reading order: [`BrokerSession`] (what a client can call), [`Broker`], `start` (recovery, threads, background
 //! tasks), `inbox` (what waits for a shard), `shard` (the thread that runs an engine), `writer` (persists what the
-//! engine wants written), `views` and `fetch` (reads, which bypass the engine), `shutdown`. The shell only carries out
+//! engine wants written), `views` and `fetch` (reads, which bypass the engine), `peers` and `forward` (other brokers),
+//! `shutdown`. The shell only carries out
 //! what the engine decides: the rules of the log, of replication and of topics are in `mq-engine`.
 
 mod broker;

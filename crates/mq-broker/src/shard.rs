@@ -12,7 +12,7 @@ use crate::routing::Images;
 use crate::views::Views;
 use crate::writer::Writer;
 use mq_engine::api::{self, Reply};
-use mq_engine::{Effect, Engine, Input, LogReadId, Now, RequestId};
+use mq_engine::{Effect, Engine, Event, Input, LogReadId, Now, RequestId};
 use mq_log::{OsDisk, PersistError, ReadError, Reader};
 use mq_types::{Index, QuorumId, ReplicaId, ShardId};
 use std::collections::BTreeMap;
@@ -162,6 +162,8 @@ impl Shard {
                 }
                 Effect::ReplicaDeleted { quorum } => self.views.remove(quorum),
                 Effect::NoteClock(note) => self.clock.store(note),
+                Effect::Event(Event::MessageRefused { from, .. })
+                    if !self.peers.refused_message(from.broker()) => {}
                 Effect::Event(event) => events::log(&event, &self.images.current()),
             }
         }

@@ -1,4 +1,4 @@
-//! Logs what goes wrong between brokers. Connections are tried again and again, so each line comes once a minute.
+//! Limits the log of what goes wrong between brokers. They try again and again, so each line comes once a minute.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,12 +12,12 @@ const LINES_MAX: usize = 64;
 pub(super) struct Complaints(BTreeMap<String, Instant>);
 
 impl Complaints {
-    pub(super) fn log(&mut self, line: String, now: Instant) {
+    /// Whether to log this line now.
+    pub(super) fn is_due(&mut self, line: &str, now: Instant) -> bool {
         self.0.retain(|_, logged_at| now.duration_since(*logged_at) < REPEAT_AFTER);
-        if self.0.len() < LINES_MAX && !self.0.contains_key(&line) {
-            tracing::warn!("{line}");
-            self.0.insert(line, now);
-        }
+        let is_due = self.0.len() < LINES_MAX && !self.0.contains_key(line);
+        self.0.extend(is_due.then(|| (line.to_owned(), now)));
+        is_due
     }
 }
 

@@ -135,7 +135,7 @@ impl Peers {
         mq_peer::clock_skew_ms(&ahead_ms, self.images.current().brokers.len())
     }
 
-    /// How many connections to the peer port were refused, or ended because of what they sent.
+    /// How many connections to the peer port, and messages on them, were refused.
     pub(crate) fn refused_count(&self) -> u64 {
         self.refused_count.load(Ordering::Relaxed)
     }
@@ -185,8 +185,16 @@ impl Peers {
         }
     }
 
+    /// Counts a message that an engine has refused. Returns whether to log it: each heartbeat may be refused.
+    pub(crate) fn refused_message(&self, from: BrokerId) -> bool {
+        self.refused_count.fetch_add(1, Ordering::Relaxed);
+        lock(&self.complaints).is_due(&format!("a message of broker {from}"), Instant::now())
+    }
+
     fn complain(&self, line: String) {
-        lock(&self.complaints).log(line, Instant::now());
+        if lock(&self.complaints).is_due(&line, Instant::now()) {
+            tracing::warn!("{line}");
+        }
     }
 }
 
