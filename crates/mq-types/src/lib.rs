@@ -17,7 +17,8 @@
 //! - **term**: the number of a leadership, which grows with every election (Kafka's leader epoch).
 //! - **segment**: one file of a log. Entries are appended to the newest segment, which is the **active** one; the
 //!   others are **sealed**.
-//! - **frame**: an entry as it is stored in a segment, with a header and a checksum.
+//! - **frame**: an entry as it is stored in a segment, with a header and a checksum. Between brokers, the unit in
+//!   which they send.
 //! - **sparse index**: a file beside each segment. Each of its **points** gives the position of one frame.
 //! - **salt**: random bytes of a segment. The checksums of its frames cover them, so a frame is valid in no other file.
 //! - **roll**: to seal the active segment and begin a new one.
@@ -65,6 +66,9 @@
 //!
 //! Brokers:
 //! - **broker**: one server process.
+//! - **peer**: another broker of the cluster, or another member of a quorum.
+//! - **seeds**: the addresses of the brokers that **found** a cluster, and through which others **join** it.
+//! - **level**: the version of what brokers send and store (Kafka's metadata version; see [`level`]).
 //! - **shard**: one engine on one thread, with a part of the broker's replicas.
 //! - **shell**: the code around the engines, with threads, disk, clock and network: `mq-broker`, or `mq-sim` in tests.
 //! - **turn**: one call of an engine, with all inputs that are waiting for it.

@@ -1,7 +1,7 @@
 //! A Raft message between two members of one quorum, independent of any wire format.
 //!
 //! `mq-raft` converts a message to the type of the `raft` crate. The meaning of the fields is that of the `raft`
-//! crate's `Message`. There is no wire format yet.
+//! crate's `Message`. `mq-peer` has the wire format.
 
 use crate::persist::InstallSnapshot;
 use crate::{Entry, Index, QuorumId, ReplicaId, Term};
