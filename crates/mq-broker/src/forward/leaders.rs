@@ -161,14 +161,17 @@ impl Inner {
         }
     }
 
-    /// Asks the brokers that have replicas, unless they were asked a moment ago.
+    /// Asks the brokers that have replicas, unless they were asked a moment ago. A caller that expects another leader
+    /// may know better, and must not be sent back to the old one.
     async fn find_leader(&self, caller: &Caller, quorum: QuorumId, brokers: Vec<BrokerId>) -> Option<Leader> {
         let leaders = &self.forwarding.leaders;
         let usable = || {
             let known = lock(&leaders.0).get(&quorum).copied();
             known.filter(|known| !known.has_refused && self.forwarding.is_connected(known.leader.broker))
         };
-        if let Some(known) = usable().filter(|known| known.heard_at.elapsed() < FRESH_FOR) {
+        if let Some(known) = usable().filter(|known| known.heard_at.elapsed() < FRESH_FOR)
+            && caller.only_leader.is_none_or(|only| only == known.leader.broker)
+        {
             return Some(known.leader);
         }
         // A single replica may be behind. In a majority, one has seen the latest election.

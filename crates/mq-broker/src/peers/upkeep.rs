@@ -7,7 +7,7 @@ use crate::clock::wall_ms;
 use mq_engine::Input;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often the age of the data directory is raised. A younger copy of the directory is not recognised by its age.
@@ -17,7 +17,9 @@ const UNLISTED_MS_MAX: i64 = 10_000;
 
 pub(super) async fn run(peers: Arc<Peers>) {
     let (mut aged_at, mut was_skewed) = (Instant::now(), false);
+    let mut images = peers.images.watch();
     loop {
+        let broker_count = peers.images.current().brokers.len();
         follow_image(&peers);
         let skew_ms = peers.clock_skew_ms();
         let is_skewed = skew_ms.is_some();
@@ -36,7 +38,9 @@ pub(super) async fn run(peers: Arc<Peers>) {
             (aged_at, age) = (Instant::now(), age + 1);
         }
         peers.store_roster(age).await;
-        sleep(INTERVAL).await;
+        // A new broker is connected at once: calls for it are refused until then.
+        let _ =
+            timeout(INTERVAL, images.wait_for(|_| peers.images.current().brokers.len() > broker_count)).await;
     }
 }
 

@@ -37,7 +37,16 @@ impl Cluster {
         let mut cluster = Cluster::new();
         cluster.start(&[1, 2, 3]).await;
         cluster.wait_for_voters(QuorumId::CONTROLLER, 3).await;
+        cluster.wait_for_connections().await;
         cluster
+    }
+
+    /// Waits until each running broker is connected to all others.
+    pub(crate) async fn wait_for_connections(&self) {
+        for broker in self.brokers.values() {
+            let count = || broker.peers().iter().filter(|peer| peer.is_connected).count();
+            eventually("all are connected", || (count() + 1 == self.brokers.len()).then_some(())).await;
+        }
     }
 
     pub(crate) fn endpoint(&self, id: u32) -> String {

@@ -32,10 +32,7 @@ async fn of_four() -> Cluster {
     let mut cluster = Cluster::of_three().await;
     with_topic(&cluster, "three", 3).await;
     cluster.start(&[4]).await;
-    eventually("broker 4 is connected", || {
-        (cluster[4].peers().iter().filter(|peer| peer.is_connected).count() == 3).then_some(())
-    })
-    .await;
+    cluster.wait_for_connections().await;
     cluster
 }
 
@@ -103,6 +100,7 @@ async fn brokers_that_forward_to_each_other_go_on_although_each_has_room_for_one
     options.iter_mut().for_each(|options| options.limits.produce_inflight_bytes_max = 1);
     cluster.start_with(options.into()).await;
     cluster.wait_for_voters(QuorumId::CONTROLLER, 3).await;
+    cluster.wait_for_connections().await;
     create(&cluster[1], "orders", 3).await;
     let producers = cluster.brokers.values().map(client).map(|session| async move {
         let mut queued = Vec::new();
@@ -213,4 +211,15 @@ async fn without_a_leader_a_follower_still_reads_what_it_has_and_refuses_records
     assert_eq!(read_all(&cluster[other], "three", 0, 0).await, [(0, "a".to_owned())]);
     let hurried = Produce { timeout: Duration::from_millis(100), ..one("three", "b") };
     assert_eq!(unary(&session, hurried).await.unwrap_err().reason(), ErrorReason::NoLeader);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_without_a_replica_does_not_send_a_client_back_to_the_old_leader() {
+    let cluster = of_four().await;
+    let (session, at) = (client(&cluster[4]), resolved(&cluster[4], "three", 0));
+    unary(&session, one("three", "a")).await.unwrap();
+    let leader = session.transfer_leader(&at, None, false).await.unwrap();
+    cluster.leader(at.quorum).await;
+    let produced = unary(&session.only_led_by(leader), one("three", "b")).await;
+    assert_eq!(produced.unwrap().base_offset, Some(Offset(1)));
 }

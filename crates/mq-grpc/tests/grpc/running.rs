@@ -75,7 +75,8 @@ pub(crate) async fn start_three() -> Vec<Running> {
         let running = serve(broker, mq_grpc::Options::default(), directory).await;
         let voters =
             |view: mq_broker::PartitionView| view.members.iter().filter(|member| member.voter).count();
-        while running.local().view(mq_types::QuorumId::CONTROLLER).map(voters) != Some(3) {
+        let connected = || running.broker.peers().iter().filter(|peer| peer.is_connected).count();
+        while connected() < 2 || running.local().view(mq_types::QuorumId::CONTROLLER).map(voters) != Some(3) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         running
