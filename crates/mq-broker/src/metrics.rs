@@ -5,6 +5,7 @@ use crate::routing::Images;
 use crate::views::Views;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{ErrorReason, QuorumId, ShardId};
+use mq_writer::PersistedRound;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -44,6 +45,7 @@ pub struct Metrics {
     decompressed_bytes: Counter,
     round_seconds: Histogram,
     round_bytes: Histogram,
+    file_system_syncs: Counter,
     turn_inputs: Histogram,
     inbox_depth: Family<ByShard, Gauge>,
     disk_full: Family<ByShard, Gauge>,
@@ -70,6 +72,7 @@ impl Metrics {
             round_seconds: Histogram::new(exponential_buckets(0.000_064, 2.0, 18)),
             // 256 bytes to 64 MiB.
             round_bytes: Histogram::new(exponential_buckets(256.0, 4.0, 10)),
+            file_system_syncs: Counter::default(),
             turn_inputs: Histogram::new(exponential_buckets(1.0, 4.0, 8)),
             inbox_depth: Family::default(),
             disk_full: Family::default(),
@@ -132,6 +135,11 @@ impl Metrics {
             self.round_bytes.clone(),
         );
         registry.register(
+            "file_system_syncs",
+            "Syncs of the whole file system (syncfs) by rounds that wrote to many files",
+            self.file_system_syncs.clone(),
+        );
+        registry.register(
             "turn_inputs",
             "Requests and other inputs that an engine handled in one turn",
             self.turn_inputs.clone(),
@@ -191,9 +199,10 @@ impl Metrics {
         self.inbox_depth.get_or_create(&ByShard { shard: shard.0 }).set(inputs as i64);
     }
 
-    pub(crate) fn observe_round(&self, took: Duration, written_bytes: u64) {
+    pub(crate) fn observe_round(&self, took: Duration, round: &PersistedRound) {
         self.round_seconds.observe(took.as_secs_f64());
-        self.round_bytes.observe(written_bytes as f64);
+        self.round_bytes.observe(round.written_bytes as f64);
+        self.file_system_syncs.inc_by(u64::from(round.file_system_syncs));
     }
 
     pub(crate) fn set_disk_room(&self, shard: ShardId, available: bool) {

@@ -47,6 +47,8 @@ pub struct Options {
     /// How much of the newest records is left in the page cache for readers, in bytes over all partitions; 0: the
     /// kernel decides. Default 64 MiB.
     pub cached_bytes_max: u64,
+    /// Whether one sync of the whole file system may replace the syncs of many files. Default true.
+    pub syncfs: bool,
     /// How fast, and how often, all logs are verified in the background. Default: 8 MiB/s, every 7 days.
     pub scrub: mq_log::ScrubOptions,
     /// Limits on what clients make this broker hold.
@@ -107,6 +109,7 @@ impl Options {
             segment_size_bytes_max: 1 << 30,
             preallocate_step_bytes: 16 << 20,
             cached_bytes_max: 64 << 20,
+            syncfs: true,
             scrub: mq_log::ScrubOptions::default(),
             limits: Limits::default(),
             fatal: Arc::new(abort),

@@ -168,7 +168,8 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
     };
     let data_dir = DataDir::open(&options.data_dir, &fresh)?;
     let roster = data_dir.read_roster()?;
-    let disk = OsDisk::with_open_files_max(data_dir.path(), options.limits.log_files_open_max);
+    let disk = OsDisk::with_open_files_max(data_dir.path(), options.limits.log_files_open_max)
+        .allow_syncfs(options.syncfs);
     let log = mq_log::Options {
         segment_size_bytes_max: options.segment_size_bytes_max,
         preallocate_step_bytes: options.preallocate_step_bytes,

@@ -52,7 +52,7 @@ impl Writer {
         if !round.is_empty() {
             let began = Instant::now();
             let done = self.writer.persist(round, now_ms, &mut self.context)?;
-            self.context.metrics.observe_round(began.elapsed(), done.written_bytes);
+            self.context.metrics.observe_round(began.elapsed(), &done);
             self.add_readers(&done);
             inputs = done.inputs;
         } else if self.writer.idle(now_ms, &mut self.context)? {

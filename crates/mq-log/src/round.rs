@@ -86,6 +86,7 @@ impl<D: Disk> ShardStore<D> {
         if mq_types::planted!("state_record_before_its_files") {
             late = Some(to_sync);
         } else {
+            report.file_system_syncs += u32::from(to_sync.syncs_file_system(&self.disk));
             report.syncs += to_sync.run(&self.disk).map_err(sync_failed)?;
         }
 

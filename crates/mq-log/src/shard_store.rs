@@ -88,6 +88,8 @@ pub struct RoundReport {
     pub written_bytes: u64,
     /// The number of syncs.
     pub syncs: u32,
+    /// How many of the syncs were of the whole file system.
+    pub file_system_syncs: u32,
     /// Whether the round has left files for [`deletion`](crate::deletion).
     pub has_files_to_delete: bool,
 }

@@ -40,9 +40,14 @@ impl<F: DiskFile> SyncPlan<F> {
         self.directories.insert(path);
     }
 
+    /// Whether [`SyncPlan::run`] syncs the whole file system.
+    pub(crate) fn syncs_file_system(&self, disk: &impl Disk) -> bool {
+        self.files.len() >= SYNC_ALL_FILES_MIN_COUNT && disk.can_sync_all()
+    }
+
     /// Syncs everything, and returns the number of syncs. A failed sync is never repeated.
     pub(crate) fn run<D: Disk<File = F>>(self, disk: &D) -> Result<u32, SyncError> {
-        if self.files.len() >= SYNC_ALL_FILES_MIN_COUNT && disk.can_sync_all() {
+        if self.syncs_file_system(disk) {
             if !mq_types::planted!("no_sync") {
                 disk.sync_all().map_err(|source| SyncError { path: PathBuf::from("."), source })?;
             }

@@ -54,6 +54,8 @@ pub struct PersistedRound {
     pub inputs: Vec<Input>,
     /// Bytes written, in all files.
     pub written_bytes: u64,
+    /// How often the whole file system was synced.
+    pub file_system_syncs: u32,
     /// Whether files wait to be deleted now: trimmed segments, or those of a deleted replica.
     pub has_files_to_delete: bool,
 }
@@ -208,6 +210,7 @@ impl PersistedRound {
         }));
         self.writes.extend(round);
         self.written_bytes += report.written_bytes;
+        self.file_system_syncs += report.file_system_syncs;
         self.has_files_to_delete |= report.has_files_to_delete;
     }
 }

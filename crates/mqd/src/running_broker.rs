@@ -199,6 +199,7 @@ fn broker_options(
         segment_size_bytes_max: config.segment_bytes,
         preallocate_step_bytes: config.preallocate_bytes,
         cached_bytes_max: config.cached_bytes,
+        syncfs: config.syncfs,
         scrub: mq_broker::ScrubOptions {
             bytes_per_second: config.scrub_bytes_per_second,
             interval_ms: whole_ms(config.scrub_interval),

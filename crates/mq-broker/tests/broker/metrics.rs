@@ -6,6 +6,7 @@ use crate::running::{
 };
 use mq_broker::controller::Request;
 use mq_broker::{Broker, Limits, Options, Produce, WhenFull};
+use mq_log::{Disk, OsDisk};
 use mq_types::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,6 +88,20 @@ async fn records_bytes_and_failures_are_counted() {
     let files = |name: &str| found[name].parse::<u64>().expect("a count");
     assert!((10..=files("process_max_fds")).contains(&files("process_open_fds")), "{found:#?}");
     stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn syncs_of_the_whole_file_system_are_counted_and_can_be_forbidden() {
+    for syncfs in [true, false] {
+        let directory = directory();
+        let options = Options { syncfs, shards: 1, ..options(directory.path()) };
+        let broker = Broker::start(options).await.expect("the broker starts");
+        // One round creates the files of all these partitions.
+        create(&broker, "orders", 16).await;
+        let is_safe_here = OsDisk::new(directory.path()).can_sync_all();
+        assert_eq!(metrics(&broker)["mq_file_system_syncs_total"] != "0", syncfs && is_safe_here);
+        stop(&broker).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

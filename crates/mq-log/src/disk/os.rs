@@ -33,7 +33,7 @@ pub struct OsDisk {
     /// The root directory, opened before this disk's writer wrote anything: `syncfs` reports a failed write once to
     /// each handle that was open at the time.
     root_handle: Arc<io::Result<File>>,
-    /// Whether one `syncfs` guarantees as much as a sync of every file.
+    /// Whether `syncfs` is allowed, and guarantees as much as a sync of every file.
     can_sync_all: bool,
     /// The open files, shared with the disks of all writers.
     descriptors: Arc<DescriptorPool<PooledFile>>,
@@ -72,6 +72,11 @@ impl OsDisk {
         let disk = OsDisk::new(root);
         let owner = fs::metadata(disk.root())?;
         Ok(OsDisk { owner: Some((owner.uid(), owner.gid())), ..disk })
+    }
+
+    /// Sets whether one `syncfs` may replace the syncs of many files, where that is safe. By default it may.
+    pub fn allow_syncfs(self, is_allowed: bool) -> OsDisk {
+        OsDisk { can_sync_all: self.can_sync_all && is_allowed, ..self }
     }
 
     /// Gives a new file or directory to the configured owner.
@@ -180,7 +185,7 @@ impl Disk for OsDisk {
 
     fn for_writer(&self) -> OsDisk {
         let disk = OsDisk::open_root(self.root.to_path_buf(), self.writable, Arc::clone(&self.descriptors));
-        OsDisk { owner: self.owner, ..disk }
+        OsDisk { owner: self.owner, ..disk }.allow_syncfs(self.can_sync_all)
     }
 }
 

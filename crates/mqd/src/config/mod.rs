@@ -76,6 +76,7 @@ pub(crate) struct Config {
     pub(crate) segment_bytes: u64,
     pub(crate) cached_bytes: u64,
     pub(crate) preallocate_bytes: u64,
+    pub(crate) syncfs: bool,
     /// 0: never.
     pub(crate) scrub_bytes_per_second: u64,
     pub(crate) scrub_interval: Duration,
@@ -139,6 +140,7 @@ impl Default for Config {
             segment_bytes: 1 << 30,
             cached_bytes: 64 << 20,
             preallocate_bytes: 16 << 20,
+            syncfs: true,
             scrub_bytes_per_second: 8 << 20,
             scrub_interval: Duration::from_secs(7 * 24 * 3600),
             log_level: LogLevel::info(),

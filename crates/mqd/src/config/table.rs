@@ -276,6 +276,13 @@ pub(super) const KEYS: &[Key] = &[
         field: Field::Size(|config| &mut config.preallocate_bytes, 4 * KIB..=GIB),
     },
     Key {
+        name: "log.syncfs",
+        meaning: "Whether one syncfs replaces the fdatasync of 16 or more files (on ext4 only). That is much faster\n\
+                  with many busy partitions. But syncfs waits for the writes of all programs on the file system, and\n\
+                  ends mqd if one of them has failed. Set it to false where others write to the same file system.",
+        field: Field::Bool(|config| &mut config.syncfs),
+    },
+    Key {
         name: "scrub.bytes_per_second",
         meaning: "How fast all logs are read in the background, to find corruption before a reader does. 0: never.\n\
                   mqctl cluster health shows what was found.",

@@ -47,6 +47,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("log.segment_bytes", "100MiB"),
     ("log.cached_bytes", "1MiB"),
     ("log.preallocate_bytes", "1MiB"),
+    ("log.syncfs", "false"),
     ("scrub.bytes_per_second", "1MiB"),
     ("scrub.interval", "1s"),
 ];
@@ -82,6 +83,7 @@ fn handed_over(config: &Config) -> String {
         segment_size_bytes_max,
         preallocate_step_bytes,
         cached_bytes_max,
+        syncfs,
         scrub,
         limits,
         fatal: _,
@@ -89,7 +91,7 @@ fn handed_over(config: &Config) -> String {
     let names = (data_dir, broker_id, shards, grpc_endpoint, peer_endpoint, seeds, rack, version);
     let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms);
-    format!("{:?}", (names, sizes, controller, times, scrub, limits, grpc_options(config)))
+    format!("{:?}", (names, sizes, controller, times, syncfs, scrub, limits, grpc_options(config)))
 }
 
 #[test]
