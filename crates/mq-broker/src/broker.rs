@@ -290,7 +290,8 @@ impl Inner {
         permits: Permits,
     ) -> oneshot::Receiver<api::Outcome> {
         let (reply_to, outcome) = oneshot::channel();
-        self.inbox(quorum).push_request(ClientRequest { request, reply_to, permits });
+        let submitted_at = std::time::Instant::now();
+        self.inbox(quorum).push_request(ClientRequest { request, reply_to, permits, submitted_at });
         outcome
     }
 

@@ -20,6 +20,7 @@ pub(crate) struct ClientRequest {
     pub(crate) request: api::Request,
     pub(crate) reply_to: oneshot::Sender<api::Outcome>,
     pub(crate) permits: Permits,
+    pub(crate) submitted_at: Instant,
 }
 
 /// The permits that a request holds until the engine has replied and its batch has had a round of writes.

@@ -21,7 +21,6 @@ mod inbox;
 mod lost_majority;
 mod metadata;
 mod metrics;
-mod open_files;
 mod options;
 mod peers;
 mod produce;

@@ -1,20 +1,23 @@
 //! The broker's metrics, in base units.
 
-use crate::open_files::OpenFiles;
+mod open_files;
+mod partitions;
+mod peers;
+
+use crate::peers::Peers;
 use crate::routing::Images;
 use crate::views::Views;
-use mq_types::persist::ReplicaHealth;
-use mq_types::{ErrorReason, QuorumId, ShardId};
+use mq_types::{ErrorReason, ShardId};
 use mq_writer::PersistedRound;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet};
-use prometheus_client::metrics::MetricType;
+use open_files::OpenFiles;
+use partitions::Partitions;
+use peers::PeerMetrics;
+use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -29,10 +32,9 @@ struct ByReason {
     reason: &'static str,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ByPartition {
-    topic: String,
-    partition: u32,
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, EncodeLabelSet)]
+struct ByPeer {
+    peer: u32,
 }
 
 /// The metrics of one broker.
@@ -43,6 +45,8 @@ pub struct Metrics {
     fetched_records: Counter,
     fetched_bytes: Counter,
     decompressed_bytes: Counter,
+    commit_seconds: Histogram,
+    leader_changes: Counter,
     round_seconds: Histogram,
     round_bytes: Histogram,
     file_system_syncs: Counter,
@@ -61,6 +65,8 @@ pub struct Metrics {
 impl Metrics {
     pub(crate) fn new(views: Arc<Views>, images: Arc<Images>, partitions_max: usize) -> Metrics {
         let mut registry = Registry::default();
+        // 64 µs to 8 s.
+        let latencies = || Histogram::new(exponential_buckets(0.000_064, 2.0, 18));
         let mut metrics = Metrics {
             registry: Registry::default(),
             produced_records: Counter::default(),
@@ -68,8 +74,9 @@ impl Metrics {
             fetched_records: Counter::default(),
             fetched_bytes: Counter::default(),
             decompressed_bytes: Counter::default(),
-            // 64 µs to 8 s.
-            round_seconds: Histogram::new(exponential_buckets(0.000_064, 2.0, 18)),
+            commit_seconds: latencies(),
+            leader_changes: Counter::default(),
+            round_seconds: latencies(),
             // 256 bytes to 64 MiB.
             round_bytes: Histogram::new(exponential_buckets(256.0, 4.0, 10)),
             file_system_syncs: Counter::default(),
@@ -87,10 +94,18 @@ impl Metrics {
         registry.register_collector(Box::new(OpenFiles));
         let own = registry.sub_registry_with_prefix("mq");
         metrics.register(own);
+        metrics.register_replication(own);
         metrics.register_scrub(own);
         own.register_collector(Box::new(Partitions { views, images, partitions_max }));
         metrics.registry = registry;
         metrics
+    }
+
+    /// Adds the metrics of the connections to other brokers.
+    pub(crate) fn with_peers(mut self, peers: &Arc<Peers>) -> Metrics {
+        let own = self.registry.sub_registry_with_prefix("mq");
+        own.register_collector(Box::new(PeerMetrics(Arc::downgrade(peers))));
+        self
     }
 
     /// All metrics in the OpenMetrics text format.
@@ -163,6 +178,20 @@ impl Metrics {
         registry.register("errors", "Requests that failed, by reason", self.errors.clone());
     }
 
+    fn register_replication(&self, registry: &mut Registry) {
+        registry.register_with_unit(
+            "commit",
+            "Time from when the leader accepted a batch until a majority had it on disk, if the producer waited for that",
+            Unit::Seconds,
+            self.commit_seconds.clone(),
+        );
+        registry.register(
+            "leader_changes",
+            "Times that a replica on this broker became leader, also of a new partition",
+            self.leader_changes.clone(),
+        );
+    }
+
     fn register_scrub(&self, registry: &mut Registry) {
         registry.register(
             "log_corrupt_frames",
@@ -203,6 +232,14 @@ impl Metrics {
         self.round_seconds.observe(took.as_secs_f64());
         self.round_bytes.observe(round.written_bytes as f64);
         self.file_system_syncs.inc_by(u64::from(round.file_system_syncs));
+    }
+
+    pub(crate) fn observe_commit(&self, took: Duration) {
+        self.commit_seconds.observe(took.as_secs_f64());
+    }
+
+    pub(crate) fn count_leader_change(&self) {
+        self.leader_changes.inc();
     }
 
     pub(crate) fn set_disk_room(&self, shard: ShardId, available: bool) {
@@ -254,75 +291,5 @@ impl Metrics {
 
     pub(crate) fn count_error(&self, reason: ErrorReason) {
         self.errors.get_or_create(&ByReason { reason: reason.name() }).inc();
-    }
-}
-
-/// The gauges of partitions. They are read from the partitions' views when the metrics are encoded.
-struct Partitions {
-    views: Arc<Views>,
-    images: Arc<Images>,
-    /// Partitions with gauges of their own. Sums are always of all partitions.
-    partitions_max: usize,
-}
-
-impl std::fmt::Debug for Partitions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Partitions").field("partitions_max", &self.partitions_max).finish_non_exhaustive()
-    }
-}
-
-// A gauge's name, its help text, and its value in a view. The registry adds a period to the help texts of its own
-// metrics, but not to these.
-type PartitionGauge = (&'static str, &'static str, fn(&mq_engine::PartitionView) -> u64);
-
-const PARTITION_GAUGES: [PartitionGauge; 3] = [
-    ("partition_log_start", "The first offset that can still be read.", |view| view.log_start.0),
-    ("partition_high_watermark", "The offset after the last committed record.", |view| view.high_watermark.0),
-    ("partition_size_bytes", "Bytes of the log on this broker.", |view| view.size_bytes),
-];
-
-impl Collector for Partitions {
-    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
-        let views: HashMap<_, _> = self.views.all().into_iter().collect();
-        let image = self.images.current();
-        // A topic in the trash and a new topic may have the same name, and two series must not have the same labels.
-        let live = image.topics.values().filter(|topic| topic.deleted_at_ms.is_none());
-        let partitions = live.flat_map(|topic| {
-            topic.partitions.iter().filter_map(|partition| {
-                let view = views.get(&partition.quorum)?;
-                Some((ByPartition { topic: topic.name.clone(), partition: partition.id.0 }, view))
-            })
-        });
-        let partitions: Vec<_> = partitions.collect();
-        let led = partitions.iter().filter(|(_, view)| view.serving).count() as u64;
-        // The logs of topics in the trash take space too.
-        let size_bytes = views.values().map(|view| view.size_bytes).sum();
-        let controller = views.get(&QuorumId::CONTROLLER);
-        let health = |is_one: fn(&ReplicaHealth) -> bool| {
-            let live = partitions.iter().map(|(_, view)| *view).chain(controller);
-            live.filter(|view| is_one(&view.health)).count() as u64
-        };
-        let damaged = health(|health| *health == ReplicaHealth::Damaged);
-        let lost = health(|health| matches!(health, ReplicaHealth::Lost(_)));
-        let sums = [
-            ("partitions_led", "Partitions that this broker leads.", led),
-            ("logs_size_bytes", "Bytes of all logs on this broker.", size_bytes),
-            ("replicas_damaged", "Replicas on this broker with a corrupt range in their log.", damaged),
-            (
-                "replicas_lost",
-                "Replicas on this broker that have lost data, and never vote or acknowledge again.",
-                lost,
-            ),
-        ];
-        for (name, help, value) in sums {
-            encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)?;
-        }
-        for (name, help, value) in PARTITION_GAUGES {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for (labels, view) in partitions.iter().take(self.partitions_max) {
-                family.encode_family(labels)?.encode_gauge(&value(view))?;
-            }
-        }
-        Ok(())
     }
 }

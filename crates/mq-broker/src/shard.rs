@@ -59,6 +59,7 @@ struct PendingRequest {
     /// The size of the batch to append, in bytes; 0 for other requests.
     batch_bytes: u64,
     permits: Permits,
+    submitted_at: Instant,
 }
 
 impl Shard {
@@ -164,7 +165,12 @@ impl Shard {
                 Effect::NoteClock(note) => self.clock.store(note),
                 Effect::Event(Event::MessageRefused { from, .. })
                     if !self.peers.refused_message(from.broker()) => {}
-                Effect::Event(event) => events::log(&event, &self.images.current()),
+                Effect::Event(event) => {
+                    if matches!(event, Event::BecameLeader { .. }) {
+                        self.metrics.count_leader_change();
+                    }
+                    events::log(&event, &self.images.current());
+                }
             }
         }
         // Sent before this shard's round, so that the disks of all brokers sync at the same time.
@@ -212,6 +218,9 @@ impl Shard {
         if let Ok(Reply::Produced(produced)) = &outcome {
             self.metrics.count_produced(produced.record_count, pending.batch_bytes);
             self.catch_up.count_produced(pending.batch_bytes);
+            if produced.durability == api::Durability::MajorityFsync {
+                self.metrics.observe_commit(pending.submitted_at.elapsed());
+            }
             if produced.durability == api::Durability::None {
                 self.pending.unwritten.push(pending.permits);
             }
@@ -229,15 +238,15 @@ impl Shard {
 
 impl PendingRequests {
     fn register(&mut self, client: ClientRequest) -> Input {
+        let ClientRequest { request, reply_to, permits, submitted_at } = client;
         self.last_request += 1;
         let id = RequestId(self.last_request);
-        let batch_bytes = match &client.request {
+        let batch_bytes = match &request {
             api::Request::Produce(produce) => produce.batch.batch().len_bytes() as u64,
             _ => 0,
         };
-        self.requests
-            .insert(id, PendingRequest { reply_to: client.reply_to, batch_bytes, permits: client.permits });
-        Input::Request { id, request: client.request }
+        self.requests.insert(id, PendingRequest { reply_to, batch_bytes, permits, submitted_at });
+        Input::Request { id, request }
     }
 }
 

@@ -208,7 +208,7 @@ async fn assemble(
     let ended = CancellationToken::new().drop_guard();
     let peers = Peers::new(identity, Arc::clone(&inboxes), Arc::clone(&images), ended.token());
     peer_port.into_iter().for_each(|port| peers.listen(port));
-    let metrics = Arc::new(metrics);
+    let metrics = Arc::new(metrics.with_peers(&peers));
     let corrupt_ranges = Arc::new(CorruptRanges {
         data_dir: data_dir.path().to_owned(),
         inboxes: Arc::clone(&inboxes),

@@ -130,17 +130,18 @@ impl Inner {
     }
 }
 
+/// How many voters of a partition must be in sync; with fewer it is under-replicated. A cluster that is too small for
+/// the replication factor is not broken.
+pub(crate) fn wanted_voters(image: &Image, partition: &PartitionInfo) -> usize {
+    let emptied = image.drained.values().filter(|drain| **drain == Drain::Replicas).count();
+    let possible = (partition.replication_factor as usize).min(image.brokers.len() - emptied);
+    possible.max(partition.assignment.replicas.len())
+}
+
 impl Survey {
     /// The state of a partition that this survey has asked about.
     pub fn partition(&self, partition: &PartitionInfo) -> QuorumState<'_> {
-        // A cluster that is too small for the replication factor is not broken.
-        let emptied = self.image.drained.values().filter(|drain| **drain == Drain::Replicas).count();
-        let possible = (partition.replication_factor as usize).min(self.image.brokers.len() - emptied);
-        self.quorum(
-            partition.quorum,
-            &partition.assignment,
-            possible.max(partition.assignment.replicas.len()),
-        )
+        self.quorum(partition.quorum, &partition.assignment, wanted_voters(&self.image, partition))
     }
 
     pub(crate) fn controller(&self) -> QuorumState<'_> {

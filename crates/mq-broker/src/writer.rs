@@ -35,6 +35,7 @@ pub(crate) struct WriterContext {
 
 impl Writer {
     pub(crate) fn new(shard: ShardId, store: ShardStore<OsDisk>, context: WriterContext) -> Writer {
+        context.metrics.set_disk_room(shard, true); // later, only changes are reported
         Writer { shard, writer: ShardWriter::new(store), context, started_at: Instant::now() }
     }
 

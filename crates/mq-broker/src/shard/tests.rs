@@ -194,7 +194,12 @@ async fn the_engine_is_not_told_of_corruption_in_a_replica_that_was_deleted_duri
 fn submit(shard: &mut Shard, request: api::Request) -> oneshot::Receiver<api::Outcome> {
     let permit = Arc::clone(&shard.inboxes[0].request_permits).try_acquire_owned().expect("there is room");
     let (reply_to, outcome) = oneshot::channel();
-    let request = ClientRequest { request, reply_to, permits: Permits { _request: permit, _bytes: None } };
+    let request = ClientRequest {
+        request,
+        reply_to,
+        permits: Permits { _request: permit, _bytes: None },
+        submitted_at: Instant::now(),
+    };
     shard.turn(InboxContents { requests: vec![request], ..InboxContents::default() });
     outcome
 }

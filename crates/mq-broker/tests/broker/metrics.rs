@@ -1,5 +1,6 @@
 //! The metrics: right numbers, on a page that strict parsers accept.
 
+use crate::cluster::{Cluster, eventually};
 use crate::running::{
     batch, client, create, delete, directory, options, partition, produce, read_all, request, resolved,
     start, stop,
@@ -82,6 +83,10 @@ async fn records_bytes_and_failures_are_counted() {
         ("mq_errors_total{reason=\"UNKNOWN_TOPIC\"}", "1"),
         ("mq_errors_total{reason=\"UNEXPECTED_NEXT_OFFSET\"}", "1"),
         ("mq_partitions_led", "1"),
+        ("mq_replicas", "1"),
+        ("mq_controller_led", "1"),
+        ("mq_leader_changes_total", "2"),
+        ("mq_commit_seconds_count", "1"),
     ] {
         assert_eq!(found.get(name).map(String::as_str), Some(value), "{name} in {found:#?}");
     }
@@ -139,4 +144,73 @@ async fn the_number_of_partitions_with_metrics_of_their_own_is_limited() {
     let listed = found.keys().filter(|name| name.starts_with("mq_partition_size_bytes{")).count();
     assert_eq!((listed, found["mq_partitions_led"].as_str()), (2, "3"), "the sums are of all");
     stop(&broker).await;
+}
+
+/// Waits until one of the brokers shows all these values at once.
+async fn wait_for_values(cluster: &Cluster, values: &[(&str, &str)]) {
+    let has_all = |found: &BTreeMap<String, String>| {
+        values.iter().all(|(name, value)| found.get(*name).is_some_and(|shown| shown == value))
+    };
+    eventually(&format!("{values:?}"), || cluster.brokers.values().map(metrics).find(has_all)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_broker_down_shows_as_lag_and_under_replication_and_two_as_no_leader() {
+    let mut cluster = Cluster::of_three().await;
+    cluster.create("orders", Some(3)).await;
+    let (connected, lag) = (r#"mq_peer_connected{peer="3"}"#, r#"mq_follower_lag_entries{peer="3"}"#);
+    let out_of_sync = r#"mq_follower_out_of_sync_seconds{peer="3"}"#;
+    let (led, leaderless) = ("mq_partitions_led", "mq_partitions_leaderless");
+    let under_replicated = "mq_partitions_under_replicated";
+    wait_for_values(&cluster, &[(led, "1"), (leaderless, "0"), (under_replicated, "0")]).await;
+    wait_for_values(&cluster, &[(connected, "1")]).await;
+
+    cluster.stop(3).await;
+    wait_for_values(&cluster, &[(connected, "0"), (leaderless, "0"), (under_replicated, "1")]).await;
+    produce(&cluster[1], "orders", 0, &["a"]).await;
+    for (name, zero) in [(lag, "0"), (out_of_sync, "0.0")] {
+        let of_broker_2 = name.replace('3', "2");
+        let of_broker_1 = name.replace('3', "1");
+        let only_3_lags = |found: &BTreeMap<String, String>| {
+            let other = found.get(&of_broker_1).or(found.get(&of_broker_2));
+            other.is_some_and(|value| value == zero) && found[name] != zero
+        };
+        eventually(name, || cluster.brokers.values().map(metrics).find(only_3_lags)).await;
+    }
+
+    cluster.kill(2).await;
+    wait_for_values(&cluster, &[(led, "0"), (leaderless, "1"), ("mq_controller_led", "0")]).await;
+    cluster.kill(1).await;
+}
+
+/// The names of the metrics that this text mentions.
+fn metric_names(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    words.filter(|word| word.starts_with("mq_") || word.starts_with("process_")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_export_every_metric_that_the_dashboard_and_the_alerts_use() {
+    let mut cluster = Cluster::of_three().await;
+    // A reason has a series only after its first error.
+    let refused =
+        client(&cluster[1]).produce(request(partition("none", 0), batch(["a"])), WhenFull::Wait).await;
+    refused.err().expect("no such topic");
+    let series = eventually("a leader reports its followers, and a peer has told its time", || {
+        let series = cluster.brokers.values().flat_map(|broker| metrics(broker).into_keys());
+        let series = Vec::from_iter(series).join("\n");
+        (series.contains("mq_follower_") && series.contains("mq_peer_clock_")).then_some(series)
+    })
+    .await;
+    for text in [
+        include_str!("../../../../deploy/monitoring/dashboard.json"),
+        include_str!("../../../../deploy/monitoring/alerts.yaml"),
+    ] {
+        let used = metric_names(text);
+        assert!(used.contains("mq_round_seconds_bucket"), "names are found in {text}");
+        assert_eq!(&used - &metric_names(&series), BTreeSet::new(), "these are used, but not exported");
+    }
+    for id in 1..=3 {
+        cluster.kill(id).await;
+    }
 }

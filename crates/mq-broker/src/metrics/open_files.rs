@@ -7,7 +7,7 @@ use rustix::process::{Resource, getrlimit};
 
 /// A collector of both metrics, under the names that monitoring knows from other programs.
 #[derive(Debug)]
-pub(crate) struct OpenFiles;
+pub(super) struct OpenFiles;
 
 impl Collector for OpenFiles {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {

@@ -1,0 +1,165 @@
+//! The gauges of partitions and of their replication. They are read from the views when the metrics are encoded.
+
+use super::ByPeer;
+use crate::routing::Images;
+use crate::views::Views;
+use crate::{clock, survey};
+use mq_engine::PartitionView;
+use mq_engine::controller::{Image, PartitionInfo};
+use mq_types::QuorumId;
+use mq_types::persist::ReplicaHealth;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet};
+use prometheus_client::metrics::MetricType::Gauge;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::sync::Arc;
+
+#[derive(EncodeLabelSet)]
+struct ByPartition {
+    topic: String,
+    partition: u32,
+}
+
+/// A collector of all these gauges.
+pub(super) struct Partitions {
+    pub(super) views: Arc<Views>,
+    pub(super) images: Arc<Images>,
+    /// Partitions with gauges of their own. Sums are always of all partitions.
+    pub(super) partitions_max: usize,
+}
+
+impl fmt::Debug for Partitions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Partitions").field("partitions_max", &self.partitions_max).finish_non_exhaustive()
+    }
+}
+
+/// This broker's replica of a partition.
+struct LocalReplica<'a> {
+    labels: ByPartition,
+    partition: &'a PartitionInfo,
+    view: &'a PartitionView,
+}
+
+// A gauge's name, its help text, and its value in a view. The registry adds a period to the help texts of its own
+// metrics, but not to these.
+type PartitionGauge = (&'static str, &'static str, fn(&PartitionView) -> u64);
+
+const PARTITION_GAUGES: [PartitionGauge; 3] = [
+    ("partition_log_start", "The first offset that can still be read.", |view| view.log_start.0),
+    ("partition_high_watermark", "The offset after the last committed record.", |view| view.high_watermark.0),
+    ("partition_size_bytes", "Bytes of the log on this broker.", |view| view.size_bytes),
+];
+
+impl Collector for Partitions {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let views: HashMap<_, _> = self.views.all().into_iter().collect();
+        let image = self.images.current();
+        // A topic in the trash and a new topic may have the same name, and two series must not have the same labels.
+        let live = image.partitions().filter(|(topic, _)| topic.deleted_at_ms.is_none());
+        let replicas = Vec::from_iter(live.filter_map(|(topic, partition)| {
+            let view = views.get(&partition.quorum)?;
+            let labels = ByPartition { topic: topic.name.clone(), partition: partition.id.0 };
+            Some(LocalReplica { labels, partition, view })
+        }));
+        encode_counts(&mut encoder, &image, &replicas, views.get(&QuorumId::CONTROLLER))?;
+        encode_follower_lag(&mut encoder, views.values())?;
+
+        // The logs of topics in the trash take space too.
+        let size_bytes: u64 = views.values().map(|view| view.size_bytes).sum();
+        let help = "Bytes of all logs on this broker.";
+        encoder.encode_descriptor("logs_size_bytes", help, None, Gauge)?.encode_gauge(&size_bytes)?;
+
+        for (name, help, value) in PARTITION_GAUGES {
+            let mut family = encoder.encode_descriptor(name, help, None, Gauge)?;
+            for replica in replicas.iter().take(self.partitions_max) {
+                family.encode_family(&replica.labels)?.encode_gauge(&value(replica.view))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn encode_counts(
+    encoder: &mut DescriptorEncoder,
+    image: &Image,
+    replicas: &[LocalReplica<'_>],
+    controller: Option<&PartitionView>,
+) -> fmt::Result {
+    let views = || replicas.iter().map(|replica| replica.view);
+    let led = || replicas.iter().filter(|replica| replica.view.serving);
+    let is_lost = |view: &PartitionView| matches!(view.health, ReplicaHealth::Lost(_));
+    let is_under_replicated = |replica: &&LocalReplica<'_>| {
+        let in_sync = replica.view.members.iter().filter(|member| member.voter && member.in_sync);
+        in_sync.count() < survey::wanted_voters(image, replica.partition)
+    };
+    let counts = [
+        (
+            "controller_led",
+            "1 while this broker leads the controller.",
+            usize::from(controller.is_some_and(|view| view.serving)),
+        ),
+        ("partitions_led", "Partitions that this broker leads.", led().count()),
+        (
+            "partitions_leaderless",
+            "Partitions whose replica on this broker knows no leader. Lost replicas do not count.",
+            views().filter(|view| view.leader.is_none() && !is_lost(view)).count(),
+        ),
+        (
+            "partitions_under_replicated",
+            "Partitions that this broker leads and that have too few voters in sync.",
+            led().filter(is_under_replicated).count(),
+        ),
+        ("replicas", "Replicas of partitions on this broker.", replicas.len()),
+        (
+            "replicas_damaged",
+            "Replicas on this broker with a corrupt range in their log.",
+            views().chain(controller).filter(|view| view.health == ReplicaHealth::Damaged).count(),
+        ),
+        (
+            "replicas_lost",
+            "Replicas on this broker that have lost data, and never vote or acknowledge again.",
+            views().chain(controller).filter(|view| is_lost(view)).count(),
+        ),
+    ];
+    for (name, help, count) in counts {
+        encoder.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&(count as u64))?;
+    }
+    Ok(())
+}
+
+/// The lag of all followers on one peer.
+#[derive(Default)]
+struct Lag {
+    entries: u64,
+    longest_ms: i64,
+}
+
+/// Lag is reported by peer: a series for each follower would be too many, and the cause is nearly always the broker.
+fn encode_follower_lag<'a>(
+    encoder: &mut DescriptorEncoder,
+    views: impl Iterator<Item = &'a PartitionView>,
+) -> fmt::Result {
+    let now_ms = clock::wall_ms();
+    let mut lags = BTreeMap::<ByPeer, Lag>::new();
+    for view in views.filter(|view| view.serving) {
+        for follower in view.members.iter().filter(|member| member.replica != view.replica) {
+            let lag = lags.entry(ByPeer { peer: follower.replica.broker().0 }).or_default();
+            lag.entries += follower.lag_entries;
+            lag.longest_ms = lag.longest_ms.max(now_ms - follower.behind_since_ms.unwrap_or(now_ms));
+        }
+    }
+    let help = "Committed entries that the peer has not acknowledged, in all quorums that this broker leads.";
+    let mut family = encoder.encode_descriptor("follower_lag_entries", help, None, Gauge)?;
+    for (peer, lag) in &lags {
+        family.encode_family(peer)?.encode_gauge(&lag.entries)?;
+    }
+    let help =
+        "The longest time for which a follower on the peer has been out of sync; 0 if all are in sync.";
+    let mut family = encoder.encode_descriptor("follower_out_of_sync_seconds", help, None, Gauge)?;
+    for (peer, lag) in &lags {
+        family.encode_family(peer)?.encode_gauge(&(lag.longest_ms as f64 / 1_000.0))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,90 @@
+# Alert rules for Prometheus. The brokers must be scraped as the job mq.
+groups:
+  - name: mq
+    rules:
+      - alert: MqBrokerDown
+        expr: up{job="mq"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is down or still starting."
+          description: Read its log. Stop no other broker until it is ready.
+
+      - alert: MqNoController
+        expr: sum by (job) (mq_controller_led) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The controller has no leader, so topics and replicas cannot be changed."
+          description: Start the brokers that are down. mqctl cluster health names them.
+
+      - alert: MqPartitionsLeaderless
+        expr: mq_partitions_leaderless > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader for {{ $value }} partitions."
+          description: mqctl cluster health names them, and mqctl explain partition says what to do.
+
+      - alert: MqPartitionsUnderReplicated
+        expr: sum by (job) (mq_partitions_under_replicated) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions have too few replicas in sync."
+          description: Stop no broker. mqctl partition list --under-replicated names the partitions.
+
+      - alert: MqPeerUnreachable
+        expr: mq_peer_connected == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach broker {{ $labels.peer }}."
+          description: If that broker runs, check the network and its peer.advertise.
+
+      - alert: MqPeerQueueOverflows
+        expr: rate(mq_peer_dropped_messages_total[5m]) > 0 and mq_peer_connected == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps dropping messages for broker {{ $labels.peer }}."
+          description: The network or the disk of that broker is too slow for the load.
+
+      - alert: MqLeadersKeepChanging
+        expr: sum by (job) (rate(mq_leader_changes_total[5m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Leaders have kept changing for half an hour."
+          description: Unless restarts, moves or new topics explain it, look for slow syncs and lost packets.
+
+      - alert: MqSyncsSlow
+        expr: histogram_quantile(0.99, rate(mq_round_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Syncs on {{ $labels.instance }} take over half a second."
+          description: Check the disk. If other programs write to the file system, set log.syncfs = false.
+
+      - alert: MqDiskFull
+        expr: max without (shard) (mq_disk_full) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full."
+          description: Enlarge it, or free space with mqctl topic trim or mqctl topic delete --purge.
+
+      - alert: MqReplicasCorrupt
+        expr: mq_replicas_damaged + mq_replicas_lost > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged or lost."
+          description: Check the disk. mqctl cluster health says what to do.
+
+      - alert: MqClocksDiffer
+        expr: abs(mq_peer_clock_behind_seconds) > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks of {{ $labels.instance }} and broker {{ $labels.peer }} differ by over 30 s."
+          description: Correct the wrong clock. Append times and retention depend on it.
