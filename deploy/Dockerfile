@@ -1,0 +1,24 @@
+# The image has mqd, mqctl and nothing else:
+#
+#   deploy/build.sh && docker build -f deploy/Dockerfile -t mq target/static
+
+# A new volume gets the owner of /data. There is no chown to run, so the directory is made here and copied.
+FROM scratch AS empty
+WORKDIR /data
+
+FROM scratch
+COPY --from=empty --chown=65532:65532 /data /data
+COPY mqd mqctl /usr/bin/
+USER 65532:65532
+
+# A single broker. Brokers of a cluster also need an id, seeds and their addresses: see compose.yaml.
+ENV MQ__BROKER__DATA_DIR=/data \
+    MQ__GRPC__LISTEN=0.0.0.0:9650 \
+    MQ__GRPC__ADVERTISE=127.0.0.1:9650 \
+    MQ__ADMIN__LISTEN=0.0.0.0:9652 \
+    MQ__SECURITY__ALLOW_INSECURE_LISTENERS=true
+VOLUME /data
+EXPOSE 9650 9651 9652
+
+HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["mqctl", "healthcheck"]
+ENTRYPOINT ["mqd"]

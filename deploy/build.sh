@@ -1,0 +1,26 @@
+#!/bin/sh
+# Builds mqd and mqctl as static programs into target/static, from where the Dockerfile copies them.
+# Usage: deploy/build.sh [PROFILE]. The default is release; dist gives faster programs and takes longer.
+#
+# Only the programs themselves need `crt-static`, so the libraries of an earlier `cargo build` are used again. With
+# RUSTFLAGS, cargo would rebuild all of them; with `cargo rustc`, many, because it resolves features for one package.
+# Therefore this script is also cargo's wrapper of rustc, and adds the flag there.
+set -eu
+
+if [ -n "${MQ_WRAP_RUSTC-}" ]; then
+    exec "$@" ${CARGO_BIN_NAME:+-Ctarget-feature=+crt-static}
+fi
+
+cd "$(dirname "$0")/.."
+profile=${1:-release}
+case $profile in
+    dev) built=${CARGO_TARGET_DIR:-target}/debug ;;
+    *) built=${CARGO_TARGET_DIR:-target}/$profile ;;
+esac
+
+# Cargo does not know of the flag, and would take a dynamically linked program for up to date.
+for program in mqd mqctl; do
+    cmp -s "$built/$program" "target/static/$program" || touch "crates/$program/src/main.rs"
+done
+MQ_WRAP_RUSTC=1 RUSTC_WRAPPER=$PWD/deploy/build.sh cargo build --profile "$profile"
+install -D -t target/static "$built/mqd" "$built/mqctl"

@@ -1,0 +1,137 @@
+# Three brokers on three nodes, for Kubernetes 1.28 or newer. Set the image and the size of the volumes first.
+
+# The address for clients: any broker that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: mq
+spec:
+  selector: {app.kubernetes.io/name: mq}
+  ports:
+    - {name: grpc, port: 9650}
+---
+# A name for each broker.
+apiVersion: v1
+kind: Service
+metadata:
+  name: mq-brokers
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # brokers must find each other to become ready
+  selector: {app.kubernetes.io/name: mq}
+  ports:
+    - {name: grpc, port: 9650}
+    - {name: peer, port: 9651}
+    - {name: admin, port: 9652}
+---
+# There is no TLS and no authentication, so only brokers and pods with the label mq-client=true may connect. Give that
+# label to Prometheus too.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: mq
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: mq}
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: mq}
+    - from:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels: {mq-client: "true"}
+      ports: [{port: 9650}, {port: 9652}]
+---
+# A broker is ready once its replicas have caught up. So a second broker is not evicted while a majority depends on it.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: mq
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: mq}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: mq
+spec:
+  serviceName: mq-brokers
+  replicas: 3
+  ordinals: {start: 1} # a pod's index is its broker id, and ids begin at 1
+  podManagementPolicy: Parallel # no broker is ready before all three have founded the cluster
+  selector:
+    matchLabels: {app.kubernetes.io/name: mq}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: mq}
+    spec:
+      terminationGracePeriodSeconds: 60 # longer than the drain and broker.stop_timeout together
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: mq}
+      containers:
+        - name: mqd
+          image: registry.example.com/mq:0.1.0
+          env:
+            - name: ID
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+          args:
+            - --broker-id=$(ID)
+            - --grpc-advertise=mq-$(ID).mq-brokers.$(NAMESPACE).svc:9650
+            - --peer-listen=0.0.0.0:9651
+            - --peer-advertise=mq-$(ID).mq-brokers:9651
+            - --seeds=mq-1.mq-brokers:9651,mq-2.mq-brokers:9651,mq-3.mq-brokers:9651
+          ports:
+            - {name: grpc, containerPort: 9650}
+            - {name: peer, containerPort: 9651}
+            - {name: admin, containerPort: 9652}
+          lifecycle:
+            preStop:
+              exec:
+                command: [mqctl, cluster, drain, --self, --leaders-only, --timeout=20s]
+          # Ends the drain of the last stop. A probe is repeated until it succeeds. A postStart hook would run once,
+          # before the broker answers, and its failure would kill the container.
+          startupProbe:
+            exec:
+              command: [mqctl, cluster, undrain, --self, --leaders-only]
+            periodSeconds: 5
+            timeoutSeconds: 15
+            failureThreshold: 17280 # a day: a restart does not help a broker that recovers or waits for the others
+          readinessProbe:
+            httpGet: {path: /readyz, port: admin}
+            periodSeconds: 2
+          livenessProbe:
+            httpGet: {path: /livez, port: admin}
+            timeoutSeconds: 10
+          resources:
+            requests: {cpu: "1", memory: 3Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 100Gi}

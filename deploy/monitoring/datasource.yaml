@@ -1,0 +1,8 @@
+# Tells the Grafana of compose.yaml where its Prometheus is.
+apiVersion: 1
+datasources:
+  - name: Prometheus
+    type: prometheus
+    access: proxy
+    url: http://prometheus:9090
+    isDefault: true
