@@ -22,6 +22,7 @@ mod liveness;
 mod log_start;
 mod order;
 mod partition;
+pub mod payload;
 mod raft;
 mod reads;
 mod sent;

@@ -1,40 +1,10 @@
-//! The records that simulated producers write. Each value names its producer and sequence number, so that a reader
-//! can identify the record.
+//! The batches that simulated producers write.
 
-use mq_checker::history::{Identity, Producer};
-use mq_types::batch::{Batch, BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
+pub(crate) use mq_checker::payload::{identity, records, value};
+use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
-use mq_types::{Offset, batch::BatchError};
-
-/// The size of the smallest value, which has only run, producer, epoch and sequence number.
-pub(crate) const VALUE_BYTES_MIN: usize = 20;
 
 const LIMITS: ValidateOptions = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
-
-/// The value of a record: its identity, then a filler derived from that.
-pub(crate) fn value(producer: Producer, sequence: u64, value_bytes: usize) -> Vec<u8> {
-    let mut value = Vec::with_capacity(value_bytes.max(VALUE_BYTES_MIN));
-    value.extend(producer.run.to_le_bytes());
-    value.extend(producer.id.to_le_bytes());
-    value.extend(producer.epoch.to_le_bytes());
-    value.extend(sequence.to_le_bytes());
-    value.resize(value_bytes.max(VALUE_BYTES_MIN), (sequence ^ u64::from(producer.id)) as u8);
-    value
-}
-
-/// The identity that a value contains. A value that is too short yields an identity that no producer has.
-pub(crate) fn identity(value: &[u8]) -> Identity {
-    let number = |at: usize| {
-        let bytes = value.get(at..at + 4).and_then(|bytes| bytes.try_into().ok());
-        bytes.map_or(u32::MAX, u32::from_le_bytes)
-    };
-    Identity {
-        producer: Producer { run: number(0), id: number(4), epoch: number(8) },
-        sequence: u64::from(number(12)) | u64::from(number(16)) << 32,
-        length_bytes: value.len() as u32,
-        hash: crc32fast::hash(value),
-    }
-}
 
 /// Builds and validates a batch, as a broker's front end does.
 pub(crate) fn batch(values: &[Vec<u8>], timestamp_ms: i64) -> ValidatedBatch {
@@ -44,15 +14,4 @@ pub(crate) fn batch(values: &[Vec<u8>], timestamp_ms: i64) -> ValidatedBatch {
         builder.push(&record).expect("the record is below the size limits");
     }
     validate(&builder.finish(Compression::None), &LIMITS).expect("the builder makes valid batches")
-}
-
-/// The offsets and identities of a batch's records.
-pub(crate) fn records(batch: &Batch) -> Result<Vec<(Offset, Identity)>, BatchError> {
-    let records = batch.records(LIMITS.decompressed_bytes_max)?;
-    records
-        .map(|record| {
-            let record = record?;
-            Ok((record.offset, identity(record.value.as_deref().unwrap_or_default())))
-        })
-        .collect()
 }
