@@ -1,12 +1,13 @@
-//! Small file systems for tests: one that can be filled to the last byte, and one whose disk fails.
+//! Small file systems for tests: they can be filled to the last byte, lose their power, or have a disk that fails.
 //!
 //! Mounting them takes root, `mkfs.ext4` and loop devices. Where one of these is missing, the error says so, and the
 //! test can say why it is skipped. Dropping a file system unmounts it.
 
+use crate::process::run;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 const MIB: usize = 1 << 20;
 const BLOCK_BYTES: usize = 4 << 10;
@@ -53,7 +54,11 @@ impl FileSystem {
         FileSystem::mount_ext4(image, at)
     }
 
-    fn mount_ext4(image: &Path, at: &Path) -> Result<FileSystem, String> {
+    /// Mounts an existing ext4 file system, which replays its journal.
+    ///
+    /// # Errors
+    /// The file system cannot be mounted; the text says why.
+    pub fn mount_ext4(image: &Path, at: &Path) -> Result<FileSystem, String> {
         fs::create_dir_all(at).map_err(|error| format!("no mount point: {error}"))?;
         // After an error the file system becomes read-only, as distributions set it up.
         run(Command::new("mount").args(["-t", "ext4", "-o", "loop,errors=remount-ro"]).args([image, at]))?;
@@ -99,6 +104,17 @@ impl FileSystem {
         Filler { path }
     }
 
+    /// Cuts the power of an ext4 file system: nothing more reaches its disk, not even the journal. Pause its users
+    /// first, because a sync that races with the cut may report success.
+    ///
+    /// # Errors
+    /// This machine cannot do that; the text says why.
+    pub fn cut_power(&self) -> Result<(), String> {
+        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. In Rust an ioctl would need `unsafe`.
+        let script = "open(D, '<', shift) && ioctl(D, 0x8004587d, $flags = pack('L', 2)) or die $!";
+        run(Command::new("perl").args(["-e", script]).arg(&self.at))
+    }
+
     fn unmount(&self) -> Result<(), String> {
         run(Command::new("umount").arg(&self.at))
     }
@@ -118,14 +134,4 @@ impl Filler {
     pub fn remove(self) {
         fs::remove_file(&self.path).expect("it was made");
     }
-}
-
-/// Runs a program to its end.
-fn run(command: &mut Command) -> Result<(), String> {
-    let name = command.get_program().to_string_lossy().into_owned();
-    let output = command.stdin(Stdio::null()).output().map_err(|error| format!("{name}: {error}"))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(format!("{name}: {}", String::from_utf8_lossy(&output.stderr).trim()))
 }

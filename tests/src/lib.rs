@@ -1,10 +1,12 @@
-//! Shared by tests across crates: a broker as a process, and a ledger of the records that were sent, acknowledged and
-//! read.
+//! Shared by tests across crates: brokers as processes, disks and networks that fail, and a ledger of the records that
+//! were sent, acknowledged and read.
 //!
 //! None of the broker's own code runs here: the broker is the program that a user would start.
 
+pub mod cluster;
 pub mod file_system;
 pub mod ledger;
+pub mod network;
 pub mod process;
 pub mod recorded;
 pub mod trace;

@@ -1,20 +1,20 @@
 //! A broker as a process of its own, with its data on the real file system.
 
+use rustix::process::{Pid, Signal};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 
 /// How long a broker may take until it serves. It takes far less; this only ends a hung test.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
-/// The ports that brokers under test listen on.
+/// The first port for brokers under test. It is far below those that the system gives to outgoing connections.
 const FIRST_PORT: u16 = 20_000;
-const PORTS: u32 = 12_000;
 
 /// A running broker. Killed when dropped.
 pub struct Mqd {
@@ -49,19 +49,19 @@ pub fn scratch() -> tempfile::TempDir {
     tempfile::tempdir_in(tmp).expect("the target directory is writable")
 }
 
-/// A loopback address that nobody listens on now. It is never returned twice in a process. Its port is below those that
-/// the system gives to outgoing connections, so none of them can take it before the broker does.
+/// A loopback address that nobody listens on. No other test takes it, not even while its broker is down: each process
+/// has an IP address of its own, and gives out each port once.
 pub fn free_address() -> SocketAddr {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    for _ in 0..PORTS {
-        // Test programs that run at the same time begin with different ports.
-        let step = NEXT.fetch_add(1, Ordering::Relaxed).wrapping_add(std::process::id().wrapping_mul(101));
-        let port = FIRST_PORT + (step % PORTS) as u16;
-        if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
-            return listener.local_addr().expect("a bound listener has an address");
+    static NEXT_PORT: AtomicU16 = AtomicU16::new(FIRST_PORT);
+    // Process ids have at most 22 bits.
+    let ip = Ipv4Addr::from_bits(Ipv4Addr::new(127, 64, 0, 0).to_bits() + std::process::id());
+    loop {
+        let address = SocketAddr::from((ip, NEXT_PORT.fetch_add(1, Ordering::Relaxed)));
+        // Another program may listen on this port of all addresses.
+        if TcpStream::connect(address).is_err() {
+            return address;
         }
     }
-    panic!("every port of {PORTS} from {FIRST_PORT} on is taken");
 }
 
 /// The command that starts a broker on this directory and at these addresses.
@@ -89,16 +89,8 @@ impl Mqd {
     }
 
     /// The same as [`Mqd::start_at`], but with another command. Its process must become the broker.
-    pub fn start_by(mut command: Command, data_dir: &Path, grpc: SocketAddr, admin: SocketAddr) -> Mqd {
-        let log = data_dir.with_extension("log");
-        let file =
-            File::options().create(true).append(true).open(&log).expect("the scratch directory is writable");
-        let child = command
-            .stdout(file.try_clone().expect("a file handle can be cloned"))
-            .stderr(file)
-            .spawn()
-            .expect("mqd starts");
-        let mut mqd = Mqd { child, grpc, admin, log };
+    pub fn start_by(command: Command, data_dir: &Path, grpc: SocketAddr, admin: SocketAddr) -> Mqd {
+        let mut mqd = Mqd::spawn(command, data_dir, grpc, admin);
         let begun = Instant::now();
         while TcpStream::connect(grpc).is_err() {
             if let Some(status) = mqd.child.try_wait().expect("a child can be asked") {
@@ -108,6 +100,19 @@ impl Mqd {
             pause();
         }
         mqd
+    }
+
+    /// The same as [`Mqd::start_by`], but returns at once.
+    pub fn spawn(mut command: Command, data_dir: &Path, grpc: SocketAddr, admin: SocketAddr) -> Mqd {
+        let log = data_dir.with_extension("log");
+        let file =
+            File::options().create(true).append(true).open(&log).expect("the scratch directory is writable");
+        let child = command
+            .stdout(file.try_clone().expect("a file handle can be cloned"))
+            .stderr(file)
+            .spawn()
+            .expect("mqd starts");
+        Mqd { child, grpc, admin, log }
     }
 
     /// Everything that brokers on this directory have logged.
@@ -148,10 +153,25 @@ impl Mqd {
 
     /// Sends SIGTERM and waits until the process has ended.
     pub fn terminate(&mut self) -> ExitStatus {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM)
-            .expect("a running child can be signalled");
+        self.signal(Signal::TERM);
         self.wait_for_end()
+    }
+
+    /// Sends a signal to the process.
+    pub fn signal(&self, signal: Signal) {
+        rustix::process::kill_process(Pid::from_child(&self.child), signal)
+            .expect("a running child can be signalled");
+    }
+
+    /// Whether SIGSTOP has taken effect. A thread may still be in a system call, but will not see its result.
+    pub fn is_paused(&self) -> bool {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).expect("it runs");
+        status.contains("State:\tT")
+    }
+
+    /// Whether `/readyz` says that the broker is ready.
+    pub fn is_ready(&self) -> bool {
+        TcpStream::connect(self.admin).is_ok() && self.admin_get("/readyz").0.contains("200")
     }
 
     /// Waits until the process has ended by itself.
@@ -187,6 +207,16 @@ impl Drop for Mqd {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Runs a program to its end.
+pub(crate) fn run(command: &mut Command) -> Result<(), String> {
+    let name = command.get_program().to_string_lossy().into_owned();
+    let output = command.stdin(Stdio::null()).output().map_err(|error| format!("{name}: {error}"))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(format!("{name}: {}", String::from_utf8_lossy(&output.stderr).trim()))
 }
 
 /// A short pause between two checks of another process.

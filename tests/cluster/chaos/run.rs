@@ -1,0 +1,250 @@
+//! A cluster under load, and the steps that all scenarios share: wait for something, and judge the history in the end.
+
+use crate::final_logs;
+use crate::history::{PARTITIONS, Progress, Via};
+use crate::workload::{TOPIC, Workload, reap};
+use mq_client::Client;
+use mq_proto::v1;
+use mq_proto::v1::admin_service_client::AdminServiceClient;
+use mq_tests::cluster::{BROKERS, Cluster};
+use mq_tests::print_always;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
+use tokio::task::JoinSet;
+use tonic::transport::Channel;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// A fault comes at a random moment of a burst of requests. The load is light otherwise, to save processor time.
+const BURST: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How many faults a scenario has: `usual`, or `MQ_CHAOS_PERCENT` percent of `long` if that is more.
+pub(crate) fn faults(usual: usize, long: usize) -> usize {
+    let percent = std::env::var("MQ_CHAOS_PERCENT")
+        .map_or(0, |text| text.parse().expect("MQ_CHAOS_PERCENT is a number"));
+    usual.max(long * percent / 100)
+}
+
+/// The other two brokers.
+pub(crate) fn others(broker: usize) -> [usize; 2] {
+    [(broker + 1) % BROKERS, (broker + 2) % BROKERS]
+}
+
+/// `Ok` if the condition holds, for [`Run::wait_for`].
+pub(crate) fn require(holds: bool, missing: impl FnOnce() -> String) -> Result<(), String> {
+    holds.then_some(()).ok_or_else(missing)
+}
+
+/// The leader of a partition.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Leader {
+    pub(crate) partition: usize,
+    pub(crate) broker: usize,
+    epoch: i32,
+}
+
+pub(crate) struct Run {
+    /// What the faults are called, in the plural.
+    name: &'static str,
+    pub(crate) cluster: Cluster,
+    pub(crate) client: Client,
+    pub(crate) workload: Arc<Workload>,
+    clients: JoinSet<()>,
+    pub(crate) runtime: Arc<Runtime>,
+    faults: usize,
+    /// The time from each fault until a batch that was sent after it was acknowledged.
+    gaps: Vec<Duration>,
+    begun: Instant,
+    printed_at: Instant,
+}
+
+impl Run {
+    /// Starts the brokers, creates the topic, and starts the clients.
+    pub(crate) fn start(name: &'static str, mut cluster: Cluster) -> Run {
+        let begun = Instant::now();
+        (0..BROKERS).for_each(|broker| cluster.start(broker));
+        cluster.wait_until_ready();
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = Arc::new(runtime.expect("a runtime starts"));
+        let endpoints = cluster.hosts.each_ref().map(|host| host.grpc.to_string());
+        let (client, workload) = runtime.block_on(async {
+            let client =
+                Client::connect(&endpoints, mq_client::Options::default()).await.expect("brokers are ready");
+            let request = v1::CreateTopicRequest {
+                topic: TOPIC.to_owned(),
+                partition_count: PARTITIONS as i32,
+                replication_factor: BROKERS as i32,
+                configs: [("segment.bytes".to_owned(), "1048576".to_owned())].into(), // rolls are part of the test
+                ..Default::default()
+            };
+            client.create_topic(request).await.expect("the topic is created");
+            let channels = endpoints.map(|endpoint| {
+                let endpoint =
+                    Channel::from_shared(format!("http://{endpoint}")).expect("an address is a valid URI");
+                endpoint.timeout(CALL_TIMEOUT).connect_lazy()
+            });
+            (client, Workload::new(channels))
+        });
+        let (clients, gaps) = (JoinSet::new(), Vec::new());
+        let mut run = Run {
+            name,
+            cluster,
+            client,
+            workload,
+            clients,
+            runtime,
+            faults: 0,
+            gaps,
+            begun,
+            printed_at: begun,
+        };
+        (0..BROKERS).for_each(|broker| run.wait_until_in_sync(broker));
+        run.clients = run.runtime.block_on(run.workload.start(&run.client));
+        run.recover();
+        run
+    }
+
+    /// The same as [`Cluster::wait_for`], but also panics as soon as the history has a violation.
+    #[track_caller]
+    pub(crate) fn wait_for<T>(&mut self, mut attempt: impl FnMut(&Cluster) -> Result<T, String>) -> T {
+        self.cluster.wait_for(|cluster| {
+            reap(&mut self.clients);
+            let violations = self.workload.history().violations().join("\n");
+            assert!(violations.is_empty(), "broken after {} {}: {violations}", self.faults, self.name);
+            attempt(cluster)
+        })
+    }
+
+    /// Waits until `find` finds something in the partitions, as this broker describes them.
+    #[track_caller]
+    pub(crate) fn wait_for_partitions<T>(
+        &mut self,
+        broker: usize,
+        find: impl Fn(&[v1::Partition]) -> Option<T>,
+    ) -> T {
+        let runtime = self.runtime.clone();
+        let mut admin = AdminServiceClient::new(self.workload.channels[broker].clone());
+        self.wait_for(|_| {
+            let described =
+                runtime.block_on(admin.describe_topic(v1::DescribeTopicRequest { topic: TOPIC.to_owned() }));
+            let topic =
+                described.map_err(|status| status.to_string())?.into_inner().topic.unwrap_or_default();
+            find(&topic.partitions)
+                .ok_or_else(|| format!("broker {} says {:?}", broker + 1, topic.partitions))
+        })
+    }
+
+    /// Waits until the clients of a partition have come this far.
+    #[track_caller]
+    pub(crate) fn wait_for_clients(
+        &mut self,
+        partition: usize,
+        goal: &str,
+        is_reached: impl Fn(&Progress) -> bool,
+    ) {
+        let workload = self.workload.clone();
+        self.wait_for(|_| {
+            let progress = &workload.history().partitions[partition];
+            require(is_reached(progress), || {
+                format!("partition {partition} lacks {goal}; last errors: {:?}", progress.errors)
+            })
+        });
+    }
+
+    /// The leader of a random partition.
+    pub(crate) fn any_leader(&mut self) -> Leader {
+        let partition = rand::random_range(0..PARTITIONS);
+        self.wait_for_partitions(rand::random_range(0..BROKERS), |partitions| leader(partitions, partition))
+    }
+
+    /// Returns at a moment when many requests are in flight. The caller injects its fault at once.
+    pub(crate) fn before_fault(&mut self) {
+        if self.printed_at.elapsed() > PROGRESS_INTERVAL {
+            self.printed_at = Instant::now();
+            print_always(&format!("after {:.0?}: {} {}", self.begun.elapsed(), self.faults, self.name));
+        }
+        self.faults += 1;
+        self.workload.burst(BURST);
+        self.runtime.block_on(async { tokio::time::sleep(BURST.mul_f64(rand::random())).await });
+    }
+
+    /// Waits until each of these partitions has acknowledged a batch that is sent from now on, and notes the gap.
+    #[track_caller]
+    pub(crate) fn wait_for_acks(&mut self, partitions: impl IntoIterator<Item = usize>) {
+        let now = Instant::now();
+        for partition in partitions {
+            self.wait_for_clients(partition, "an acknowledgement", |progress| {
+                progress.acknowledged_sent_at.values().any(|sent_at| *sent_at > now)
+            });
+        }
+        self.gaps.push(now.elapsed());
+    }
+
+    /// Waits until all partitions work without this leader's broker, and another broker has won an election.
+    #[track_caller]
+    pub(crate) fn wait_for_failover(&mut self, old: Leader) {
+        self.wait_for_acks(0..PARTITIONS);
+        self.wait_for_partitions(others(old.broker)[0], |partitions| {
+            leader(partitions, old.partition).filter(|new| new.broker != old.broker && new.epoch > old.epoch)
+        });
+    }
+
+    /// Waits until all brokers are ready, all replicas in sync, and each producer has had a new batch acknowledged.
+    #[track_caller]
+    pub(crate) fn recover(&mut self) {
+        let now = Instant::now();
+        self.cluster.wait_until_ready();
+        for partition in 0..PARTITIONS {
+            for via in [Via::Unary, Via::Stream, Via::Library] {
+                self.wait_for_clients(partition, &format!("an acknowledgement via {via:?}"), |progress| {
+                    progress.acknowledged_sent_at.get(&via) > Some(&now)
+                });
+            }
+        }
+        self.wait_until_in_sync(rand::random_range(0..BROKERS));
+    }
+
+    #[track_caller]
+    fn wait_until_in_sync(&mut self, asked_broker: usize) {
+        let is_in_sync = |partition: &v1::Partition| {
+            partition.replicas.len() == BROKERS
+                && partition.replicas.iter().all(|replica| replica.voter && replica.in_sync)
+        };
+        self.wait_for_partitions(asked_broker, |partitions| partitions.iter().all(is_in_sync).then_some(()));
+    }
+
+    /// Lets consumers and replicas reach the end, kills the brokers, and judges the history with what is on their disks.
+    pub(crate) fn finish(mut self) {
+        for partition in 0..PARTITIONS {
+            let last = self.workload.history().partitions[partition].acknowledged_offset;
+            self.wait_for_clients(partition, "a consumer at its end", |progress| progress.read_offset > last);
+        }
+        self.runtime.block_on(self.clients.shutdown());
+        self.wait_for(|cluster| {
+            let ends = cluster.hosts.each_ref().map(|host| final_logs::ends(&host.data_dir));
+            require(ends.iter().all(|end| *end == ends[0]), || {
+                format!("the replicas end differently: {ends:?}")
+            })
+        });
+        (0..BROKERS).for_each(|broker| self.cluster.kill(broker));
+        let logs: Vec<_> =
+            self.cluster.hosts.iter().flat_map(|host| final_logs::read(&host.data_dir)).collect();
+        assert_eq!(logs.len(), PARTITIONS * BROKERS);
+        let checked = self.workload.history().finish(logs);
+        let Run { faults, name, begun, gaps, workload, .. } = &mut self;
+        let violations = workload.history().violations().join("\n");
+        assert!(violations.is_empty(), "broken after {faults} {name}: {violations}");
+        gaps.sort();
+        let [median, longest] = [gaps[gaps.len() / 2], gaps[gaps.len() - 1]].map(|gap| gap.as_millis());
+        print_always(&format!(
+            "survived {faults} {name} in {:.0?}: {checked}; gaps: median {median} ms, longest {longest} ms",
+            begun.elapsed()
+        ));
+    }
+}
+
+fn leader(partitions: &[v1::Partition], partition: usize) -> Option<Leader> {
+    let v1::Partition { leader_id, leader_epoch, .. } = partitions[partition];
+    Some(Leader { partition, broker: usize::try_from(leader_id - 1).ok()?, epoch: leader_epoch })
+}
