@@ -1,7 +1,8 @@
-//! The checks and chores of the repository: `cargo xtask tidy`, `layers`, `test`, `dist`, `fuzz`, `long` and `mutate`.
+//! The checks and chores of the repository: the commands of `cargo xtask`.
 //!
 //! This is a library only so that tests can feed each check with bad input. Nothing here is part of a broker.
 
+pub mod chaos;
 pub mod dist;
 pub mod fuzz;
 pub mod layers;
@@ -10,3 +11,4 @@ pub mod mutants;
 pub mod mutate;
 pub mod steps;
 pub mod tidy;
+mod variant;

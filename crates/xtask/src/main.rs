@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result};
 use cargo_metadata::{Metadata, MetadataCommand};
 use clap::Parser;
-use xtask::{dist, fuzz, layers, long, mutants, mutate, steps, tidy};
+use xtask::{chaos, dist, fuzz, layers, long, mutants, mutate, steps, tidy};
 
 /// Checks and chores of the repository.
 #[derive(Parser)]
@@ -37,8 +37,10 @@ enum Command {
         /// Fuzz this target alone.
         target: Option<String>,
     },
-    /// Simulate whole clusters for many hours; fails if a rare situation was never met.
+    /// Test for long: many faults of real clusters, upgrades, and many simulated hours.
     Long(long::Long),
+    /// Upgrade a real cluster under load to a build with the next level, back, and forth again.
+    Upgrade,
     /// Change the code in small ways with cargo-mutants, and count the changes that the tests catch.
     Mutate(mutate::Mutate),
 }
@@ -56,7 +58,8 @@ fn main() -> Result<ExitCode> {
             true
         }
         Command::Fuzz { minutes, target } => fuzz::run(&metadata, minutes, target.as_deref())?,
-        Command::Long(long) => return Err(long::run(&metadata, &long)),
+        Command::Long(long) => long::run(&metadata, &long)?,
+        Command::Upgrade => chaos::upgrade(&metadata, &mut String::new())?,
         Command::Mutate(mutate) => mutate::run(&metadata, &mutate)?,
         Command::Dist => {
             println!("{}", dist::run(&metadata)?.display());

@@ -1,22 +1,14 @@
 //! `cargo xtask test --only mutants`: plants known bugs, one at a time, and checks that the tests written for them
 //! fail.
 //!
-//! A mutant is code under `cfg(mq_mutant = "its name")`. A compiler wrapper sets this `cfg` for our own crates only.
-//! Cargo treats the wrapper as another compiler and never mixes its output with normal builds; the programs go into
-//! `target/mutants/<name>`. So no planted bug can get into a program that is shipped.
+//! A mutant is code under `cfg(mq_mutant = "its name")`. It is built as a variant, in `target/mutants/<name>`.
 
-use std::{
-    fmt::Write,
-    fs, io,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    process::{Command, Output, Stdio},
-};
+use std::{fmt::Write, process::Output};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use cargo_metadata::Metadata;
 
-use crate::steps::cargo_program;
+use crate::{steps::cargo_command, variant::Variant};
 
 /// A planted bug.
 struct Mutant {
@@ -131,9 +123,10 @@ pub fn judge(passed: bool, printed: &str, reason: &str) -> Verdict {
 pub fn run(metadata: &Metadata) -> Result<bool> {
     let mut all_found = true;
     for mutant in &MUTANTS {
-        let build = MutantBuild::prepare(metadata, mutant.name)?;
+        let name = mutant.name;
+        let build = Variant::prepare(metadata, &format!("mutants/{name}"), &format!("mq_mutant=\"{name}\""))?;
         for (detector, reason) in mutant.detectors {
-            let output = build.run_test(detector)?;
+            let output = run_test(metadata, &build, detector)?;
             let mut printed = String::from_utf8_lossy(&output.stdout).into_owned();
             write!(printed, "\n{}", String::from_utf8_lossy(&output.stderr))
                 .expect("a String takes any text");
@@ -154,65 +147,16 @@ pub fn run(metadata: &Metadata) -> Result<bool> {
     Ok(all_found)
 }
 
-/// The build directory and compiler wrapper of one mutant.
-struct MutantBuild<'a> {
-    metadata: &'a Metadata,
-    dir: PathBuf,
-    wrapper: PathBuf,
-}
-
-impl MutantBuild<'_> {
-    fn prepare<'a>(metadata: &'a Metadata, name: &str) -> Result<MutantBuild<'a>> {
-        let dir = metadata.target_directory.join("mutants").join(name).into_std_path_buf();
-        fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
-        let wrapper = dir.join("rustc");
-        let script = format!("#!/bin/sh\nexec \"$@\" --cfg 'mq_mutant=\"{name}\"'\n");
-        write_program(&wrapper, &script).with_context(|| format!("cannot write {}", wrapper.display()))?;
-        Ok(MutantBuild { metadata, dir, wrapper })
-    }
-
-    /// Runs a test against this mutant.
-    fn run_test(&self, detector: &Detector) -> Result<Output> {
-        let mut test = match detector.planted_in {
-            PlantedIn::Program(program) => {
-                let built = self.mutant_cargo().args(["build", "--workspace", "--bin", program]).output();
-                let built = built.context("cannot start cargo")?;
-                if !built.status.success() {
-                    bail!("{program} does not compile: {}", String::from_utf8_lossy(&built.stderr));
-                }
-                let mut test = self.cargo();
-                test.env("MQ_BIN_DIR", self.dir.join("debug"));
-                test
-            }
-            PlantedIn::Crates => self.mutant_cargo(),
-        };
-        test.env_remove("MQ_SEED").env_remove("MQ_CUTS").env("RUST_BACKTRACE", "0");
-        test.args(detector.arguments).output().context("cannot start cargo")
-    }
-
-    fn cargo(&self) -> Command {
-        let mut command = Command::new(cargo_program());
-        command.current_dir(&self.metadata.workspace_root).stdin(Stdio::null());
-        command
-    }
-
-    /// Cargo with the bug planted in our own crates. Builds of external crates are shared with normal builds.
-    fn mutant_cargo(&self) -> Command {
-        let mut command = self.cargo();
-        command
-            .env("RUSTC_WORKSPACE_WRAPPER", &self.wrapper)
-            .env("CARGO_BUILD_BUILD_DIR", &self.metadata.target_directory)
-            .env("CARGO_TARGET_DIR", &self.dir);
-        command
-    }
-}
-
-/// Writes an executable script unless it is there already with this text: touching it would make cargo rebuild
-/// everything, as for a new compiler.
-fn write_program(path: &Path, script: &str) -> io::Result<()> {
-    if fs::read_to_string(path).is_ok_and(|there| there == script) {
-        return Ok(());
-    }
-    fs::write(path, script)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o755))
+/// Runs a test against a mutant.
+fn run_test(metadata: &Metadata, mutant: &Variant<'_>, detector: &Detector) -> Result<Output> {
+    let mut test = match detector.planted_in {
+        PlantedIn::Program(program) => {
+            let mut test = cargo_command(metadata);
+            test.env("MQ_BIN_DIR", mutant.build(program)?);
+            test
+        }
+        PlantedIn::Crates => mutant.cargo(),
+    };
+    test.env_remove("MQ_SEED").env_remove("MQ_CUTS").env("RUST_BACKTRACE", "0");
+    test.args(detector.arguments).output().context("cannot start cargo")
 }

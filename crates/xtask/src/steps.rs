@@ -64,6 +64,16 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Runs `work`, which returns whether it found nothing wrong. An error is printed, and counts as a failure.
+    pub(crate) fn of(work: impl FnOnce() -> Result<bool>) -> Outcome {
+        let begun = Instant::now();
+        let passed = work().unwrap_or_else(|error| {
+            println!("{error:#}");
+            false
+        });
+        if passed { Outcome::Passed(begun.elapsed()) } else { Outcome::Failed(begun.elapsed()) }
+    }
+
     /// Whether this outcome fails the whole run.
     #[must_use]
     pub fn is_failure(&self) -> bool {
@@ -189,14 +199,7 @@ pub fn run(
         println!("\n==> {step}");
         let outcome = match step.skip_reason(&outcomes) {
             Some(why) => Outcome::Skipped(why),
-            None => {
-                let begun = Instant::now();
-                let passed = execute(step).unwrap_or_else(|error| {
-                    println!("{error:#}");
-                    false
-                });
-                if passed { Outcome::Passed(begun.elapsed()) } else { Outcome::Failed(begun.elapsed()) }
-            }
+            None => Outcome::of(|| execute(step)),
         };
         println!("<== {}: {outcome}", step.name);
         outcomes.push((step.name, outcome));
@@ -227,12 +230,9 @@ impl Step {
         let Work::Cargo { arguments, environment } = self.work else {
             panic!("the step {} is not a cargo command", self.name);
         };
-        let status = Command::new(cargo_program())
+        let status = cargo_command(metadata)
             .args(arguments)
             .envs(environment.iter().copied())
-            .env("MQ_BIN_DIR", metadata.target_directory.join("debug"))
-            .current_dir(&metadata.workspace_root)
-            .stdin(Stdio::null())
             .status()
             .with_context(|| format!("cannot start {self}"))?;
         Ok(status.success())
@@ -276,6 +276,14 @@ impl fmt::Display for Step {
 /// The cargo that runs this program, else the one on the path.
 pub(crate) fn cargo_program() -> OsString {
     env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+}
+
+/// A cargo in the repository, whose tests start the programs of the debug build.
+pub(crate) fn cargo_command(metadata: &Metadata) -> Command {
+    let mut command = Command::new(cargo_program());
+    command.env("MQ_BIN_DIR", metadata.target_directory.join("debug"));
+    command.current_dir(&metadata.workspace_root).stdin(Stdio::null());
+    command
 }
 
 /// Whether `cargo NAME` is installed.
