@@ -21,13 +21,14 @@ pub struct Arguments {
     /// Directory for the data, which must be on a real disk; default: the target directory
     #[arg(long, value_name = "DIRECTORY")]
     pub dir: Option<PathBuf>,
-    /// Measure this broker instead of the one in this repository
+    /// Measure this broker instead of the one in this repository; default: mqd in MQ_BIN_DIR, if that is set
     #[arg(long, value_name = "PROGRAM", conflicts_with = "limits_only")]
     pub mqd: Option<PathBuf>,
     /// Measure only the limits of this machine, without a broker
     #[arg(long)]
     pub limits_only: bool,
-    /// The size of the large log in `recovery`, in MB; default 10000, with --quick 1000
+    /// The size of the large log in `recovery`, in MB; default 10000, with --quick 1000. Also what a broker misses in
+    /// `replicate`; default 5000, with --quick 50
     #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(200..=1_000_000))]
     pub large_log_mb: Option<u64>,
     /// Set by `cargo bench`, but not by `cargo test`

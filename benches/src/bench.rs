@@ -96,7 +96,10 @@ impl Run {
         match &self.arguments.mqd {
             Some(program) => Ok(Some(program.clone())),
             None if self.arguments.limits_only => Ok(None),
-            None => mqd::build(&self.target).map(Some),
+            None => match std::env::var_os("MQ_BIN_DIR") {
+                Some(dir) => Ok(Some(Path::new(&dir).join("mqd"))),
+                None => mqd::build(&self.target).map(Some),
+            },
         }
     }
 

@@ -56,7 +56,8 @@ async fn perform(task: Task) -> Result<Sample> {
             AdminServiceClient::new(connect(server).await?).delete_topic(request).await?;
             Ok(Sample::default())
         }
-        Task::Produce { server, load } => produce::run(server, &load).await,
+        Task::Produce { server, load } => produce::run(&[server], &load).await,
+        Task::ProduceToCluster { servers, load } => produce::run(&servers, &load).await,
         Task::OpenLoop { server, topic, per_second, requests } => {
             open_loop::run(server, &topic, per_second, requests).await
         }

@@ -1,11 +1,13 @@
 //! The broker under test: builds it as for a release, starts it as a process, and reads its metrics.
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long the broker may take to start, or to remove deleted replicas.
@@ -16,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A broker process, which is killed when this is dropped.
 pub struct Mqd {
     child: Child,
-    program: PathBuf,
+    command: Command,
     /// The address of the gRPC server.
     pub grpc: SocketAddr,
     admin: SocketAddr,
@@ -79,20 +81,81 @@ impl Mqd {
     /// # Errors
     /// The broker does not start. The message has its output.
     pub fn start(program: &Path, dir: &Path) -> Result<Mqd> {
-        let (grpc, admin) = (free_address()?, free_address()?);
+        let mut mqd = Mqd::spawn(program, dir, &["--peer-listen", "127.0.0.1:0"])?;
+        mqd.wait_until_open()?;
+        Ok(mqd)
+    }
+
+    /// The same as [`Mqd::start`] for the brokers of a cluster, which get the ids from 1 on.
+    ///
+    /// # Errors
+    /// A broker does not start. The message has its output.
+    pub fn start_cluster(program: &Path, dir: &Path, size: usize) -> Result<Vec<Mqd>> {
+        let seeds: Vec<_> = (0..size).map(|_| free_address().to_string()).collect();
+        let mut brokers = Vec::new();
+        for (id, peer) in (1..).map(|id: u32| id.to_string()).zip(&seeds) {
+            let flags = ["--broker-id", &id, "--peer-listen", peer, "--seeds", &seeds.join(",")];
+            brokers.push(Mqd::spawn(program, &dir.join(&id), &flags)?);
+        }
+        brokers.iter_mut().try_for_each(Mqd::wait_until_open)?;
+        Ok(brokers)
+    }
+
+    fn spawn(program: &Path, dir: &Path, flags: &[&str]) -> Result<Mqd> {
+        let (grpc, admin) = (free_address(), free_address());
         let (data_dir, log) = (dir.join("data"), dir.join("mqd.log"));
-        let child = spawn(program, &data_dir, &log, grpc, admin)?;
-        let mut mqd = Mqd { child, program: program.to_owned(), grpc, admin, data_dir, log };
+        let output = std::fs::create_dir_all(dir).and_then(|()| File::create(&log));
+        let output = output.with_context(|| format!("cannot write {}", log.display()))?;
+        let mut command = Command::new(program);
+        command
+            .arg("--data-dir")
+            .arg(&data_dir)
+            .args(["--grpc-listen", &grpc.to_string(), "--admin-listen", &admin.to_string()])
+            .args(flags)
+            .stdin(Stdio::null())
+            .stdout(output.try_clone().context("cannot share the log file")?)
+            .stderr(output);
+        let child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
+        Ok(Mqd { child, command, grpc, admin, data_dir, log })
+    }
+
+    fn wait_until_open(&mut self) -> Result<()> {
         let began = Instant::now();
-        while TcpStream::connect(grpc).is_err() {
-            let ended = mqd.child.try_wait().context("cannot ask for the state of mqd")?;
+        while TcpStream::connect(self.grpc).is_err() {
+            let ended = self.child.try_wait().context("cannot ask for the state of mqd")?;
             if ended.is_some() || began.elapsed() > START_LIMIT {
                 let state = ended.map_or("still runs".to_owned(), |status| status.to_string());
-                bail!("mqd ({state}) does not serve on {grpc}; it wrote:\n{}", mqd.output());
+                bail!("mqd ({state}) does not serve on {}; it wrote:\n{}", self.grpc, self.output());
             }
             pause();
         }
-        Ok(mqd)
+        Ok(())
+    }
+
+    /// Whether the broker says that it is ready: its replicas have caught up.
+    pub fn is_ready(&self) -> bool {
+        self.admin_get("/readyz").is_ok_and(|page| page.split(' ').nth(1) == Some("200"))
+    }
+
+    /// A page of the admin port, with its status line and headers.
+    fn admin_get(&self, path: &str) -> Result<String> {
+        let mut stream = TcpStream::connect(self.admin).context("the admin port of mqd is closed")?;
+        write!(stream, "GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
+        let mut page = String::new();
+        stream.read_to_string(&mut page).with_context(|| format!("cannot read {path} of mqd"))?;
+        Ok(page)
+    }
+
+    /// Sends a signal to the broker. After SIGKILL and SIGTERM, waits until the process has ended.
+    ///
+    /// # Errors
+    /// The signal cannot be sent.
+    pub fn signal(&mut self, signal: Signal) -> Result<()> {
+        kill_process(Pid::from_child(&self.child), signal).context("cannot send a signal to mqd")?;
+        if [Signal::KILL, Signal::TERM].contains(&signal) {
+            self.child.wait().context("cannot wait for the end of mqd")?;
+        }
+        Ok(())
     }
 
     /// Kills the broker (`kill -9`) and waits until the process has ended.
@@ -100,9 +163,7 @@ impl Mqd {
     /// # Errors
     /// The process cannot be killed.
     pub fn kill(&mut self) -> Result<()> {
-        self.child.kill().context("cannot kill mqd")?;
-        self.child.wait().context("cannot wait for the end of mqd")?;
-        Ok(())
+        self.signal(Signal::KILL)
     }
 
     /// Starts the broker again after [`Mqd::kill`], with the same data and addresses. Does not wait until it accepts
@@ -111,7 +172,7 @@ impl Mqd {
     /// # Errors
     /// The process cannot be started.
     pub fn start_again(&mut self) -> Result<()> {
-        self.child = spawn(&self.program, &self.data_dir, &self.log, self.grpc, self.admin)?;
+        self.child = self.command.spawn().context("cannot start mqd again")?;
         Ok(())
     }
 
@@ -130,10 +191,7 @@ impl Mqd {
     /// # Errors
     /// The metrics cannot be read.
     pub fn rounds(&self) -> Result<Rounds> {
-        let mut stream = TcpStream::connect(self.admin).context("the admin port of mqd is closed")?;
-        write!(stream, "GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
-        let mut page = String::new();
-        stream.read_to_string(&mut page).context("the metrics of mqd are not text")?;
+        let page = self.admin_get("/metrics")?;
         rounds_of(&page).with_context(|| format!("the metrics of mqd have no mq_round_bytes:\n{page}"))
     }
 
@@ -172,25 +230,12 @@ pub fn rounds_of(page: &str) -> Option<Rounds> {
     Some(Rounds { count: value("mq_round_bytes_count ")?, bytes: value("mq_round_bytes_sum ")? })
 }
 
-fn spawn(program: &Path, data_dir: &Path, log: &Path, grpc: SocketAddr, admin: SocketAddr) -> Result<Child> {
-    let output = File::options().create(true).append(true).open(log);
-    let output = output.with_context(|| format!("cannot write {}", log.display()))?;
-    Command::new(program)
-        .arg("--data-dir")
-        .arg(data_dir)
-        .args(["--grpc-listen", &grpc.to_string(), "--admin-listen", &admin.to_string()])
-        .args(["--peer-listen", "127.0.0.1:0"])
-        .stdin(Stdio::null())
-        .stdout(output.try_clone().context("cannot share the log file")?)
-        .stderr(output)
-        .spawn()
-        .with_context(|| format!("cannot start {}", program.display()))
-}
-
-/// A free address on loopback.
-fn free_address() -> Result<SocketAddr> {
-    let listener = TcpListener::bind("127.0.0.1:0").context("loopback has no free port")?;
-    listener.local_addr().context("a bound listener has an address")
+/// An address that nobody else takes, not even while its broker is down: the loopback address is made of the id of
+/// this process, and the port is below those of outgoing connections.
+fn free_address() -> SocketAddr {
+    static NEXT_PORT: AtomicU16 = AtomicU16::new(20_000);
+    let ip = Ipv4Addr::from_bits(Ipv4Addr::new(127, 64, 0, 0).to_bits() + std::process::id());
+    (ip, NEXT_PORT.fetch_add(1, Ordering::Relaxed)).into()
 }
 
 #[expect(clippy::disallowed_methods, reason = "another process can only be looked at again and again")]

@@ -84,6 +84,13 @@ pub enum Task {
         /// The load.
         load: Load,
     },
+    /// Produces to a cluster as fast as possible.
+    ProduceToCluster {
+        /// The broker of each connection.
+        servers: Vec<SocketAddr>,
+        /// The load.
+        load: Load,
+    },
     /// Produces single records to partition 0 at a fixed rate, even if the server stalls.
     OpenLoop {
         /// The broker, or the server that stores nothing.

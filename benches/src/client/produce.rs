@@ -28,11 +28,11 @@ enum Wire {
     Unary(ProducerServiceClient<Channel>),
 }
 
-/// Opens all connections, then measures the time from the first request to the last response.
-pub(super) async fn run(server: SocketAddr, load: &Load) -> Result<Sample> {
+/// Opens all connections, to the servers in turn. Then measures the time from the first request to the last response.
+pub(super) async fn run(servers: &[SocketAddr], load: &Load) -> Result<Sample> {
     ensure!(load.call == Call::Stream || load.window_requests == 1, "a unary call is one request");
     let mut connections = Vec::new();
-    for _ in 0..load.connections {
+    for &server in servers.iter().cycle().take(load.connections as usize) {
         connections.push(ProducerServiceClient::new(connect(server).await?));
     }
     let mut clients = Vec::new();

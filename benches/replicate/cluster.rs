@@ -1,0 +1,121 @@
+//! The brokers of a cluster, and a client of the library that is connected to them.
+
+use anyhow::{Context, Result, ensure};
+use mq_benches::bench::Run;
+use mq_benches::meter::{self, Memory};
+use mq_benches::mqd::Mqd;
+use mq_client::{Client, Producer, ProducerOptions, v1};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+pub(crate) const BROKERS: usize = 3;
+/// Ends a measurement that hangs.
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const SHOWN_LINES_MAX: usize = 10;
+const MIB: f64 = 1_048_576.0;
+
+/// Fields are dropped in this order, so that the processes end before their directory is removed.
+pub(crate) struct Cluster {
+    pub(crate) program: PathBuf,
+    pub(crate) client: Client,
+    pub(crate) runtime: Runtime,
+    pub(crate) brokers: Vec<Mqd>,
+    pub(crate) dir: TempDir,
+}
+
+impl Cluster {
+    pub(crate) fn start(run: &Run, program: &Path, size: usize) -> Result<Cluster> {
+        let (dir, runtime) = (run.new_dir()?, Runtime::new()?);
+        let brokers = Mqd::start_cluster(program, dir.path(), size)?;
+        let endpoints = brokers.iter().map(|broker| broker.grpc.to_string());
+        let client = runtime.block_on(Client::connect(endpoints, mq_client::Options::default()))?;
+        let cluster = Cluster { program: program.to_owned(), client, runtime, brokers, dir };
+        cluster.wait_until_ready()?;
+        Ok(cluster)
+    }
+
+    /// Creates a topic with a replica on each broker, and does not wait for its leaders.
+    pub(crate) fn create_topic(&self, topic: &str, partitions: u32) -> Result<()> {
+        let request = v1::CreateTopicRequest {
+            topic: topic.to_owned(),
+            partition_count: partitions.try_into()?,
+            replication_factor: self.brokers.len().try_into()?,
+            ..Default::default()
+        };
+        self.runtime.block_on(self.client.create_topic(request))?;
+        Ok(())
+    }
+
+    /// Deletes the only topic, and waits until only the controller's replicas are left on the disk.
+    pub(crate) fn purge_topic(&self, topic: &str) -> Result<()> {
+        let request = v1::DeleteTopicRequest { topic: topic.to_owned(), purge: true, ..Default::default() };
+        self.runtime.block_on(self.client.delete_topic(request))?;
+        self.brokers.iter().try_for_each(|broker| broker.wait_for_replicas_count(1))
+    }
+
+    /// A producer that sends each record at once.
+    pub(crate) fn producer(&self, topic: &str) -> Result<Producer> {
+        let options = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
+        Ok(self.runtime.block_on(self.client.producer(topic, options))?)
+    }
+
+    /// Waits until all replicas of a topic are in sync. Returns each partition's leader, as an index of `brokers`.
+    pub(crate) fn leaders(&self, topic: &str) -> Result<Vec<usize>> {
+        let leader = |partition: &v1::Partition| {
+            let in_sync = partition.replicas.iter().filter(|replica| replica.voter && replica.in_sync);
+            ensure!(in_sync.count() == self.brokers.len(), "not all replicas are in sync: {partition:?}");
+            usize::try_from(partition.leader_id - 1).context("a partition has no leader")
+        };
+        self.wait_until_ready()?;
+        retry(|| {
+            self.runtime.block_on(self.client.describe_topic(topic))?.partitions.iter().map(leader).collect()
+        })
+    }
+
+    fn wait_until_ready(&self) -> Result<()> {
+        retry(|| self.brokers.iter().all(Mqd::is_ready).then_some(()).context("a broker is not ready"))
+    }
+
+    pub(crate) fn process_ids(&self) -> Vec<u32> {
+        self.brokers.iter().map(Mqd::id).collect()
+    }
+
+    /// The memory of the broker that has most, in MiB.
+    pub(crate) fn memory_mib(&self, bytes: fn(Memory) -> u64) -> Result<f64> {
+        self.brokers
+            .iter()
+            .try_fold(0.0, |most, broker| Ok((bytes(meter::memory(broker.id())?) as f64 / MIB).max(most)))
+    }
+
+    /// The end of each broker's log, for the message of a failure.
+    pub(crate) fn last_output(&self) -> String {
+        let last_lines = |broker: &Mqd| {
+            let output = broker.output();
+            let lines: Vec<_> = output.lines().collect();
+            lines[lines.len().saturating_sub(SHOWN_LINES_MAX)..].join("\n")
+        };
+        format!(
+            "the brokers wrote:\n{}",
+            self.brokers.iter().map(last_lines).collect::<Vec<_>>().join("\n\n")
+        )
+    }
+}
+
+/// Repeats `attempt` until it succeeds, or for [`WAIT_LIMIT`].
+pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if began.elapsed() < WAIT_LIMIT => wait(POLL_INTERVAL),
+            result => return result,
+        }
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "other processes work meanwhile")]
+pub(crate) fn wait(time: Duration) {
+    std::thread::sleep(time);
+}
