@@ -12,10 +12,14 @@ Examples:
 Every key can also be set by the environment: grpc.listen is MQ__GRPC__LISTEN, and so on.
 SIGTERM or Ctrl-C stops mqd cleanly; a second one ends it at once.";
 
+/// The most brokers of a demo. They share one process, and its limit on open files.
+const DEMO_BROKERS_MAX: i64 = 7;
+
 const DEMO_EXAMPLES: &str = "\
 Examples:
   mqd demo                     the lines of mq's README
   mqd demo /etc/services       the lines of this file
+  mqd demo --brokers 3         a cluster that loses a leader, and no line
   mqd demo | cat               without colours, as with NO_COLOR=1";
 
 const RECOVER_EXAMPLES: &str = "\
@@ -106,8 +110,8 @@ impl Serve {
 /// The arguments of `mqd demo`.
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
-    /// Number of brokers; this version supports only one.
-    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
+    /// Number of brokers, at most 7. With three or more, a leader is killed in the middle.
+    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=DEMO_BROKERS_MAX))]
     pub(crate) brokers: u32,
     /// The file to produce, one record per line [default: mq's README].
     pub(crate) file: Option<PathBuf>,

@@ -1,19 +1,23 @@
-//! `mqd demo`: runs a broker in this process, produces the lines of a file, reads them back and compares them.
+//! `mqd demo`: runs brokers in this process, produces the lines of a file, reads them back and compares them. In a
+//! cluster that can spare a broker, a leader is killed after half of the lines.
 //!
 //! Records take the same path as those of any client: gRPC over loopback, acknowledged after they are synced to disk.
 
+mod cluster;
+
+use self::cluster::Cluster;
 use crate::cli::Demo;
-use crate::config::{Config, LogFormat};
-use crate::running_broker::RunningBroker;
 use crate::signals::Signals;
 use crate::telemetry;
 use anyhow::{Context, anyhow, bail, ensure};
 use bytesize::ByteSize;
-use mq_client::v1::{CreateTopicRequest, Durability, OffsetSpec, ReadRequest, offset_spec};
-use mq_client::{Client, ProducerOptions, ProducerRecord};
+use mq_client::v1::{
+    Anchor, CreateTopicRequest, Durability, OffsetSpec, Partition, ReadRequest, offset_spec,
+};
+use mq_client::{Client, ClientError, Producer, ProducerOptions, ProducerRecord};
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -25,19 +29,18 @@ const TOPIC: &str = "demo";
 const PARTITION_COUNT: usize = 3;
 /// The longest time for reading a partition. After that, records are considered lost.
 const READ_WAIT: Duration = Duration::from_secs(60);
-/// The longest time that the broker may take to stop.
-const STOP_WAIT: Duration = Duration::from_secs(10);
+/// The replicas of each partition, if there are so many brokers. With fewer, none of them can be spared.
+const REPLICA_COUNT: usize = 3;
+/// The longest time until all replicas are in sync.
+const IN_SYNC_WAIT: Duration = Duration::from_secs(60);
+/// How often the demo asks whether all replicas are in sync.
+const IN_SYNC_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs the demo and prints each step.
 ///
 /// # Errors
 /// A line was not read back as it was sent, or the broker failed.
 pub(crate) async fn run(demo: &Demo) -> anyhow::Result<()> {
-    ensure!(
-        demo.brokers == 1,
-        "this version runs one broker, and {} were asked for; leave --brokers out",
-        demo.brokers
-    );
     let (name, text) = read_lines_of(demo.file.as_deref())?;
     let lines: Vec<&[u8]> = text.strip_suffix(b"\n").unwrap_or(&text).split(|byte| *byte == b'\n').collect();
     ensure!(!text.is_empty(), "{name} is empty: there is no line to produce");
@@ -47,20 +50,18 @@ pub(crate) async fn run(demo: &Demo) -> anyhow::Result<()> {
     let mut signals = Signals::listen().context("the system gave no signal handlers")?;
     let directory = tempfile::Builder::new().prefix("mq-demo-").tempdir();
     let directory = directory.context("could not make a temporary directory; TMPDIR says where")?;
-    let config = config(directory.path());
-    let level_handle = telemetry::start(&config.log_level, config.log_format);
-    let running = RunningBroker::start(&config, level_handle).await?;
-    let address = running.grpc_address();
+    let mut cluster = Cluster::start(directory.path(), demo.brokers).await?;
+    let (brokers, endpoints) = (counted(demo.brokers as usize, "broker"), cluster.endpoints().join(", "));
     say(&format!(
-        "{} one broker in this process, gRPC on {address}, on a temporary directory\n",
+        "{} {brokers} in this process, gRPC on {endpoints}, on a temporary directory\n",
         strong("mq demo:")
     ));
     let result = tokio::select! {
-        result = round_trip(address, &name, &lines) => result,
+        result = round_trip(&mut cluster, &name, &lines) => result,
         signal = signals.stop() => Err(anyhow!("interrupted by {signal}")),
     };
     signals.exit_at_next();
-    let stopped = running.stop(STOP_WAIT).await;
+    let stopped = cluster.stop().await;
     result?;
     stopped?;
     say(&format!(
@@ -72,22 +73,6 @@ pub(crate) async fn run(demo: &Demo) -> anyhow::Result<()> {
         good("All was right.")
     ));
     Ok(())
-}
-
-/// A configuration with free ports. Only warnings are logged, because the demo's own output is on stdout.
-fn config(data_dir: &Path) -> Config {
-    let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    Config {
-        data_dir: data_dir.to_owned(),
-        grpc_listen: any_port,
-        peer_listen: any_port,
-        admin_listen: any_port,
-        log_level: "warn".parse().expect("a level"),
-        log_format: LogFormat::Text,
-        // The temporary directory may be in memory, where a ballast would only waste space.
-        disk_ballast_bytes: 0,
-        ..Config::default()
-    }
 }
 
 /// The name of the file for messages, and its bytes.
@@ -105,21 +90,36 @@ fn read_lines_of(file: Option<&Path>) -> anyhow::Result<(String, Vec<u8>)> {
     Ok((name, bytes))
 }
 
-async fn round_trip(address: SocketAddr, name: &str, lines: &[&[u8]]) -> anyhow::Result<()> {
-    let client = Client::connect([address.to_string()], mq_client::Options::default()).await?;
-    let partition_count = i32::try_from(PARTITION_COUNT).expect("a handful");
-    let topic =
-        CreateTopicRequest { topic: TOPIC.to_owned(), partition_count, ..CreateTopicRequest::default() };
+async fn round_trip(cluster: &mut Cluster, name: &str, lines: &[&[u8]]) -> anyhow::Result<()> {
+    let endpoints = cluster.endpoints();
+    // One endpoint is enough, even if its broker is the one that is killed.
+    let client = Client::connect(&endpoints[..1], mq_client::Options::default()).await?;
+    let replica_count = endpoints.len().min(REPLICA_COUNT);
+    let topic = CreateTopicRequest {
+        topic: TOPIC.to_owned(),
+        partition_count: i32::try_from(PARTITION_COUNT).expect("a handful"),
+        replication_factor: i32::try_from(replica_count).expect("a handful"),
+        ..CreateTopicRequest::default()
+    };
     client.create_topic(topic).await?;
-    say_step("created", &format!("topic {TOPIC} with {PARTITION_COUNT} partitions"));
+    let (replicas, disks) = match replica_count {
+        1 => (String::new(), "disk"),
+        count => (format!(", each on {count} brokers"), "the disks of a majority"),
+    };
+    say_step("created", &format!("topic {TOPIC} with {PARTITION_COUNT} partitions{replicas}"));
 
     let begun = Instant::now();
-    produce(&client, lines).await?;
+    let producer = client.producer(TOPIC, ProducerOptions::default()).await?;
+    let done_count = match replica_count {
+        REPLICA_COUNT => produce_half_and_kill(cluster, &client, &producer, lines).await?,
+        _ => 0,
+    };
+    produce(&producer, lines, done_count..lines.len()).await?;
     let bytes: usize = lines.iter().map(|line| line.len()).sum();
     let (records, size) = (counted(lines.len(), "record"), ByteSize(bytes as u64).display().iec());
     let took = in_ms(begun.elapsed());
     say_step("produced", &format!("{records}, {size}: the lines of {name}, in {took}"));
-    say_step("", "each acknowledged after it was synced to disk");
+    say_step("", &format!("each acknowledged after it was synced to {disks}"));
 
     let begun = Instant::now();
     let mut counts = Vec::new();
@@ -138,18 +138,91 @@ async fn round_trip(address: SocketAddr, name: &str, lines: &[&[u8]]) -> anyhow:
     Ok(())
 }
 
-/// Sends the lines to the partitions in turn. Each must be acknowledged with the expected offset, after a sync to the
-/// disks of a majority.
-async fn produce(client: &Client, lines: &[&[u8]]) -> anyhow::Result<()> {
-    let producer = client.producer(TOPIC, ProducerOptions::default()).await?;
-    let mut deliveries = Vec::with_capacity(lines.len());
-    for (number, line) in lines.iter().enumerate() {
+/// Produces half of the lines, kills the leader that the next line needs, and produces one more line to each partition.
+/// Returns how many lines are produced.
+async fn produce_half_and_kill(
+    cluster: &mut Cluster,
+    client: &Client,
+    producer: &Producer,
+    lines: &[&[u8]],
+) -> anyhow::Result<usize> {
+    let half = lines.len() / 2;
+    let partition = half % PARTITION_COUNT;
+    produce(producer, lines, 0..half).await?;
+    let partitions = tokio::time::timeout(IN_SYNC_WAIT, partitions_in_sync(client)).await;
+    let partitions =
+        partitions.with_context(|| format!("the replicas were not in sync after {IN_SYNC_WAIT:?}"))??;
+    let killed = partitions[partition].leader_id;
+
+    let begun = Instant::now();
+    cluster.kill(killed.cast_unsigned()).await?;
+    say_step(
+        "killed",
+        &format!(
+            "broker {killed}, the leader of partition {partition}, without warning after {}",
+            counted(half, "line")
+        ),
+    );
+    produce_once(client, producer, lines, half).await?;
+    say_step(
+        "failover",
+        &format!("a new leader acknowledged the next line {} later", strong(&in_ms(begun.elapsed()))),
+    );
+    // The broker may have led other partitions too.
+    let done_count = lines.len().min(half + PARTITION_COUNT);
+    for number in half + 1..done_count {
+        produce_once(client, producer, lines, number).await?;
+    }
+    Ok(done_count)
+}
+
+/// Waits until every partition can lose any of its replicas. In a new topic, the last one may still be starting.
+async fn partitions_in_sync(client: &Client) -> anyhow::Result<Vec<Partition>> {
+    let is_in_sync = |partition: &Partition| {
+        partition.leader_id != 0 && partition.replicas.iter().all(|replica| replica.voter && replica.in_sync)
+    };
+    loop {
+        let partitions = client.describe_topic(TOPIC).await?.partitions;
+        if partitions.iter().all(is_in_sync) {
+            return Ok(partitions);
+        }
+        tokio::time::sleep(IN_SYNC_POLL_INTERVAL).await;
+    }
+}
+
+/// Produces one line that may go to the dead broker before the client has noticed. The client cannot know that such a
+/// line was not stored, and does not send it again. The end of the partition tells.
+async fn produce_once(
+    client: &Client,
+    producer: &Producer,
+    lines: &[&[u8]],
+    number: usize,
+) -> anyhow::Result<()> {
+    let partition = i32::try_from(number % PARTITION_COUNT).expect("a handful");
+    match produce(producer, lines, number..number + 1).await {
+        Err(error) if error.downcast_ref().is_some_and(ClientError::outcome_unknown) => {}
+        produced => return produced,
+    }
+    if client.offsets_of(TOPIC, &[partition], at(Anchor::Latest)).await?
+        == [(number / PARTITION_COUNT) as i64]
+    {
+        produce(producer, lines, number..number + 1).await?;
+    }
+    Ok(())
+}
+
+/// Sends the lines with these numbers to the partitions in turn. Each must be acknowledged with the expected offset,
+/// after a sync to the disks of a majority.
+async fn produce(producer: &Producer, lines: &[&[u8]], numbers: Range<usize>) -> anyhow::Result<()> {
+    let mut deliveries = Vec::with_capacity(numbers.len());
+    for number in numbers.clone() {
         let partition = i32::try_from(number % PARTITION_COUNT).expect("a handful");
-        let record = ProducerRecord { partition: Some(partition), ..ProducerRecord::value(line.to_vec()) };
+        let record =
+            ProducerRecord { partition: Some(partition), ..ProducerRecord::value(lines[number].to_vec()) };
         deliveries.push(producer.send(record).await);
     }
     producer.flush().await;
-    for (number, delivery) in deliveries.into_iter().enumerate() {
+    for (number, delivery) in numbers.zip(deliveries) {
         let ack = delivery.await.with_context(|| format!("line {} was not stored", number + 1))?;
         let (partition, offset) = (number % PARTITION_COUNT, number / PARTITION_COUNT);
         ensure!(
@@ -168,12 +241,11 @@ async fn produce(client: &Client, lines: &[&[u8]]) -> anyhow::Result<()> {
 /// Reads a whole partition and compares each record with the line that was sent there. Returns the number of records.
 async fn compare(client: &Client, partition: usize, lines: &[&[u8]]) -> anyhow::Result<usize> {
     let number = i32::try_from(partition).expect("a handful");
-    let anchor = |anchor| Some(OffsetSpec { spec: Some(offset_spec::Spec::Anchor(anchor)) });
     let request = ReadRequest {
         topic: TOPIC.to_owned(),
         partitions: vec![number],
-        start: anchor(mq_client::v1::Anchor::Earliest.into()),
-        stop: anchor(mq_client::v1::Anchor::Latest.into()),
+        start: Some(at(Anchor::Earliest)),
+        stop: Some(at(Anchor::Latest)),
         ..ReadRequest::default()
     };
     let mut expected = lines.iter().skip(partition).step_by(PARTITION_COUNT);
@@ -197,6 +269,10 @@ async fn compare(client: &Client, partition: usize, lines: &[&[u8]]) -> anyhow::
     let missing = expected.count();
     ensure!(missing == 0, "{missing} records are missing at the end of partition {partition}");
     Ok(usize::try_from(count).expect("counted from 0"))
+}
+
+fn at(anchor: Anchor) -> OffsetSpec {
+    OffsetSpec { spec: Some(offset_spec::Spec::Anchor(anchor.into())) }
 }
 
 /// Prints to stdout. Errors are ignored: if nobody reads the output any more, the exit code still tells the result.

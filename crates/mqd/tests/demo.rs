@@ -55,22 +55,36 @@ fn the_demo_takes_any_file() {
 }
 
 #[test]
+fn a_cluster_loses_no_line_and_its_leader_is_killed_if_a_majority_remains() {
+    let directory = directory();
+    let lines: String = (0..101).map(|number| format!("line {number}\n")).collect();
+    std::fs::write(directory.path().join("lines"), lines).unwrap();
+    for (count, kills) in [("2", false), ("3", true)] {
+        let (code, said, complaints) = demo(directory.path(), &["--brokers", count, "lines"]);
+        assert_eq!((code, complaints.as_str()), (Some(0), ""), "{said}");
+        for step in ["the leader of partition 2, without warning after 50 lines", "a new leader acknowledged"]
+        {
+            assert_eq!(said.contains(step), kills, "{said}");
+        }
+        assert!(said.contains("101 lines, byte for byte, in order: all equal"), "{said}");
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1, "only the input is left");
+    }
+}
+
+#[test]
 fn the_demo_reports_why_it_cannot_run() {
     let directory = directory();
     std::fs::write(directory.path().join("empty"), "").unwrap();
     for (arguments, expected) in [
-        (
-            &["--brokers", "3"][..],
-            "mqd: this version runs one broker, and 3 were asked for; leave --brokers out\n",
-        ),
         (&["empty"], "mqd: empty is empty: there is no line to produce\n"),
         (&["missing"], "mqd: could not open missing: No such file or directory (os error 2)\n"),
     ] {
         let (code, _, complaints) = demo(directory.path(), arguments);
         assert_eq!((code, complaints.as_str()), (Some(1), expected));
     }
-    let (code, _, _) = demo(directory.path(), &["--brokers", "0"]);
-    assert_eq!(code, Some(2), "no number of brokers");
+    for count in ["0", "8"] {
+        assert_eq!(demo(directory.path(), &["--brokers", count]).0, Some(2), "{count} brokers");
+    }
 }
 
 #[test]
