@@ -35,7 +35,7 @@ pub enum ClientError {
     #[error("{0}")]
     Refused(Box<Failure>),
     /// There was no response before the deadline. The outcome is unknown.
-    #[error("no response from {endpoint} within {} s: whether it was carried out is unknown", .waited.as_secs_f32())]
+    #[error("no response from {endpoint} within {} s: whether it was carried out is unknown", seconds(*.waited))]
     TimedOut {
         /// The broker's endpoint.
         endpoint: String,
@@ -86,7 +86,7 @@ pub enum ClientError {
         last: Option<Box<ClientError>>,
     },
     /// The record could not be delivered within the producer's `delivery_timeout`. It was certainly not appended.
-    #[error("not appended: still undelivered after {} s{}", .waited.as_secs_f32(), last_error_text(.last.as_deref()))]
+    #[error("not appended: still undelivered after {} s{}", seconds(*.waited), last_error_text(.last.as_deref()))]
     DeliveryTimedOut {
         /// How long the producer tried, from `send` on.
         waited: Duration,
@@ -321,6 +321,11 @@ fn describe_attempts(attempts: &[Attempt]) -> String {
     let tried: Vec<String> =
         attempts.iter().map(|a| format!("could not reach {}: {}", a.endpoint, a.cause)).collect();
     format!("{}; is mqd running?", tried.join("; "))
+}
+
+/// A time for a message, in seconds with at most three decimals.
+fn seconds(time: Duration) -> f64 {
+    time.as_millis() as f64 / 1e3
 }
 
 fn last_error_text(last: Option<&ClientError>) -> String {
