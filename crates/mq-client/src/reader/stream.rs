@@ -57,6 +57,8 @@ impl Reader {
         let Some(stream) = &mut self.stream else { return };
         stream.checked_at = now;
         self.client.brokers.suspect(&stream.broker);
+        // The leader may be the one that hangs, and the reader must not move there.
+        self.client.brokers.suspect(&best);
         if best != stream.broker && now - stream.heard_at >= self.client.options().silence_timeout {
             self.stream = None;
         }
