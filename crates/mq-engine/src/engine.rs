@@ -342,14 +342,21 @@ impl Engine {
         let missed_ticks =
             usize::try_from(passed_ms.saturating_sub(TICK_MS / 2) / TICK_MS).unwrap_or(usize::MAX);
         let mut returns_left = self.replicas.len().div_ceil(RETURN_TICKS_MAX);
+        let wall_ms = self.clock.believed_ms().filter(|_| !self.is_clock_skewed);
+        let is_retention_due = now_ms >= self.next_retention_ms;
+        let is_fit_to_lead = self.priority() == Priority::Normal;
         self.tick_count += 1;
         for (quorum, replica) in &mut self.replicas {
             replica.tick(missed_ticks, turn);
             replica.reconcile(turn);
             replica.give_way_to_preferred(&mut returns_left, now_ms);
-            self.touched.insert(*quorum);
+            if is_retention_due {
+                replica.apply_retention(wall_ms);
+            }
+            if !is_fit_to_lead || !replica.is_idle() {
+                self.touched.insert(*quorum);
+            }
         }
-        let wall_ms = self.clock.believed_ms().filter(|_| !self.is_clock_skewed);
         if let Some(replica) = self.replicas.get_mut(&QuorumId::CONTROLLER)
             && let Some(wall_ms) = wall_ms
         {
@@ -358,9 +365,8 @@ impl Engine {
                 controller.queue_due_commands(wall_ms, &status);
             }
         }
-        if turn.now.monotonic_ms >= self.next_retention_ms {
+        if is_retention_due {
             self.next_retention_ms = turn.now.monotonic_ms.saturating_add(self.options.retention_interval_ms);
-            self.replicas.values_mut().for_each(|replica| replica.apply_retention(wall_ms));
         }
         if turn.now.monotonic_ms >= self.next_repeat_ms {
             self.next_repeat_ms = turn.now.monotonic_ms.saturating_add(COMMAND_REPEAT_MS);

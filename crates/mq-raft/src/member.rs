@@ -404,7 +404,7 @@ impl Member {
     fn must_not_campaign(&self) -> bool {
         let log = &self.node.raft.raft_log;
         let settled = self.writes_in_flight.is_empty() && log.persisted == log.last_index();
-        self.is_sole_voter() && !self.is_leader() && !settled
+        !settled && !self.is_leader() && self.is_sole_voter()
     }
 
     /// The end of the log, including entries that the owner was not given yet.

@@ -72,10 +72,9 @@ impl PeerActivity {
 
     /// Advances time by one tick. `peers`: for each peer, whether it must still answer an install snapshot. Returns the
     /// peers whose install snapshot counts as lost now.
-    pub(crate) fn tick(&mut self, peers: &BTreeMap<ReplicaId, bool>) -> Vec<ReplicaId> {
-        self.0.retain(|peer, _| peers.contains_key(peer));
+    pub(crate) fn tick(&mut self, peers: impl Iterator<Item = (ReplicaId, bool)>) -> Vec<ReplicaId> {
         let mut lost = Vec::new();
-        for (&peer, &owes_answer) in peers {
+        for (peer, owes_answer) in peers {
             let never = Activity { ticks: usize::MAX, ..Activity::default() };
             let activity = self.0.entry(peer).or_insert(never);
             activity.ticks = activity.ticks.saturating_add(1);
@@ -86,6 +85,11 @@ impl PeerActivity {
             }
         }
         lost
+    }
+
+    /// Forgets the peers that are no longer members.
+    pub(crate) fn retain(&mut self, is_member: impl Fn(ReplicaId) -> bool) {
+        self.0.retain(|peer, _| is_member(*peer));
     }
 
     /// Forgets all peers, because this member does not lead any more.

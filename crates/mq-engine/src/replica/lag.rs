@@ -49,6 +49,8 @@ pub(super) struct Lag {
     own_target: Option<Checkpoint>,
     followers: Vec<Follower>,
     members: Arc<[MemberView]>,
+    /// The membership entry that `members` shows, if they show no progress: until the next one, nothing changes.
+    followed_conf_index: Option<Index>,
     /// Where the next `members` are built, so that a tick that changes nothing allocates nothing.
     scratch: Vec<MemberView>,
 }
@@ -78,6 +80,12 @@ impl Lag {
     /// Looks at the members anew. Returns whether anything has changed.
     pub(super) fn refresh(&mut self, member: &Member, wall_ms: i64) -> bool {
         let membership = member.membership();
+        let followed_conf_index = (!member.is_leader()).then_some(membership.conf_index);
+        if std::mem::replace(&mut self.followed_conf_index, followed_conf_index) == followed_conf_index
+            && !member.is_leader()
+        {
+            return false;
+        }
         self.followers.retain(|follower| member.peer(follower.replica).is_some());
         self.scratch.clear();
         for replica in all_members(membership) {

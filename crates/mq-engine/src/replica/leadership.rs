@@ -130,13 +130,16 @@ impl Replica {
     /// be called at every tick.
     pub(crate) fn give_way_to_preferred(&mut self, transfers_left: &mut usize, now_ms: u64) {
         let up_ticks = std::mem::take(&mut self.succession.preferred_up_ticks);
+        let Some(member) = self.member.as_ref().filter(|member| member.is_leader() && !member.is_pinned())
+        else {
+            return;
+        };
         let Some(preferred) = self.desired.preferred_leader().filter(|id| *id != self.replica) else {
             return;
         };
-        let Some(member) = self.member.as_ref().filter(|member| !member.is_pinned()) else { return };
         let is_up =
             |peer: &Peer| peer.replica == preferred && peer.is_active() && peer.priority == Priority::Normal;
-        if !member.peers().iter().any(is_up) {
+        if !member.peer(preferred).as_ref().is_some_and(is_up) {
             return;
         }
         self.succession.preferred_up_ticks = up_ticks.saturating_add(1);

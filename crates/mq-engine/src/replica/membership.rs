@@ -14,7 +14,6 @@ pub(super) use handoff::LeaderHandoff;
 pub(super) use leadership_check::LeadershipCheck;
 
 use super::Replica;
-use super::stall_detector::StallDetector;
 use crate::controller::{Assignment, ReplicaInfo, ReportedHealth};
 use crate::turn::Turn;
 use handoff::{HandoffStep, TransferCandidate};
@@ -50,6 +49,16 @@ impl DesiredMembers {
         let is_before = |old: &ReplicaInfo| old.replica.broker() == replica.broker();
         let has_predecessor = self.assignment.removing.iter().any(is_before);
         info.health == ReportedHealth::Lost || (info.accepted_directory.is_none() && has_predecessor)
+    }
+
+    /// Whether a leader of these members has nothing to change and nothing to report, as is true of nearly all leaders.
+    fn is_reached(&self, current: &Membership) -> bool {
+        let Membership { voters, learners, voters_outgoing, .. } = current;
+        learners.is_empty()
+            && voters_outgoing.is_empty()
+            && voters.len() == self.assignment.replicas.len()
+            && voters.iter().all(|id| self.voters.contains(id))
+            && !self.may_lead_to_deletion()
     }
 
     fn can_join(info: &ReplicaInfo) -> bool {
@@ -228,8 +237,11 @@ impl Replica {
 
     /// Proposes the next membership change, if this replica leads and no other change is under way.
     pub(crate) fn reconcile(&mut self, turn: &mut Turn) {
-        let is_serving = self.status().serving;
+        let is_serving = self.leads_in.is_some() && self.status().serving;
         let Some(member) = self.member.as_mut().filter(|member| member.is_leader()) else { return };
+        if is_serving && self.desired.is_reached(member.membership()) {
+            return;
+        }
         let (peers, now_ms) = (member.peers(), turn.now.monotonic_ms);
         if !is_serving {
             let voters = &member.membership().voters;
@@ -243,7 +255,6 @@ impl Replica {
             }
             return;
         }
-        self.stall_detector = StallDetector::default();
         if self.desired.may_lead_to_deletion() && !self.leadership_check.is_confirmed() {
             member.read_index(self.leadership_check.next_context());
         }

@@ -5,13 +5,19 @@ use super::{EntryBuilder, Lifecycle, Replica, ReplicaStatus};
 use crate::catch_up::WantedRead;
 use crate::turn::Turn;
 use crate::{Event, PartitionView};
-use mq_raft::{Committed, Leadership, Member, MembershipChange, Role, Work};
+use mq_raft::{Committed, Leadership, Member, MembershipChange, Priority, Role, Work};
 use mq_types::{Body, EntryMeta, QuorumId, ReplicaId};
 
 /// A replica that takes work from Raft more often than this in one turn is in an endless loop.
 const WORKS_PER_TURN_MAX: usize = 1_000_000;
 
 impl Replica {
+    /// Whether a turn without input would find nothing to do for this replica, on a broker that is fit to lead.
+    pub(crate) fn is_idle(&self) -> bool {
+        let is_idle = |member: &Member| !member.has_work() && member.priority() == Priority::Normal;
+        self.member.as_ref().is_some_and(is_idle) && !self.needs_publish && self.is_quiet()
+    }
+
     /// Proposes the entries of all requests of this turn as one append. This and the shared sync of a round make up the
     /// group commit.
     pub(crate) fn propose(&mut self, turn: &mut Turn) {

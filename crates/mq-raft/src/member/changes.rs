@@ -18,7 +18,6 @@ use mq_types::persist::{Membership, Snapshot};
 use mq_types::{Body, Entry, EntryKind, EntryMeta, Index, Message, ReplicaId};
 use raft::eraftpb::ConfChangeV2;
 use raft::{ProgressState, SnapshotStatus};
-use std::collections::BTreeMap;
 
 /// A membership change that the owner is recording now.
 pub(super) struct PendingChange {
@@ -72,6 +71,7 @@ impl Member {
         let conf_state = self.node.apply_conf_change(&change);
         let conf_state = conf_state.expect("the change was checked against the same members");
         assert_eq!(&convert::membership_from_raft(&conf_state, index), self.membership());
+        self.peer_activity.retain(|peer| self.node.raft.prs().get(peer.0).is_some());
         self.delivered = index;
         self.node.advance_apply_to(index.0);
         self.node.mut_store().applied(index);
@@ -165,9 +165,8 @@ impl Member {
         }
         let own = self.options.replica.0;
         let peers = self.node.raft.prs().iter().filter(|(id, _)| **id != own);
-        let peers: BTreeMap<ReplicaId, bool> =
-            peers.map(|(&id, peer)| (ReplicaId(id), peer.state == ProgressState::Snapshot)).collect();
-        for peer in self.peer_activity.tick(&peers) {
+        let peers = peers.map(|(&id, peer)| (ReplicaId(id), peer.state == ProgressState::Snapshot));
+        for peer in self.peer_activity.tick(peers) {
             if mq_types::planted!("lost_install_snapshot_never_reported") {
                 continue;
             }

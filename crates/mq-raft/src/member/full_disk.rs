@@ -56,6 +56,9 @@ impl Member {
     /// Offers an install snapshot, once in an election timeout, to the peers from which records are withheld. It tells
     /// them the log start. They do not get the entries that have moved it, and could never make room otherwise.
     pub(super) fn tick_full_peers(&mut self) {
+        if self.withheld.is_empty() {
+            return;
+        }
         let mut withheld = std::mem::take(&mut self.withheld);
         withheld.retain(|peer, _| self.is_disk_full(*peer));
         let raft = &mut self.node.raft;
