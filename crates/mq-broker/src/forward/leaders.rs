@@ -9,8 +9,9 @@ use crate::broker::{Inner, NO_LEADER, ResolvedPartition};
 use crate::routing;
 use futures::StreamExt;
 use mq_engine::PartitionView;
+use mq_engine::controller::{Assignment, ReportedHealth};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{BrokerId, ErrorReason, QuorumId, ReplicaId, Term};
+use mq_types::{BrokerId, ErrorReason, Offset, QuorumId, ReplicaId, Term};
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Mutex;
@@ -152,7 +153,7 @@ impl Inner {
             Some(view) => Leader::of(&view).map(|leader| self.forwarding.leaders.learn(quorum, leader)),
             None => self.find_leader(caller, quorum, assignment.ids().map(ReplicaId::broker).collect()).await,
         };
-        match leader.ok_or(NO_LEADER)? {
+        match leader.ok_or_else(|| why_no_leader(assignment))? {
             Leader { broker, term } if caller.only_leader.is_some_and(|only| only != broker) => {
                 let endpoint = image.brokers.get(&broker).map(|info| info.grpc_endpoint.clone());
                 Err(Error::NotLeader { leader: broker, endpoint: endpoint.unwrap_or_default(), term })
@@ -188,6 +189,18 @@ impl Inner {
         }
         usable().map(|known| known.leader)
     }
+}
+
+/// The error for a quorum without a leader. If all its replicas are lost, none is ever elected, and a client that was told
+/// to try again would do so for ever.
+fn why_no_leader(assignment: &Assignment) -> Error {
+    let best = assignment.replicas.iter().chain(&assignment.removing).map(|info| info.health).min();
+    if best != Some(ReportedHealth::Lost) {
+        return NO_LEADER;
+    }
+    let what = "every replica is lost, because its disk was wiped or its log is corrupt; `mqctl explain partition` names \
+                them. Repair a log that is left, or delete the topic and create it again";
+    Error::CorruptLog { offset: Offset(0), what: what.to_owned() }
 }
 
 /// Whether a replica is told of each new leader. One that is new or lost may hear nothing, although there is a leader.

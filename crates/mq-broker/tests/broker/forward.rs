@@ -223,3 +223,26 @@ async fn a_broker_without_a_replica_does_not_send_a_client_back_to_the_old_leade
     let produced = unary(&session.only_led_by(leader), one("three", "b")).await;
     assert_eq!(produced.unwrap().base_offset, Some(Offset(1)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_broker_says_that_a_partition_is_lost_whose_only_replica_was_wiped() {
+    let mut cluster = Cluster::of_three().await;
+    let (wiped, other) = with_topic(&cluster, "one", 1).await;
+    cluster.stop(wiped).await;
+    std::fs::remove_dir_all(cluster.data_dir(wiped)).unwrap();
+    cluster.start(&[wiped]).await;
+    for id in [wiped, other] {
+        let session = client(&cluster[id]);
+        eventually("the loss is known", || {
+            let health = session.image().topic("one")?.partitions[0].assignment.replicas[0].health;
+            (health == mq_broker::controller::ReportedHealth::Lost).then_some(())
+        })
+        .await;
+        let written = unary(&session, one("one", "a")).await.unwrap_err();
+        let read = session.fetch(&resolved(&cluster[id], "one", 0), 0, 1).await.unwrap_err();
+        for error in [written, read] {
+            assert_eq!(error.reason(), ErrorReason::CorruptLog, "{error}");
+            assert!(error.to_string().contains("every replica is lost"), "{error}");
+        }
+    }
+}
