@@ -292,3 +292,13 @@ fn a_quorum_has_one_replica_on_a_broker_and_only_ids_that_were_given_out() {
         assert_eq!(image.check().unwrap_err().rule, rule);
     }
 }
+
+#[test]
+fn the_bytes_of_an_announced_term_never_change() {
+    let command = Command::AnnounceLeader { quorum: QuorumId(1024), term: mq_types::Term(7) };
+    assert_eq!(hex(&command.encode()), "0801f201050880081007");
+    let mut image = image(4);
+    image.apply(&command, image.revision.next(), 0).unwrap();
+    assert!(hex(&image.encode()).contains("4807"), "field 9 of the partition");
+    assert_eq!(Image::decode(&image.encode()), Ok(image));
+}

@@ -76,7 +76,7 @@ impl Member {
                 self.node.on_persist_ready(number);
             }
             Some(_) if leads && term_is_durable || mq_types::planted!("sends_before_persist") => {
-                work.send_now = messages
+                work.send_now = messages;
             }
             Some(newest) => {
                 let overtakes = |message: &mut Message| term_is_durable && self.reports_full_disk(message);

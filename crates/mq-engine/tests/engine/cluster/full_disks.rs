@@ -89,3 +89,20 @@ fn a_full_leader_gives_way_to_a_follower_with_room() {
     assert_eq!(cluster.leader(), 1);
     assert!(produce(&mut cluster, 1).is_ok());
 }
+
+#[test]
+fn writes_that_wait_for_room_do_not_pile_up() {
+    let mut cluster = elected();
+    (0..2).for_each(|_| assert!(produce(&mut cluster, 30).is_ok()));
+    set_room(&mut cluster, &[2], false);
+    for before in (1..60).map(Offset).map(Some) {
+        cluster.brokers[0].ask(Request::DeleteRecords { quorum: QUORUM, before, validate_only: false });
+        cluster.brokers[0].pass(100);
+        cluster.deliver();
+        cluster.brokers[1].settle();
+        cluster.brokers[2].turn();
+    }
+    assert_eq!(cluster.brokers[2].shards[1].writes.len(), 32);
+    cluster.pass(1_000);
+    assert_eq!(offsets(&cluster), [(59, 60); 3]);
+}

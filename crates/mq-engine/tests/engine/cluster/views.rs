@@ -1,6 +1,7 @@
 //! What the views of a replicated partition say about its members and its leader.
 
 use super::{Cluster, QUORUM, elected};
+use crate::shell::Broker;
 use mq_engine::api::Acks;
 use mq_engine::{MemberView, PeerMessage};
 use mq_types::Offset;
@@ -22,7 +23,7 @@ fn tick_without_appends(cluster: &mut Cluster, at: usize) -> Vec<PeerMessage> {
         });
         held.extend(appends.map(|(_, message)| message));
         cluster.deliver();
-        cluster.brokers.iter_mut().for_each(|broker| broker.settle());
+        cluster.brokers.iter_mut().for_each(Broker::settle);
     }
     held
 }
