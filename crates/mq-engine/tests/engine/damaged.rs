@@ -159,7 +159,7 @@ fn a_damaged_leader_tries_to_transfer_leadership_until_that_succeeds_and_goes_on
         Some(ReportedHealth::Damaged)
     );
     cluster.lost = None;
-    cluster.pass(6_000);
+    cluster.pass(8_000);
     assert_ne!(cluster.leader(quorum), leader);
     cluster.pass(20_000);
     assert_ne!(

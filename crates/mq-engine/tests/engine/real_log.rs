@@ -247,7 +247,7 @@ fn nothing_is_appended_to_a_log_after_the_mark_that_it_is_lost() {
     let id = broker.produce(quorum, 1, Acks::Majority);
     broker.turn();
     sync_oldest(broker); // the mark, in a round of its own
-    broker.settle();
+    broker.pass(200);
     assert!(matches!(broker.views[&quorum].health, ReplicaHealth::Lost(_)));
     assert!(matches!(broker.replies[&id], Err(Error::OutcomeUnknown { .. })), "{:?}", broker.replies[&id]);
 }
