@@ -83,10 +83,10 @@ impl Survey {
             );
             return Finding::new(Severity::Warning, "BROKER_SILENT", subject, message);
         };
-        let message = format!(
-            "{}; start it or check the network; if it is gone for good, `mqctl cluster remove {broker}`",
-            first.message
-        );
+        let mut message = format!("{}; start it or check the network", first.message);
+        if self.controller().leader.is_some() {
+            message += &format!("; if it is gone for good, `mqctl cluster remove {broker}`");
+        }
         Finding::new(Severity::Error, "BROKER_DOWN", subject, message).since(first.since_ms)
     }
 

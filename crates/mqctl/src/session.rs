@@ -113,7 +113,7 @@ impl Session {
         }
     }
 
-    /// Like [`Session::wait_for`], with a hint if the request names a topic or a broker that does not exist.
+    /// Like [`Session::wait_for`], with a hint if a topic, a broker or a leader is missing.
     pub async fn call<T>(&self, answer: impl Future<Output = Result<T, ClientError>>) -> anyhow::Result<T> {
         let error = match self.wait_for(answer).await {
             Ok(answer) => return Ok(answer),
@@ -124,6 +124,9 @@ impl Session {
         {
             let ids = joined(cluster.brokers.iter().map(|broker| broker.broker_id));
             return Err(ErrorWithHint { error, hint: format!("the cluster has {ids}") }.into());
+        }
+        if error.reason() == ErrorReason::NoLeader {
+            return Err(ErrorWithHint { error, hint: "mqctl cluster health says why".to_owned() }.into());
         }
         let ClientError::Refused(failure) = &error else { return Err(error.into()) };
         let topic = failure.metadata.get("topic").cloned().unwrap_or_default();

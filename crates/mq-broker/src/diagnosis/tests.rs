@@ -170,6 +170,11 @@ fn recovery_is_advised_only_if_no_majority_is_left() {
         assert!(first.message.contains(words), "{}", first.message);
     };
     says(&survey, "an election is under way");
+    assert_eq!(
+        survey.health()[0].message,
+        "refused; start it or check the network",
+        "a removal needs a controller"
+    );
     survey.info_of(2).directory = DirectoryId([2; 16]);
     says(
         &survey,

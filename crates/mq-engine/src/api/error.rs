@@ -50,7 +50,7 @@ pub enum Error {
         term: Term,
     },
     /// The quorum has no leader at the moment.
-    #[error("the partition has no leader now; try again in {retry_after_ms} ms")]
+    #[error("there is no leader now; try again in {retry_after_ms} ms")]
     NoLeader {
         /// When the client should try again.
         retry_after_ms: u32,

@@ -180,6 +180,9 @@ pub struct PartitionMove {
     /// The ids of all brokers that should have a replica, the preferred leader first
     #[arg(long, required = true, value_name = "A,B,C", value_delimiter = ',', value_parser = broker_id)]
     pub to: Vec<i32>,
+    /// Do not ask for confirmation if the partition gets fewer replicas
+    #[arg(short, long)]
+    pub yes: bool,
     #[command(flatten)]
     pub change: SlowChange,
 }

@@ -96,7 +96,13 @@ fn no_answer(error: &anyhow::Error) -> json::Health {
 }
 
 fn print_health(session: &Session, health: &json::Health) -> anyhow::Result<()> {
-    let verdict = if health.healthy { "healthy" } else { "not healthy" };
+    let verdict = match health.healthy {
+        true if health.findings.iter().any(|finding| finding.severity == "warning") => {
+            "healthy, with warnings"
+        }
+        true => "healthy",
+        false => "not healthy",
+    };
     session.output.print(health, |_| match health.findings.is_empty() {
         true => verdict.to_owned(),
         false => format!("{verdict}\n{}", findings_text(&health.findings)),

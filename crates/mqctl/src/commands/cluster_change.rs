@@ -59,12 +59,16 @@ async fn leadership_left(session: &Session, id: i32) -> Result<Progress, ClientE
         return Ok(Progress::Left(format!("broker {id} still leads {}", counted(led, "partition"))));
     }
     let cluster = session.client.describe_cluster(&[]).await?;
-    let has_successor =
-        cluster.brokers.iter().any(|broker| broker.controller_voter && broker.broker_id != id);
-    if cluster.controller_leader_id == id && has_successor {
+    let voters = || cluster.brokers.iter().filter(|broker| broker.controller_voter);
+    if cluster.controller_leader_id == id && voters().count() > 1 {
         return Ok(Progress::Left(format!("broker {id} still leads the controller")));
     }
+    let others_up =
+        voters().filter(|voter| voter.broker_id != id && voter.state() == v1::BrokerState::Up).count();
     let state = match dependent {
+        0 if 2 * others_up <= voters().count() => {
+            "leads no partition, but the controller would stop with it".to_owned()
+        }
         0 => "leads no partition".to_owned(),
         _ => {
             format!("has handed over what it can, but {} would stop with it", counted(dependent, "partition"))

@@ -9,7 +9,7 @@ use crate::{
     exit::Exit,
     json,
     output::{joined, number_or_dash, table},
-    session::Session,
+    session::{Session, confirm},
 };
 
 /// `partition list`.
@@ -38,16 +38,28 @@ pub(super) async fn list(session: &Session, args: PartitionList) -> anyhow::Resu
     Ok(Exit::Ok)
 }
 
-/// `partition move`.
+/// `partition move`. Asks before it drops replicas: who writes `--to 4` may mean to move only one of three.
 pub(super) async fn move_replicas(session: &Session, args: PartitionMove) -> anyhow::Result<Exit> {
     let what =
         format!("{}/{} to {}", args.partition.topic, args.partition.partition, joined(args.to.clone()));
     let request = MovePartitionRequest {
         topic_partition: Some(args.partition),
         to_broker_ids: args.to,
-        validate_only: args.change.dry_run,
+        validate_only: true,
     };
-    let moves = to_json([session.call(session.client.move_partition(request)).await?]);
+    let mut planned = session.call(session.client.move_partition(request.clone())).await?;
+    if !args.change.dry_run {
+        let (before, after) = (planned.from_broker_ids.len(), planned.to_broker_ids.len());
+        if after < before
+            && !confirm(&format!("Move {what}, with {after} instead of {before} replicas?"), args.yes)?
+        {
+            session.say("nothing was moved");
+            return Ok(Exit::Error);
+        }
+        let request = MovePartitionRequest { validate_only: false, ..request };
+        planned = session.call(session.client.move_partition(request)).await?;
+    }
+    let moves = to_json([planned]);
     let (action, result) = (format!("move {what}"), format!("moved {what}"));
     follow(session, args.change, &action, &moves, async || progress_of(session, &moves, &result).await).await
 }

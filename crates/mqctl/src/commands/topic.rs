@@ -100,7 +100,7 @@ async fn describe_one(session: &Session, name: &str) -> anyhow::Result<json::Top
 
 /// A table with one line per topic.
 pub(super) fn topic_table(topics: &[json::Topic], wide: bool) -> Table {
-    let mut headings = vec!["TOPIC", "PARTITIONS", "REPLICAS"];
+    let mut headings = vec!["TOPIC", "PARTITIONS", "WANTED REPLICAS"];
     if wide {
         headings.extend(["ID", "CONFIGS"]);
     }

@@ -134,7 +134,7 @@ async fn replicas_and_leadership_go_where_they_are_sent() {
     let mqctl = cluster.mqctl(2);
     mqctl.ok("partition move t/0 --to 3 --dry-run").await;
     assert_eq!(mqctl.brokers("replica_count").await, json!([1, 1, 1]));
-    assert!(mqctl.says("partition move t/0 --to 3").await.ends_with("done: moved t/0 to 3"));
+    assert!(mqctl.says("partition move t/0 --to 3 --yes").await.ends_with("done: moved t/0 to 3"));
     assert_eq!(mqctl.brokers("replica_count").await, json!([0, 0, 1]));
     assert!(mqctl.says("cluster drain 3 --leaders-only").await.contains("1 partition would stop with it"));
     mqctl.ok("cluster undrain 3").await;
@@ -158,11 +158,12 @@ async fn changes_that_cannot_work_are_refused_with_the_reason() {
     let mut cluster = Cluster::with_topic(1).await;
     let mqctl = cluster.mqctl(2);
     for (code, line, words) in [
-        (1, "partition move t/0 --to 1,2,9", "there is no broker 9; the cluster has 1,2,3"),
+        (1, "partition move t/0 --to 1,2,9", "there is no broker 9 (UNKNOWN_BROKER); the cluster has 1,2,3"),
         (1, "partition move t/0 --to 1,2,2", "broker 2 is named twice"),
+        (2, "partition move t/0 --to 1", "with 1 instead of 3 replicas?"),
         (1, "partition move t/1 --to 1", "has no partition 1"),
         (1, "partition transfer t/0 --to 9", "broker 9"),
-        (1, "explain partition other/0", "there is no topic \"other\"; mqctl topic list"),
+        (1, "explain partition other/0", "there is no topic \"other\" (UNKNOWN_TOPIC); mqctl topic list"),
         (2, "explain partition t", "e.g. orders/0"),
         (1, "cluster drain 9 --leaders-only", "there is no broker 9"),
         (1, "cluster undrain 9", "there is no broker 9"),
@@ -177,7 +178,7 @@ async fn changes_that_cannot_work_are_refused_with_the_reason() {
     cluster.stop(3).await;
     mqctl.ok("cluster drain 1 --leaders-only").await;
     mqctl.until_it_says("cluster remove 1 --dry-run", "would have no working majority").await;
-    mqctl.ok("partition move t/0 --to 1,2").await;
+    mqctl.ok("partition move t/0 --to 1,2 --yes").await;
 
     // A dangling link keeps the ballast from being created, as a full disk would.
     let ballast = cluster.data_dir(3).join("ballast");

@@ -24,7 +24,7 @@ async fn created_topics_are_listed_and_a_dry_run_creates_none() {
     );
     assert_eq!(
         mqctl.ok("topic list").await,
-        "TOPIC  PARTITIONS  REPLICAS\na      2           3\nb      2           3\n"
+        "TOPIC  PARTITIONS  WANTED REPLICAS\na      2           3\nb      2           3\n"
     );
     assert_eq!(listed(&mqctl, "topic list --pattern b.*", "name").await, ["b"]);
 }
@@ -84,7 +84,7 @@ async fn a_description_has_the_offsets_and_configs_of_that_topic_alone() {
     let id = &listed(&mqctl, "topic describe t", "topic_id").await[0];
     let described = rows(&mqctl.ok("topic describe t").await);
     let expected = [
-        "TOPIC PARTITIONS REPLICAS ID CONFIGS",
+        "TOPIC PARTITIONS WANTED REPLICAS ID CONFIGS",
         &format!("t 1 3 {id} segment.ms=5000"),
         "",
         "TOPIC PARTITION LEADER REPLICAS IN SYNC LOG START HIGH WATERMARK RECORDS",
