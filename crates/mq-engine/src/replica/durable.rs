@@ -111,6 +111,7 @@ impl Replica {
             self.lifecycle = Lifecycle::Lost;
             self.health = ReplicaHealth::Lost(reason);
             self.drop_member();
+            self.machine.give_up_pending(None, turn);
             turn.event(Event::Lost { quorum, replica, reason });
         }
         if changes.deleted {

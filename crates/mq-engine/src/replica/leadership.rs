@@ -9,8 +9,8 @@
 //!
 //! Requests that arrive during a transfer wait for its end. Then they are appended, or told who leads now.
 
+use super::Replica;
 use super::membership::{CAUGHT_UP_ENTRIES, DesiredMembers};
-use super::{Lifecycle, Replica};
 use crate::RequestId;
 use crate::api::{Error, Reply};
 use crate::turn::Turn;
@@ -100,9 +100,7 @@ impl Replica {
         let leads_in = self.member.as_ref().filter(|member| member.is_leader()).map(Member::term);
         let is_waiting = self.machine.oldest_pending_term().is_some_and(|term| Some(term) != leads_in);
         self.succession.deposed_ticks = if is_waiting { self.succession.deposed_ticks + 1 } else { 0 };
-        if self.succession.deposed_ticks >= DEPOSED_TICKS_MAX
-            || is_waiting && self.lifecycle == Lifecycle::Lost
-        {
+        if self.succession.deposed_ticks >= DEPOSED_TICKS_MAX {
             self.machine.give_up_pending(leads_in, turn);
         }
     }
