@@ -133,6 +133,11 @@ impl<D: Disk> ShardStore<D> {
         self.state_log.shard()
     }
 
+    /// Whether a round syncs many files at once, instead of one by one.
+    pub fn can_sync_all(&self) -> bool {
+        self.disk.can_sync_all()
+    }
+
     /// Makes all writes of a round durable, and returns when they are. Several writes of one replica are merged into
     /// one.
     ///

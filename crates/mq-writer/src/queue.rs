@@ -68,12 +68,14 @@ impl WriteQueue {
     }
 
     /// Takes the writes of the next round: one for each quorum, with as many later writes merged into it as possible.
-    pub(crate) fn next_round(&mut self) -> Vec<QueuedWrite> {
+    /// Quorums beyond `quorums_max` come first in the round after it.
+    pub(crate) fn next_round(&mut self, quorums_max: usize) -> Vec<QueuedWrite> {
         let mut round: Vec<QueuedWrite> = Vec::new();
         // The place in the round of each quorum's write; `None` once a later write could not be merged into it.
         let mut in_round: BTreeMap<QuorumId, Option<usize>> = BTreeMap::new();
         for next in std::mem::take(&mut self.ready) {
             match in_round.entry(next.write.quorum) {
+                Entry::Vacant(_) if round.len() == quorums_max => self.ready.push_back(next),
                 Entry::Vacant(place) => {
                     place.insert(Some(round.len()));
                     round.push(next);

@@ -18,6 +18,9 @@ const QUIET_MS: u64 = 1_000;
 /// Free space is measured again after this many written bytes, or after this time in ms.
 const CHECK_BYTES: u64 = 1 << 20;
 const CHECK_INTERVAL_MS: u64 = 50;
+/// The quorums in one round if files are synced one by one. A shard sends no heartbeats during a round, and a round of
+/// thousands of syncs would be taken for a hung disk.
+const ROUND_QUORUMS_MAX: usize = 64;
 
 /// The free space of a disk, as the shell measures it. All shards share it.
 pub trait DiskSpace {
@@ -86,7 +89,7 @@ impl<D: Disk> ShardWriter<D> {
             self.queue.retry();
             self.retried_at_ms = now_ms;
         }
-        self.queue.next_round()
+        self.queue.next_round(if self.store.can_sync_all() { usize::MAX } else { ROUND_QUORUMS_MAX })
     }
 
     /// Makes a round durable. If the disk has no room for the whole round, the writes of each quorum are tried

@@ -37,19 +37,19 @@ fn queue(writes: impl IntoIterator<Item = QueuedWrite>) -> WriteQueue {
 
 /// The quorum and number of each write in the next round.
 fn next(queue: &mut WriteQueue) -> Vec<(u64, u64)> {
-    queue.next_round().iter().map(|queued| (queued.write.quorum.0, queued.number.0)).collect()
+    queue.next_round(usize::MAX).iter().map(|queued| (queued.write.quorum.0, queued.number.0)).collect()
 }
 
 #[test]
 fn a_round_merges_the_writes_of_each_quorum_and_keeps_the_highest_number() {
     let mut queue = queue([entry(1, 1, 2), entry(2, 1, 2), entry(1, 2, 3), entry(1, 3, 4)]);
-    let round = queue.next_round();
+    let round = queue.next_round(usize::MAX);
     let numbers: Vec<_> = round.iter().map(|queued| (queued.write.quorum.0, queued.number.0)).collect();
     assert_eq!(numbers, [(1, 3), (2, 1)]);
     assert_eq!((round[0].merged, round[1].merged), (3, 1));
     let indexes: Vec<u64> = round[0].write.entries.iter().map(|entry| entry.index.0).collect();
     assert_eq!(indexes, [2, 3, 4]);
-    assert!(queue.next_round().is_empty());
+    assert!(queue.next_round(usize::MAX).is_empty());
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn writes_of_two_replicas_of_a_quorum_are_not_merged() {
 #[test]
 fn a_write_without_room_holds_back_its_own_quorum_only() {
     let mut queue = queue([entry(1, 1, 2), roll(1, 2, 3)]);
-    let refused = queue.next_round().remove(0);
+    let refused = queue.next_round(usize::MAX).remove(0);
     queue.hold(refused);
     assert_eq!(queue.held_quorums(), 1);
     let mut vote = write(2, 1);
@@ -91,7 +91,7 @@ fn a_write_without_room_holds_back_its_own_quorum_only() {
 #[test]
 fn the_removal_of_a_replica_does_not_wait_for_room() {
     let mut queue = queue([entry(1, 1, 2)]);
-    let refused = queue.next_round().remove(0);
+    let refused = queue.next_round(usize::MAX).remove(0);
     queue.hold(refused);
     let mut deletion = write(1, 2);
     deletion.write.delete = true;
@@ -106,8 +106,16 @@ fn a_removal_that_was_queued_before_the_disk_was_full_does_not_wait_for_room_eit
     let mut deletion = write(1, 2);
     deletion.write.delete = true;
     let mut queue = queue([entry(1, 1, 2), deletion]);
-    let refused = queue.next_round().remove(0);
+    let refused = queue.next_round(usize::MAX).remove(0);
     queue.hold(refused);
     assert_eq!(next(&mut queue), [(1, 2)]);
     assert!(!queue.is_held());
+}
+
+#[test]
+fn quorums_that_do_not_fit_into_a_round_come_first_in_the_next() {
+    let mut queue = queue([entry(1, 1, 2), entry(2, 1, 2), entry(1, 2, 3), entry(2, 2, 3)]);
+    assert_eq!(Vec::from_iter(queue.next_round(1).iter().map(|queued| queued.merged)), [2]);
+    queue.push(entry(1, 3, 4));
+    assert_eq!(next(&mut queue), [(2, 2), (1, 3)]);
 }
