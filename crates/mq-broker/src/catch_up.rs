@@ -42,7 +42,7 @@ impl CatchUp {
         self.produced_bytes.fetch_add(size_bytes, Ordering::Relaxed);
     }
 
-    /// Runs `read` on the blocking pool when it is its turn. `read` returns how many bytes it has read.
+    /// Runs `read` on the blocking pool when it is its turn. `read` returns what it costs, in bytes.
     pub(crate) async fn pace(&self, read: impl FnOnce() -> usize + Send + 'static) {
         let mut credit = self.credit.lock().await;
         while !credit.update(self.produced_bytes.swap(0, Ordering::Relaxed), Instant::now()) {

@@ -189,6 +189,11 @@ impl Shard {
         let reader = self.views.reader(quorum).filter(|reader| reader.replica() == replica);
         let inbox = Arc::clone(&self.inboxes[usize::from(self.shard.0)]);
         let corrupt_ranges = Arc::clone(&self.corrupt_ranges);
+        // Followers that lag share the cost: each of them needs all that producers write.
+        let lagging_count = self
+            .views
+            .view(quorum)
+            .map_or(0, |view| view.members.iter().filter(|member| !member.in_sync).count());
         let work = move || {
             let read_entries = |reader: Reader<OsDisk>| {
                 let entries = reader.entries(range.start, range.end, size_bytes_max);
@@ -200,9 +205,9 @@ impl Shard {
                 entries.ok()
             };
             let entries = reader.and_then(read_entries);
-            let size_bytes = entries.iter().flatten().map(|entry| entry.body.len_bytes()).sum();
+            let size_bytes: usize = entries.iter().flatten().map(|entry| entry.body.len_bytes()).sum();
             inbox.push([Input::LogRead { quorum, replica, read, entries }]);
-            size_bytes
+            size_bytes / lagging_count.max(1)
         };
         if quorum == QuorumId::CONTROLLER {
             self.runtime.spawn_blocking(work); // a broker can do nothing until it has the metadata
