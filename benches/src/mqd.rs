@@ -93,8 +93,9 @@ impl Mqd {
     pub fn start_cluster(program: &Path, dir: &Path, size: usize) -> Result<Vec<Mqd>> {
         let seeds: Vec<_> = (0..size).map(|_| free_address().to_string()).collect();
         let mut brokers = Vec::new();
+        let listed = if size > 1 { seeds.join(",") } else { String::new() };
         for (id, peer) in (1..).map(|id: u32| id.to_string()).zip(&seeds) {
-            let flags = ["--broker-id", &id, "--peer-listen", peer, "--seeds", &seeds.join(",")];
+            let flags = ["--broker-id", &id, "--peer-listen", peer, "--seeds", &listed];
             brokers.push(Mqd::spawn(program, &dir.join(&id), &flags)?);
         }
         brokers.iter_mut().try_for_each(Mqd::wait_until_open)?;

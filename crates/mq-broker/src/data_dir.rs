@@ -106,13 +106,23 @@ pub enum DataDirError {
         /// The name of a directory with data.
         found: &'static str,
     },
-    /// `broker.meta` or `roster` is damaged, or not written by mq.
+    /// `broker.meta` is damaged, or not written by mq.
     #[error("{} is damaged ({problem}); put it back from a copy, or replace the broker", .path.display())]
     MetaDamaged {
         /// The file.
         path: PathBuf,
         /// What is wrong.
         problem: &'static str,
+    },
+    /// `roster` is damaged.
+    #[error(
+        "{} is damaged; a broker with peers needs an empty data directory, and gets its records from them; on a single \
+         broker, or for `mqd recover`, delete only this file",
+        .path.display()
+    )]
+    RosterDamaged {
+        /// The file.
+        path: PathBuf,
     },
     /// A newer version of mq wrote `broker.meta`.
     #[error("{} has format version {version}, and this mq reads up to {VERSION}: start a newer mq", .path.display())]
@@ -244,8 +254,7 @@ impl DataDir {
     pub(crate) fn read_roster(&self) -> Result<Roster, DataDirError> {
         let path = self.path.join(ROSTER);
         let roster = match fs::read(&path) {
-            Ok(bytes) => Roster::decode(&bytes.into())
-                .map_err(|_| DataDirError::MetaDamaged { path, problem: "its checksum does not match" })?,
+            Ok(bytes) => Roster::decode(&bytes.into()).map_err(|_| DataDirError::RosterDamaged { path })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Roster::default(),
             Err(error) => return Err(failed("read", &path)(error)),
         };

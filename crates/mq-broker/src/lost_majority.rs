@@ -107,6 +107,9 @@ impl SurvivingBroker {
         let plan = self.plan()?;
         self.data_dir.write_file(RECOVERING, &self.describe())?;
         rewrite(self.shard, &plan).map_err(RecoverError::Write)?;
+        let mut roster = self.data_dir.read_roster()?;
+        roster.give_up_cluster(&self.survivors[0].cluster_id);
+        self.data_dir.write_roster(&roster)?;
         let cluster_id = plan.image.cluster_id;
         self.data_dir.write_meta(&Meta {
             cluster_id,

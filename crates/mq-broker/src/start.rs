@@ -117,12 +117,12 @@ async fn wait_for_cluster(inner: &Inner, data_dir: &DataDir, seed_count: usize) 
     } else {
         let not_created = StartError::ClusterNotCreated { waited_s: FIRST_IMAGE_WAIT.as_secs() };
         tokio::time::timeout(FIRST_IMAGE_WAIT, has_id).await.map_err(|_| not_created)?;
-        // The cluster's id is committed, so quorum 0 is durable, and must never be created again.
-        data_dir.write_meta(&Meta { cluster_created: true, ..inner.meta.clone() })?;
         wait_for_image(&inner.images, "the other seeds to join", |image| {
             image.brokers.len() > seed_count / 2
         })
         .await;
+        // The cluster's id is committed, so quorum 0 is durable, and must never be created again.
+        data_dir.write_meta(&Meta { cluster_created: true, ..inner.meta.clone() })?;
     }
     if !data_dir.meta().cluster_created {
         let all = wait_for_image(&inner.images, "the last seeds", |image| image.brokers.len() >= seed_count);

@@ -43,13 +43,20 @@ pub enum Refusal {
     Replaced(BrokerId),
     #[error("broker {0} was removed from the cluster; it can join again with an empty data directory")]
     Removed(BrokerId),
+    #[error(
+        "broker {0} belongs to a cluster that was given up by `mqd recover`; it can join the new one with an empty data \
+         directory"
+    )]
+    GivenUp(BrokerId),
 }
 
 impl Refusal {
     /// What the refused broker is told.
     pub fn encode(&self) -> wire::Refusal {
         let consequence = match self {
-            Refusal::OldCopy(_) | Refusal::Replaced(_) | Refusal::Removed(_) => Consequence::Stop,
+            Refusal::OldCopy(_) | Refusal::Replaced(_) | Refusal::Removed(_) | Refusal::GivenUp(_) => {
+                Consequence::Stop
+            }
             Refusal::Level { levels, level, .. } if levels.newest < *level => Consequence::Stop,
             Refusal::IdInUse(_) => Consequence::DoNotStart,
             // A broker may only seem too new, to one that has not heard yet that the level was raised.
@@ -110,6 +117,9 @@ impl Admission<'_> {
 
     fn check_member(self, other: &Hello) -> Result<(), Refusal> {
         let (image, broker) = (self.image, other.broker);
+        if self.roster.given_up_clusters.contains(&other.cluster_id) {
+            return Err(Refusal::GivenUp(broker));
+        }
         if other.cluster_id != self.own.cluster_id {
             let (its, ours) = (other.cluster_id.clone(), self.own.cluster_id.clone());
             return Err(Refusal::OtherCluster { broker, its, ours });

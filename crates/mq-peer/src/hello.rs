@@ -22,7 +22,7 @@ pub struct Hello {
     pub run: u64,
     /// The age of the data directory when this process started (see [`crate::Roster`]).
     pub age_at_start: u64,
-    /// The replica of quorum 0 that the data directory had when this process started.
+    /// The replica of quorum 0 that the data directory has.
     pub controller_replica: Option<ReplicaId>,
     /// The levels that the broker supports.
     pub levels: Levels,

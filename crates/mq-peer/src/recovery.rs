@@ -2,7 +2,7 @@
 //!
 //! The plan follows from the survivors' descriptions alone, so each of them computes the same one, without a network.
 //! In each partition the best surviving replica becomes the only voter, and the others its learners. From there the
-//! ordinary rules give the votes back, and add replicas when brokers join. No log is cut or deleted by the plan.
+//! ordinary rules give the votes back, and add replicas when brokers join. The plan itself deletes no records.
 
 use crate::wire::{SurvivingReplica, Survivor};
 use mq_engine::controller::{self, Assignment, Controller, Image, ReplicaInfo, ReportedHealth};
@@ -43,6 +43,8 @@ pub struct RecoveryPlan {
     pub given_up: Vec<BrokerId>,
     /// The partitions that may lack records.
     pub losses: Vec<Loss>,
+    /// The partitions of which a survivor has a corrupt copy, and that survivor.
+    pub corrupt: Vec<(String, BrokerId)>,
 }
 
 /// A replica, and the broker that holds it.
@@ -59,6 +61,7 @@ impl Survivor {
         let replica = SurvivingReplica {
             replica: found.replica.0,
             is_lost,
+            is_damaged: found.health == ReplicaHealth::Damaged,
             term: found.vote.term.0,
             commit: found.commit.0,
             last_index: found.last_index.0,
@@ -102,8 +105,13 @@ impl RecoveryPlan {
         let image = best(&copies).and_then(|(survivor, _)| Image::decode(&survivor.image).ok());
         let image = image.filter(|image| !image.cluster_id.is_empty()).ok_or(PlanError::NoMetadata)?;
         let image = Image { cluster_id, ..image };
-        let mut plan =
-            RecoveryPlan { image, members: BTreeMap::new(), given_up: Vec::new(), losses: Vec::new() };
+        let mut plan = RecoveryPlan {
+            image,
+            members: BTreeMap::new(),
+            given_up: Vec::new(),
+            losses: Vec::new(),
+            corrupt: Vec::new(),
+        };
         plan.keep_brokers(&survivors);
         plan.assign_controller(&copies);
         let mut topics = std::mem::take(&mut plan.image.topics);
@@ -161,6 +169,8 @@ impl RecoveryPlan {
         let ids =
             |copies: &[Held<'_>]| Vec::from_iter(copies.iter().map(|(_, held)| ReplicaId(held.replica)));
         self.image.replicas_to_delete.remove(&quorum);
+        let corrupt = copies.iter().filter(|(_, held)| held.is_lost || held.is_damaged);
+        self.corrupt.extend(corrupt.map(|(survivor, _)| (partition.clone(), BrokerId(survivor.broker))));
         let Some((_, best)) = best(&copies) else {
             self.losses.push(Loss { partition, next_offset: None });
             self.image.replicas_to_delete.extend((!copies.is_empty()).then(|| (quorum, ids(&copies))));
@@ -193,9 +203,7 @@ fn copies_of<'a>(survivors: &[&'a Survivor], quorum: QuorumId) -> Vec<Held<'a>> 
 /// The replica that would win an election among the survivors. A lost one counts only if there is no other, and stays
 /// readable until it is repaired.
 fn best<'a>(copies: &[Held<'a>]) -> Option<Held<'a>> {
-    let has_log =
-        |held: &SurvivingReplica| if held.is_lost { held.next_offset > 0 } else { held.last_index > 0 };
-    let candidates = copies.iter().copied().filter(|(_, held)| has_log(held));
+    let candidates = copies.iter().copied().filter(|(_, held)| held.is_lost || held.last_index > 0);
     let (_, surest) = candidates.clone().max_by_key(|(_, held)| (!held.is_lost, held.commit))?;
     // Without a majority, the log with the newest term may lack an entry that another survivor knows to be committed.
     let has_committed = |held: &SurvivingReplica| {
@@ -203,7 +211,13 @@ fn best<'a>(copies: &[Held<'a>]) -> Option<Held<'a>> {
         held.last_index >= surest.commit && term_at(held, surest.commit).is_none_or(is_same)
     };
     candidates.max_by_key(|(_, held)| {
-        (!held.is_lost, has_committed(held), term_at(held, held.last_index), held.last_index)
+        (
+            !held.is_lost,
+            has_committed(held),
+            term_at(held, held.last_index),
+            held.last_index,
+            !held.is_damaged,
+        )
     })
 }
 

@@ -18,6 +18,7 @@ pub struct Roster {
     pub age: u64,
     /// The cluster's level. A version that does not support it must not open the logs.
     pub cluster_level: Option<Level>,
+    pub(crate) given_up_clusters: Vec<String>,
     peers: BTreeMap<u32, wire::KnownPeer>,
 }
 
@@ -36,6 +37,13 @@ impl Roster {
         self.peers.remove(&broker.0);
     }
 
+    /// Notes that this broker has left a cluster whose majority is gone. All ages begin anew: the operator may have
+    /// chosen a backup as one of the survivors.
+    pub fn give_up_cluster(&mut self, cluster_id: &str) {
+        self.given_up_clusters.push(cluster_id.to_owned());
+        self.peers.values_mut().for_each(|known| known.age = 0);
+    }
+
     /// Whether another process has announced a higher age of this peer's directory than the peer started with.
     pub fn is_old_copy(&self, peer: &Hello) -> bool {
         self.peers.get(&peer.broker.0).is_some_and(|known| {
@@ -51,7 +59,14 @@ impl Roster {
     /// The bytes of the file.
     pub fn encode(&self) -> Vec<u8> {
         let cluster_level = self.cluster_level.map_or(0, |level| level.0);
-        Frame::new(wire::Roster { age: self.age, cluster_level, peers: self.peers.clone() }).encode().concat()
+        Frame::new(wire::Roster {
+            age: self.age,
+            cluster_level,
+            peers: self.peers.clone(),
+            given_up_clusters: self.given_up_clusters.clone(),
+        })
+        .encode()
+        .concat()
     }
 
     /// Reads the bytes of the file.
@@ -59,7 +74,12 @@ impl Roster {
     /// # Errors
     /// They are damaged.
     pub fn decode(bytes: &Bytes) -> Result<Roster, DecodeError> {
-        let wire::Roster { age, cluster_level, peers } = Frame::decode_whole(bytes)?.head;
-        Ok(Roster { age, cluster_level: (cluster_level > 0).then_some(Level(cluster_level)), peers })
+        let wire::Roster { age, cluster_level, peers, given_up_clusters } = Frame::decode_whole(bytes)?.head;
+        Ok(Roster {
+            age,
+            cluster_level: (cluster_level > 0).then_some(Level(cluster_level)),
+            given_up_clusters,
+            peers,
+        })
     }
 }

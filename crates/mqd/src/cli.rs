@@ -24,7 +24,7 @@ Examples:
 
 const RECOVER_EXAMPLES: &str = "\
 A last resort: acknowledged records may be lost. If the other brokers can come back with their data, wait for them.
-Stop all brokers first.
+Stop all brokers first. A survivor from a backup also lacks all that came after the backup.
 
 Examples:
   mqd recover --data-dir mq-data --dry-run      the only survivor: what would be lost?

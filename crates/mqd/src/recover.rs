@@ -53,6 +53,11 @@ fn account(plan: &RecoveryPlan) -> String {
             None => format!("  {}: no copy is left; it begins again, empty, at offset 0\n", loss.partition),
         };
     }
+    for (partition, broker) in &plan.corrupt {
+        text += &format!(
+            "  {partition}: the copy of broker {broker} is corrupt; try `mqctl log repair` there first\n"
+        );
+    }
     let (losses, all) = (plan.losses.len(), plan.image.partition_count());
     text + &format!(
         "{losses} of {all} partitions may lack records, and the last changes of topics may be undone.\n"

@@ -196,8 +196,9 @@ fn an_invalid_value_is_refused_with_its_line_and_the_expected_type() {
         ),
         ("[telemetry]\nformat = \"xml\"\n", "expected \"text\" or \"json\""),
         ("[grpc]\nadvertise = \"http://x:1\"\n", "expected a host and a port"),
-        ("[peer]\nseeds = [\"a:1\", \"b\"]\n", "expected at most 16 different addresses with ports"),
-        ("[peer]\nseeds = \"a:1, a:1\"\n", "expected at most 16 different addresses with ports"),
+        ("[peer]\nseeds = \"a:1\"\n", "expected 2 to 16 different addresses with ports"),
+        ("[peer]\nseeds = [\"a:1\", \"b\"]\n", "expected 2 to 16 different addresses with ports"),
+        ("[peer]\nseeds = \"a:1, a:1\"\n", "expected 2 to 16 different addresses with ports"),
     ] {
         let said = ConfigRun::check().file(text).refused();
         assert!(said.contains(expected), "{text:?} gives\n{said}not\n{expected}");
@@ -316,7 +317,7 @@ fn an_address_that_no_client_could_connect_to_is_not_advertised() {
     let open =
         || open().env("MQ__GRPC__ADVERTISE", "mq.example.org:9650").flag("--peer-listen", "0.0.0.0:9651");
     open().accepted();
-    assert!(open().flag("--seeds", "a:1").refused().contains("set peer.advertise"));
+    assert!(open().flag("--seeds", "a:1,b:1").refused().contains("set peer.advertise"));
 }
 
 #[test]

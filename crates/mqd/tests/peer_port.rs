@@ -53,8 +53,8 @@ fn wait_for(text: &str, log: impl Fn() -> String) {
 
 #[test]
 fn strangers_are_turned_away_and_keep_no_broker_out() {
-    let first = Started::new(1, &[1], &[]);
-    first.says("started");
+    let first = Started::new(1, &[1, 2], &[]);
+    first.says("waiting for a cluster");
     // A header with a right checksum, which announces 4 GiB.
     let huge = b"\xff\xff\xff\xff\0\0\0\0\0\0\0\0\xff\xff\xff\xff";
     for (bytes, said) in [
@@ -71,7 +71,7 @@ fn strangers_are_turned_away_and_keep_no_broker_out() {
         first.says(said);
     }
     let _silent = [(); 100].map(|()| TcpStream::connect(address(1)).unwrap());
-    Started::new(2, &[1], &[]).says("started");
+    Started::new(2, &[1, 2], &[]).says("started");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn seeds_that_disagree_or_are_missing_are_named_on_both_sides() {
 
 #[test]
 fn a_broker_of_another_cluster_is_refused() {
-    let (ours, directory) = (Started::new(20, &[20], &[]), directory());
+    let (ours, directory) = (Started::new(20, &[], &[]), directory());
     drop(Mqd::start(directory.path(), &[]));
     let seeds = format!("{},{}", address(20), address(21));
     let other = Mqd::start(directory.path(), &[("MQ__PEER__SEEDS", &seeds)]);
@@ -101,7 +101,7 @@ fn a_broker_of_another_cluster_is_refused() {
 fn an_advertised_address_that_nobody_reaches_is_named_on_both_sides() {
     let wrong = address(39);
     let (first, second) =
-        (Started::new(30, &[30], &[]), Started::new(31, &[30], &["--peer-advertise", &wrong]));
+        (Started::new(30, &[30, 31], &[]), Started::new(31, &[30, 31], &["--peer-advertise", &wrong]));
     first.says(&format!("cannot reach broker 31 at {wrong}: Connection refused"));
     second.says(&format!("broker 30 cannot reach this broker at {wrong}: Connection refused"));
 }

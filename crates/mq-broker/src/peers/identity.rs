@@ -2,6 +2,7 @@
 
 use super::lock;
 use crate::data_dir::{DataDir, DataDirError};
+use mq_engine::controller::Image;
 use mq_peer::{Hello, Roster};
 use std::sync::{Arc, Mutex, Weak};
 
@@ -35,6 +36,14 @@ impl Identity {
 
     pub(super) fn set_cluster_id(&self, cluster_id: &str) {
         cluster_id.clone_into(&mut lock(&self.hello).cluster_id);
+    }
+
+    /// Takes this directory's replica of quorum 0 from the metadata. A broker that has just joined started without one.
+    pub(super) fn follow(&self, image: &Image) {
+        let mut hello = lock(&self.hello);
+        let listed = image.controller_assignment.on(hello.broker);
+        let own = listed.filter(|info| info.accepted_directory == Some(hello.directory));
+        hello.controller_replica = hello.controller_replica.max(own.map(|info| info.replica));
     }
 
     pub(super) fn age(&self) -> u64 {

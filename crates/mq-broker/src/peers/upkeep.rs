@@ -66,6 +66,7 @@ fn follow_image(peers: &Arc<Peers>) {
     if image.cluster_id.is_empty() {
         return;
     }
+    peers.identity.follow(&image);
     // An address from a handshake is newer than the one in the metadata.
     for (broker, info) in image.brokers.iter().filter(|(broker, _)| peers.link(**broker).is_none()) {
         peers.set_endpoint(*broker, &info.peer_endpoint);

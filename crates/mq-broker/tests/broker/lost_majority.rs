@@ -1,6 +1,6 @@
 //! A new cluster from the brokers that are left.
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::Cluster;
 use crate::peers::{append, refusal, values, with_a_record};
 use crate::running::client;
 use mq_broker::SurvivingBroker;
@@ -37,12 +37,8 @@ async fn one_survivor_of_three_goes_on_and_the_others_are_refused_until_they_are
     cluster.start(&[kept]).await;
     append(&cluster, quorum, "b").await;
     assert_eq!(cluster.leader(single.quorum).await, kept);
-    cluster.start(&[gone, other]).await;
-    let problems = || cluster[gone].peers().into_iter().filter_map(|peer| peer.problem);
-    eventually("they are refused", || problems().find(|problem| problem.contains("belongs to the cluster")))
-        .await;
     for id in [gone, other] {
-        cluster.kill(id).await;
+        assert!(refusal(cluster.options(id)).await.contains("belongs to a cluster that was given up"));
         fs::remove_dir_all(cluster.data_dir(id)).expect("it is writable");
     }
     cluster.start(&[gone, other]).await;

@@ -121,7 +121,7 @@ impl Field {
             }
             Field::Endpoint(_) => "a host and a port, such as \"broker-1.example.org:9650\"".to_owned(),
             Field::Endpoints(_) => format!(
-                "at most {ENDPOINTS_MAX} different addresses with ports, such as \"mq1:9651,mq2:9651,mq3:9651\""
+                "2 to {ENDPOINTS_MAX} different addresses with ports, such as \"mq1:9651,mq2:9651,mq3:9651\""
             ),
             Field::Path(_) => "the path of a directory, such as \"/var/lib/mq\"".to_owned(),
             Field::LogLevel(_) => LogLevel::EXPECTED.to_owned(),
@@ -203,7 +203,8 @@ fn endpoints(raw: &RawValue) -> Option<Vec<String>> {
         _ => text(raw)?.split_terminator(',').map(str::trim).collect(),
     };
     let is_good = |at: usize| is_endpoint(all[at]) && !all[..at].contains(&all[at]);
-    (all.len() <= ENDPOINTS_MAX && (0..all.len()).all(is_good))
+    // An only seed that had lost its disk would ask only itself, and found a second cluster.
+    (all.len() != 1 && all.len() <= ENDPOINTS_MAX && (0..all.len()).all(is_good))
         .then(|| all.into_iter().map(str::to_owned).collect())
 }
 
