@@ -127,6 +127,9 @@ impl Partition {
                 max_bytes: config.max_message_bytes,
             });
         }
+        if !status.serving && !builder.has_majority_with_room() {
+            return Err(turn.not_leader(status.leadership)); // a new leader has not heard from all followers yet
+        }
         if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
         }

@@ -52,9 +52,10 @@ impl Succession {
         self.request.is_none()
     }
 
-    /// The last transfer that the leader of this term has tried.
+    /// The last transfer, if it has failed and left this replica the leader of `term`. A successor that campaigns too
+    /// late costs two terms.
     fn tried_in(&self, term: Term) -> Option<Transfer> {
-        self.last_transfer.filter(|last| last.term == term)
+        self.last_transfer.filter(|last| term.0 <= last.term.0 + 2)
     }
 }
 
@@ -170,6 +171,10 @@ impl Replica {
                 .succession
                 .tried_in(member.term())
                 .is_none_or(|last| now_ms >= last.began_ms + last.retry_ms);
+        if member.priority() == Priority::DiskFull {
+            // The writes that would let this leader serve, or finish a change of the members, may never find room.
+            return is_due && !member.is_transferring() && self.succession.request.is_none();
+        }
         is_due && self.status().serving && !self.is_changing(member)
     }
 
@@ -186,8 +191,10 @@ impl Replica {
         let mut peers = member.peers();
         peers.retain(|peer| {
             // A voter that is about to lose its vote would have to pass leadership on again.
-            let stays =
-                self.desired.voters.contains(&peer.replica) || member.priority() == Priority::Stopping;
+            let desired = &self.desired.voters; // empty without metadata
+            let stays = desired.is_empty()
+                || desired.contains(&peer.replica)
+                || member.priority() == Priority::Stopping;
             // A replica that does not know yet that it is a voter does not campaign.
             let knows_that_it_votes =
                 members.voters.contains(&peer.replica) && peer.committed >= members.conf_index;
@@ -292,11 +299,14 @@ impl Replica {
         })
     }
 
-    /// Replies to the operator's request once a new leader is known, or the time is over.
+    /// Forgets a transfer that has succeeded. Replies to the operator's request once
+    /// a new leader is known, or the time is over.
     pub(crate) fn reply_to_transfer(&mut self, turn: &mut Turn) {
-        let (Some(id), Some(transfer)) = (self.succession.request, self.succession.last_transfer) else {
-            return;
-        };
+        let Some(transfer) = self.succession.last_transfer else { return };
+        if self.member.as_ref().and_then(Member::leader) == Some(transfer.to) {
+            self.succession.last_transfer = None;
+        }
+        let Some(id) = self.succession.request else { return };
         let (leadership, to) = (self.status().leadership, transfer.to.broker());
         let outcome = match leadership.leader.filter(|_| leadership.term > transfer.term) {
             Some(leader) if leader == transfer.to => Ok(Reply::Transferred { leader: to }),

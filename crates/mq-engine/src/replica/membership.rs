@@ -111,6 +111,13 @@ impl MembershipContext<'_> {
         self.peer(replica).is_some_and(|peer| peer.is_active() && !peer.is_disk_full() && near(peer))
     }
 
+    /// Whether the replica has all committed entries, or they are on their way to it.
+    fn has_the_log(&self, replica: ReplicaId) -> bool {
+        replica == self.own
+            || self.has_caught_up(replica)
+            || self.peer(replica).is_some_and(|peer| peer.matched >= self.commit)
+    }
+
     /// Whether a learner may get a vote. It must also have the log up to the last membership change: in a short log, an
     /// empty learner lacks few entries, and would replace a voter that has them all.
     fn can_promote(&self, learner: ReplicaId) -> bool {
@@ -207,7 +214,11 @@ fn next_target(desired: &DesiredMembers, context: &MembershipContext<'_>) -> Opt
     if have_new_voters_joined || mq_types::planted!("old_voter_removed_too_early") {
         next_voters.retain(|id| !is_removed(id) && !becomes_learner(id));
     }
-    let answering = next_voters.iter().filter(|id| context.has_answered(**id)).count();
+    // A voter that leaves may be deleted, so the majority that stays needs the records first.
+    let can_commit = |id: &&ReplicaId| {
+        context.has_answered(**id) && (voters.is_subset(&next_voters) || context.has_the_log(**id))
+    };
+    let answering = next_voters.iter().filter(can_commit).count();
     if answering * 2 <= next_voters.len() && !mq_types::planted!("old_voter_removed_too_early") {
         return None; // the new voters could not even commit this change
     }

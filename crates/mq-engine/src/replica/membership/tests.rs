@@ -116,6 +116,14 @@ fn one_change_removes_the_old_voter_and_adds_its_replacement() {
 }
 
 #[test]
+fn a_voter_stays_until_a_majority_of_the_others_has_the_records() {
+    let (a, b, c) = (id(1, 2), id(2, 2), id(3, 2));
+    let next = |stays| step(&desired(&[info(a), info(b)], &[c]), &[a, b, c], &[], &[stays, peer(c, LAST)]);
+    let full = |matched| Peer { priority: mq_raft::Priority::DiskFull, ..peer(b, matched) };
+    assert_eq!([peer(b, 5), full(LAST - 1), full(LAST)].map(next), [None, None, target(&[a, b], &[])]);
+}
+
+#[test]
 fn a_removed_member_that_was_added_again_is_removed_whether_it_votes_or_not() {
     let (a, b, removed) = (id(1, 2), id(2, 2), id(3, 2));
     let next = |voters: &[ReplicaId], learners: &[ReplicaId]| {

@@ -157,6 +157,25 @@ fn a_transfer_that_fails_delays_records_by_five_ticks_and_a_late_successor_by_tw
 }
 
 #[test]
+fn a_leader_that_a_late_successor_has_deposed_in_vain_does_not_try_again_at_once() {
+    let mut cluster = elected();
+    cluster.brokers[0].ask(transfer_to(Some(2), false));
+    cluster.produce(0, 1, Acks::Majority);
+    cluster.brokers[0].turn();
+    let (_, timeout_now) = cluster.brokers[0].sent.remove(0);
+    cluster.isolated.insert(1);
+    cluster.pass(500);
+    cluster.tell(0, Input::ClockSkew { is_skewed: true });
+    cluster.isolated.clear();
+    cluster.brokers[1].receive(timeout_now);
+    cluster.settle();
+    cluster.pass(4_000);
+    assert_eq!(cluster.leader_and_term(), (0, Term(4)));
+    cluster.pass(1_000);
+    assert_eq!(cluster.leader_and_term(), (2, Term(5)));
+}
+
+#[test]
 fn transfers_that_fail_are_tried_ever_more_rarely() {
     let mut cluster = elected();
     cluster.tell(0, Input::ClockSkew { is_skewed: true });
