@@ -23,7 +23,7 @@ pub(crate) fn log(event: &Event, image: &Image) {
         }
         Event::SnapshotInstalled { quorum, replica, index } => {
             let partition = name(quorum);
-            tracing::info!(partition, %quorum, %replica, %index, "installed the leader's snapshot, because older entries are deleted");
+            tracing::info!(partition, %quorum, %replica, %index, "installed the leader's snapshot: the replica is new, or lacks trimmed entries");
         }
         Event::Created { quorum, replica } => {
             tracing::info!(partition = name(quorum), %quorum, %replica, "created a replica");

@@ -43,6 +43,7 @@ impl Drop for Started {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "nothing announces a new line in a file")]
 fn wait_for(text: &str, log: impl Fn() -> String) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !log().contains(text) {

@@ -44,7 +44,7 @@ impl Peers {
                     break (uuid::Uuid::new_v4().to_string(), false, answers);
                 }
                 Founding::Wait(_) if began.elapsed() < QUIET_WAIT => {}
-                Founding::Wait(why) => self.complain(format!("waiting for a cluster: {why}")),
+                Founding::Wait(why) => self.complain(&format!("waiting for a cluster: {why}")),
             }
             tokio::time::sleep(ASK_AGAIN_AFTER).await;
         };

@@ -128,7 +128,7 @@ impl Link {
                 tracing::warn!("lost the connection to broker {broker} at {endpoint}: {error}");
                 pause = REDIAL_MIN;
             } else {
-                peers.complain(format!("cannot reach broker {broker} at {endpoint}: {error}"));
+                peers.complain(&format!("cannot reach broker {broker} at {endpoint}: {error}"));
             }
             let quorums = lock(&self.outbox).connection_lost();
             peers.report_unreachable(broker, quorums);
@@ -227,7 +227,7 @@ impl Link {
             lock(&self.status).clock_behind_ms = Some(wall_ms().saturating_sub(ping.wall_ms));
             if !ping.dial_problem.is_empty() {
                 let (endpoint, problem) = (peers.identity.hello().endpoint, ping.dial_problem.escape_debug());
-                peers.complain(format!(
+                peers.complain(&format!(
                     "broker {} cannot reach this broker at {endpoint}: {problem}; set peer.advertise to an address \
                      that the other brokers reach",
                     self.broker

@@ -41,7 +41,7 @@ pub(super) async fn run(peers: Arc<Peers>, listener: TcpListener) {
         let (stream, address) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                peers.complain(format!("the peer port cannot accept a connection: {error}"));
+                peers.complain(&format!("the peer port cannot accept a connection: {error}"));
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -57,7 +57,10 @@ pub(super) async fn run(peers: Arc<Peers>, listener: TcpListener) {
             if let Err(error @ (PeerError::Decode(_) | PeerError::Http | PeerError::NotAdmitted(_))) = served
             {
                 own.refused_count.fetch_add(1, Ordering::Relaxed);
-                own.complain(format!("refused a connection from {} to the peer port: {error}", address.ip()));
+                own.complain(&format!(
+                    "refused a connection from {} to the peer port: {error}",
+                    address.ip()
+                ));
             }
         });
         tokio::task::yield_now().await; // lets the oldest handshake close its socket before another one is opened

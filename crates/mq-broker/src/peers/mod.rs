@@ -181,7 +181,7 @@ impl Peers {
     /// still takes part; a copied directory may go unnoticed meanwhile.
     pub(crate) async fn store_roster(&self, age: u64) {
         if let Err(error) = self.identity.store(age).await {
-            self.complain(error.to_string());
+            self.complain(&error.to_string());
         }
     }
 
@@ -191,8 +191,8 @@ impl Peers {
         lock(&self.complaints).is_due(&format!("a message of broker {from}"), Instant::now())
     }
 
-    fn complain(&self, line: String) {
-        if lock(&self.complaints).is_due(&line, Instant::now()) {
+    fn complain(&self, line: &str) {
+        if lock(&self.complaints).is_due(line, Instant::now()) {
             tracing::warn!("{line}");
         }
     }

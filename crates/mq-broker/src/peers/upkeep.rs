@@ -55,7 +55,7 @@ pub(super) async fn search(peers: Arc<Peers>) {
         }
         for (seed, answer) in peers.probe(&seeds).await {
             if let Err(error @ (PeerError::Refused(_) | PeerError::Http)) = answer {
-                peers.complain(format!("refused by the seed {seed}: {error}"));
+                peers.complain(&format!("refused by the seed {seed}: {error}"));
             }
         }
     }
