@@ -56,7 +56,7 @@ impl Collector for PeerMetrics {
             }
         }
 
-        let help = "Connections to the peer port that were refused, or ended because of what they sent.";
+        let help = "Connections to the peer port, and messages on them, that were refused.";
         let refused = encoder.encode_descriptor("peer_refusals", help, None, Counter)?;
         ConstCounter::new(peers.refused_count()).encode(refused)
     }
