@@ -43,22 +43,37 @@ async fn replicas_left(session: &Session, id: i32, moves: &[json::Move]) -> Resu
     })
 }
 
-/// Leadership is drained when the broker leads only quorums that have no other voter.
+/// Leadership is drained when the broker leads only quorums that have no other voter, and the other voters are in sync
+/// wherever enough of them run to do without it.
 async fn leadership_left(session: &Session, id: i32) -> Result<Progress, ClientError> {
     let listed = session.client.list_partitions(v1::ListPartitionsRequest::default()).await?;
-    let (mut led, mut dependent) = (0, 0);
+    let cluster = session.client.describe_cluster(&[]).await?;
+    let is_up = |id| {
+        cluster.brokers.iter().any(|broker| broker.broker_id == id && broker.state() == v1::BrokerState::Up)
+    };
+    let (mut led, mut catching_up, mut dependent) = (0_u64, 0_u64, 0_u64);
     for partition in listed.iter().filter_map(|status| status.partition.as_ref()) {
         let voters = || partition.replicas.iter().filter(|replica| replica.voter);
-        let others_in_sync = voters().filter(|voter| voter.broker_id != id && voter.in_sync).count();
-        let is_voter = voters().any(|voter| voter.broker_id == id);
+        if !voters().any(|voter| voter.broker_id == id) {
+            continue;
+        }
+        let others = || voters().filter(|voter| voter.broker_id != id && is_up(voter.broker_id));
+        let majority = voters().count() / 2 + 1;
         led += u64::from(partition.leader_id == id && voters().count() > 1);
-        dependent +=
-            u64::from(is_voter && partition.leader_id != 0 && 2 * others_in_sync <= voters().count());
+        if others().count() < majority {
+            dependent += 1;
+        } else if others().filter(|voter| voter.in_sync).count() < majority {
+            // Also during a transfer, and until the new leader has heard from its followers.
+            catching_up += 1;
+        }
     }
     if led > 0 {
         return Ok(Progress::Left(format!("broker {id} still leads {}", counted(led, "partition"))));
     }
-    let cluster = session.client.describe_cluster(&[]).await?;
+    if catching_up > 0 {
+        let partitions = counted(catching_up, "partition");
+        return Ok(Progress::Left(format!("the other replicas of {partitions} are not in sync yet")));
+    }
     let voters = || cluster.brokers.iter().filter(|broker| broker.controller_voter);
     if cluster.controller_leader_id == id && voters().count() > 1 {
         return Ok(Progress::Left(format!("broker {id} still leads the controller")));
