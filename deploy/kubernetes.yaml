@@ -43,7 +43,7 @@ spec:
             matchLabels: {mq-client: "true"}
       ports: [{port: 9650}, {port: 9652}]
 ---
-# A broker is ready once its replicas have caught up. So a second broker is not evicted while a majority depends on it.
+# A broker is ready once its replicas have caught up. So after a restart, the next broker is not evicted too early.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

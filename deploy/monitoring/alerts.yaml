@@ -11,7 +11,7 @@ groups:
           description: Read its log. Stop no other broker until it is ready.
 
       - alert: MqNoController
-        expr: sum by (job) (mq_controller_led) == 0
+        expr: absent(mq_controller_led{job="mq"} == 1)
         for: 1m
         labels: {severity: critical}
         annotations:

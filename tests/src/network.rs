@@ -1,7 +1,7 @@
 //! A network whose links can be cut: a network namespace for each host, and one for the router between them.
 //!
-//! That takes root, `ip` (iproute2), `unshare` and `nsenter`. The network of the machine is not touched, and nothing is
-//! left behind, even if the test is killed.
+//! That takes root, `ip` (iproute2), `unshare` and `nsenter`. The network of the machine is not touched, and a
+//! namespace ends with the last process in it.
 
 use crate::process::run;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};

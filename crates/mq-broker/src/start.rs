@@ -109,7 +109,8 @@ async fn start(options: Options, peer_port: Option<TcpListener>) -> Result<Broke
 }
 
 async fn wait_for_cluster(inner: &Inner, data_dir: &DataDir, seed_count: usize) -> Result<(), StartError> {
-    let what = "the cluster's metadata, which needs a majority of the brokers";
+    let what = "the cluster's metadata, which needs a majority of the brokers; if that is gone for good, see \
+                `mqd recover --help`";
     // The first image of a new cluster has no id: the command that sets it is not committed yet.
     let has_id = wait_for_image(&inner.images, what, |image| !image.cluster_id.is_empty());
     if inner.meta.cluster_created {

@@ -165,11 +165,14 @@ impl Survey {
         let replica = |id: ReplicaId| {
             let member =
                 |view: &PartitionView| view.members.iter().find(|member| member.replica == id).copied();
+            // Without anybody's list of members, only a new replica that has none is known not to vote.
+            let is_empty = assignment.get(id).is_some_and(|info| info.begins_empty)
+                && view_of(id).is_some_and(|view| view.health == mq_types::persist::ReplicaHealth::Sound);
             let progress = leader_view.and_then(member);
             ReplicaState {
                 id,
                 view: view_of(id),
-                is_voter: best.is_none_or(|view| member(view).is_some_and(|member| member.voter)),
+                is_voter: best.map_or(!is_empty, |view| member(view).is_some_and(|member| member.voter)),
                 is_removing: assignment.is_being_removed(id),
                 is_in_sync: progress.is_some_and(|member| member.in_sync),
                 lag_entries: progress.map(|member| member.lag_entries),

@@ -1,6 +1,6 @@
 //! Changes that the cluster carries out in the background: prints the plan, shows the progress, and reports the end.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::bail;
 use bytesize::ByteSize;
@@ -31,6 +31,8 @@ pub(super) enum Progress {
     Left(String),
     /// The result.
     Done(String),
+    /// Why the change will not be completed.
+    Failed(String),
 }
 
 /// Prints the moves of a change that the cluster has accepted, and waits for its end if the options say so. `action`
@@ -56,7 +58,7 @@ pub(super) async fn follow(
         let Ok(result) = waited else {
             bail!("not done after {}: {left}; {GOES_ON}", humantime::format_duration(options.timeout));
         };
-        session.say(&format!("done: {result}"));
+        session.say(&format!("done: {}", result?));
     }
     session.output.print_json(&json::Change { dry_run: options.dry_run, complete, moves })?;
     Ok(Exit::Ok)
@@ -67,12 +69,13 @@ async fn wait(
     session: &Session,
     progress: impl AsyncFn() -> Result<Progress, ClientError>,
     left: &mut String,
-) -> String {
+) -> anyhow::Result<String> {
     let spinner = Spinner::on_terminal().filter(|_| !session.quiet);
     let (mut pause, mut told_at) = (POLL_PAUSE_MIN, Instant::now());
     loop {
         let now_left = match progress().await {
-            Ok(Progress::Done(result)) => return result,
+            Ok(Progress::Done(result)) => return Ok(result),
+            Ok(Progress::Failed(why)) => bail!(why),
             Ok(Progress::Left(left)) => left,
             // The change does not depend on the broker that is asked, which may be restarting.
             Err(error) => error.to_string(),
@@ -100,13 +103,22 @@ pub(super) async fn progress_of(
     planned: &[json::Move],
     result: &str,
 ) -> Result<Progress, ClientError> {
-    let names: BTreeSet<_> =
-        planned.iter().map(|planned| (planned.topic.as_str(), planned.partition)).collect();
-    let request = ListPartitionsRequest { moving_only: true, ..Default::default() };
-    let moving =
-        session.client.list_partitions(request).await?.into_iter().filter_map(|status| status.moving);
-    let mut left = to_json(moving);
-    left.retain(|moving| names.contains(&(moving.topic.as_str(), moving.partition)));
+    let by_name: BTreeMap<_, _> =
+        planned.iter().map(|planned| ((planned.topic.clone(), planned.partition), planned)).collect();
+    let mut left = Vec::new();
+    for status in session.client.list_partitions(ListPartitionsRequest::default()).await? {
+        let name = status.topic_partition.unwrap_or_default();
+        let Some(planned) = by_name.get(&(name.topic, name.partition)) else { continue };
+        let replicas = status.partition.unwrap_or_default().replicas;
+        let brokers: Vec<i32> = replicas.iter().map(|replica| replica.broker_id).collect();
+        if status.moving.is_none() && brokers == planned.from_broker_ids && brokers != planned.to_broker_ids {
+            return Ok(Progress::Failed(format!(
+                "the move of {}/{} was taken back",
+                planned.topic, planned.partition
+            )));
+        }
+        left.extend(status.moving);
+    }
     if left.is_empty() {
         return Ok(Progress::Done(result.to_owned()));
     }
