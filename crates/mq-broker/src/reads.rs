@@ -106,6 +106,17 @@ impl Inner {
         }
     }
 
+    pub(crate) fn watch_bounds(self: &Arc<Self>, caller: &Caller, partition: &ResolvedPartition) {
+        if self.needs_watch(caller, partition) {
+            drop(self.watch_leader(caller, partition));
+        }
+    }
+
+    /// Whether the caller learns of new records from another broker.
+    fn needs_watch(&self, caller: &Caller, partition: &ResolvedPartition) -> bool {
+        caller.follows_leader() && self.views.view(partition.quorum).is_none_or(|view| !view.serving)
+    }
+
     pub(crate) async fn readable_after(
         self: &Arc<Self>,
         caller: &Caller,
@@ -119,7 +130,7 @@ impl Inner {
             let before = *first.get_or_insert(now);
             now.high_watermark > offset || (now.term, now.log_start) != (before.term, before.log_start)
         };
-        if !caller.follows_leader() || self.views.view(partition.quorum).is_some_and(|view| view.serving) {
+        if !self.needs_watch(caller, partition) {
             return self.wait_here(partition, wait, should_wake).await;
         }
         let mut bounds = self.watch_leader(caller, partition);

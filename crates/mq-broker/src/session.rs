@@ -206,6 +206,11 @@ impl BrokerSession {
         self.inner.known_bounds(&self.caller, partition)
     }
 
+    /// Follows the leader's bounds for the next seconds, so that [`BrokerSession::known_bounds`] has them.
+    pub fn watch_bounds(&self, partition: &ResolvedPartition) {
+        self.inner.watch_bounds(&self.caller, partition);
+    }
+
     /// Waits until the partition's high watermark is above `offset`, or its leader, term or log start changes; at most
     /// `wait`. Returns at once when the broker is stopping.
     ///

@@ -54,6 +54,8 @@ impl Cursor {
     /// Whether there is nothing to read, as far as the broker knows without asking the leader. For readers that go on
     /// to wait for records: it saves them a call to another broker for each idle partition.
     pub(crate) fn is_at_end(&self, broker: &BrokerSession) -> bool {
+        // A reader with one busy partition never waits, so nothing else would watch its idle ones.
+        broker.watch_bounds(&self.partition);
         broker.known_bounds(&self.partition).is_some_and(|bounds| self.next == bounds.high_watermark.as_i64())
     }
 
