@@ -90,7 +90,7 @@ impl ConsumerService for Consumer {
     type ReadStream = BoxStream<'static, Result<v1::ReadResponse, Status>>;
 
     async fn read(&self, request: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let call = Call::of(request.extensions()).for_reading();
+        let call = Call::of(request.extensions());
         let stream = read::serve(self.clone(), request.into_inner(), call).await;
         let stream = stream.map_err(|error| status(&error))?;
         Ok(Response::new(stream))

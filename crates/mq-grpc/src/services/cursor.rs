@@ -14,11 +14,14 @@ use mq_proto::v1;
 use mq_types::{ErrorReason, Offset};
 use prost::Message;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The size of a response's fields that are set after the read (numbers, tags and lengths), in bytes.
 const OTHER_FIELDS_BYTES: usize = 64;
 /// The pause after a transient error, such as during an election.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// For how long a stream hides the transient errors of a partition. Longer than a failover.
+const STALL_MAX: Duration = Duration::from_secs(5);
 
 /// The result of one read.
 pub(crate) struct ReadResult {
@@ -194,6 +197,19 @@ impl Cursor {
 /// asked for it, with the header `mq-no-forward`.
 pub(crate) fn is_transient(error: &Error) -> bool {
     error.reason().retriable() && error.reason() != ErrorReason::NotLeader
+}
+
+/// Since when all reads of a partition have failed.
+#[derive(Default)]
+pub(crate) struct Stall(Option<Instant>);
+
+impl Stall {
+    /// Notes the result of a read, and returns whether it is an error to retry without telling the client. An error that
+    /// lasts is not hidden: another broker may be able to reach the leader.
+    pub(crate) fn hides<T>(&mut self, read: &Result<T, Error>, now: Instant) -> bool {
+        self.0 = read.as_ref().is_err_and(is_transient).then_some(self.0.unwrap_or(now));
+        self.0.is_some_and(|since| now - since < STALL_MAX)
+    }
 }
 
 /// Waits until one of the partitions has records from its offset on, or has otherwise changed; at most `wait`.

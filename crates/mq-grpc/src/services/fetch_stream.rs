@@ -5,14 +5,14 @@
 
 use super::consumer::{Consumer, PartitionRequest, format, partition_request};
 use super::convert::{check_isolation, partition};
-use super::cursor::{self, Cursor, RETRY_PAUSE, is_transient, wait_for_any};
+use super::cursor::{self, Cursor, RETRY_PAUSE, Stall, wait_for_any};
 use super::response_stream::{self, until_stopped};
 use crate::status::{rejection_status, unreadable};
 use crate::transport::calls::Call;
 use crate::transport::response_budget::{FollowedPartitions, ResponsePermit};
 use futures::stream::{BoxStream, StreamExt};
 use mq_broker::api::Error;
-use mq_broker::{BrokerSession, TopicPartition};
+use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_proto::v1;
 use mq_proto::v1::fetch_stream_request::Action;
 use mq_types::{Offset, TopicId};
@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 /// Responses that may wait for the client to receive them.
@@ -42,6 +43,7 @@ struct PartitionReader {
     cursor: Option<Cursor>,
     /// The client was told of an error. The partition is not read until the client seeks it.
     is_failed: bool,
+    stall: Stall,
 }
 
 struct FetchStream {
@@ -205,8 +207,16 @@ impl FetchStream {
         for item in partitions {
             let asked = partition_request(item, bytes_max)?;
             let key = key(&asked.to);
-            self.readers
-                .insert(key, PartitionReader { asked, correlation_id, cursor: None, is_failed: false });
+            self.readers.insert(
+                key,
+                PartitionReader {
+                    asked,
+                    correlation_id,
+                    cursor: None,
+                    is_failed: false,
+                    stall: Stall::default(),
+                },
+            );
             self.consumer.check_count(self.readers.len())?;
         }
         let more = self.readers.len().saturating_sub(self.followed.count());
@@ -234,10 +244,13 @@ impl FetchStream {
         for range in ranges {
             for (key, reader) in self.readers.range_mut(range).filter(|(_, reader)| !reader.is_failed) {
                 let read = reader.read(&self.call, self.format, credit).await;
+                // To find the latest offset later would silently skip the records that are produced meanwhile.
+                let would_skip = reader.cursor.is_none() && matches!(reader.asked.start, OffsetSpec::Latest);
+                let is_hidden = !would_skip && reader.stall.hides(&read, Instant::now());
                 let (mut response, permit) = match read {
                     Ok(None) => continue,
                     Ok(Some(response)) => response,
-                    Err(error) if is_transient(&error) => {
+                    Err(_) if is_hidden => {
                         has_transient_error = true;
                         continue;
                     }

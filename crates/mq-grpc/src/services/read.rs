@@ -5,7 +5,7 @@
 
 use super::consumer::Consumer;
 use super::convert::{check_isolation, offset_spec, topic_name};
-use super::cursor::{Cursor, RETRY_PAUSE, is_transient, wait_for_any};
+use super::cursor::{Cursor, RETRY_PAUSE, Stall, is_transient, wait_for_any};
 use super::response_stream::{self, until_stopped};
 use crate::status::{rejected, status};
 use crate::transport::calls::Call;
@@ -18,6 +18,7 @@ use mq_types::{Index, TopicId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tonic::Status;
 
 /// Responses that may wait for the client to receive them.
@@ -46,8 +47,9 @@ struct PartitionReader {
     to: TopicPartition,
     start: OffsetSpec,
     stop: Option<OffsetSpec>,
-    /// `None` until the start and stop offsets are known. To find them, the partition must have a leader.
+    /// `None` until the start and stop offsets are known. Times and anchors need a leader for that.
     range: Option<ReadRange>,
+    stall: Stall,
 }
 
 /// The records of one partition that are still to be read.
@@ -71,9 +73,13 @@ pub(crate) async fn serve(
     let resolved = call.broker.resolve(&to)?.topic;
     let adds_new_partitions = chosen.is_empty() && stop.is_none();
     let budget = call.budget.clone();
+    // The latest offset must be found before the stream begins. Found later, it would be past records that the client
+    // has produced since, and expects to read.
+    let needs_leader = matches!(start, OffsetSpec::Latest);
+    let waiting = call.broker.clone();
     let mut read = ReadCall {
         consumer,
-        call,
+        call: call.for_reading(),
         topic,
         topic_id: resolved.id,
         adds_new_partitions,
@@ -85,8 +91,9 @@ pub(crate) async fn serve(
     for partition in partitions {
         read.add(partition, start, stop)?;
         let reader = read.readers.last_mut().expect("it was just added");
-        if let Err(error) = reader.find_range(&read.call.broker).await
-            && !is_transient(&error)
+        let broker = if needs_leader { &waiting } else { &read.call.broker };
+        if let Err(error) = reader.find_range(broker).await
+            && (needs_leader || !is_transient(&error))
         {
             return Err(error);
         }
@@ -119,7 +126,7 @@ impl ReadCall {
     fn add(&mut self, partition: i64, start: OffsetSpec, stop: Option<OffsetSpec>) -> Result<(), Error> {
         self.call.budget.follow(1, &mut self.followed).map_err(|error| rejected(&self.call.broker, error))?;
         let to = TopicPartition { topic: self.topic.clone(), partition, topic_id: Some(self.topic_id) };
-        self.readers.push(PartitionReader { to, start, stop, range: None });
+        self.readers.push(PartitionReader { to, start, stop, range: None, stall: Stall::default() });
         Ok(())
     }
 
@@ -132,7 +139,9 @@ impl ReadCall {
             let mut sent = false;
             let mut pause = None;
             for reader in self.readers.iter_mut().filter(|reader| !reader.done()) {
-                match reader.read(&self.call, self.consumer.stream_bytes_max()).await {
+                let read = reader.read(&self.call, self.consumer.stream_bytes_max()).await;
+                let is_hidden = reader.stall.hides(&read, Instant::now());
+                match read {
                     Ok(None) => {}
                     Ok(Some(response)) => {
                         sent = true;
@@ -141,7 +150,7 @@ impl ReadCall {
                         }
                     }
                     // Errors such as those of an election are transient. The read waits, and the client is not told.
-                    Err(error) if is_transient(&error) => pause = Some(RETRY_PAUSE),
+                    Err(_) if is_hidden => pause = Some(RETRY_PAUSE),
                     Err(error) => return Err(error),
                 }
             }
@@ -206,7 +215,11 @@ impl PartitionReader {
                 Some(OffsetSpec::Offset(offset)) => Some(offset),
                 Some(spec) => Some(broker.find_offset(&partition, spec).await?.offset.as_i64()),
             };
-            let next = broker.find_offset(&partition, self.start).await?.offset.as_i64();
+            let next = match (broker.find_offset(&partition, self.start).await, self.start) {
+                // Without a leader to check the offset, a follower can still read the records that it has.
+                (Err(error), OffsetSpec::Offset(offset)) if is_transient(&error) => offset,
+                (found, _) => found?.offset.as_i64(),
+            };
             self.range = Some(ReadRange { cursor: Cursor { partition, next }, stop });
         }
         Ok(self.range.as_mut().expect("it was just set"))

@@ -74,3 +74,12 @@ async fn a_response_keeps_memory_for_the_buffers_that_it_was_read_into_and_for_i
     }
     local.stop().await;
 }
+
+#[test]
+fn transient_errors_are_hidden_until_they_have_lasted_five_seconds() {
+    let (mut stall, start) = (super::Stall::default(), super::Instant::now());
+    let failed = Err(super::Error::NoLeader { retry_after_ms: 1 });
+    let hidden = [(0, &failed), (4, &Ok(())), (6, &failed), (10, &failed), (11, &failed)]
+        .map(|(seconds, read)| stall.hides(read, start + super::Duration::from_secs(seconds)));
+    assert_eq!(hidden, [true, false, true, true, false]);
+}
