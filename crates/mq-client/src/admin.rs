@@ -146,13 +146,19 @@ impl Client {
         let request = ListOffsetsRequest { partitions, ..ListOffsetsRequest::default() };
         let mut backoff = self.backoff();
         loop {
-            let response =
-                self.query(request.clone(), |c, r| async move { c.consumer().list_offsets(r).await }).await?;
+            let (broker, response) = self
+                .query(request.clone(), |c, r| async move {
+                    let response = c.consumer().list_offsets(r).await;
+                    response.map(|response| response.map(|listed| (c, listed)))
+                })
+                .await?;
             if response.offsets.len() != asked {
                 return Err(self.unexpected("ListOffsets with another number of partitions than asked"));
             }
-            let mut errors = response.offsets.iter().filter_map(|found| found.error.clone());
-            let awaits_leader = errors.any(|error| ClientError::from(error).is_about_leader());
+            let awaits_leader = self.note_missing_leader(
+                &broker,
+                response.offsets.iter().filter_map(|found| found.error.clone()),
+            );
             if !awaits_leader || !backoff.wait(Duration::ZERO).await {
                 return Ok(response.offsets);
             }

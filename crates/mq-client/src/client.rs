@@ -6,6 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mq_proto::v1::ItemError;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -115,6 +116,20 @@ impl Client {
         send: impl Fn(Connection, Request<Req>) -> Sent,
     ) -> Result<Res, ClientError> {
         self.retry(Access::Read, request, send).await
+    }
+
+    /// Whether an item of a broker's response lacks its leader. If so, the next call goes to another broker: this one
+    /// may be cut off from the others.
+    pub(crate) fn note_missing_leader(
+        &self,
+        broker: &Connection,
+        errors: impl Iterator<Item = ItemError>,
+    ) -> bool {
+        let Some(error) = errors.map(ClientError::from).find(ClientError::is_about_leader) else {
+            return false;
+        };
+        self.brokers.note_failure(broker, &error);
+        true
     }
 
     async fn retry<Req: Clone, Res, Sent: Future<Output = Result<Response<Res>, Status>>>(

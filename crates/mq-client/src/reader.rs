@@ -24,6 +24,7 @@ use tonic::Streaming;
 use self::stream::Stream;
 use crate::{
     client::Client,
+    connection::Connection,
     error::{ClientError, Failure},
     metadata::{TopicMetadata, TopicWatch},
 };
@@ -69,6 +70,8 @@ pub struct Reader {
     /// Notified when a followed topic has changed.
     topic_changed: Arc<Notify>,
     stream: Option<Stream>,
+    /// The broker that the reader has moved to because the one before could not reach a leader. Used while it is up.
+    fallback: Option<Connection>,
     /// When the last stream was opened. If it breaks at once, the reader waits before it opens another one.
     opened_at: Instant,
     /// Partitions with a retriable error, ordered by when to try each again.
@@ -110,7 +113,17 @@ impl Client {
 
     /// Reads records of many partitions once (long poll).
     pub async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse, ClientError> {
-        self.query(request, |c, r| async move { c.consumer().fetch(r).await }).await
+        let (broker, response) = self
+            .query(request, |c, r| async move {
+                let response = c.consumer().fetch(r).await;
+                response.map(|response| response.map(|fetched| (c, fetched)))
+            })
+            .await?;
+        self.note_missing_leader(
+            &broker,
+            response.partitions.iter().filter_map(|fetched| fetched.error.clone()),
+        );
+        Ok(response)
     }
 
     /// Creates a reader for these partitions. Times and anchors are converted to offsets now. Otherwise the reader
@@ -128,6 +141,7 @@ impl Client {
             followed: Vec::new(),
             topic_changed: Arc::new(Notify::new()),
             stream: None,
+            fallback: None,
             opened_at: Instant::now(),
             paused: BTreeSet::new(),
             next_correlation: 1,
@@ -336,6 +350,9 @@ impl Reader {
             let error = ClientError::from(error);
             if !error.retriable() {
                 return Some(Err(with_partition(error, &key)));
+            }
+            if error.is_about_leader() {
+                self.leave_broker(&error);
             }
             self.paused.insert((Instant::now() + error.retry_after().max(RETRY_PAUSE), key));
             return None;

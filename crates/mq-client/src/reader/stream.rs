@@ -64,7 +64,22 @@ impl Reader {
         }
     }
 
+    /// Moves to another broker, if one is up. A broker reports a missing leader only after more time than an election
+    /// takes, so it may be cut off from that leader.
+    pub(super) fn leave_broker(&mut self, error: &ClientError) {
+        let brokers = &self.client.brokers;
+        if let Some(stream) = self.stream.take_if(|stream| brokers.has_other_than(&stream.broker)) {
+            brokers.note_failure(&stream.broker, error);
+            self.fallback = Some(brokers.best());
+        }
+    }
+
     fn best_broker(&self) -> Connection {
+        if let Some(fallback) = &self.fallback
+            && self.client.brokers.up().contains(fallback)
+        {
+            return fallback.clone();
+        }
         let mut led_counts: BTreeMap<i32, usize> = BTreeMap::new();
         for (topic, partition) in self.partitions.keys() {
             let leader_id = self.topics.get(topic).map_or(0, |topic| topic.leader_id(*partition));
