@@ -94,6 +94,12 @@ impl TopicWatch {
         self.leaders.lock().get(&partition).map_or(0, |&(_, leader_id)| leader_id)
     }
 
+    /// Whether a broker has refused a partition that exists. Its metadata lags, so the request can be sent again.
+    pub(crate) fn is_stale_refusal(&self, partition: i32, error: &ClientError) -> bool {
+        error.reason() == ErrorReason::UnknownPartition
+            && (0..self.latest().partition_count).contains(&partition)
+    }
+
     pub(crate) fn refresh_soon(&self) {
         self.refresh.notify_one();
     }

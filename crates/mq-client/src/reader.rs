@@ -348,7 +348,8 @@ impl Reader {
         }
         if let Some(error) = fetched.error.take() {
             let error = ClientError::from(error);
-            if !error.retriable() {
+            let is_stale = self.topics.get(&key.0).is_some_and(|topic| topic.is_stale_refusal(key.1, &error));
+            if !error.retriable() && !is_stale {
                 return Some(Err(with_partition(error, &key)));
             }
             if error.is_about_leader() {

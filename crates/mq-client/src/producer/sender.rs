@@ -210,7 +210,7 @@ impl Sender {
             self.topic.note_error(batch.partition, error);
         }
         match outcome {
-            Err(error) if error.retriable() => {
+            Err(error) if error.retriable() || self.topic.is_stale_refusal(batch.partition, &error) => {
                 let now = Instant::now();
                 let refused_for = now - *batch.refused_at.get_or_insert(now);
                 batch.not_before = Some(now + retry_pause(&error, refused_for));

@@ -415,8 +415,8 @@ fn a_record_without_a_timestamp_gets_the_time_of_the_clock() {
 #[test]
 fn each_error_that_suggests_a_changed_topic_refreshes_the_metadata() {
     run(async {
-        use ErrorReason::{BatchTooLarge, TopicIdMismatch, UnknownPartition, UnknownTopic};
-        let mut reasons = [UnknownTopic, UnknownPartition, TopicIdMismatch, BatchTooLarge].into_iter();
+        use ErrorReason::{BatchTooLarge, TopicIdMismatch, UnknownTopic};
+        let mut reasons = [UnknownTopic, TopicIdMismatch, BatchTooLarge].into_iter();
         let mut counts = 1..;
         let peer = Peer::new()
             .on_produce(move |request| Ok(refused(&request, reasons.next().unwrap(), false)))
@@ -427,7 +427,7 @@ fn each_error_that_suggests_a_changed_topic_refreshes_the_metadata() {
         let options = Options { metadata_refresh_interval: Duration::from_secs(3600), ..Options::default() };
         let client = peer.connect_with(options).await;
         let producer = client.producer("t", ProducerOptions::default()).await.expect("the topic is there");
-        for partition_count in 2..=5 {
+        for partition_count in 2..=4 {
             producer.send(ProducerRecord::value("a")).await.await.expect_err("it is refused");
             while producer.partition_count() != partition_count {
                 tokio::time::sleep(Duration::from_millis(10)).await;
@@ -457,5 +457,18 @@ fn a_real_broker_that_stops_under_load_leaves_no_outcome_unknown() {
                 running.broker.stop(Duration::from_secs(30)).await.expect("it stops");
             }
         }
+    });
+}
+
+#[test]
+fn a_batch_is_sent_again_if_the_broker_does_not_know_its_partition_yet() {
+    run(async {
+        let mut reasons = [ErrorReason::UnknownPartition, ErrorReason::BatchTooLarge].into_iter();
+        let peer =
+            Peer::new().on_produce(move |request| Ok(refused(&request, reasons.next().unwrap(), false)));
+        let producer =
+            peer.connect().await.producer("t", ProducerOptions::default()).await.expect("the topic is there");
+        let error = producer.send(ProducerRecord::value("a")).await.await.expect_err("it is refused");
+        assert_eq!(error.name(), "BATCH_TOO_LARGE");
     });
 }
