@@ -5,14 +5,14 @@
 //! that the caller has filled, which is faster for bulk.
 //!
 //! Guarantees of both:
-//! - The records of one partition are appended in the order in which they were handed over.
+//! - The acknowledged records of one partition are appended in the order in which they were handed over.
 //! - A batch that was certainly not appended is sent again until `delivery_timeout`, unless later records of its
 //!   partition may have been appended already. A batch that may have been appended is never sent again.
 //! - Every record that was not appended, or whose outcome is unknown, is reported to the caller that awaits its
 //!   delivery. The producer goes on with the later records.
 //!
-//! A record whose outcome is unknown can still be appended after later ones in one case: the producer has given up on a
-//! silent broker, which then wakes up while the partition still has the same leader.
+//! A record whose outcome is unknown may be appended after later ones: it can still be on its way, in a connection or in
+//! a broker that forwards it, when the producer goes on by another route.
 //!
 //! `accumulator` holds the batches that were not sent yet, `in_flight` those without a response, and `sender` is the
 //! task that sends them.
