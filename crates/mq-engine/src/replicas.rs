@@ -174,8 +174,9 @@ impl Engine {
         };
         // An older replica of the quorum must be deleted before the new one can be created. If the older one is lost,
         // it is deleted at once, since the quorum cannot use it. Otherwise the image orders the deletion once the
-        // quorum works without it.
-        if here.id() != own.replica && here.is_lost() && partition.assignment.is_being_removed(here.id()) {
+        // quorum works without it. A sole voter always waits for that order: no other replica need have its records.
+        let is_useless = here.is_lost() && !here.status().is_sole_voter;
+        if here.id() != own.replica && is_useless && partition.assignment.is_being_removed(here.id()) {
             here.delete(turn);
         }
     }

@@ -218,7 +218,11 @@ impl Image {
         health: ReportedHealth,
     ) -> Result<Reply, Rejection> {
         let info = self.replica_mut(quorum, replica)?;
-        info.health = info.health.max(health);
+        info.health = match (info.health, health) {
+            // The replica was repaired. If this report is late, the broker sees that and reports the loss again.
+            (ReportedHealth::Lost, ReportedHealth::Sound) => health,
+            (known, _) => known.max(health),
+        };
         Ok(Reply::Done)
     }
 

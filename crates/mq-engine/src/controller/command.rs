@@ -104,13 +104,13 @@ pub enum Command {
         /// The data directory that holds the replica.
         directory: DirectoryId,
     },
-    /// A broker reports that one of its replicas is damaged or lost.
+    /// A broker reports that one of its replicas is damaged, lost or repaired.
     ReplicaHealthChanged {
         /// The replica's quorum.
         quorum: QuorumId,
         /// The replica.
         replica: ReplicaId,
-        /// The health that the broker reports. A better one than is known already changes nothing.
+        /// The health that the broker reports. `Sound` takes back `Lost`; otherwise a better one changes nothing.
         health: ReportedHealth,
     },
     /// Replace a lost replica by a new one on the same broker. Sent by the quorum's leader, which shows that the quorum

@@ -3,7 +3,7 @@
 use crate::brokers::Cluster;
 use crate::shell::Broker;
 use mq_engine::api::{Acks, Error, Reply, Request};
-use mq_engine::controller::Image;
+use mq_engine::controller::{Command, Image, ReportedHealth};
 use mq_engine::{Event, Input, PeerMessage};
 use mq_types::message::{Message, MessageKind};
 use mq_types::persist::{LostReason, ReplicaHealth};
@@ -235,4 +235,42 @@ fn a_broker_that_has_lost_its_replica_of_quorum_0_does_not_act_on_old_metadata()
     cluster.pass(30_000);
     assert_eq!(cluster.assignment(QuorumId::CONTROLLER).removing, []);
     assert_eq!(cluster.brokers[at].image.revision, cluster.image().revision);
+}
+
+fn restart_with(mut broker: Broker, quorum: QuorumId, health: ReplicaHealth) -> Broker {
+    broker.shards[1].disk.replicas.get_mut(&quorum).expect("it is on disk").health = health;
+    let mut broker = broker.crash();
+    broker.settle();
+    broker.pass(3_000);
+    broker
+}
+
+#[test]
+fn a_repaired_sole_replica_counts_as_sound_and_is_kept_when_it_is_lost_again() {
+    let (mut broker, quorum) = with_records();
+    let replica = broker.stored(quorum).replica;
+    let lost = (ReplicaHealth::Lost(LostReason::CorruptEnd), ReportedHealth::Lost);
+    let repaired = (ReplicaHealth::Sound, ReportedHealth::Sound);
+    let mut late = ReportedHealth::Sound;
+    for (stored, reported) in [lost, repaired, lost] {
+        broker = restart_with(broker, quorum, stored);
+        // A report of the run before arrives late.
+        broker.receive(PeerMessage::Command(Command::ReplicaHealthChanged { quorum, replica, health: late }));
+        broker.pass(3_000);
+        let listed = broker.image.assignment(quorum).unwrap().replicas[0];
+        assert_eq!((listed.replica, listed.health), (replica, reported));
+        assert_eq!(broker.views[&quorum].high_watermark, Offset(5));
+        late = reported;
+    }
+}
+
+#[test]
+fn a_lost_sole_voter_is_kept_although_the_metadata_lists_its_successor() {
+    let (broker, quorum) = with_records();
+    let mut broker = restart_with(broker, quorum, ReplicaHealth::Lost(LostReason::CorruptEnd));
+    let replica = broker.stored(quorum).replica;
+    broker.receive(PeerMessage::Command(Command::ReplaceReplica { quorum, replica }));
+    broker.pass(3_000);
+    assert!(broker.image.assignment(quorum).unwrap().is_being_removed(replica));
+    assert_eq!(broker.stored(quorum).replica, replica);
 }

@@ -37,11 +37,17 @@ impl Replica {
         if lacks_voter && !self.desired.is_newer_than_election(quorum, term) {
             turn.command(Command::AnnounceLeader { quorum, term });
         }
+        // A lost replica leads again only after a repair. It may be the only copy, so it must not be replaced.
+        if self.desired.lost().any(|id| id == self.replica) {
+            let health = ReportedHealth::Sound;
+            turn.command(Command::ReplicaHealthChanged { quorum, replica: self.replica, health });
+        }
         if !self.leadership_check.is_confirmed() {
             return;
         }
         // A broker whose replica of quorum 0 is lost gets a new one by joining again.
-        for replica in self.desired.lost().filter(|_| quorum != QuorumId::CONTROLLER) {
+        for replica in self.desired.lost().filter(|id| *id != self.replica && quorum != QuorumId::CONTROLLER)
+        {
             turn.command(Command::ReplaceReplica { quorum, replica });
         }
         if member.is_membership_pending() || self.membership_write.is_some() {
