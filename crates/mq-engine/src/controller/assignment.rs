@@ -120,6 +120,25 @@ impl Assignment {
         intact.difference(silent).count() * 2 > all.len()
     }
 
+    /// The health of the best replica that may hold records; `None`: no replica is accepted yet.
+    fn best_health(&self) -> Option<ReportedHealth> {
+        let listed = self.replicas.iter().chain(&self.removing);
+        listed.filter(|info| info.accepted_directory.is_some()).map(|info| info.health).min()
+    }
+
+    /// Whether all accepted replicas are lost, so that none can lead and carry out a move.
+    pub(super) fn is_lost(&self) -> bool {
+        self.best_health() == Some(ReportedHealth::Lost)
+    }
+
+    /// Whether a move to these brokers would delete the last sound replica without copying it.
+    pub(super) fn drops_last_sound(&self, brokers: &[BrokerId]) -> bool {
+        let is_unsound = |broker: &BrokerId| {
+            self.kept_on(*broker).is_some_and(|info| info.health != ReportedHealth::Sound)
+        };
+        self.best_health() == Some(ReportedHealth::Sound) && brokers.iter().all(is_unsound)
+    }
+
     /// Whether a majority of the quorum's initial replicas is accepted, so that they can elect a leader. Without a
     /// leader the members cannot be changed.
     pub(super) fn can_elect_leader(&self) -> bool {

@@ -69,14 +69,17 @@ impl<'a> Layout<'a> {
     }
 
     /// Moves the replicas off the brokers that are being emptied. A replica with nowhere to go stays; but if its broker
-    /// is leaving the cluster, it is dropped, unless it is the last one.
+    /// is leaving the cluster, it is dropped, unless it is the last one, or the last sound one.
     pub(super) fn empty_drained_brokers(&mut self) {
         for &broker in self.image.drained.keys().filter(|broker| self.image.is_being_emptied(**broker)) {
             for draft in self.drafts.iter_mut().filter(|draft| draft.brokers.contains(&broker)) {
                 let kept = draft.without(broker);
                 if let Some(new) = draft.choose(&self.loads, &kept) {
                     draft.set(draft.replacing(broker, new), &mut self.loads);
-                } else if self.image.leaving.contains(&broker) && !kept.is_empty() {
+                } else if self.image.leaving.contains(&broker)
+                    && !kept.is_empty()
+                    && !draft.partition.assignment.drops_last_sound(&kept)
+                {
                     draft.set(kept, &mut self.loads);
                 }
             }

@@ -217,14 +217,32 @@ fn plan_reassign(
         if brokers[..at].contains(&broker) {
             return Err(invalid("brokers", format_args!("broker {broker} is named twice")));
         }
-        if let Some(obstacle) = view.obstacle(image, broker).filter(|_| found.assignment.on(broker).is_none())
+        if let Some(obstacle) =
+            view.obstacle(image, broker).filter(|_| found.assignment.kept_on(broker).is_none())
         {
             let problem =
                 format_args!("broker {broker} {obstacle}, so it cannot take a replica; name another one");
             return Err(invalid("brokers", problem));
         }
     }
+    let named = format!("partition {partition} of topic {name:?}");
+    if found.assignment.is_lost() {
+        return Err(all_replicas_lost("partition", &named));
+    }
+    if found.assignment.drops_last_sound(&brokers) {
+        let problem = format!(
+            "{named} would keep only damaged or lost replicas; name a broker with a sound one, or a new broker"
+        );
+        return Err(invalid("brokers", problem));
+    }
     Ok(Plan::Propose(Command::ReassignPartition { quorum: found.quorum, brokers }))
+}
+
+pub(super) fn all_replicas_lost(field: &'static str, partitions: &str) -> api::Error {
+    let problem = format!(
+        "every replica of {partitions} is lost and cannot be copied; run `mqctl log repair`, or purge the topic"
+    );
+    invalid(field, problem)
 }
 
 /// The live topic of this name. If `topic_id` is given, the topic must have that id. `field` is the request's field

@@ -1,8 +1,8 @@
 //! Plans an operator's requests that concern brokers or the whole cluster: drain, remove, rebalance, raise the level.
 
 use super::layout::{Draft, Layout};
-use super::placement::LeaderView;
-use super::plan::invalid;
+use super::placement::{LeaderView, Obstacle};
+use super::plan::{all_replicas_lost, invalid};
 use super::{ClusterCommand, Drain, Image};
 use crate::api::Error;
 use mq_types::{BrokerId, Level};
@@ -20,6 +20,9 @@ pub(super) fn drain(
     after.drain_broker(broker, Drain::Replicas)?;
     let mut layout = Layout::of(&after, view);
     layout.drafts.retain(|draft| draft.brokers.contains(&broker));
+    if let Some(lost) = name_partitions(&layout, |draft| draft.partition.assignment.is_lost()) {
+        return Err(all_replicas_lost("broker_id", &lost));
+    }
     layout.empty_drained_brokers();
     if let Some(stuck) = name_partitions(&layout, |draft| draft.brokers.contains(&broker)) {
         let obstacles = Layout::of(image, view).loads.obstacles();
@@ -48,6 +51,13 @@ pub(super) fn remove(image: &Image, view: &LeaderView, broker: BrokerId) -> Resu
     let mut layout = Layout::of(&after, view);
     layout.drafts.retain(|draft| draft.partition.assignment.involves(broker));
     layout.empty_drained_brokers();
+    // Beside other replicas, the layout leaves only the last sound one on a leaving broker.
+    let has_last_sound = |draft: &Draft<'_>| draft.brokers.len() > 1 && draft.brokers.contains(&broker);
+    if let Some(stuck) = name_partitions(&layout, has_last_sound) {
+        return refuse(format!(
+            "broker {broker} has the only sound copy of {stuck}; add a broker that can take it"
+        ));
+    }
     let has_only_copy = |draft: &Draft<'_>| {
         let is_alone = draft.partition.assignment.ids().all(|replica| replica.broker() == broker);
         draft.brokers.contains(&broker) || is_alone && view.silent.contains(&broker)
@@ -72,8 +82,25 @@ pub(super) fn remove(image: &Image, view: &LeaderView, broker: BrokerId) -> Resu
              start the brokers that are down first"
         ));
     }
+    if let Some((learner, obstacle)) = unfit_next_voter(&after, view) {
+        return refuse(format!(
+            "without broker {broker}, the controller needs the vote of broker {learner}, which {obstacle}; \
+             fix that, or remove broker {learner} first"
+        ));
+    }
     layout.spread_leaders();
     Ok(ClusterCommand::Remove { broker, moves: layout.into_moves() })
+}
+
+/// A learner of quorum 0 that has to take the vote of a leaving broker, and cannot catch up. The removal would wait for
+/// it in the step that cannot be cancelled.
+fn unfit_next_voter(image: &Image, view: &LeaderView) -> Option<(BrokerId, Obstacle)> {
+    let mut after = image.clone();
+    after.controller_assignment.replicas.retain(|info| !image.leaving.contains(&info.replica.broker()));
+    let (present, next) = (image.controller_voters(), after.controller_voters());
+    next.difference(&present)
+        .filter_map(|replica| Some((replica.broker(), view.obstacle(image, replica.broker())?)))
+        .find(|(_, obstacle)| matches!(obstacle, Obstacle::Silent | Obstacle::DiskFull))
 }
 
 pub(super) fn rebalance(image: &Image, view: &LeaderView) -> ClusterCommand {

@@ -153,6 +153,54 @@ fn a_removal_that_cannot_end_is_refused() {
 }
 
 #[test]
+fn a_voter_is_not_removed_while_the_learner_that_needs_its_vote_is_down_or_full() {
+    let mut operator = Operator::of(4, &[]);
+    operator.drain(3, true).unwrap();
+    operator.apply(&join(4, BrokerInfo { disk_full: true, ..info(4) }));
+    assert!(operator.remove(3).unwrap_err().contains("vote of broker 4, which has a full disk"));
+    operator.silence(&[4]);
+    assert!(operator.remove(3).unwrap_err().contains("vote of broker 4, which does not answer"));
+    assert_eq!(operator.remove(4), NO_MOVES);
+}
+
+fn report_first_replica(operator: &mut Operator, health: ReportedHealth) {
+    let image = operator.image();
+    let (_, partition) = image.partitions().next().expect("there is a topic");
+    let (quorum, replica) = (partition.quorum, partition.assignment.replicas[0].replica);
+    operator.apply(&Command::ReplicaHealthChanged { quorum, replica, health });
+}
+
+#[test]
+fn the_last_sound_replica_may_move_but_is_not_dropped() {
+    let mut operator = Operator::of(2, &[&[1, 2]]);
+    report_first_replica(&mut operator, ReportedHealth::Damaged);
+    assert!(operator.reassign(&[1]).unwrap_err().contains("would keep only damaged or lost replicas"));
+    operator.drain(2, true).unwrap();
+    assert!(operator.remove(2).unwrap_err().contains("broker 2 has the only sound copy of partition 0"));
+    operator.apply(&join(3, info(3)));
+    assert_eq!(operator.reassign(&[1, 3]), moved(&[1, 2], &[1, 3]));
+}
+
+#[test]
+fn a_partition_whose_replicas_are_all_lost_moves_only_after_a_repair() {
+    let mut operator = Operator::of(2, &[&[1]]);
+    report_first_replica(&mut operator, ReportedHealth::Lost);
+    for outcome in [operator.reassign(&[2]), operator.drain(1, false)] {
+        assert!(outcome.unwrap_err().contains("every replica of partition 0 of topic \"a\" is lost"));
+    }
+    report_first_replica(&mut operator, ReportedHealth::Sound);
+    assert_eq!(operator.drain(1, false), moved(&[1], &[2]));
+}
+
+#[test]
+fn a_move_can_be_taken_back_to_a_full_broker_that_still_has_the_replica() {
+    let mut operator = Operator::of(2, &[&[1]]);
+    operator.apply(&join(1, BrokerInfo { disk_full: true, ..info(1) }));
+    operator.reassign(&[2]).unwrap();
+    assert_eq!(operator.reassign(&[1]), moved(&[2], &[1]));
+}
+
+#[test]
 fn undraining_cancels_a_removal_while_replicas_move() {
     let mut operator = Operator::of(3, &[&[1, 2, 3]]);
     operator.drain(3, true).unwrap();
