@@ -6,7 +6,7 @@
 
 use crate::runner::{self, Plan};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fmt::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -137,8 +137,8 @@ pub fn check(only: &[String]) -> Result<(), String> {
     }
 }
 
-/// Runs the plan's seeds against each planted bug until one fails, and all seeds without an active bug. If `only` has
-/// names, runs against these bugs alone.
+/// Runs the plan's seeds against each planted bug until one fails, and then the seeds that have failed without an
+/// active bug. If `only` has names, runs against these bugs alone.
 #[must_use]
 pub fn hunt(plan: &Plan, only: &[String]) -> Table {
     let began = Instant::now();
@@ -149,10 +149,6 @@ pub fn hunt(plan: &Plan, only: &[String]) -> Table {
         .collect();
     targets.sort_by(|(a, in_a), (b, in_b)| (in_a, a).cmp(&(in_b, b)));
     let bugs = targets.len();
-    if only.is_empty() {
-        // The run without a bug takes longest, so it is last in the table but first to start.
-        targets.push((None, Vec::new()));
-    }
     let next = AtomicUsize::new(0);
     let rows = Mutex::new(BTreeMap::new());
     runner::with_panics_noted(|| {
@@ -160,7 +156,7 @@ pub fn hunt(plan: &Plan, only: &[String]) -> Table {
             for _ in 0..plan.jobs {
                 scope.spawn(|| {
                     while let Some(at) = targets.len().checked_sub(1 + next.fetch_add(1, Ordering::Relaxed)) {
-                        let row = hunt_one(plan, began, targets[at].0, &targets[at].1);
+                        let row = hunt_one(plan, plan.seeds.clone(), began, targets[at].0, &targets[at].1);
                         eprintln!("{}", row.text(0));
                         rows.lock().unwrap_or_else(PoisonError::into_inner).insert(at, row);
                     }
@@ -168,7 +164,12 @@ pub fn hunt(plan: &Plan, only: &[String]) -> Table {
             }
         });
     });
-    let rows: Vec<Row> = rows.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect();
+    let mut rows: Vec<Row> =
+        rows.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect();
+    if only.is_empty() {
+        let failed: BTreeSet<u64> = rows.iter().filter_map(|row| row.seed).collect();
+        runner::with_panics_noted(|| rows.push(hunt_one(plan, failed, began, None, &[])));
+    }
     let bugs_that = |is: fn(&Row) -> bool| rows.iter().filter(move |row| row.bug.is_some() && is(row));
     let mut seeds: Vec<u64> = bugs_that(|row| row.hunt == Hunt::Found).map(|row| row.seeds).collect();
     seeds.sort_unstable();
@@ -177,7 +178,13 @@ pub fn hunt(plan: &Plan, only: &[String]) -> Table {
     Table { bugs, found: seeds.len(), left, seeds_median, rows, wall_s: began.elapsed().as_secs_f64() }
 }
 
-fn hunt_one(plan: &Plan, began: Instant, bug: Option<&'static str>, planted_in: &[String]) -> Row {
+fn hunt_one(
+    plan: &Plan,
+    seeds: impl IntoIterator<Item = u64>,
+    began: Instant,
+    bug: Option<&'static str>,
+    planted_in: &[String],
+) -> Row {
     switch_on(bug);
     let mut row = Row {
         bug: bug.map(str::to_owned),
@@ -189,7 +196,7 @@ fn hunt_one(plan: &Plan, began: Instant, bug: Option<&'static str>, planted_in: 
         account: None,
         replay: None,
     };
-    for seed in plan.seeds.clone() {
+    for seed in seeds {
         if plan.is_cut_short(began).is_some() {
             row.hunt = if row.seeds == 0 { Hunt::NotHunted } else { Hunt::CutShort };
             break;

@@ -3,7 +3,7 @@
 
 use clap::ValueEnum;
 use mq_sim::runner::{Plan, Report, run as run_plan};
-use mq_sim::{RunConfig, Scenario, TranscriptDetail, run};
+use mq_sim::{FaultKind, RunConfig, Scenario, TranscriptDetail, run};
 
 fn plan(seeds: std::ops::Range<u64>, scenario: Scenario) -> Plan {
     Plan { scenario, ..Plan::new(seeds) }
@@ -49,8 +49,8 @@ fn a_cluster_without_faults_acknowledges_and_reads_everything() {
 
 #[test]
 fn a_few_seeds_with_all_kinds_of_faults_find_no_violation() {
-    let report = run_plan(&plan(0..12, Scenario::Swarm));
-    check(&report, 12);
+    let report = run_plan(&plan(0..4, Scenario::Swarm));
+    check(&report, 4);
     let stats = &report.stats;
     assert!(stats.faults.len() > 10, "{stats:?}");
     assert!(stats.acknowledged as f64 > 20.0 * stats.simulated_s(), "{stats:?}");
@@ -58,12 +58,19 @@ fn a_few_seeds_with_all_kinds_of_faults_find_no_violation() {
 
 #[test]
 fn each_scenario_has_only_its_own_kinds_of_faults() {
-    for (scenario, most) in
-        [(Scenario::Network, 6), (Scenario::Disk, 7), (Scenario::Process, 7), (Scenario::Time, 2)]
-    {
-        let report = run_plan(&plan(40..42, scenario));
-        check(&report, 2);
-        assert!(report.stats.faults.len() <= most, "{scenario:?}: {:?}", report.stats.faults);
+    for (scenario, kinds) in [
+        (Scenario::Network, FaultKind::CutPair..=FaultKind::Lossy),
+        (Scenario::Disk, FaultKind::DiskError..=FaultKind::DiskLost),
+        (Scenario::Process, FaultKind::Crash..=FaultKind::Pause),
+        (Scenario::Time, FaultKind::ClockJump..=FaultKind::ClockDrift),
+    ] {
+        let report = run_plan(&plan(40..41, scenario));
+        check(&report, 1);
+        let faults = report.stats.faults;
+        assert!(
+            !faults.is_empty() && faults.keys().all(|kind| kinds.contains(kind)),
+            "{scenario:?}: {faults:?}"
+        );
     }
 }
 

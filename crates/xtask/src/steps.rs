@@ -112,7 +112,8 @@ const STEPS: [Step; 12] = [
     cargo("clippy", Needs::Nothing, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
     // Tests of whole processes look for the binaries in the target directory; `cargo test` alone would not build them.
     cargo("build", Needs::Nothing, &["build", "--workspace", "--bins"]),
-    cargo("test", Needs::Step("build"), &["test", "--workspace", "--no-fail-fast"]),
+    // Tests of clusters mostly wait, so four at a time are right even for two processors.
+    cargo("test", Needs::Step("build"), &["test", "--workspace", "--no-fail-fast", "--", "--test-threads=4"]),
     Step { name: "mutants", work: Work::Mutants, needs: Needs::Step("build") },
     Step {
         name: "doc",
@@ -130,7 +131,7 @@ const STEPS: [Step; 12] = [
         Needs::Nothing,
         &["run", "--release", "--package", "mq-sim", "--", "--seeds", "0..100", "--twice"],
     ),
-    // Each planted bug must be found within these seeds; without a bug the same seeds must find nothing.
+    // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
     cargo(
         "hunt",
         Needs::Nothing,
