@@ -224,7 +224,8 @@ fn a_leader_that_is_removed_transfers_leadership_to_a_sound_voter_that_stays() {
         TransferCandidate::Ready(c),
         "b has not caught up"
     );
-    assert_eq!(candidates(&sound, &current, &peers(1, 1)), TransferCandidate::CatchingUp);
+    let just_changed = Membership { conf_index: Index(LAST), ..current.clone() };
+    assert_eq!(candidates(&sound, &just_changed, &peers(LAST - 1, 1)), TransferCandidate::CatchingUp);
     let desired = desired(&[damaged, info(c), info(d)], &[a]);
     assert_eq!(candidates(&desired, &current, &peers(LAST, LAST)), TransferCandidate::Ready(c));
     assert_eq!(
