@@ -4,8 +4,9 @@ use bytes::{BufMut, Bytes};
 use mq_peer::{DecodeError, Frame, HEADER_BYTES, Header, wire};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -52,7 +53,7 @@ pub(crate) struct Connection {
 pub(crate) struct FrameReader(BufReader<OwnedReadHalf>);
 
 /// The sending half. If a write is cancelled, nothing more can be written. Dropping it tells the peer of the end.
-pub(crate) struct FrameWriter(OwnedWriteHalf);
+pub(crate) struct FrameWriter(Arc<OwnedWriteHalf>);
 
 impl Connection {
     pub(crate) fn new(stream: TcpStream) -> io::Result<Connection> {
@@ -61,7 +62,7 @@ impl Connection {
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
         socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
         let (reader, writer) = stream.into_split();
-        Ok(Connection { reader: FrameReader(BufReader::new(reader)), writer: FrameWriter(writer) })
+        Ok(Connection { reader: FrameReader(BufReader::new(reader)), writer: FrameWriter(Arc::new(writer)) })
     }
 }
 
@@ -99,12 +100,19 @@ impl FrameWriter {
         let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         let mut rest = &mut slices[..];
         while !rest.is_empty() {
-            match self.0.write_vectored(rest).await? {
-                0 => return Err(PeerError::Closed),
-                written_bytes => IoSlice::advance_slices(&mut rest, written_bytes),
+            self.0.writable().await?;
+            match self.0.try_write_vectored(rest) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                written_bytes => IoSlice::advance_slices(&mut rest, written_bytes?),
             }
         }
+        tokio::task::consume_budget().await; // a busy lane must not keep its task from the pings
         Ok(())
+    }
+
+    /// The socket, for others to write whole frames to while this writer does not.
+    pub(super) fn socket(&self) -> Weak<OwnedWriteHalf> {
+        Arc::downgrade(&self.0)
     }
 }
 

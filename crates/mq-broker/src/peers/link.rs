@@ -1,23 +1,22 @@
 //! The link to one peer: its outbox, and the three connections that this broker opens to it. If one of them fails, all
 //! are opened anew.
 
-use super::connection::{Connection, FrameReader, FrameWriter, PeerError, SILENCE_MAX, in_time};
+use super::connection::{Connection, FrameReader, PeerError, SILENCE_MAX, in_time};
 use super::listener::Inbound;
+use super::sender::Sender;
 use super::{Peers, lock};
 use crate::clock::wall_ms;
 use crate::forward;
-use mq_engine::PeerMessage;
 use mq_peer::wire::{self, Purpose};
-use mq_peer::{HANDSHAKE_BYTES_MAX, Hello, Lane, Outbox, Packet};
-use mq_types::{BrokerId, QuorumId};
+use mq_peer::{HANDSHAKE_BYTES_MAX, Hello, Lane};
+use mq_types::BrokerId;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
-const PING_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause between two attempts to connect doubles from the first of these to the second.
 const REDIAL_MIN: Duration = Duration::from_millis(20);
 const REDIAL_MAX: Duration = Duration::from_millis(500);
@@ -51,9 +50,7 @@ pub struct PeerStatus {
 /// The link to one peer.
 pub(super) struct Link {
     pub(super) broker: BrokerId,
-    outbox: Mutex<Outbox>,
-    /// For each lane, notified when messages wait.
-    filled: [Notify; 2],
+    pub(super) sender: Sender,
     /// Notified when an attempt to connect is likely to succeed.
     pub(super) redial: Notify,
     /// The status without the numbers of the outbox.
@@ -72,22 +69,11 @@ impl Link {
         };
         Link {
             broker,
-            outbox: Mutex::default(),
-            filled: Default::default(),
+            sender: Sender::default(),
             redial: Notify::new(),
             status: Mutex::new(status),
             inbound: Mutex::default(),
         }
-    }
-
-    /// Queues messages. Returns the quorums whose appends were dropped.
-    pub(super) fn push(&self, messages: Vec<PeerMessage>) -> Vec<QuorumId> {
-        let mut outbox = lock(&self.outbox);
-        let dropped = messages.into_iter().filter_map(|message| outbox.push(message)).collect();
-        let is_filled = Lane::ALL.map(|lane| outbox.queued_bytes(lane) > 0);
-        drop(outbox);
-        self.filled.iter().zip(is_filled).filter(|(_, is)| *is).for_each(|(filled, _)| filled.notify_one());
-        dropped
     }
 
     pub(super) fn set_endpoint(&self, endpoint: &str) {
@@ -96,14 +82,8 @@ impl Link {
 
     pub(super) fn status(&self) -> PeerStatus {
         let status = lock(&self.status).clone();
-        let outbox = lock(&self.outbox);
-        let [queued_control_bytes, queued_bulk_bytes] = Lane::ALL.map(|lane| outbox.queued_bytes(lane));
-        PeerStatus {
-            queued_control_bytes,
-            queued_bulk_bytes,
-            dropped_count: outbox.dropped_count(),
-            ..status
-        }
+        let ([queued_control_bytes, queued_bulk_bytes], dropped_count) = self.sender.counts();
+        PeerStatus { queued_control_bytes, queued_bulk_bytes, dropped_count, ..status }
     }
 
     /// The process that is connected to this broker under the peer's id.
@@ -130,7 +110,7 @@ impl Link {
             } else {
                 peers.complain(&format!("cannot reach broker {broker} at {endpoint}: {error}"));
             }
-            let quorums = lock(&self.outbox).connection_lost();
+            let quorums = self.sender.connection_lost();
             peers.report_unreachable(broker, quorums);
             sleep(REDIAL_MIN).await;
             let _ = timeout(pause - REDIAL_MIN, self.redial.notified()).await;
@@ -164,8 +144,8 @@ impl Link {
         let mut calls = pin!(forward::call(peers.broker.wait().await.clone(), self.broker, forward));
         let Err(error) = tokio::select! {
             error = &mut calls => return Err(error),
-            failed = self.send(peers, Lane::Control, &mut control.writer) => failed,
-            failed = self.send(peers, Lane::Bulk, &mut bulk.writer) => failed,
+            failed = self.sender.run(Lane::Control, &mut control.writer, || Some(peers.ping(self))) => failed,
+            failed = self.sender.run(Lane::Bulk, &mut bulk.writer, || None) => failed,
             failed = self.receive_pings(peers, &peer, &mut control.reader) => failed,
             error = bulk.reader.closed() => Err(error),
         };
@@ -183,35 +163,6 @@ impl Link {
         match peer.broker == self.broker && peer.has_cluster() {
             true => Ok((peer, connection)),
             false => Err(PeerError::Unexpected(peer.broker)),
-        }
-    }
-
-    async fn send(
-        &self,
-        peers: &Peers,
-        lane: Lane,
-        writer: &mut FrameWriter,
-    ) -> Result<Infallible, PeerError> {
-        let mut pings = interval(PING_INTERVAL);
-        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let ping = || Packet { messages: Vec::new(), ping: Some(peers.ping(self)) };
-        let mut packet = if lane == Lane::Control { ping() } else { self.next_packet(lane).await };
-        loop {
-            writer.write(&packet.into_frame().encode()).await?;
-            packet = tokio::select! {
-                biased;
-                _ = pings.tick(), if lane == Lane::Control => ping(),
-                packet = self.next_packet(lane) => packet,
-            };
-        }
-    }
-
-    async fn next_packet(&self, lane: Lane) -> Packet {
-        loop {
-            if let Some(packet) = lock(&self.outbox).pop(lane) {
-                return packet;
-            }
-            self.filled[lane as usize].notified().await;
         }
     }
 

@@ -11,6 +11,7 @@ mod handshake;
 mod identity;
 mod link;
 mod listener;
+mod sender;
 mod tasks;
 mod upkeep;
 
@@ -120,7 +121,7 @@ impl Peers {
             self.inboxes[self.shard(message.quorum())].offer(Input::Peer(message));
         }
         for (link, messages) in by_link.into_iter().filter(|(_, messages)| !messages.is_empty()) {
-            self.report_unreachable(link.broker, link.push(messages));
+            self.report_unreachable(link.broker, link.sender.push(messages));
         }
     }
 

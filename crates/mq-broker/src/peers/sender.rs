@@ -1,0 +1,126 @@
+//! Takes the messages for one peer from the shards to the sockets.
+//!
+//! Each lane has a task that writes. While that has nothing to do, a shard writes a small packet itself: waking the task
+//! would take longer than the write, and that twice for every acknowledgement.
+
+use super::connection::{FrameWriter, PeerError};
+use super::lock;
+use bytes::Bytes;
+use mq_engine::PeerMessage;
+use mq_peer::{Lane, Outbox, Packet, wire};
+use mq_types::QuorumId;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::{Mutex, Weak};
+use std::time::Duration;
+use tokio::net::tcp::OwnedWriteHalf;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+const PING_INTERVAL: Duration = Duration::from_millis(250);
+/// The most that a shard writes itself. Its own disk waits meanwhile.
+const DIRECT_BYTES_MAX: usize = 16 << 10;
+
+/// The outbox for one peer, and who may write to its sockets.
+#[derive(Default)]
+pub(super) struct Sender {
+    state: Mutex<State>,
+    /// For each lane, notified when its task has something to write.
+    filled: [Notify; 2],
+}
+
+#[derive(Default)]
+struct State {
+    outbox: Outbox,
+    sockets: [Socket; 2],
+}
+
+#[derive(Default)]
+enum Socket {
+    /// The task is writing, or there is no connection.
+    #[default]
+    Taken,
+    /// Everything is written, and the task waits.
+    Idle(Weak<OwnedWriteHalf>),
+    /// A shard has begun a frame. The task must write this rest before anything else.
+    Begun(Bytes),
+}
+
+impl Sender {
+    /// Sends or queues messages, without waiting. Returns the quorums whose appends were dropped.
+    pub(super) fn push(&self, messages: Vec<PeerMessage>) -> Vec<QuorumId> {
+        let State { outbox, sockets } = &mut *lock(&self.state);
+        let dropped = messages.into_iter().filter_map(|message| outbox.push(message)).collect();
+        for (lane, socket) in Lane::ALL.into_iter().zip(sockets) {
+            if let Socket::Idle(idle) = socket
+                && outbox.queued_bytes(lane) <= DIRECT_BYTES_MAX
+                && let Some(packet) = outbox.pop(lane)
+            {
+                let frame = Bytes::from(packet.into_frame().encode().concat());
+                // After an error the task tries too, and ends the connection.
+                let written_bytes = idle.upgrade().and_then(|idle| idle.try_write(&frame).ok()).unwrap_or(0);
+                if written_bytes < frame.len() {
+                    *socket = Socket::Begun(frame.slice(written_bytes..));
+                }
+            }
+            if outbox.queued_bytes(lane) > 0 || matches!(socket, Socket::Begun(_)) {
+                self.filled[lane as usize].notify_one();
+            }
+        }
+        dropped
+    }
+
+    /// Writes a lane to a new connection until that fails. `ping` is asked first, and then at regular intervals.
+    pub(super) async fn run(
+        &self,
+        lane: Lane,
+        writer: &mut FrameWriter,
+        ping: impl Fn() -> Option<wire::Ping>,
+    ) -> Result<Infallible, PeerError> {
+        let mut ping_at = Instant::now();
+        loop {
+            let mut due = None;
+            if Instant::now() >= ping_at {
+                (due, ping_at) = (ping(), Instant::now() + PING_INTERVAL);
+            }
+            match self.take(lane, due, writer) {
+                Some(parts) => writer.write(&parts).await?,
+                None => _ = timeout_at(ping_at, self.filled[lane as usize].notified()).await,
+            }
+        }
+    }
+
+    /// What the task writes next. `None`: nothing, and the shards may use the socket.
+    fn take(&self, lane: Lane, ping: Option<wire::Ping>, writer: &FrameWriter) -> Option<Vec<Bytes>> {
+        let mut state = lock(&self.state);
+        let messages = state.outbox.pop(lane).unwrap_or_default().messages;
+        let socket = &mut state.sockets[lane as usize];
+        let mut parts = match std::mem::take(socket) {
+            Socket::Begun(rest) => vec![rest],
+            _ if messages.is_empty() && ping.is_none() => {
+                *socket = Socket::Idle(writer.socket());
+                return None;
+            }
+            _ => Vec::new(),
+        };
+        drop(state);
+        parts.extend(Packet { messages, ping }.into_frame().encode());
+        Some(parts)
+    }
+
+    /// See [`Outbox::connection_lost`].
+    pub(super) fn connection_lost(&self) -> BTreeSet<QuorumId> {
+        let mut state = lock(&self.state);
+        state.sockets = Default::default();
+        state.outbox.connection_lost()
+    }
+
+    /// The bytes that wait in each lane, and how many messages were dropped.
+    pub(super) fn counts(&self) -> ([usize; 2], u64) {
+        let outbox = &lock(&self.state).outbox;
+        (Lane::ALL.map(|lane| outbox.queued_bytes(lane)), outbox.dropped_count())
+    }
+}
+
+#[cfg(test)]
+mod tests;
