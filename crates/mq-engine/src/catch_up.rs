@@ -9,7 +9,6 @@ use crate::{Effect, LogReadId};
 use mq_raft::LogRead;
 use mq_types::{Entry, Index, QuorumId, ReplicaId};
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::RangeInclusive;
 
 /// Entries that are not acknowledged after this time were probably lost, and leave the window, in ms.
 const LOST_AFTER_MS: u64 = 5_000;
@@ -45,7 +44,7 @@ pub(crate) struct WantedRead {
 /// Entries that were read and sent.
 struct Sent {
     quorum: QuorumId,
-    entries: RangeInclusive<Index>,
+    first_index: Index,
     size_bytes: usize,
     /// On the monotonic clock.
     lost_at_ms: u64,
@@ -100,10 +99,10 @@ impl CatchUp {
         now_ms: u64,
     ) {
         self.reading.remove(&read);
-        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+        let Some(first) = entries.first() else { return };
         self.sent.push(Sent {
             quorum: read.0,
-            entries: first.index..=last.index,
+            first_index: first.index,
             size_bytes: APPEND_BYTES_MIN.max(entries.iter().map(|entry| entry.body.len_bytes()).sum()),
             lost_at_ms: now_ms.saturating_add(LOST_AFTER_MS),
         });
@@ -120,7 +119,7 @@ impl CatchUp {
         self.sent.retain(|sent| {
             let member = replicas.get_mut(&sent.quorum).and_then(Replica::member_mut);
             turn.now.monotonic_ms < sent.lost_at_ms
-                && member.is_some_and(|member| member.is_in_flight(&sent.entries))
+                && member.is_some_and(|member| member.is_in_flight(sent.first_index))
         });
         let mut used_bytes: usize =
             self.sent.iter().map(|sent| &sent.size_bytes).chain(self.reading.values()).sum();

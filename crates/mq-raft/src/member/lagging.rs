@@ -6,7 +6,6 @@ use super::Member;
 use crate::LogRead;
 use mq_types::{Index, ReplicaId};
 use raft::Progress;
-use std::ops::RangeInclusive;
 
 impl Member {
     /// Drops applied entries from memory: those that no peer lacks, and then the oldest until at most `bytes_max` are in
@@ -28,12 +27,12 @@ impl Member {
         })
     }
 
-    /// Whether these entries, which were read for a peer, may still be on their way: they are neither acknowledged nor
-    /// rejected.
-    pub fn is_in_flight(&self, entries: &RangeInclusive<Index>) -> bool {
+    /// Whether the append that begins at `first`, which was read for a peer, may still be on its way: it is neither
+    /// acknowledged nor rejected. A follower may take only its beginning, up to a second change of the members.
+    pub fn is_in_flight(&self, first: Index) -> bool {
         self.active_peers().any(|(peer, progress)| {
             let next = Index(progress.next_idx);
-            progress.matched < entries.end().0 && next >= *entries.start() && !self.is_withheld(peer, next)
+            progress.matched < first.0 && next >= first && !self.is_withheld(peer, next)
         })
     }
 
