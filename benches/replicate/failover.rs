@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, retry, wait};
 use anyhow::{Context, Result};
-use mq_benches::bench::Run;
+use mq_benches::bench::{self, Run};
 use mq_benches::payload::RECORD_BYTES;
 use mq_benches::report::{Entry, Row, Target};
 use mq_client::{Producer, ProducerRecord};
@@ -50,6 +50,7 @@ fn at_most(row: Row, bound: f64) -> Row {
 fn measure(run: &Run, cluster: &mut Cluster, signal: Signal, faults_per_round: u32) -> Result<[Row; 3]> {
     let faults = run.arguments.rounds() * if run.arguments.quick { 1 } else { faults_per_round };
     cluster.create_topic(TOPIC, 1)?;
+    bench::quiesce(cluster.dir.path())?; // freeing the files of an earlier measurement stalls all syncs
     let now = Instant::now();
     let seen = Seen { last_ack: now, acknowledged_sent_at: now, longest_gap: Duration::ZERO, errors: 0 };
     let seen = Arc::new(Mutex::new(seen));
