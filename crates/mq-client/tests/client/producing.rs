@@ -421,7 +421,9 @@ fn each_error_that_suggests_a_changed_topic_refreshes_the_metadata() {
         let peer = Peer::new()
             .on_produce(move |request| Ok(refused(&request, reasons.next().unwrap(), false)))
             .on_describe(move |_| {
-                let partitions = vec![Partition { leader_id: 1, ..Default::default() }];
+                // A record for a partition without a leader would cause one more refresh.
+                let partitions =
+                    (0..4).map(|id| Partition { id, leader_id: 1, ..Default::default() }).collect();
                 Ok(Topic { partition_count: counts.next().unwrap(), partitions, ..Default::default() })
             });
         let options = Options { metadata_refresh_interval: Duration::from_secs(3600), ..Options::default() };
