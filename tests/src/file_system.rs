@@ -3,14 +3,17 @@
 //! Mounting them takes root, `mkfs.ext4` and loop devices. Where one of these is missing, the error says so, and the
 //! test can say why it is skipped. Dropping a file system unmounts it.
 
-use crate::process::run;
+use crate::process::{pause, run};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 const MIB: usize = 1 << 20;
 const BLOCK_BYTES: usize = 4 << 10;
+/// How long an unmounted file system may stay in use elsewhere.
+const RELEASE_WAIT: Duration = Duration::from_secs(10);
 
 /// A mounted file system.
 #[derive(Debug)]
@@ -45,6 +48,7 @@ impl FileSystem {
     /// # Errors
     /// The file system cannot be repaired or mounted; the text says why.
     pub fn ext4_again(image: &Path, at: &Path) -> Result<FileSystem, String> {
+        wait_until_released(image);
         let checked = Command::new("e2fsck").args(["-f", "-y"]).arg(image).output();
         let checked = checked.map_err(|error| format!("e2fsck: {error}"))?;
         // Exit code 1 means that errors were found and repaired.
@@ -60,6 +64,7 @@ impl FileSystem {
     /// The file system cannot be mounted; the text says why.
     pub fn mount_ext4(image: &Path, at: &Path) -> Result<FileSystem, String> {
         fs::create_dir_all(at).map_err(|error| format!("no mount point: {error}"))?;
+        wait_until_released(image);
         // After an error the file system becomes read-only, as distributions set it up.
         run(Command::new("mount").args(["-t", "ext4", "-o", "loop,errors=remount-ro"]).args([image, at]))?;
         Ok(FileSystem { at: at.to_owned() })
@@ -117,6 +122,16 @@ impl FileSystem {
 
     fn unmount(&self) -> Result<(), String> {
         run(Command::new("umount").arg(&self.at))
+    }
+}
+
+/// Waits until no loop device has this image. A container that is starting holds a copy of all mounts for a moment, and
+/// mounting the image then would give back the old file system, still without power.
+fn wait_until_released(image: &Path) {
+    let devices = || Command::new("losetup").arg("--associated").arg(image).output();
+    let begun = Instant::now();
+    while devices().is_ok_and(|devices| !devices.stdout.is_empty()) && begun.elapsed() < RELEASE_WAIT {
+        pause();
     }
 }
 
