@@ -14,7 +14,6 @@
 //! for a new one. A broker that joins a cluster writes 1 at once.
 
 use crate::clock::{self, Clock};
-use crate::lost_majority::RECOVERING;
 use mq_peer::Roster;
 use mq_types::{BrokerId, DirectoryId, Level, Levels};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -25,6 +24,8 @@ const LOCK: &str = "lock";
 const META: &str = "broker.meta";
 const META_NEW: &str = "broker.meta.new";
 const ROSTER: &str = "roster";
+/// The name of the file that says that `mqd recover` has begun.
+pub(crate) const RECOVERING: &str = "recovering";
 /// Directories with a broker's data. They must be empty or absent where `broker.meta` is missing.
 const DATA_DIRECTORIES: [&str; 2] = ["state", "quorums"];
 /// Other files and directories that a broker creates in its data directory.

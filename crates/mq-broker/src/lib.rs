@@ -7,7 +7,6 @@
 //! what the engine decides: the rules of the log, of replication and of topics are in `mq-engine`.
 
 mod broker;
-mod catch_up;
 mod clock;
 mod corrupt_ranges;
 mod data_dir;
@@ -24,6 +23,7 @@ mod metrics;
 mod options;
 mod peers;
 mod produce;
+mod read_pacer;
 mod readiness;
 mod reads;
 mod reports;

@@ -3,7 +3,7 @@
 //! The descriptions of all survivors go into the file `recovering` first, which is deleted last. A broker does not start
 //! while it is there, and a second attempt continues with the same plan.
 
-use crate::data_dir::{DataDir, DataDirError, Meta};
+use crate::data_dir::{DataDir, DataDirError, Meta, RECOVERING};
 use mq_log::{OpenError, OpenedShard, OsDisk, PersistError};
 use mq_peer::wire::{Survivor, Survivors};
 use mq_peer::{Frame, PlanError, RecoveryPlan};
@@ -12,8 +12,6 @@ use mq_types::persist::{ReplicaHealth, ReplicaWrite, Snapshot, TrimPoint};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// The name of the file that says that a recovery has begun.
-pub(crate) const RECOVERING: &str = "recovering";
 /// Files of logs that are open at the same time: few enough for any limit of the process.
 const OPEN_FILES_MAX: usize = 128;
 

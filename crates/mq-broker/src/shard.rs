@@ -1,6 +1,5 @@
 //! The thread of a shard. It gives the engine all waiting inputs in one turn, and carries out the effects in order.
 
-use crate::catch_up::CatchUp;
 use crate::clock::{self, Clock};
 use crate::corrupt_ranges::CorruptRanges;
 use crate::events;
@@ -8,6 +7,7 @@ use crate::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, St
 use crate::metrics::Metrics;
 use crate::options::{FatalError, FatalHook};
 use crate::peers::Peers;
+use crate::read_pacer::ReadPacer;
 use crate::routing::Images;
 use crate::views::Views;
 use crate::writer::Writer;
@@ -29,7 +29,7 @@ pub(crate) struct Shard {
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
     pub(crate) writer: Writer,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) catch_up: Arc<CatchUp>,
+    pub(crate) read_pacer: Arc<ReadPacer>,
     /// Called when the disk has failed.
     pub(crate) fatal: FatalHook,
     pub(crate) views: Arc<Views>,
@@ -212,8 +212,8 @@ impl Shard {
         if quorum == QuorumId::CONTROLLER {
             self.runtime.spawn_blocking(work); // a broker can do nothing until it has the metadata
         } else {
-            let catch_up = Arc::clone(&self.catch_up);
-            self.runtime.spawn(async move { catch_up.pace(work).await });
+            let read_pacer = Arc::clone(&self.read_pacer);
+            self.runtime.spawn(async move { read_pacer.pace(work).await });
         }
     }
 
@@ -222,7 +222,7 @@ impl Shard {
         let pending = pending.unwrap_or_else(|| panic!("request {} has two replies, or never came", id.0));
         if let Ok(Reply::Produced(produced)) = &outcome {
             self.metrics.count_produced(produced.record_count, pending.batch_bytes);
-            self.catch_up.count_produced(pending.batch_bytes);
+            self.read_pacer.count_produced(pending.batch_bytes);
             if produced.durability == api::Durability::MajorityFsync {
                 self.metrics.observe_commit(pending.submitted_at.elapsed());
             }

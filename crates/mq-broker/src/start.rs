@@ -2,7 +2,6 @@
 //! shard.
 
 use crate::broker::{Broker, Inner};
-use crate::catch_up::CatchUp;
 use crate::clock::Clock;
 use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::{DataDir, Meta};
@@ -11,6 +10,7 @@ use crate::inbox::Inbox;
 use crate::metrics::Metrics;
 use crate::options::{Options, StartError};
 use crate::peers::{Identity, Peers};
+use crate::read_pacer::ReadPacer;
 use crate::routing::Images;
 use crate::scrub::Scrub;
 use crate::shard::{PendingRequests, Shard};
@@ -55,7 +55,7 @@ struct OpenedStorage {
 struct ShardContext {
     data_dir: Arc<DataDir>,
     space: Arc<Space>,
-    catch_up: Arc<CatchUp>,
+    read_pacer: Arc<ReadPacer>,
     /// Notified when files may have been moved to `deleting/`.
     files_to_delete: Arc<Notify>,
     /// The zero point of the engines' monotonic time.
@@ -244,7 +244,7 @@ async fn assemble(
     let context = ShardContext {
         data_dir,
         space: Arc::new(space),
-        catch_up: Arc::new(CatchUp::new(options.catch_up_bytes_per_second)),
+        read_pacer: Arc::new(ReadPacer::new(options.catch_up_bytes_per_second)),
         files_to_delete: Arc::new(Notify::new()),
         started_at: Instant::now(),
         clock: broker.clock.note(),
@@ -298,7 +298,7 @@ fn start_shard(
         inboxes: Arc::clone(&broker.inboxes),
         writer: Writer::new(shard, opened.store, writer_context),
         peers: Arc::clone(&broker.peers),
-        catch_up: Arc::clone(&context.catch_up),
+        read_pacer: Arc::clone(&context.read_pacer),
         fatal: Arc::clone(&options.fatal),
         views: Arc::clone(&broker.views),
         images: Arc::clone(&broker.images),

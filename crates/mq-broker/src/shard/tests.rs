@@ -58,7 +58,7 @@ fn shard() -> (TempDir, Shard) {
         shard: ShardId(0),
         engine: engine(),
         peers: Peers::new(Default::default(), Arc::clone(&inboxes), Arc::clone(&images), &Default::default()),
-        catch_up: Arc::new(CatchUp::new(1)),
+        read_pacer: Arc::new(ReadPacer::new(1)),
         writer: Writer::new(ShardId(0), store, context),
         fatal: Arc::new(|error| panic!("{error}")),
         corrupt_ranges: Arc::new(CorruptRanges {

@@ -16,7 +16,7 @@ const CREDIT_BYTES_MAX: f64 = (32 << 20) as f64;
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(5);
 
 /// The budget that all shards of a broker share.
-pub(crate) struct CatchUp {
+pub(crate) struct ReadPacer {
     /// What producers have written since the credit was last brought up to date.
     produced_bytes: AtomicU64,
     /// Locked during a read, so one runs at a time.
@@ -31,11 +31,11 @@ struct Credit {
     busy_until: Instant,
 }
 
-impl CatchUp {
-    pub(crate) fn new(bytes_per_second: u64) -> CatchUp {
+impl ReadPacer {
+    pub(crate) fn new(bytes_per_second: u64) -> ReadPacer {
         let (bytes_per_second, now) = (bytes_per_second as f64, Instant::now());
         let credit = Credit { bytes_per_second, bytes: 0.0, updated_at: now, busy_until: now };
-        CatchUp { produced_bytes: AtomicU64::new(0), credit: Mutex::new(credit) }
+        ReadPacer { produced_bytes: AtomicU64::new(0), credit: Mutex::new(credit) }
     }
 
     pub(crate) fn count_produced(&self, size_bytes: u64) {
