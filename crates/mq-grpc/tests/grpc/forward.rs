@@ -31,9 +31,22 @@ async fn create(brokers: &[Running], topic: &str, replication_factor: i32) -> (R
     brokers[1].append(topic, 0, &["a"]).await;
     let to = TopicPartition { topic: topic.to_owned(), partition: 0, topic_id: None };
     let partition = brokers[0].local().resolve(&to).expect("all brokers know it");
+    for broker in brokers {
+        wait_until(|| broker.local().view(partition.quorum).is_none_or(|view| view.high_watermark.0 == 1))
+            .await;
+    }
     let leads = |broker: &Running| broker.local().view(partition.quorum).is_some_and(|view| view.serving);
     let leader = brokers.iter().position(leads).expect("one of them leads");
     (partition, leader)
+}
+
+async fn wait_until(is_so: impl Fn() -> bool) {
+    within(async {
+        while !is_so() {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    })
+    .await;
 }
 
 fn fetch(topic: &str, offset: i64) -> v1::FetchRequest {
@@ -109,4 +122,21 @@ async fn clients_that_find_leaders_themselves_are_told_where_to_go() {
             assert_eq!(moved.error.unwrap().metadata["leader_id"], (other + 1).to_string());
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_leader_a_read_gets_what_is_here_and_then_an_error_and_cannot_begin_at_the_end() {
+    let mut brokers = start_three().await;
+    let (partition, leader) = create(&brokers, "t", 3).await;
+    let left = brokers.remove((leader + 1) % 3);
+    futures::future::join_all(brokers.into_iter().map(Running::stop)).await;
+    wait_until(|| left.local().view(partition.quorum).is_some_and(|view| view.leader.is_none())).await;
+    let read_from = async |start| left.consumer().read(v1::ReadRequest { start, ..read("t") }).await;
+    let spec = |spec| Some(v1::OffsetSpec { spec: Some(spec) });
+    let latest = spec(v1::offset_spec::Spec::Anchor(v1::Anchor::Latest.into()));
+    let (first, latest) = tokio::join!(read_from(spec(v1::offset_spec::Spec::Offset(0))), read_from(latest));
+    assert_eq!(reason(&latest.unwrap_err()), "NO_LEADER");
+    let mut reading = first.unwrap().into_inner();
+    assert_eq!(values(&within(reading.message()).await.unwrap().unwrap().records), ["a"]);
+    assert_eq!(reason(&within(reading.message()).await.unwrap_err()), "NO_LEADER");
 }

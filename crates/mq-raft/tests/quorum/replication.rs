@@ -243,6 +243,19 @@ fn the_controller_tells_its_followers_of_a_commit_at_once() {
 }
 
 #[test]
+fn an_append_is_no_longer_in_flight_when_a_part_of_it_is_acknowledged() {
+    let mut world = World::new(2);
+    world.elect(id(1));
+    world.propose(id(1), &["a", "b"]);
+    world.work(id(1));
+    assert!(world.member(id(1)).is_in_flight(Index(3)));
+    world.wire.iter_mut().for_each(|append| append.entries.truncate(1));
+    world.settle();
+    assert_eq!(world.disk(id(2)).last_index(), Index(3));
+    assert!(!world.member(id(1)).is_in_flight(Index(3)));
+}
+
+#[test]
 fn a_lost_append_is_sent_again() {
     let mut world = World::new(2);
     world.elect(id(1));
