@@ -164,10 +164,9 @@ impl Client {
     /// Describes a topic again; `None` if the topic was deleted or cannot be described. Each turn asks another broker,
     /// because one that is cut off from the others never learns of new leaders.
     async fn describe_in_turn(&self, topic: &Topic, turn: usize) -> Option<Topic> {
-        let broker = {
-            let up = self.brokers.up();
-            up[turn.checked_rem(up.len())?].clone()
-        };
+        let up = self.brokers.up();
+        // The only broker counts as down from any failed call until its next probe. The refresh must not be lost then.
+        let broker = turn.checked_rem(up.len()).map_or_else(|| self.brokers.best(), |at| up[at].clone());
         let request = DescribeClusterRequest { topics: vec![topic.name.clone()], omit_replicas: true };
         let mut cluster = broker.cluster();
         let response =
