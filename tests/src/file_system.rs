@@ -130,7 +130,8 @@ impl FileSystem {
 fn wait_until_released(image: &Path) {
     let devices = || Command::new("losetup").arg("--associated").arg(image).output();
     let begun = Instant::now();
-    while devices().is_ok_and(|devices| !devices.stdout.is_empty()) && begun.elapsed() < RELEASE_WAIT {
+    while devices().is_ok_and(|devices| !devices.stdout.is_empty()) {
+        assert!(begun.elapsed() < RELEASE_WAIT, "{} is still mounted in another namespace", image.display());
         pause();
     }
 }
