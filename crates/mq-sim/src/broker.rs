@@ -216,7 +216,7 @@ impl Broker {
         self.disk.wipe();
         self.clock_note = None;
         (self.has_lost_disk, self.creates_cluster) = (true, false);
-        self.directory.0[15] += 100;
+        self.directory.0[15] = self.directory.0[15].wrapping_add(100);
     }
 
     fn engine_options(&self, shard: ShardId, seed: u64) -> mq_engine::Options {
