@@ -210,7 +210,7 @@ impl Inner {
     }
 }
 
-/// Builds a batch of the same records with another compression.
+/// Builds a batch of the same records and producer with another compression.
 fn compress(batch: &Batch, compression: Compression, decompressed_bytes_max: usize) -> Result<Batch, Error> {
     let mut builder = BatchBuilder::new();
     for record in batch.records(decompressed_bytes_max).map_err(batch_error)? {
@@ -226,7 +226,7 @@ fn compress(batch: &Batch, compression: Compression, decompressed_bytes_max: usi
         // Records that were compressed may have more bytes than the format allows in one batch.
         pushed.map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
     }
-    Ok(builder.finish(compression))
+    Ok(builder.finish_as(batch.producer(), compression))
 }
 
 fn batch_error(error: BatchError) -> Error {
@@ -236,9 +236,6 @@ fn batch_error(error: BatchError) -> Error {
         }
         BatchError::DecompressedTooLarge { max_bytes } => {
             Error::BatchTooLarge { limit: SizeLimit::Decompressed, size_bytes: None, max_bytes }
-        }
-        BatchError::ProducerId { .. } => {
-            Error::Unimplemented { what: "producing with a producer id".to_owned() }
         }
         other => Error::CorruptBatch { problem: other.to_string() },
     }

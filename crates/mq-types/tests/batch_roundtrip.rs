@@ -4,10 +4,11 @@
 
 use bytes::Bytes;
 use mq_types::batch::{
-    BatchBuilder, NewRecord, PushError, Record, RecordHeader, RecordRef, ValidateOptions, validate,
+    BatchBuilder, NewRecord, ProducerIdentity, PushError, Record, RecordHeader, RecordRef, ValidateOptions,
+    validate,
 };
 use mq_types::timestamp::{TIMESTAMP_MS_MAX, TIMESTAMP_MS_MIN};
-use mq_types::{Batch, Compression, Offset, Term};
+use mq_types::{Batch, BatchError, Compression, Offset, Term};
 use proptest::prelude::*;
 
 const LIMITS: ValidateOptions = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
@@ -116,4 +117,34 @@ fn records_stay_uncompressed_if_compression_does_not_help() {
 #[should_panic(expected = "at least one record")]
 fn finishing_a_batch_without_records_panics() {
     BatchBuilder::new().finish(Compression::None);
+}
+
+fn batch_of(producer: Option<ProducerIdentity>) -> Batch {
+    let mut builder = BatchBuilder::new();
+    builder.push(&NewRecord::default()).unwrap();
+    builder.finish_as(producer, Compression::None)
+}
+
+#[test]
+fn the_producer_has_kafkas_bytes_whether_it_is_set_by_the_builder_or_later() {
+    let producer = Some(ProducerIdentity { id: 0x0102, epoch: 3, base_sequence: 0x0405 });
+    let (built, mut changed) = (batch_of(producer), batch_of(None));
+    assert_eq!(built.to_bytes()[43..57], [0, 0, 0, 0, 0, 0, 1, 2, 0, 3, 0, 0, 4, 5]);
+    assert_eq!((validate(&built, &LIMITS).unwrap().batch().producer(), changed.producer()), (producer, None));
+    changed.set_producer(producer);
+    assert_eq!(changed, built);
+}
+
+#[test]
+fn a_producer_with_a_negative_field_is_rejected() {
+    for (id, epoch, base_sequence) in [(-2, 0, 0), (0, -1, 0), (0, 0, -1)] {
+        let batch = batch_of(Some(ProducerIdentity { id, epoch, base_sequence }));
+        assert_eq!(validate(&batch, &LIMITS), Err(BatchError::Producer { id, epoch, base_sequence }));
+    }
+}
+
+#[test]
+fn sequences_wrap_around_to_zero() {
+    let producer = ProducerIdentity { id: 0, epoch: 0, base_sequence: i32::MAX - 1 };
+    assert_eq!([1, 2, 5].map(|count| producer.after(count).base_sequence), [i32::MAX, 0, 3]);
 }

@@ -152,8 +152,10 @@ fn wrong_header_fields_are_rejected_with_their_values() {
         (Forged { base_offset: i64::MAX, ..good.clone() }, BatchError::BaseOffset { base_offset: i64::MAX }),
         (Forged { attributes: 5, ..good.clone() }, BatchError::UnknownCompression { number: 5 }),
         (Forged { attributes: 7, ..good.clone() }, BatchError::UnknownCompression { number: 7 }),
-        (Forged { producer_id: 0, ..good.clone() }, BatchError::ProducerId { producer_id: 0 }),
-        (Forged { producer_id: -2, ..good.clone() }, BatchError::ProducerId { producer_id: -2 }),
+        (
+            Forged { producer_id: 0, ..good.clone() },
+            BatchError::Producer { id: 0, epoch: -1, base_sequence: -1 },
+        ),
     ];
     for (forged, error) in cases {
         assert_eq!(check(forged.bytes()), Err(error), "{forged:?}");

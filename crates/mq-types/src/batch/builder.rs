@@ -2,7 +2,9 @@
 //!
 //! The caller decides when a batch is full.
 
-use super::{Attributes, Batch, HEADER_BYTES, LENGTH_END, MAGIC, NewRecord, PREFIX_BYTES, varint};
+use super::{
+    Attributes, Batch, HEADER_BYTES, LENGTH_END, MAGIC, NewRecord, PREFIX_BYTES, ProducerIdentity, varint,
+};
 use crate::{Compression, crc32c::crc32c};
 use bytes::{BufMut, BytesMut};
 
@@ -110,6 +112,14 @@ impl BatchBuilder {
     /// # Panics
     /// If there are no records.
     pub fn finish(&mut self, compression: Compression) -> Batch {
+        self.finish_as(None, compression)
+    }
+
+    /// The same as [`BatchBuilder::finish`], for a producer that may be idempotent.
+    ///
+    /// # Panics
+    /// If there are no records.
+    pub fn finish_as(&mut self, producer: Option<ProducerIdentity>, compression: Compression) -> Batch {
         assert!(!self.is_empty(), "a batch has at least one record");
         let BatchBuilder { mut bytes, record_count, base_timestamp_ms, max_timestamp_ms } =
             std::mem::take(self);
@@ -130,9 +140,7 @@ impl BatchBuilder {
         fields.put_u32(last_offset_delta);
         fields.put_i64(base_timestamp_ms);
         fields.put_i64(max_timestamp_ms);
-        fields.put_i64(-1); // producer id: none
-        fields.put_i16(-1); // producer epoch: none
-        fields.put_i32(-1); // base sequence: none
+        ProducerIdentity::put(producer, &mut fields);
         fields.put_u32(record_count);
 
         let rest = bytes.split_off(PREFIX_BYTES).freeze();

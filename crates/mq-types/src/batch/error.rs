@@ -78,11 +78,17 @@ pub enum BatchError {
         /// The value of the field.
         timestamp_ms: i64,
     },
-    /// The batch is from an idempotent producer, which is not supported.
-    #[error("the batch has producer id {producer_id}; idempotent producers are not supported: send -1")]
-    ProducerId {
-        /// The value of the field.
-        producer_id: i64,
+    /// A field of the idempotent producer is negative.
+    #[error(
+        "the batch has producer id {id}, epoch {epoch} and sequence {base_sequence}: none may be negative, unless the id is -1"
+    )]
+    Producer {
+        /// The field `producerId`.
+        id: i64,
+        /// The field `producerEpoch`.
+        epoch: i16,
+        /// The field `baseSequence`.
+        base_sequence: i32,
     },
     /// The checksum is wrong.
     #[error(

@@ -14,6 +14,7 @@
 mod attributes;
 mod builder;
 mod error;
+mod producer;
 mod record;
 mod records;
 mod validate;
@@ -22,6 +23,7 @@ mod varint;
 pub use attributes::{Attributes, TimestampType};
 pub use builder::{BatchBuilder, PushError};
 pub use error::{BatchError, RecordError, RecordField};
+pub use producer::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};
 pub use record::{NewRecord, Record, RecordHeader, RecordRef};
 pub use records::Records;
 pub use validate::{
@@ -190,6 +192,15 @@ impl Batch {
         i64::from_be_bytes(self.rest_field::<35, 8>())
     }
 
+    /// The idempotent producer. `None` if there is none, or if [`validate`] would refuse its fields.
+    pub fn producer(&self) -> Option<ProducerIdentity> {
+        self.checked_producer().ok().flatten()
+    }
+
+    fn checked_producer(&self) -> Result<Option<ProducerIdentity>, BatchError> {
+        ProducerIdentity::from_fields(self.producer_id(), self.producer_epoch(), self.base_sequence())
+    }
+
     /// The id of the idempotent producer; -1: none.
     pub fn producer_id(&self) -> i64 {
         i64::from_be_bytes(self.rest_field::<43, 8>())
@@ -236,7 +247,7 @@ impl Batch {
     }
 }
 
-/// Changes that the leader makes before it appends a batch.
+/// Changes of the header before a batch is appended.
 impl Batch {
     /// Sets the base offset and the leader epoch. The checksum covers neither.
     pub fn stamp(&mut self, base_offset: Offset, leader_epoch: Term) {
@@ -252,10 +263,22 @@ impl Batch {
     /// timestamp and the checksum, and copies the records if they are shared.
     pub fn set_log_append_time(&mut self, now_ms: i64) {
         let attributes = self.attributes().with_log_append_time();
+        self.change_rest(|rest| {
+            rest[..2].copy_from_slice(&attributes.0.to_be_bytes());
+            rest[35 - PREFIX_BYTES..43 - PREFIX_BYTES].copy_from_slice(&now_ms.to_be_bytes());
+        });
+    }
+
+    /// Changes the producer. Computes the checksum again, and copies the records if they are shared:
+    /// [`BatchBuilder::finish_as`] does neither.
+    pub fn set_producer(&mut self, producer: Option<ProducerIdentity>) {
+        self.change_rest(|rest| ProducerIdentity::put(producer, &mut &mut rest[43 - PREFIX_BYTES..]));
+    }
+
+    fn change_rest(&mut self, change: impl FnOnce(&mut [u8])) {
         let rest = std::mem::take(&mut self.rest);
         let mut rest = rest.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
-        rest[..2].copy_from_slice(&attributes.0.to_be_bytes());
-        rest[35 - PREFIX_BYTES..43 - PREFIX_BYTES].copy_from_slice(&now_ms.to_be_bytes());
+        change(&mut rest);
         self.prefix[17..].copy_from_slice(&crc32c(&rest).to_be_bytes());
         self.rest = rest.freeze();
     }

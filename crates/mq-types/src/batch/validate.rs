@@ -71,9 +71,7 @@ pub fn validate(batch: &Batch, options: &ValidateOptions) -> Result<ValidatedBat
     if batch.record_count() != batch.span() {
         return Err(batch.counts_error());
     }
-    if batch.producer_id() != -1 {
-        return Err(BatchError::ProducerId { producer_id: batch.producer_id() });
-    }
+    batch.checked_producer()?;
     let (stored, computed) = (batch.checksum(), crc32c(batch.rest()));
     if stored != computed {
         return Err(BatchError::Checksum { stored, computed });
