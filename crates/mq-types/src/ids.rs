@@ -3,6 +3,7 @@
 //! Ids are not allocated here: the controller allocates quorum and replica ids, and the shells draw the random ones.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 /// Declares a newtype around an integer.
 macro_rules! number {
@@ -108,8 +109,15 @@ random_id! {
 impl QuorumId {
     /// The controller, which keeps the cluster metadata.
     pub const CONTROLLER: QuorumId = QuorumId(0);
+    /// The ids of the coordinators, which keep the consumer groups.
+    pub const COORDINATORS: RangeInclusive<u64> = 1..=8;
     /// The lowest id of a partition.
     pub const FIRST_PARTITION: QuorumId = QuorumId(1024);
+
+    /// Whether this quorum is a coordinator of consumer groups.
+    pub fn is_coordinator(self) -> bool {
+        QuorumId::COORDINATORS.contains(&self.0)
+    }
 
     /// The shard of this quorum's replica on a broker with this number of shards.
     pub fn shard(self, shards: u16) -> ShardId {

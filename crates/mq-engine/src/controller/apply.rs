@@ -80,7 +80,7 @@ impl Image {
         replication_factor: u32,
         placement: &[Vec<BrokerId>],
     ) -> Result<Reply, Rejection> {
-        if self.topics.contains_key(&topic_id) {
+        if self.topics.contains_key(&topic_id) || topic_id == Topic::COORDINATORS_ID {
             return Err(Rejection::TopicIdTaken { topic_id });
         }
         self.check_name_free(name)?;
@@ -255,7 +255,7 @@ impl Image {
         partition: u32,
         brokers: &[BrokerId],
     ) -> Result<Move, Rejection> {
-        let topic = &self.topics[&topic_id];
+        let topic = self.replicated_topic(topic_id).expect("the caller has found the partition");
         let PartitionInfo { quorum, assignment: old, .. } = topic.partitions[partition as usize].clone();
         let started =
             Move { topic: topic.name.clone(), partition, from: old.brokers(), to: brokers.to_vec() };
@@ -314,7 +314,9 @@ impl Image {
     }
 
     fn partition_mut(&mut self, topic_id: TopicId, partition: u32) -> &mut PartitionInfo {
-        let topic = self.topics.get_mut(&topic_id).expect("the caller has found the partition");
+        let coordinators = self.coordinators_topic.as_mut().filter(|topic| topic.id == topic_id);
+        let topic =
+            coordinators.or(self.topics.get_mut(&topic_id)).expect("the caller has found the partition");
         &mut Arc::make_mut(topic).partitions[partition as usize]
     }
 
@@ -342,7 +344,7 @@ impl Image {
         }
     }
 
-    fn check_placement(&self, placement: &[Vec<BrokerId>]) -> Result<(), Rejection> {
+    pub(super) fn check_placement(&self, placement: &[Vec<BrokerId>]) -> Result<(), Rejection> {
         if placement.is_empty() {
             return Err(Rejection::NoPartitions);
         }
@@ -383,11 +385,21 @@ impl Image {
         for (id, brokers) in (first_partition..).zip(placement) {
             let quorum = QuorumId(self.next_quorum);
             self.next_quorum += 1;
-            let replicas = brokers.iter().map(|broker| self.allocate_replica(*broker)).collect();
-            let assignment = Assignment { replicas, ..Assignment::default() };
-            partitions.push(PartitionInfo { id: PartitionId(id), quorum, replication_factor, assignment });
+            partitions.push(self.allocate_partition(id, quorum, replication_factor, brokers));
         }
         partitions
+    }
+
+    pub(super) fn allocate_partition(
+        &mut self,
+        id: u32,
+        quorum: QuorumId,
+        replication_factor: u32,
+        brokers: &[BrokerId],
+    ) -> PartitionInfo {
+        let replicas = brokers.iter().map(|broker| self.allocate_replica(*broker)).collect();
+        let assignment = Assignment { replicas, ..Assignment::default() };
+        PartitionInfo { id: PartitionId(id), quorum, replication_factor, assignment }
     }
 
     pub(super) fn allocate_replica(&mut self, broker: BrokerId) -> ReplicaInfo {

@@ -26,6 +26,7 @@ impl Image {
                 self.unbalanced.retain(|broker| !balanced.contains(broker));
                 Ok(self.start_moves(moves))
             }
+            ClusterCommand::CreateCoordinators { placement } => self.create_coordinators(placement),
             ClusterCommand::SwapVoter { voter, learner } => self.swap_voter(*voter, *learner),
             #[cfg(mq_next_level)]
             ClusterCommand::Greeting(broker) => Ok(self.add_greeting(*broker)),
@@ -95,7 +96,7 @@ impl Image {
             return Err(Rejection::BrokerLeaving { broker });
         }
         check_level(broker, info, self.level)?;
-        if self.brokers.insert(broker, info.clone()).is_none() && !self.topics.is_empty() {
+        if self.brokers.insert(broker, info.clone()).is_none() && self.partitions().next().is_some() {
             self.unbalanced.insert(broker);
         }
         Ok(Reply::Done)
@@ -172,7 +173,7 @@ impl Image {
     /// again what is still needed.
     fn start_moves(&mut self, moves: &[PlannedMove]) -> Reply {
         let start = |PlannedMove { topic_id, partition, from, to }: &PlannedMove| {
-            let found = self.topics.get(topic_id)?.partitions.get(*partition as usize)?;
+            let found = self.replicated_topic(*topic_id)?.partitions.get(*partition as usize)?;
             if found.assignment.brokers() != *from {
                 return None;
             }

@@ -1,5 +1,6 @@
 //! The byte format of the commands that concern brokers or the whole cluster.
 
+use super::command_wire::{Brokers, placement_from_wire, placement_to_wire};
 use super::wire::{
     DecodeError, brokers_from_wire, brokers_to_wire, drain_from_wire, drain_to_wire, topic_id,
 };
@@ -11,8 +12,8 @@ use prost::Message;
 pub(super) struct ClusterCommandWire {
     #[prost(message, repeated, tag = "1")]
     moves: Vec<PlannedMoveWire>,
-    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7"))]
-    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 100"))]
+    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 9"))]
+    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 9, 100"))]
     kind: Option<Kind>,
 }
 
@@ -30,6 +31,8 @@ enum Kind {
     SwapVoter(SwapVoter),
     #[prost(uint32, tag = "7")]
     RaiseLevel(u32),
+    #[prost(message, tag = "9")]
+    CreateCoordinators(CreateCoordinators),
     #[cfg(mq_next_level)]
     #[prost(uint32, tag = "100")]
     Greeting(u32),
@@ -47,6 +50,12 @@ struct Drain {
 struct Move {
     #[prost(uint32, repeated, tag = "1")]
     balanced: Vec<u32>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct CreateCoordinators {
+    #[prost(message, repeated, tag = "1")]
+    placement: Vec<Brokers>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -80,6 +89,10 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             ClusterCommand::Move { moves, balanced } => {
                 (Kind::Move(Move { balanced: brokers_to_wire(balanced) }), moves)
             }
+            ClusterCommand::CreateCoordinators { placement } => (
+                Kind::CreateCoordinators(CreateCoordinators { placement: placement_to_wire(placement) }),
+                &[],
+            ),
             ClusterCommand::SwapVoter { voter, learner } => {
                 (Kind::SwapVoter(SwapVoter { voter: voter.0, learner: learner.0 }), &[])
             }
@@ -114,6 +127,9 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
             Kind::Remove(broker) => ClusterCommand::Remove { broker: BrokerId(broker), moves },
             Kind::Move(Move { balanced }) => {
                 ClusterCommand::Move { moves, balanced: brokers_from_wire(balanced) }
+            }
+            Kind::CreateCoordinators(wire) => {
+                ClusterCommand::CreateCoordinators { placement: placement_from_wire(wire.placement) }
             }
             Kind::SwapVoter(SwapVoter { voter, learner }) => {
                 ClusterCommand::SwapVoter { voter: BrokerId(voter), learner: BrokerId(learner) }

@@ -189,6 +189,11 @@ pub enum ClusterCommand {
         /// The brokers that have their share of the replicas after these moves.
         balanced: Vec<BrokerId>,
     },
+    /// Create the quorums of the groups' coordinators, unless they exist.
+    CreateCoordinators {
+        /// The brokers of each coordinator's replicas.
+        placement: Vec<Vec<BrokerId>>,
+    },
     /// Give one broker's vote in quorum 0 to another.
     SwapVoter {
         /// The broker that votes now.

@@ -226,16 +226,16 @@ struct ReplicaRef {
 
 /// The brokers of one partition's replicas.
 #[derive(Clone, PartialEq, Message)]
-struct Brokers {
+pub(super) struct Brokers {
     #[prost(uint32, repeated, tag = "1")]
     brokers: Vec<u32>,
 }
 
-fn placement_to_wire(placement: &[Vec<BrokerId>]) -> Vec<Brokers> {
+pub(super) fn placement_to_wire(placement: &[Vec<BrokerId>]) -> Vec<Brokers> {
     placement.iter().map(|brokers| Brokers { brokers: brokers_to_wire(brokers) }).collect()
 }
 
-fn placement_from_wire(placement: Vec<Brokers>) -> Vec<Vec<BrokerId>> {
+pub(super) fn placement_from_wire(placement: Vec<Brokers>) -> Vec<Vec<BrokerId>> {
     placement.into_iter().map(|brokers| brokers_from_wire(brokers.brokers)).collect()
 }
 

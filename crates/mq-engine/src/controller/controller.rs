@@ -35,6 +35,8 @@ pub struct Options {
     /// How many replicas each partition of a new topic should have if the request does not say. A cluster with fewer
     /// brokers adds the missing replicas as it grows.
     pub replication_factor_default: u32,
+    /// How many coordinators the cluster gets when its first group needs one: 1 to 8. The number never changes.
+    pub coordinators_count: u32,
     /// Whether replicas are rebalanced when a broker is added to the cluster.
     pub rebalance_on_join: bool,
     /// How many partitions a topic may have.
@@ -52,6 +54,7 @@ impl Default for Options {
             trash_grace_ms: 24 * 60 * 60 * 1_000,
             partitions_default_count: 1,
             replication_factor_default: 3,
+            coordinators_count: 8,
             rebalance_on_join: false,
             partitions_per_topic_max: 1_000,
             partitions_per_cluster_max: 10_000,

@@ -35,7 +35,9 @@ pub struct Image {
     /// The assignment of quorum 0: a replica on every broker. Empty only if the cluster was created during
     /// development, before the first release.
     pub controller_assignment: Assignment,
-    /// All topics, including those in the trash.
+    /// The internal topic whose partitions are the coordinators' quorums; `None` until a group needs them.
+    pub coordinators_topic: Option<Arc<Topic>>,
+    /// All topics of clients, including those in the trash.
     pub topics: BTreeMap<TopicId, Arc<Topic>>,
     /// The live topics (those not in the trash) by name.
     pub names: BTreeMap<String, TopicId>,
@@ -135,6 +137,7 @@ impl Default for Image {
             unbalanced: BTreeSet::new(),
             removed_directories: BTreeSet::new(),
             controller_assignment: Assignment::default(),
+            coordinators_topic: None,
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
             replicas_to_delete: BTreeMap::new(),
@@ -167,10 +170,19 @@ impl Image {
         self.drained.get(&broker) == Some(&Drain::Replicas)
     }
 
-    /// All partitions with their topics, including those in the trash.
+    /// All topics that have replicas: the live ones, those in the trash, and that of the coordinators.
+    pub fn replicated_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.coordinators_topic.iter().chain(self.topics.values())
+    }
+
+    /// The one of [`Image::replicated_topics`] with this id.
+    pub fn replicated_topic(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        if id == Topic::COORDINATORS_ID { self.coordinators_topic.as_ref() } else { self.topics.get(&id) }
+    }
+
+    /// All partitions with their topics, including those in the trash and those of the coordinators.
     pub fn partitions(&self) -> impl Iterator<Item = (&Topic, &PartitionInfo)> {
-        self.topics
-            .values()
+        self.replicated_topics()
             .flat_map(|topic| topic.partitions.iter().map(move |partition| (&**topic, partition)))
     }
 
@@ -179,10 +191,9 @@ impl Image {
         self.names.get(name).map(|id| &self.topics[id])
     }
 
-    /// The partition that this quorum replicates, and its topic, which may be in the trash.
+    /// The partition that this quorum replicates, and its topic, which may be in the trash or that of the coordinators.
     pub fn partition(&self, quorum: QuorumId) -> Option<(&Arc<Topic>, &PartitionInfo)> {
-        self.topics
-            .values()
+        self.replicated_topics()
             .find_map(|topic| topic.partition(quorum).map(|at| (topic, &topic.partitions[at])))
     }
 
@@ -221,7 +232,7 @@ impl Image {
         not_lost.map(|info| info.replica).take(count - usize::from(count.is_multiple_of(2))).collect()
     }
 
-    /// How many partitions the cluster has, including those of topics in the trash.
+    /// How many partitions the topics of clients have, including those in the trash.
     pub fn partition_count(&self) -> usize {
         self.topics.values().map(|topic| topic.partitions.len()).sum()
     }
@@ -260,6 +271,10 @@ impl Image {
             let live = topic.deleted_at_ms.is_none();
             ensure(named == live, "a topic's name is listed exactly while the topic is live", &topic.name)?;
         }
+        let id = Topic::COORDINATORS_ID;
+        let is_reserved =
+            !self.topics.contains_key(&id) && self.coordinators_topic.iter().all(|topic| topic.id == id);
+        ensure(is_reserved, "the coordinators' topic has an id of its own", &id)?;
         for (name, id) in &self.names {
             let agrees = self.topics.get(id).is_some_and(|topic| topic.name == *name);
             ensure(agrees, "a name refers to the topic of that name", name)?;
@@ -268,7 +283,7 @@ impl Image {
     }
 
     fn check_partitions(&self) -> Result<(), InvalidImage> {
-        for topic in self.topics.values() {
+        for topic in self.replicated_topics() {
             ensure(!topic.partitions.is_empty(), "a topic has at least one partition", &topic.id)?;
             ensure(topic.replication_factor > 0, "the replication factor is at least 1", &topic.id)?;
             let mut previous = QuorumId(0);
@@ -279,6 +294,8 @@ impl Image {
                     &partition.quorum,
                 )?;
                 ensure(partition.quorum > previous, "the quorum ids of a topic ascend", &partition.quorum)?;
+                let fits = partition.quorum.is_coordinator() == (topic.id == Topic::COORDINATORS_ID);
+                ensure(fits, "quorums 1 to 8 are those of the coordinators", &partition.quorum)?;
                 let assignment = &partition.assignment;
                 ensure(
                     !assignment.replicas.is_empty(),
@@ -295,7 +312,7 @@ impl Image {
 
     fn check_ids(&self) -> Result<(), InvalidImage> {
         let mut quorums = BTreeSet::new();
-        for partition in self.topics.values().flat_map(|topic| &topic.partitions) {
+        for (_, partition) in self.partitions() {
             ensure(quorums.insert(partition.quorum), "quorum ids are unique", &partition.quorum)?;
         }
         ensure(
@@ -309,7 +326,7 @@ impl Image {
         let mut replicas = BTreeSet::new();
         for (quorum, ids) in self.all_replicas() {
             let is_partition = quorum >= QuorumId::FIRST_PARTITION && quorum.0 < self.next_quorum;
-            let counted = is_partition || quorum == QuorumId::CONTROLLER;
+            let counted = is_partition || quorum.is_coordinator() || quorum == QuorumId::CONTROLLER;
             ensure(counted, "quorum ids are below their counter", &quorum)?;
             for replica in ids {
                 let allocation = replica.0 as u32; // the lower half
@@ -326,8 +343,8 @@ impl Image {
 
     /// The ids of all replicas in the image by quorum, including those to delete.
     fn all_replicas(&self) -> impl Iterator<Item = (QuorumId, Vec<ReplicaId>)> + '_ {
-        let partitions = self.topics.values().flat_map(|topic| &topic.partitions);
-        let assigned = partitions.map(|partition| (partition.quorum, partition.assignment.ids().collect()));
+        let assigned =
+            self.partitions().map(|(_, partition)| (partition.quorum, partition.assignment.ids().collect()));
         let controller = std::iter::once((QuorumId::CONTROLLER, self.controller_assignment.ids().collect()));
         assigned
             .chain(controller)

@@ -139,7 +139,7 @@ impl From<&Image> for ImageWire {
             revision: image.revision.0,
             cluster_id: image.cluster_id.clone(),
             brokers: image.brokers.iter().map(|(broker, info)| BrokerWire::new(*broker, info)).collect(),
-            topics: image.topics.values().map(|topic| TopicWire::from(&**topic)).collect(),
+            topics: image.replicated_topics().map(|topic| TopicWire::from(&**topic)).collect(),
             replicas_to_delete: replicas_to_delete.collect(),
             next_quorum: image.next_quorum,
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
@@ -189,6 +189,11 @@ impl TryFrom<ImageWire> for Image {
         }
         for topic in wire.topics {
             let topic = Topic::try_from(topic)?;
+            if topic.id == Topic::COORDINATORS_ID {
+                check_new(image.coordinators_topic.is_none(), "topic", topic.id)?;
+                image.coordinators_topic = Some(Arc::new(topic));
+                continue;
+            }
             if topic.deleted_at_ms.is_none() {
                 let new = image.names.insert(topic.name.clone(), topic.id).is_none();
                 check_new(new, "the name of topic", topic.id)?;

@@ -10,6 +10,7 @@ mod command;
 mod command_wire;
 #[expect(clippy::module_inception, reason = "a file is named for the noun it holds")]
 mod controller;
+mod coordinators;
 mod image;
 mod image_wire;
 mod layout;

@@ -7,7 +7,7 @@
 use super::rejection::{fewer_partitions, not_in_trash};
 use super::{
     ClusterCommand, Command, Image, LeaderView, Options, Reply, Request, TooFewBrokers, Topic, TopicConfig,
-    place_replicas, plan_cluster,
+    coordinators, place_replicas, plan_cluster,
 };
 use crate::api;
 use mq_types::name::check_topic_name;
@@ -60,6 +60,12 @@ pub(super) fn plan(
             plan_reassign(image, view, &topic, partition, brokers)?
         }
         Request::RestoreTopic { topic_id } => plan_restore_topic(image, topic_id),
+        Request::CreateCoordinators if image.coordinators_topic.is_some() => Plan::Reply(Reply::Done),
+        Request::CreateCoordinators => {
+            let placement =
+                place_replicas(image, view, options.coordinators_count, coordinators::REPLICATION_FACTOR)?;
+            propose(ClusterCommand::CreateCoordinators { placement })
+        }
         Request::DrainBroker { broker, leaders_only, .. } => {
             propose(plan_cluster::drain(image, view, broker, leaders_only)?)
         }
@@ -202,7 +208,8 @@ fn plan_reassign(
     partition: u32,
     brokers: Vec<BrokerId>,
 ) -> Result<Plan, api::Error> {
-    let topic = live_topic(image, "topic", name, None)?;
+    let topic =
+        image.topic_or_coordinators(name).map_or_else(|| live_topic(image, "topic", name, None), Ok)?;
     let unknown = || api::Error::UnknownPartition {
         topic: name.to_owned(),
         partition: i64::from(partition),

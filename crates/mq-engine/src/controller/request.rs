@@ -61,7 +61,7 @@ pub enum Request {
     /// Move a partition's replicas to these brokers. The reply comes when the metadata lists the new replicas; moving
     /// the data takes longer.
     ReassignPartition {
-        /// The topic's name.
+        /// The topic's name, or [`Topic::COORDINATORS_NAME`].
         topic: String,
         /// The partition's number within the topic.
         partition: u32,
@@ -75,6 +75,8 @@ pub enum Request {
         /// The topic's id.
         topic_id: TopicId,
     },
+    /// Create the quorums of the groups' coordinators, unless they exist.
+    CreateCoordinators,
     /// Take leadership, and perhaps all replicas, off a broker. The reply lists the moves, which have only begun.
     DrainBroker {
         /// The broker.
@@ -127,7 +129,7 @@ impl Request {
             | Request::RemoveBroker { validate_only, .. }
             | Request::Rebalance { validate_only, .. }
             | Request::RaiseLevel { validate_only, .. } => *validate_only,
-            Request::RestoreTopic { .. } => false,
+            Request::RestoreTopic { .. } | Request::CreateCoordinators => false,
         }
     }
 

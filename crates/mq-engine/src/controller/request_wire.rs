@@ -57,6 +57,7 @@ enum Kind {
     RemoveBroker = 9,
     Rebalance = 10,
     RaiseLevel = 11,
+    CreateCoordinators = 13,
 }
 
 impl Request {
@@ -93,6 +94,7 @@ impl Request {
             Request::RestoreTopic { topic_id } => {
                 RequestWire { topic_id: id(topic_id), ..of(Kind::RestoreTopic) }
             }
+            Request::CreateCoordinators => of(Kind::CreateCoordinators),
             Request::DrainBroker { broker, leaders_only, .. } => {
                 RequestWire { broker: broker.0, leaders_only, ..of(Kind::DrainBroker) }
             }
@@ -142,6 +144,7 @@ impl Request {
                 Request::ReassignPartition { topic: name, partition: wire.partition, brokers, validate_only }
             }
             Kind::RestoreTopic => Request::RestoreTopic { topic_id: required_id? },
+            Kind::CreateCoordinators => Request::CreateCoordinators,
             Kind::DrainBroker => {
                 Request::DrainBroker { broker, leaders_only: wire.leaders_only, validate_only }
             }
