@@ -348,6 +348,7 @@ fn engine_options(
         segment_bytes_default: options.segment_size_bytes_max,
         clock_pause_ms: options.clock_pause_ms,
         clock: Some(context.clock),
+        groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
         catch_up: mq_engine::CatchUpLimits::default(),
     }

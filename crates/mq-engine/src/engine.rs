@@ -11,7 +11,7 @@ use crate::replica::Replica;
 use crate::replica::membership::is_sole_voter;
 use crate::state_machine::Machine;
 use crate::turn::{Admission, NO_LEADER_RETRY_MS, Turn};
-use crate::{ClockNote, Effect, Event, Input, Now, PeerMessage, RequestId, api, controller};
+use crate::{ClockNote, Effect, Event, Input, Now, PeerMessage, RequestId, api, controller, groups};
 use mq_raft::Priority;
 use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
 use mq_types::{
@@ -54,6 +54,8 @@ pub struct Options {
     pub new_cluster_level: Level,
     /// The controller's options (used by shard 0 only).
     pub controller: controller::Options,
+    /// The options of the coordinators of consumer groups.
+    pub groups: groups::Options,
     /// How often retention checks for records to delete, in ms.
     pub retention_interval_ms: u64,
     /// The size at which a segment is full, in bytes, for topics without a `segment.bytes` of their own.

@@ -18,6 +18,7 @@ mod effect;
 mod engine;
 mod event;
 pub mod fetch;
+pub mod groups;
 mod input;
 #[cfg(mq_next_level)]
 mod next_level;

@@ -197,6 +197,8 @@ fn grpc_code(reason: ErrorReason) -> Code {
         | ErrorReason::FencedEpoch
         | ErrorReason::UnexpectedNextOffset
         | ErrorReason::GroupNotEmpty
+        | ErrorReason::GroupKindMismatch
+        | ErrorReason::InstanceInUse
         | ErrorReason::LockLost => Code::FailedPrecondition,
         ErrorReason::PartlyAppended => Code::Aborted,
         ErrorReason::OffsetOutOfRange => Code::OutOfRange,

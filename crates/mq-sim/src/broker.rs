@@ -248,6 +248,7 @@ impl Broker {
             segment_bytes_default: self.disk.segment_bytes(),
             clock_pause_ms: CLOCK_PAUSE_MS,
             clock: self.clock_note,
+            groups: mq_engine::groups::Options::default(),
             partition_inflight_bytes_max: self.config.inflight_bytes_max,
             catch_up: self.config.catch_up,
         }

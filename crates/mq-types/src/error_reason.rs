@@ -93,6 +93,10 @@ reasons! {
     UnknownMember = 51, "UNKNOWN_MEMBER";
     /// The consumer group still has members.
     GroupNotEmpty = 52, "GROUP_NOT_EMPTY";
+    /// The members of the consumer group use another protocol.
+    GroupKindMismatch = 53, "GROUP_KIND_MISMATCH";
+    /// Another static member of the consumer group has this instance name.
+    InstanceInUse = 54, "INSTANCE_IN_USE";
     /// The lock on the record has expired, or the record was acknowledged.
     LockLost = 60, "LOCK_LOST";
 }

@@ -128,6 +128,7 @@ fn options() -> Options {
         segment_bytes_default: 2_000,
         clock_pause_ms: 3_600_000,
         clock: None,
+        groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
         catch_up: mq_engine::CatchUpLimits::default(),
     }

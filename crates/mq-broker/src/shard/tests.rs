@@ -33,6 +33,7 @@ fn engine() -> Engine {
         segment_bytes_default: 1 << 20,
         clock_pause_ms: 0,
         clock: None,
+        groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 1 << 20,
         catch_up: mq_engine::CatchUpLimits::default(),
     };

@@ -168,6 +168,53 @@ pub enum Error {
         /// How many partitions have an error, which may be that their outcome is unknown.
         failed: usize,
     },
+    /// The consumer group does not exist.
+    #[error("there is no group {group:?}")]
+    UnknownGroup {
+        /// The group in the request.
+        group: String,
+    },
+    /// The group has no such member, or the member has lost its place.
+    #[error(
+        "group {group:?} has no member {member:?}; one that has timed out or was removed must join again"
+    )]
+    UnknownMember {
+        /// The group in the request.
+        group: String,
+        /// The member in the request.
+        member: String,
+    },
+    /// The request is from an earlier session of the member, or about a partition that the member does not hold.
+    #[error("member {member:?} has epoch {current_epoch}, and {problem}")]
+    FencedMember {
+        /// The member in the request.
+        member: String,
+        /// The member's epoch.
+        current_epoch: i32,
+        /// Why the request is out of date, and what to do.
+        problem: String,
+    },
+    /// The request needs a group without members.
+    #[error("group {group:?} still has members ({member_count}); stop them, or remove those that are dead")]
+    GroupNotEmpty {
+        /// The group in the request.
+        group: String,
+        /// How many members the group has.
+        member_count: u32,
+    },
+    /// Another static member has the instance name, and may still be reading.
+    #[error(
+        "instance {instance:?} is in use by member {member:?}; give each consumer its own name or, if that member \
+         is dead, try again in {retry_after_ms} ms"
+    )]
+    InstanceInUse {
+        /// The instance name in the request.
+        instance: String,
+        /// The member that has the name.
+        member: String,
+        /// When the name is free if the member stays silent.
+        retry_after_ms: u32,
+    },
     /// The error of another broker, to which the request was forwarded. It may have any reason, so callers of a broker
     /// tell errors apart by [`Error::reason`], not by their variant.
     #[error("{message}")]
@@ -250,6 +297,11 @@ impl Error {
             Error::OffsetOutOfRange { .. } => ErrorReason::OffsetOutOfRange,
             Error::OffsetNotAvailable { .. } => ErrorReason::OffsetNotAvailable,
             Error::PartlyAppended { .. } => ErrorReason::PartlyAppended,
+            Error::UnknownGroup { .. } => ErrorReason::UnknownGroup,
+            Error::UnknownMember { .. } => ErrorReason::UnknownMember,
+            Error::FencedMember { .. } => ErrorReason::FencedEpoch,
+            Error::GroupNotEmpty { .. } => ErrorReason::GroupNotEmpty,
+            Error::InstanceInUse { .. } => ErrorReason::InstanceInUse,
             Error::Remote { reason, .. } => *reason,
             Error::Internal { .. } => ErrorReason::Internal,
         }
@@ -260,6 +312,7 @@ impl Error {
         match self {
             Error::Overloaded { retry_after_ms, .. }
             | Error::Remote { retry_after_ms, .. }
+            | Error::InstanceInUse { retry_after_ms, .. }
             | Error::NoLeader { retry_after_ms }
             | Error::OffsetNotAvailable { retry_after_ms, .. } => *retry_after_ms,
             Error::DiskFull => 1_000,
@@ -292,6 +345,9 @@ impl Error {
                 ("log_start_offset", log_start.to_string()),
                 ("high_watermark", high_watermark.to_string()),
             ],
+            Error::FencedMember { current_epoch, .. } => vec![("current_epoch", current_epoch.to_string())],
+            Error::GroupNotEmpty { member_count, .. } => vec![("member_count", member_count.to_string())],
+            Error::InstanceInUse { member, .. } => vec![("member_id", member.clone())],
             Error::Remote { metadata, .. } => {
                 metadata.iter().map(|(key, value)| (key.as_str(), value.clone())).collect()
             }

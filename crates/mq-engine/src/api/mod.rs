@@ -6,7 +6,7 @@ mod error;
 
 pub use error::{Error, SizeLimit};
 
-use crate::controller;
+use crate::{controller, groups};
 use mq_types::batch::ValidatedBatch;
 use mq_types::{BrokerId, Offset, QuorumId, Term};
 
@@ -64,6 +64,13 @@ pub enum Request {
     },
     /// Change the cluster's metadata (shard 0 only).
     Controller(controller::Request),
+    /// Ask a coordinator of consumer groups.
+    Group {
+        /// The coordinator's quorum.
+        quorum: QuorumId,
+        /// The request.
+        request: groups::Request,
+    },
 }
 
 impl Request {
@@ -73,6 +80,7 @@ impl Request {
             Request::Produce(Produce { quorum, .. })
             | Request::ReadIndex { quorum }
             | Request::DeleteRecords { quorum, .. }
+            | Request::Group { quorum, .. }
             | Request::TransferLeader { quorum, .. } => *quorum,
             Request::Controller(_) => QuorumId::CONTROLLER,
         }
@@ -121,6 +129,8 @@ pub enum Reply {
     },
     /// The reply to [`Request::Controller`].
     Controller(controller::Reply),
+    /// The reply to [`Request::Group`].
+    Group(groups::Reply),
 }
 
 /// The result of a produce request.

@@ -164,7 +164,9 @@ impl StateMachine for Partition {
             api::Request::DeleteRecords { before, validate_only, .. } => {
                 self.delete_records(id, before, validate_only, status, turn);
             }
-            api::Request::Controller(_) | api::Request::TransferLeader { .. } => {
+            api::Request::Controller(_)
+            | api::Request::Group { .. }
+            | api::Request::TransferLeader { .. } => {
                 turn.reply(id, Err(api::Error::MISROUTED));
             }
         }

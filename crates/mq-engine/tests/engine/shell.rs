@@ -97,6 +97,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         segment_bytes_default: 1 << 29,
         clock_pause_ms: 3_600_000,
         clock: None,
+        groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
         catch_up: mq_engine::CatchUpLimits { cached_bytes_max: 8_192, window_bytes_max: 4_096 },
     }

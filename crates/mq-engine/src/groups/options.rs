@@ -1,0 +1,42 @@
+//! The options of coordinators. Only a leader looks at them, so brokers with different options cannot diverge.
+
+/// The highest [`Options::state_bytes_max`] that has an effect. A snapshot is smaller than the state, and must fit into
+/// one message between brokers.
+pub const STATE_BYTES_MAX: usize = 32 << 20;
+
+/// How the coordinators of a broker are set up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// The session timeout of members that ask for none, in ms.
+    pub session_timeout_ms: u32,
+    /// The shortest session timeout that a member may ask for, in ms.
+    pub session_timeout_ms_min: u32,
+    /// The longest session timeout or rebalance timeout that a member may ask for, in ms.
+    pub session_timeout_ms_max: u32,
+    /// The rebalance timeout of members that ask for none, in ms.
+    pub rebalance_timeout_ms: u32,
+    /// After how long without members, commits and seeks a group is deleted with its offsets, in ms; `None`: never.
+    pub retention_ms: Option<u64>,
+    /// How many members a group may have.
+    pub members_max: u32,
+    /// How large the groups of one coordinator may be, in bytes. From half of this on histories are shortened, and from
+    /// three quarters on new groups, members and offsets are refused. The rest is kept for assignments.
+    pub state_bytes_max: usize,
+    /// After how many bytes of log a snapshot is taken, unless the last snapshot is larger than that.
+    pub snapshot_interval_bytes: usize,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            session_timeout_ms: 10_000,
+            session_timeout_ms_min: 1_000,
+            session_timeout_ms_max: 3_600_000,
+            rebalance_timeout_ms: 60_000,
+            retention_ms: None,
+            members_max: 5_000,
+            state_bytes_max: STATE_BYTES_MAX,
+            snapshot_interval_bytes: 4 << 20,
+        }
+    }
+}

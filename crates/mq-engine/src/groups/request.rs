@@ -1,0 +1,369 @@
+//! Requests to the coordinator of a group.
+//!
+//! The types are their own wire format between brokers, and some are part of the log: tags are never renumbered or
+//! reused. The broker has translated topic names into ids and times into offsets. The coordinator checks all the rest.
+
+use crate::controller::DecodeError;
+use bytes::Bytes;
+use mq_types::{PartitionId, TopicId};
+use prost::Message;
+use std::fmt;
+
+/// A request to a coordinator. All requests are linearizable, and one that is refused changes nothing.
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub enum Request {
+    /// Joins a group, stays in it or leaves it. Replied to with `Reply::Heartbeat`.
+    #[prost(message, tag = "1")]
+    Heartbeat(Heartbeat),
+    /// Commits all offsets or none. Replied to with `Reply::Done`.
+    #[prost(message, tag = "2")]
+    Commit(Commit),
+    /// Reads committed offsets. Replied to with `Reply::Offsets`.
+    #[prost(message, tag = "3")]
+    FetchOffsets(FetchOffsets),
+    /// Sets offsets of a group without members. Replied to with `Reply::Changes`.
+    #[prost(message, tag = "4")]
+    Seek(Seek),
+    /// Takes back the last seek. Replied to with `Reply::Changes`.
+    #[prost(message, tag = "5")]
+    Undo(Undo),
+    /// Lists past commits and seeks, the newest first. Replied to with `Reply::Changes`.
+    #[prost(message, tag = "6")]
+    History(History),
+    /// Replied to with `Reply::Group`.
+    #[prost(message, tag = "7")]
+    Describe(Describe),
+    /// Lists the groups of one coordinator. Replied to with `Reply::Groups`.
+    #[prost(message, tag = "8")]
+    List(List),
+    /// Replied to with `Reply::Group`: the group as it was before.
+    #[prost(message, tag = "9")]
+    RemoveMember(RemoveMember),
+    /// Replied to with `Reply::Group`: the group as it was before.
+    #[prost(message, tag = "10")]
+    Delete(Delete),
+}
+
+#[derive(Message)]
+struct Envelope {
+    #[prost(oneof = "Request", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    request: Option<Request>,
+}
+
+impl Request {
+    /// The group whose coordinator answers the request; `None` for a list, which every coordinator answers.
+    pub fn group(&self) -> Option<&str> {
+        match self {
+            Request::Heartbeat(Heartbeat { group, .. })
+            | Request::Commit(Commit { group, .. })
+            | Request::FetchOffsets(FetchOffsets { group, .. })
+            | Request::Seek(Seek { group, .. })
+            | Request::Undo(Undo { group, .. })
+            | Request::History(History { group, .. })
+            | Request::Describe(Describe { group })
+            | Request::RemoveMember(RemoveMember { group, .. })
+            | Request::Delete(Delete { group, .. }) => Some(group),
+            Request::List(_) => None,
+        }
+    }
+
+    /// Whether the request changes nothing.
+    pub fn only_reads(&self) -> bool {
+        match self {
+            Request::Heartbeat(_) | Request::Commit(_) => false,
+            Request::FetchOffsets(_) | Request::History(_) | Request::Describe(_) | Request::List(_) => true,
+            Request::Seek(Seek { validate_only, .. })
+            | Request::Undo(Undo { validate_only, .. })
+            | Request::RemoveMember(RemoveMember { validate_only, .. })
+            | Request::Delete(Delete { validate_only, .. }) => *validate_only,
+        }
+    }
+
+    /// The request as it is forwarded to another broker.
+    pub fn to_bytes(&self) -> Bytes {
+        let mut bytes = Vec::with_capacity(self.encoded_len());
+        self.encode(&mut bytes);
+        bytes.into()
+    }
+
+    /// Reads a forwarded request.
+    ///
+    /// # Errors
+    /// The bytes are not a request that this version knows.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Request, DecodeError> {
+        Envelope::decode(bytes)?.request.ok_or(DecodeError::Missing { field: "the request" })
+    }
+}
+
+/// A partition, by the id of its topic. A topic that is created again shares nothing with its predecessor.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Message)]
+#[prost(skip_debug)]
+pub struct TopicPartition {
+    #[prost(fixed64, tag = "1")]
+    topic_high: u64,
+    #[prost(fixed64, tag = "2")]
+    topic_low: u64,
+    #[prost(uint32, tag = "3")]
+    partition: u32,
+}
+
+impl TopicPartition {
+    /// This partition of this topic.
+    pub fn new(topic: TopicId, partition: PartitionId) -> TopicPartition {
+        let topic = u128::from_be_bytes(topic.0);
+        TopicPartition { topic_high: (topic >> 64) as u64, topic_low: topic as u64, partition: partition.0 }
+    }
+
+    /// The topic's id.
+    pub fn topic(self) -> TopicId {
+        TopicId((u128::from(self.topic_high) << 64 | u128::from(self.topic_low)).to_be_bytes())
+    }
+
+    /// The partition's number.
+    pub fn partition(self) -> PartitionId {
+        PartitionId(self.partition)
+    }
+}
+
+impl fmt::Debug for TopicPartition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.topic(), self.partition)
+    }
+}
+
+/// A member's sign of life. It may be repeated after an unknown outcome.
+///
+/// A member's epoch rises whenever it gains, is to give up, or has released a partition. So an epoch names one
+/// assignment, and a heartbeat that is late or repeated releases nothing that the member still reads.
+///
+/// After UNKNOWN_MEMBER the member must stop reading all partitions, and may join again. FENCED_EPOCH means that another
+/// session has taken its place.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Heartbeat {
+    /// The group. The first join creates it.
+    #[prost(string, tag = "1")]
+    pub group: String,
+    /// The member's id, drawn by the caller: 1 to 64 bytes.
+    #[prost(string, tag = "2")]
+    pub member: String,
+    /// The highest epoch that the member was told; 0: join. A known member that joins keeps its partitions.
+    #[prost(int32, tag = "3")]
+    pub epoch: i32,
+    /// A random number for each stream; 0 for unary calls. A join with another session fences the heartbeats and
+    /// commits of the old one.
+    #[prost(uint64, tag = "4")]
+    pub session: u64,
+    /// Who the member is. Only that of a join counts.
+    #[prost(message, required, tag = "5")]
+    pub profile: Profile,
+    /// What the member wants to read; `None`: unchanged. A join must have one.
+    #[prost(message, optional, tag = "6")]
+    pub subscription: Option<Subscription>,
+    /// The partitions that the member still reads or wants to commit. Revoked partitions that are missing here are
+    /// released; `None` releases nothing. To be sent after each reply with an assignment, and after each change.
+    #[prost(message, optional, tag = "7")]
+    pub owned: Option<Owned>,
+    /// Leave the group. The member must have stopped reading. An unknown member leaves without an error.
+    #[prost(message, optional, tag = "8")]
+    pub leave: Option<Leave>,
+    /// How long the reply may be held while the member's epoch stays the same; the heartbeat interval at most. The
+    /// member's next heartbeat ends the wait too.
+    #[prost(uint32, tag = "9")]
+    pub max_wait_ms: u32,
+}
+
+/// What a member says about itself when it joins. Each text has at most 255 bytes.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Profile {
+    /// The name of a static member; empty: none. A new member with this name takes over the partitions once the old one
+    /// has left or its lease has ended. Until then it gets INSTANCE_IN_USE.
+    #[prost(string, tag = "1")]
+    pub instance: String,
+    /// The client's name, for operators.
+    #[prost(string, tag = "2")]
+    pub client_id: String,
+    /// The client's address, for operators.
+    #[prost(string, tag = "3")]
+    pub address: String,
+    /// The client's rack; empty: unknown.
+    #[prost(string, tag = "4")]
+    pub rack: String,
+    /// After how long without a heartbeat the member is removed; 0: the default.
+    #[prost(uint32, tag = "5")]
+    pub session_timeout_ms: u32,
+    /// After how long a member that keeps a revoked partition is fenced; 0: the default.
+    #[prost(uint32, tag = "6")]
+    pub rebalance_timeout_ms: u32,
+}
+
+/// The topics that a member wants to read. They need not exist yet.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Subscription {
+    /// Names of topics.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: Vec<String>,
+    /// An RE2 pattern for the whole names of further topics; empty: none.
+    #[prost(string, tag = "2")]
+    pub pattern: String,
+    /// `uniform` or `range`; empty: no preference. The group uses `range` if more members ask for that.
+    #[prost(string, tag = "3")]
+    pub assignor: String,
+}
+
+/// See [`Heartbeat::owned`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Owned {
+    /// The partitions, in any order.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: Vec<TopicPartition>,
+}
+
+/// See [`Heartbeat::leave`].
+#[derive(Clone, PartialEq, Eq, Copy, prost::Message)]
+pub struct Leave {
+    /// Keep the partitions of a static member for its session timeout. Ignored for other members.
+    #[prost(bool, tag = "1")]
+    pub coming_back: bool,
+}
+
+/// A commit of offsets. A member may commit the partitions that it holds, including revoked ones that it has not
+/// released. Otherwise it gets FENCED_EPOCH, and stays a member.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Commit {
+    /// The group. A commit without a member creates it.
+    #[prost(string, tag = "1")]
+    pub group: String,
+    /// The member; empty: none, which is allowed only while the group has no members.
+    #[prost(string, tag = "2")]
+    pub member: String,
+    /// Any epoch of the member's present session in which it has held all these partitions already.
+    #[prost(int32, tag = "3")]
+    pub epoch: i32,
+    /// The offsets, at most one for a partition.
+    #[prost(message, repeated, tag = "4")]
+    pub offsets: Vec<PartitionOffset>,
+}
+
+/// A group's place in a partition.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct PartitionOffset {
+    /// The partition.
+    #[prost(message, required, tag = "1")]
+    pub partition: TopicPartition,
+    /// The next offset to read, below 2^63.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// The leader epoch of the last record that was read. Only stored.
+    #[prost(int32, tag = "3")]
+    pub leader_epoch: i32,
+    /// A text of the client, at most 4,096 bytes. Only stored.
+    #[prost(string, tag = "4")]
+    pub metadata: String,
+}
+
+/// A request for committed offsets. An unknown group has none.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct FetchOffsets {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: String,
+    /// The partitions; empty: all.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: Vec<TopicPartition>,
+    /// If not empty, the request is refused unless this is a member with `epoch` in its present session.
+    #[prost(string, tag = "3")]
+    pub member: String,
+    /// The member's epoch.
+    #[prost(int32, tag = "4")]
+    pub epoch: i32,
+}
+
+/// A request to set offsets, all or none. A seek that moves nothing does not count as the last one.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Seek {
+    /// The group. It is created if need be.
+    #[prost(string, tag = "1")]
+    pub group: String,
+    /// The offsets, at most one for a partition.
+    #[prost(message, repeated, tag = "2")]
+    pub offsets: Vec<PartitionOffset>,
+    /// Only say what would change.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+
+/// A request to put all partitions of the last seek back to where they were before it, even if they were committed
+/// since. The group must have no members. An undo is a seek itself, so a second one takes back the first.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Undo {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: String,
+    /// Only say what would change.
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
+}
+
+/// A request for a page of past commits and seeks.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct History {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: String,
+    /// The partition; `None`: all.
+    #[prost(message, optional, tag = "2")]
+    pub partition: Option<TopicPartition>,
+    /// `Changes::next` of the page before; `None`: the first page.
+    #[prost(uint64, optional, tag = "3")]
+    pub before: Option<u64>,
+    /// The most changes to return; 0 or more than 10,000: 10,000.
+    #[prost(uint32, tag = "4")]
+    pub limit: u32,
+}
+
+/// A request for a group's members and offsets.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Describe {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: String,
+}
+
+/// A request for a page of groups, in the order of their names.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct List {
+    /// The last name of the page before; empty: the first page.
+    #[prost(string, tag = "1")]
+    pub after: String,
+    /// The most groups to return; 0 or more than 10,000: 10,000. A page also ends after 1 MiB.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+    /// Whether to include the members and offsets of each group.
+    #[prost(bool, tag = "3")]
+    pub with_details: bool,
+}
+
+/// A request to remove a member at once. One that still runs may read on until its lease ends, but cannot commit.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RemoveMember {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: String,
+    /// The member's id, or the instance name of a static member.
+    #[prost(string, tag = "2")]
+    pub member: String,
+    /// Only check the request.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+
+/// A request to delete a group without members, with its offsets and their history.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Delete {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: String,
+    /// Only check the request.
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
+}
