@@ -17,7 +17,7 @@ use crate::{client::Client, error::ClientError};
 /// ever.
 const PAGES_MAX: usize = 1_000;
 /// The size of a page: the largest that the API allows.
-const PAGE_SIZE: i32 = 1_000;
+pub(crate) const PAGE_SIZE: i32 = 1_000;
 
 impl Client {
     /// Describes the cluster as the broker knows it: its brokers, its features, and those of the named topics that
@@ -47,18 +47,15 @@ impl Client {
         &self,
         request: ListPartitionsRequest,
     ) -> Result<Vec<PartitionStatus>, ClientError> {
-        let mut page = ListPartitionsRequest { page_size: PAGE_SIZE, page_token: String::new(), ..request };
-        let mut gathered = Vec::new();
-        for _ in 0..PAGES_MAX {
-            let response =
-                self.query(page.clone(), |c, r| async move { c.cluster().list_partitions(r).await }).await?;
-            gathered.extend(response.partitions);
-            page.page_token = response.next_page_token;
-            if page.page_token.is_empty() {
-                return Ok(gathered);
+        self.all_pages("a list of partitions without an end", usize::MAX, |page_token| {
+            let page = ListPartitionsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
+            async move {
+                let response =
+                    self.query(page, |c, r| async move { c.cluster().list_partitions(r).await }).await?;
+                Ok((response.partitions, response.next_page_token))
             }
-        }
-        Err(self.unexpected("a list of partitions without an end"))
+        })
+        .await
     }
 
     /// Creates a topic.
@@ -76,18 +73,14 @@ impl Client {
 
     /// Lists topics without their partitions. The page fields of `request` are ignored.
     pub async fn list_topics(&self, request: ListTopicsRequest) -> Result<Vec<Topic>, ClientError> {
-        let mut page = ListTopicsRequest { page_size: PAGE_SIZE, page_token: String::new(), ..request };
-        let mut gathered = Vec::new();
-        for _ in 0..PAGES_MAX {
-            let response =
-                self.query(page.clone(), |c, r| async move { c.admin().list_topics(r).await }).await?;
-            gathered.extend(response.topics);
-            page.page_token = response.next_page_token;
-            if page.page_token.is_empty() {
-                return Ok(gathered);
+        self.all_pages("a list of topics without an end", usize::MAX, |page_token| {
+            let page = ListTopicsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
+            async move {
+                let response = self.query(page, |c, r| async move { c.admin().list_topics(r).await }).await?;
+                Ok((response.topics, response.next_page_token))
             }
-        }
-        Err(self.unexpected("a list of topics without an end"))
+        })
+        .await
     }
 
     /// Raises a topic's number of partitions to a new total.
@@ -185,6 +178,27 @@ impl Client {
             .into_iter()
             .map(|found| found.error.map_or(Ok(found.offset), |error| Err(error.into())))
             .collect()
+    }
+
+    /// Gathers the first `count_max` items of a list. `page` takes a page's token, and returns its items and the next
+    /// token. `endless` describes the fault of a list with too many pages.
+    pub(crate) async fn all_pages<T, Page: Future<Output = Result<(Vec<T>, String), ClientError>>>(
+        &self,
+        endless: &'static str,
+        count_max: usize,
+        page: impl Fn(String) -> Page,
+    ) -> Result<Vec<T>, ClientError> {
+        let (mut gathered, mut token) = (Vec::new(), String::new());
+        for _ in 0..PAGES_MAX {
+            let (items, next_token) = page(token).await?;
+            gathered.extend(items);
+            if next_token.is_empty() || gathered.len() >= count_max {
+                gathered.truncate(count_max);
+                return Ok(gathered);
+            }
+            token = next_token;
+        }
+        Err(self.unexpected(endless))
     }
 
     pub(crate) fn unexpected(&self, what: &'static str) -> ClientError {

@@ -8,7 +8,8 @@ use std::{
 
 use mq_proto::v1::{
     admin_service_client::AdminServiceClient, cluster_service_client::ClusterServiceClient,
-    consumer_service_client::ConsumerServiceClient, producer_service_client::ProducerServiceClient,
+    consumer_service_client::ConsumerServiceClient, group_service_client::GroupServiceClient,
+    producer_service_client::ProducerServiceClient,
 };
 use tonic::{
     Request, Status,
@@ -124,6 +125,10 @@ impl Connection {
 
     pub(crate) fn cluster(&self) -> ClusterServiceClient<Intercepted> {
         ClusterServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
+    }
+
+    pub(crate) fn group(&self) -> GroupServiceClient<Intercepted> {
+        GroupServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
     }
 
     /// A client for one streaming call, which sends `body` instead of the call's requests.

@@ -24,6 +24,7 @@ mod brokers;
 mod client;
 mod connection;
 mod error;
+mod groups;
 mod metadata;
 mod operations;
 mod options;

@@ -47,6 +47,7 @@ const PERMISSIONS: &[(&str, Permission)] = &[
     ("mq.v1.GroupService/ListGroups", Permission::Describe),
     ("mq.v1.GroupService/DescribeGroup", Permission::Describe),
     ("mq.v1.GroupService/SeekGroup", Permission::Alter),
+    ("mq.v1.GroupService/UndoSeek", Permission::Alter),
     ("mq.v1.GroupService/ListGroupHistory", Permission::Describe),
     ("mq.v1.GroupService/RemoveMember", Permission::Alter),
     ("mq.v1.GroupService/DeleteGroup", Permission::Alter),

@@ -67,6 +67,13 @@ impl GroupService for Group {
         not_built(&request)
     }
 
+    async fn undo_seek(
+        &self,
+        request: Request<v1::UndoSeekRequest>,
+    ) -> Result<Response<v1::UndoSeekResponse>, Status> {
+        not_built(&request)
+    }
+
     async fn list_group_history(
         &self,
         request: Request<v1::ListGroupHistoryRequest>,
