@@ -8,7 +8,7 @@ use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
 use crate::segment::{Segment, SegmentEnd};
 use crate::segment_header::{self, SegmentHeader};
 use crate::sparse_index::{self, Point, Points};
-use bytes::Bytes;
+use mq_types::batch;
 use mq_types::{Body, Entry, Index, SegmentNumber};
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -62,7 +62,7 @@ pub(crate) struct ActiveSegment<F> {
 /// A buffer of a vectored write: a range of the encoding buffer, or a payload that is written without a copy.
 enum WriteBuffer<'a> {
     Copied(Range<usize>),
-    Shared(&'a Bytes),
+    Shared(&'a [u8]),
 }
 
 impl<F: DiskFile> ActiveSegment<F> {
@@ -182,7 +182,7 @@ impl<F: DiskFile> ActiveSegment<F> {
     ) {
         let from = scratch.len();
         let mut shared = None;
-        let mut put = |checksummed: &[u8], rest: Option<&'a Bytes>| {
+        let mut put = |checksummed: &[u8], rest: Option<&'a [u8]>| {
             scratch.extend_from_slice(&header.encode(&self.seed, checksummed));
             scratch.extend_from_slice(checksummed);
             match rest {
@@ -192,7 +192,9 @@ impl<F: DiskFile> ActiveSegment<F> {
             }
         };
         match body {
-            Body::Data(batch) => put(batch.prefix(), Some(batch.rest())),
+            Body::Data(batch) => {
+                put(&batch.header(), Some(&batch.rest()[batch::HEADER_BYTES - batch::PREFIX_BYTES..]))
+            }
             Body::NoOp => put(&[], None),
             Body::Membership(bytes) | Body::Control(bytes) | Body::Command(bytes) => put(bytes, None),
         }

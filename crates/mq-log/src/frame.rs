@@ -3,7 +3,7 @@
 //! A 64-byte header, little endian, then the payload:
 //!
 //! ```text
-//!  0 crc32        u32  over the segment's salt, header bytes 4..64 and, for data, the first 21 bytes of the batch
+//!  0 crc32        u32  over the segment's salt, header bytes 4..64 and, for data, the 61 bytes of the batch header
 //!                      (the rest is covered by the batch's own CRC-32C); otherwise the whole payload
 //!  4 len          u32  payload bytes, header not counted
 //!  8 magic        u16  "mq"
@@ -23,12 +23,13 @@
 //! segment header is not seeded with the salt, because a reader learns the salt only from the payload of that header.
 
 use mq_types::batch::{self, Batch};
-use mq_types::{Body, Entry, EntryKind, EntryMeta, Index, Offset, Term};
+use mq_types::{Body, Entry, EntryKind, Index, Offset, Term};
 
 /// The size of a frame header.
 pub(crate) const HEADER_BYTES: usize = 64;
-/// The size of the beginning of a batch that the frame's checksum covers.
-pub(crate) const DATA_COVERED_BYTES: usize = batch::PREFIX_BYTES;
+/// The size of the beginning of a batch that the frame's checksum covers: its header, so that recovery can trust the
+/// producer's fields without reading the records.
+pub(crate) const DATA_COVERED_BYTES: usize = batch::HEADER_BYTES;
 /// The position of the magic in the frame header.
 pub(crate) const MAGIC_AT: usize = 8;
 /// The magic: "mq".
@@ -129,19 +130,6 @@ impl FrameHeader {
         }
     }
 
-    /// The entry's metadata; `None` for a segment header.
-    pub(crate) fn meta(&self) -> Option<EntryMeta> {
-        let FrameKind::Entry(kind) = self.kind else { return None };
-        Some(EntryMeta {
-            kind,
-            index: self.index,
-            term: self.term,
-            span: self.span,
-            base_offset: self.base_offset,
-            appended_at_ms: self.appended_at_ms,
-        })
-    }
-
     /// Whether this can be the frame after `previous`. Append times never decrease within a segment, so that its
     /// index can be searched by time: where a clock was set back, the log begins a new segment.
     pub(crate) fn follows(&self, previous: &FrameHeader) -> bool {
@@ -217,8 +205,9 @@ pub(crate) fn decode_body(header: &FrameHeader, payload: bytes::Bytes) -> Option
     let FrameKind::Entry(kind) = header.kind else { return None };
     Some(match kind {
         EntryKind::Data => {
-            let prefix = payload[..DATA_COVERED_BYTES].try_into().expect("a data frame holds a batch header");
-            let batch = Batch::from_parts(prefix, payload.slice(DATA_COVERED_BYTES..))?;
+            let prefix =
+                payload[..batch::PREFIX_BYTES].try_into().expect("a data frame holds a batch header");
+            let batch = Batch::from_parts(prefix, payload.slice(batch::PREFIX_BYTES..))?;
             let sound = batch.checksum_matches()
                 && batch.base_offset() == header.base_offset
                 && batch.span() == header.span;

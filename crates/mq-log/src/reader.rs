@@ -290,8 +290,8 @@ impl<D: Disk> Reader<D> {
             }
         }
         Ok(found
-            .filter(|header| header.end_offset() <= until)
-            .map(|header| (header.base_offset.max(log_start), header.appended_at_ms, header.term)))
+            .filter(|meta| meta.end_offset() <= until)
+            .map(|meta| (meta.base_offset.max(log_start), meta.appended_at_ms, meta.term)))
     }
 
     /// The segments to search for a time: all after the last one that certainly ends before it, by its own last time or
@@ -324,8 +324,7 @@ impl<D: Disk> Reader<D> {
     /// The entry that holds this offset; `None` at or after the log's end.
     pub fn meta_at(&self, offset: Offset) -> Result<Option<EntryMeta>, ReadError> {
         let is_wanted = |header: &FrameHeader| header.span > 0 && header.end_offset() > offset;
-        let found = self.find(Target::Offset(offset), is_wanted)?;
-        Ok(found.and_then(|header| header.meta()))
+        self.find(Target::Offset(offset), is_wanted)
     }
 
     /// The first offset that can still be read.
@@ -411,7 +410,7 @@ impl<D: Disk> Reader<D> {
         &self,
         target: Target,
         is_wanted: impl Fn(&FrameHeader) -> bool,
-    ) -> Result<Option<FrameHeader>, ReadError> {
+    ) -> Result<Option<EntryMeta>, ReadError> {
         for segment in self.segments(target)? {
             let found = self.find_in(&segment, target, &is_wanted)?;
             if found.is_some() {
@@ -427,10 +426,10 @@ impl<D: Disk> Reader<D> {
         segment: &Segment<D::File>,
         target: Target,
         is_wanted: impl Fn(&FrameHeader) -> bool,
-    ) -> Result<Option<FrameHeader>, ReadError> {
+    ) -> Result<Option<EntryMeta>, ReadError> {
         let Some(mut cursor) = self.cursor(segment, target)? else { return Err(self.missing(segment)) };
         let found = cursor.seek(target, is_wanted).map_err(|error| self.failed(segment, error))?;
-        Ok(found.map(|frame| frame.header))
+        Ok(found.map(|frame| frame.meta()))
     }
 
     /// Passes whole frames to `take`, beginning with the first one that `is_wanted` accepts, until `take` returns

@@ -312,7 +312,7 @@ fn entries_after<D: Disk>(
                 }
                 Step::Frame(frame) if frame.header.index <= index => {}
                 Step::Frame(frame) => {
-                    let meta = frame.header.meta().expect("a walk gives entries");
+                    let meta = frame.meta();
                     entries.push(RecoveredEntry { meta, body: frame.body });
                 }
                 Step::End => break,

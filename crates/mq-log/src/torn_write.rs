@@ -14,7 +14,7 @@
 //! after the log. (A batch stores its length a second time, so there the error is noticed.)
 
 use crate::DiskFile;
-use crate::frame::{DATA_COVERED_BYTES, FrameHeader, FrameKind, HEADER_BYTES};
+use crate::frame::{FrameHeader, FrameKind, HEADER_BYTES};
 use mq_types::{EntryKind, batch};
 use std::io;
 
@@ -25,7 +25,7 @@ const CHUNK_BYTES: u64 = 1 << 20;
 
 /// Whether the invalid frame at this position was written whole. If so, no crash has caused the damage.
 pub(crate) fn is_written_whole<F: DiskFile>(file: &F, position: u64) -> io::Result<bool> {
-    let begin = file.read_at(position, HEADER_BYTES + DATA_COVERED_BYTES)?;
+    let begin = file.read_at(position, HEADER_BYTES + batch::PREFIX_BYTES)?;
     let Some(header) = begin.first_chunk::<HEADER_BYTES>() else { return Ok(false) };
     let end = match FrameHeader::decode(header) {
         Some(header) if header.kind != FrameKind::Entry(EntryKind::Data) => Some(header.frame_bytes()),

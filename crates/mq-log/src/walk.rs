@@ -6,7 +6,8 @@ use crate::frame::{
     ChecksumSeed, DATA_COVERED_BYTES, FrameHeader, FrameKind, HEADER_BYTES, MAGIC, MAGIC_AT, decode_body,
 };
 use bytes::Bytes;
-use mq_types::{Body, EntryKind, Offset};
+use mq_types::batch::ProducerIdentity;
+use mq_types::{Body, EntryKind, EntryMeta, Offset};
 use std::io;
 
 /// How many bytes are searched at once after a corrupt frame.
@@ -31,9 +32,16 @@ pub(crate) struct Frame {
     pub(crate) position: u64,
     /// The payload; `None` for a data entry of which only the headers were read.
     pub(crate) body: Option<Body>,
+    producer: Option<ProducerIdentity>,
 }
 
 impl Frame {
+    pub(crate) fn meta(&self) -> EntryMeta {
+        let FrameHeader { kind, index, term, span, base_offset, appended_at_ms, .. } = self.header;
+        let FrameKind::Entry(kind) = kind else { unreachable!("a walk gives entries") };
+        EntryMeta { kind, index, term, span, base_offset, appended_at_ms, producer: self.producer }
+    }
+
     pub(crate) fn end_position(&self) -> u64 {
         self.position + self.header.frame_bytes()
     }
@@ -223,11 +231,12 @@ impl<F: DiskFile> Walker<F> {
         if !FrameHeader::verifies(header_bytes, &self.seed, &payload[..header.covered_bytes()]) {
             return Ok(None);
         }
+        let producer = payload.first_chunk().filter(|_| is_data).and_then(ProducerIdentity::of_header);
         let body = if whole { decode_body(&header, payload) } else { None };
         if whole && body.is_none() {
             return Ok(None);
         }
-        Ok(Some(Frame { header, position: self.position, body }))
+        Ok(Some(Frame { header, position: self.position, body, producer }))
     }
 
     /// The next `count` bytes; `None` if the walk or the file ends before.

@@ -11,6 +11,9 @@ use mq_types::{Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// How many producer ids the new cluster skips. The surviving metadata may be too old to know all that were given out.
+const SKIPPED_PRODUCER_IDS_COUNT: i64 = 1 << 40;
+
 /// Why the survivors cannot become a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what the variants are")]
@@ -104,7 +107,8 @@ impl RecoveryPlan {
         let copies = copies_of(&survivors, QuorumId::CONTROLLER);
         let image = best(&copies).and_then(|(survivor, _)| Image::decode(&survivor.image).ok());
         let image = image.filter(|image| !image.cluster_id.is_empty()).ok_or(PlanError::NoMetadata)?;
-        let image = Image { cluster_id, ..image };
+        let next_producer_id = image.next_producer_id.saturating_add(SKIPPED_PRODUCER_IDS_COUNT);
+        let image = Image { cluster_id, next_producer_id, ..image };
         let mut plan = RecoveryPlan {
             image,
             members: BTreeMap::new(),

@@ -2,6 +2,7 @@
 //!
 //! `mq-log` defines how an entry is stored, and `mq-raft` how it is converted for the `raft` crate.
 
+use crate::batch::ProducerIdentity;
 use crate::{Batch, Index, Offset, Term};
 use bytes::Bytes;
 
@@ -55,6 +56,8 @@ pub struct EntryMeta {
     /// The append time by the leader's wall clock, in ms since the Unix epoch; 0: unknown. Entries that Raft itself
     /// appends get the time of the previous entry.
     pub appended_at_ms: i64,
+    /// The idempotent producer of a batch, if it has one.
+    pub producer: Option<ProducerIdentity>,
 }
 
 impl EntryMeta {
@@ -134,6 +137,7 @@ impl Entry {
             span: self.body.span(),
             base_offset: self.base_offset,
             appended_at_ms: self.appended_at_ms,
+            producer: if let Body::Data(batch) = &self.body { batch.producer() } else { None },
         }
     }
 }

@@ -130,6 +130,44 @@ pub enum Error {
         /// What is wrong, with the numbers.
         problem: String,
     },
+    /// The records were appended before, so many batches ago that their offsets are no longer known.
+    #[error(
+        "sequence {base_sequence} of producer {producer_id} is stored already, at an offset that is no longer known"
+    )]
+    DuplicateSequence {
+        /// The producer's id.
+        producer_id: i64,
+        /// The sequence number of the batch's first record.
+        base_sequence: i32,
+    },
+    /// The batch does not begin where the producer's last one has ended.
+    #[error(
+        "producer {producer_id} sent sequence {base_sequence}, but {expected_sequence} is next; send that first"
+    )]
+    OutOfOrderSequence {
+        /// The producer's id.
+        producer_id: i64,
+        /// The sequence number of the batch's first record.
+        base_sequence: i32,
+        /// The sequence number that the partition would append.
+        expected_sequence: i32,
+    },
+    /// The partition may have forgotten the producer, and so cannot tell whether the batch is a retry.
+    #[error("the partition no longer knows what producer {producer_id} has sent; get a new producer id")]
+    UnknownProducer {
+        /// The producer's id.
+        producer_id: i64,
+    },
+    /// The producer has appended with a higher epoch.
+    #[error("epoch {epoch} of producer {producer_id} is fenced by epoch {current_epoch}; stop using it")]
+    FencedProducer {
+        /// The producer's id.
+        producer_id: i64,
+        /// The epoch of the batch.
+        epoch: i16,
+        /// The epoch of the producer's last batch.
+        current_epoch: i16,
+    },
     /// The partition's next offset is not the one that the producer expected.
     #[error("the partition's next offset is {next_offset}, not {expected}; nothing was appended")]
     UnexpectedNextOffset {
@@ -293,6 +331,10 @@ impl Error {
             Error::UnknownBroker { .. } => ErrorReason::UnknownBroker,
             Error::BatchTooLarge { .. } => ErrorReason::BatchTooLarge,
             Error::CorruptBatch { .. } => ErrorReason::CorruptBatch,
+            Error::DuplicateSequence { .. } => ErrorReason::DuplicateSequence,
+            Error::OutOfOrderSequence { .. } => ErrorReason::OutOfOrderSequence,
+            Error::UnknownProducer { .. } => ErrorReason::UnknownProducer,
+            Error::FencedProducer { .. } => ErrorReason::FencedEpoch,
             Error::UnexpectedNextOffset { .. } => ErrorReason::UnexpectedNextOffset,
             Error::OffsetOutOfRange { .. } => ErrorReason::OffsetOutOfRange,
             Error::OffsetNotAvailable { .. } => ErrorReason::OffsetNotAvailable,
@@ -340,6 +382,10 @@ impl Error {
                 let size_bytes = size_bytes.map(|bytes| ("size_bytes", bytes.to_string()));
                 size_bytes.into_iter().chain([("max_bytes", max_bytes.to_string())]).collect()
             }
+            Error::OutOfOrderSequence { expected_sequence, .. } => {
+                vec![("expected_sequence", expected_sequence.to_string())]
+            }
+            Error::FencedProducer { current_epoch, .. } => vec![("current_epoch", current_epoch.to_string())],
             Error::UnexpectedNextOffset { next_offset, .. } => vec![("next_offset", next_offset.to_string())],
             Error::OffsetOutOfRange { log_start, high_watermark, .. } => vec![
                 ("log_start_offset", log_start.to_string()),

@@ -142,6 +142,8 @@ pub struct Produced {
     pub record_count: u32,
     /// The leader's term.
     pub term: Term,
+    /// Whether an idempotent producer had sent the batch before. It was not appended again.
+    pub is_duplicate: bool,
     /// How durable the batch is.
     pub durability: Durability,
     /// The log start: the first offset that can still be read.

@@ -30,8 +30,16 @@ impl Image {
             ClusterCommand::SwapVoter { voter, learner } => self.swap_voter(*voter, *learner),
             #[cfg(mq_next_level)]
             ClusterCommand::Greeting(broker) => Ok(self.add_greeting(*broker)),
+            ClusterCommand::AllocateProducerIds { count } => Ok(self.allocate_producer_ids(*count)),
             ClusterCommand::RaiseLevel { level } => self.raise_level(*level),
         }
+    }
+
+    /// No id is given out twice: the batches of one producer would be acknowledged as retries of the other's.
+    fn allocate_producer_ids(&mut self, count: u32) -> Reply {
+        let ids = self.next_producer_id..self.next_producer_id.saturating_add(count.into());
+        self.next_producer_id = ids.end;
+        Reply::ProducerIds(ids)
     }
 
     pub(super) fn create_cluster(

@@ -12,8 +12,8 @@ use prost::Message;
 pub(super) struct ClusterCommandWire {
     #[prost(message, repeated, tag = "1")]
     moves: Vec<PlannedMoveWire>,
-    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 9"))]
-    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 9, 100"))]
+    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9"))]
+    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 100"))]
     kind: Option<Kind>,
 }
 
@@ -31,6 +31,8 @@ enum Kind {
     SwapVoter(SwapVoter),
     #[prost(uint32, tag = "7")]
     RaiseLevel(u32),
+    #[prost(uint32, tag = "8")]
+    AllocateProducerIds(u32),
     #[prost(message, tag = "9")]
     CreateCoordinators(CreateCoordinators),
     #[cfg(mq_next_level)]
@@ -98,6 +100,7 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             }
             #[cfg(mq_next_level)]
             ClusterCommand::Greeting(broker) => (Kind::Greeting(broker.0), &[]),
+            ClusterCommand::AllocateProducerIds { count } => (Kind::AllocateProducerIds(*count), &[]),
             ClusterCommand::RaiseLevel { level } => (Kind::RaiseLevel(level.0), &[]),
         };
         let moves = moves.iter().map(|planned| PlannedMoveWire {
@@ -136,6 +139,7 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
             }
             #[cfg(mq_next_level)]
             Kind::Greeting(broker) => ClusterCommand::Greeting(BrokerId(broker)),
+            Kind::AllocateProducerIds(count) => ClusterCommand::AllocateProducerIds { count },
             Kind::RaiseLevel(level) => ClusterCommand::RaiseLevel { level: Level(level) },
         })
     }

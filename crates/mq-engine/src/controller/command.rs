@@ -201,6 +201,11 @@ pub enum ClusterCommand {
         /// The broker that is to vote instead.
         learner: BrokerId,
     },
+    /// Give out the next producer ids.
+    AllocateProducerIds {
+        /// How many.
+        count: u32,
+    },
     /// See `next_level`.
     #[cfg(mq_next_level)]
     Greeting(BrokerId),

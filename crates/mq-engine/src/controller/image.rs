@@ -46,6 +46,8 @@ pub struct Image {
     pub replicas_to_delete: BTreeMap<QuorumId, Vec<ReplicaId>>,
     /// The id of the next new quorum.
     pub next_quorum: u64,
+    /// The first producer id that was not given out yet.
+    pub next_producer_id: i64,
     /// The allocation number of each broker's next new replica. It is the lower half of the replica's id.
     pub next_allocation: BTreeMap<BrokerId, u32>,
 }
@@ -142,6 +144,7 @@ impl Default for Image {
             names: BTreeMap::new(),
             replicas_to_delete: BTreeMap::new(),
             next_quorum: QuorumId::FIRST_PARTITION.0,
+            next_producer_id: 0,
             next_allocation: BTreeMap::new(),
         }
     }

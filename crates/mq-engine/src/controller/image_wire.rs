@@ -65,6 +65,8 @@ struct ImageWire {
     unbalanced: Vec<u32>,
     #[prost(bytes = "vec", repeated, tag = "14")]
     removed_directories: Vec<Vec<u8>>,
+    #[prost(int64, tag = "15")]
+    next_producer_id: i64,
     #[cfg(mq_next_level)]
     #[prost(uint32, repeated, tag = "100")]
     greetings: Vec<u32>,
@@ -142,6 +144,7 @@ impl From<&Image> for ImageWire {
             topics: image.replicated_topics().map(|topic| TopicWire::from(&**topic)).collect(),
             replicas_to_delete: replicas_to_delete.collect(),
             next_quorum: image.next_quorum,
+            next_producer_id: image.next_producer_id,
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
             controller_assignment: (image.controller_assignment != Assignment::default())
                 .then(|| PartitionWire::of(QuorumId::CONTROLLER, &image.controller_assignment)),
@@ -164,6 +167,7 @@ impl TryFrom<ImageWire> for Image {
             revision: Index(wire.revision),
             cluster_id: wire.cluster_id,
             next_quorum: wire.next_quorum,
+            next_producer_id: wire.next_producer_id,
             next_allocation: wire.next_allocation.into_iter().map(|(b, next)| (BrokerId(b), next)).collect(),
             controller_assignment: wire
                 .controller_assignment

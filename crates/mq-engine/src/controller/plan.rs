@@ -18,6 +18,8 @@ use std::sync::Arc;
 
 /// When a client should try again while too few brokers can take replicas, in ms.
 const TOO_FEW_BROKERS_RETRY_MS: u32 = 500;
+/// How many producer ids a broker gets at once.
+const PRODUCER_IDS_PER_BLOCK_COUNT: u32 = 1_000;
 
 /// What the leader does with a request that is valid.
 #[derive(Clone, Debug)]
@@ -72,6 +74,9 @@ pub(super) fn plan(
         Request::UndrainBroker { broker, .. } => propose(ClusterCommand::Undrain { broker }),
         Request::RemoveBroker { broker, .. } => propose(plan_cluster::remove(image, view, broker)?),
         Request::Rebalance { .. } => propose(plan_cluster::rebalance(image, view)),
+        Request::AllocateProducerIds => {
+            propose(ClusterCommand::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK_COUNT })
+        }
         Request::RaiseLevel { level, .. } => propose(plan_cluster::raise_level(image, view, level)?),
     };
     let Plan::Propose(command) = planned else { return Ok(planned) };

@@ -3,6 +3,7 @@
 use super::Topic;
 use mq_types::{BrokerId, Level, TopicId};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A request to change the cluster's metadata. With `validate_only` the request is checked, and nothing changes.
@@ -106,6 +107,8 @@ pub enum Request {
         /// Only check the request.
         validate_only: bool,
     },
+    /// Get a block of ids for idempotent producers. A repeated request gets another block.
+    AllocateProducerIds,
     /// Raise the cluster's level. That cannot be undone.
     RaiseLevel {
         /// The new level; `None`: the newest that all brokers support.
@@ -129,7 +132,9 @@ impl Request {
             | Request::RemoveBroker { validate_only, .. }
             | Request::Rebalance { validate_only, .. }
             | Request::RaiseLevel { validate_only, .. } => *validate_only,
-            Request::RestoreTopic { .. } | Request::CreateCoordinators => false,
+            Request::RestoreTopic { .. } | Request::AllocateProducerIds | Request::CreateCoordinators => {
+                false
+            }
         }
     }
 
@@ -158,6 +163,8 @@ pub enum Reply {
     Moves(Vec<Move>),
     /// The cluster's level after the change.
     Level(Level),
+    /// Producer ids that nobody else gets.
+    ProducerIds(Range<i64>),
     /// The change was made.
     Done,
 }

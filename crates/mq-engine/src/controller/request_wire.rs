@@ -57,6 +57,7 @@ enum Kind {
     RemoveBroker = 9,
     Rebalance = 10,
     RaiseLevel = 11,
+    AllocateProducerIds = 12,
     CreateCoordinators = 13,
 }
 
@@ -104,6 +105,7 @@ impl Request {
             Request::RemoveBroker { broker, .. } => {
                 RequestWire { broker: broker.0, ..of(Kind::RemoveBroker) }
             }
+            Request::AllocateProducerIds => of(Kind::AllocateProducerIds),
             Request::Rebalance { .. } => of(Kind::Rebalance),
             Request::RaiseLevel { level, .. } => {
                 RequestWire { level: level.map(|level| level.0), ..of(Kind::RaiseLevel) }
@@ -150,6 +152,7 @@ impl Request {
             }
             Kind::UndrainBroker => Request::UndrainBroker { broker, validate_only },
             Kind::RemoveBroker => Request::RemoveBroker { broker, validate_only },
+            Kind::AllocateProducerIds => Request::AllocateProducerIds,
             Kind::Rebalance => Request::Rebalance { validate_only },
             Kind::RaiseLevel => Request::RaiseLevel { level: wire.level.map(Level), validate_only },
         })
@@ -158,7 +161,7 @@ impl Request {
 
 #[derive(Clone, PartialEq, Message)]
 struct ReplyWire {
-    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6")]
     kind: Option<ReplyKind>,
 }
 
@@ -174,6 +177,16 @@ enum ReplyKind {
     Level(u32),
     #[prost(message, tag = "5")]
     Done(()),
+    #[prost(message, tag = "6")]
+    ProducerIds(RangeWire),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct RangeWire {
+    #[prost(int64, tag = "1")]
+    start: i64,
+    #[prost(int64, tag = "2")]
+    end: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -210,6 +223,7 @@ impl Reply {
                 ReplyKind::Moves(MovesWire { moves: moves.iter().cloned().map(to_wire).collect() })
             }
             Reply::Level(level) => ReplyKind::Level(level.0),
+            Reply::ProducerIds(ids) => ReplyKind::ProducerIds(RangeWire { start: ids.start, end: ids.end }),
             Reply::Done => ReplyKind::Done(()),
         };
         ReplyWire { kind: Some(kind) }.encode_to_vec().into()
@@ -231,6 +245,7 @@ impl Reply {
             ReplyKind::Deleted(()) => Reply::Deleted,
             ReplyKind::Moves(wire) => Reply::Moves(wire.moves.into_iter().map(from_wire).collect()),
             ReplyKind::Level(level) => Reply::Level(Level(level)),
+            ReplyKind::ProducerIds(ids) => Reply::ProducerIds(ids.start..ids.end),
             ReplyKind::Done(()) => Reply::Done,
         })
     }

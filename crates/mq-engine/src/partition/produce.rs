@@ -237,6 +237,7 @@ impl Partition {
             record_count,
             term,
             durability,
+            is_duplicate: false,
             log_start: self.log_start,
             high_watermark: self.high_watermark,
         })

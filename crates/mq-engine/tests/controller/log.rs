@@ -8,7 +8,15 @@ use mq_engine::controller::{Command, Controller, Options};
 use mq_types::{EntryKind, EntryMeta, Index, Offset, Term};
 
 pub(crate) fn meta(kind: EntryKind, index: u64, term: u64, appended_at_ms: i64) -> EntryMeta {
-    EntryMeta { kind, index: Index(index), term: Term(term), span: 0, base_offset: Offset(0), appended_at_ms }
+    EntryMeta {
+        kind,
+        index: Index(index),
+        term: Term(term),
+        span: 0,
+        base_offset: Offset(0),
+        appended_at_ms,
+        producer: None,
+    }
 }
 
 /// A controller and the index of its last entry.

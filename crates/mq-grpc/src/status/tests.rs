@@ -30,6 +30,10 @@ fn every_error() -> Vec<Error> {
         Error::UnknownBroker { broker: 4 },
         Error::BatchTooLarge { limit: SizeLimit::Batch, size_bytes: Some(2_000), max_bytes: 1_000 },
         Error::CorruptBatch { problem: "magic 1".to_owned() },
+        Error::DuplicateSequence { producer_id: 7, base_sequence: 0 },
+        Error::OutOfOrderSequence { producer_id: 7, base_sequence: 5, expected_sequence: 3 },
+        Error::UnknownProducer { producer_id: 7 },
+        Error::FencedProducer { producer_id: 7, epoch: 0, current_epoch: 1 },
         Error::UnexpectedNextOffset { expected: Offset(1), next_offset: Offset(2) },
         Error::OffsetOutOfRange { asked: -1, log_start: Offset(1), high_watermark: Offset(2) },
         Error::OffsetNotAvailable { asked: Offset(1), retry_after_ms: 100 },
@@ -54,6 +58,10 @@ fn every_error() -> Vec<Error> {
             | Error::UnknownBroker { .. }
             | Error::BatchTooLarge { .. }
             | Error::CorruptBatch { .. }
+            | Error::DuplicateSequence { .. }
+            | Error::OutOfOrderSequence { .. }
+            | Error::UnknownProducer { .. }
+            | Error::FencedProducer { .. }
             | Error::UnexpectedNextOffset { .. }
             | Error::OffsetOutOfRange { .. }
             | Error::OffsetNotAvailable { .. }

@@ -171,7 +171,7 @@ impl<'a, 'b, D: Disk> SegmentCheck<'a, 'b, D> {
         self.inspection.emit(Item::Entry {
             file: self.path.clone(),
             position: Position(frame.position),
-            meta: header.meta().expect("a walk gives entries"),
+            meta: frame.meta(),
             len_bytes: header.len,
             commit: header.commit,
             synced: header.synced,

@@ -112,7 +112,7 @@ fn has_membership_entry_after<D: Disk>(
         loop {
             match walker.step().map_err(io_failed("read", &path))? {
                 Step::Frame(frame) => {
-                    let meta = frame.header.meta().expect("a walk gives entries");
+                    let meta = frame.meta();
                     if meta.kind == EntryKind::Membership && meta.index > after {
                         return Ok(true);
                     }

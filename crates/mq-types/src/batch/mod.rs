@@ -106,6 +106,14 @@ impl Batch {
         &self.prefix
     }
 
+    /// A copy of the whole header.
+    pub fn header(&self) -> [u8; HEADER_BYTES] {
+        let mut header = [0; HEADER_BYTES];
+        header[..PREFIX_BYTES].copy_from_slice(&self.prefix);
+        header[PREFIX_BYTES..].copy_from_slice(&self.rest[..HEADER_BYTES - PREFIX_BYTES]);
+        header
+    }
+
     /// Everything from byte 21 on. Cloning it shares the bytes.
     pub fn rest(&self) -> &Bytes {
         &self.rest

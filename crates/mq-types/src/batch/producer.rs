@@ -1,7 +1,7 @@
 //! The fields of a batch by which a partition recognises a retry.
 
-use super::BatchError;
-use bytes::BufMut;
+use super::{BatchError, HEADER_BYTES};
+use bytes::{Buf, BufMut};
 
 /// How many of a producer's latest batches a partition remembers with their offsets. A producer that has more in flight
 /// is not told the offsets of the older ones when it sends them again.
@@ -25,6 +25,12 @@ impl ProducerIdentity {
     pub fn after(self, record_count: u32) -> ProducerIdentity {
         let base_sequence = self.base_sequence.wrapping_add_unsigned(record_count) & i32::MAX;
         ProducerIdentity { base_sequence, ..self }
+    }
+
+    /// The same as [`super::Batch::producer`], for a batch of which only the header was read.
+    pub fn of_header(header: &[u8; HEADER_BYTES]) -> Option<Self> {
+        let mut fields = &header[43..];
+        Self::from_fields(fields.get_i64(), fields.get_i16(), fields.get_i32()).ok().flatten()
     }
 
     /// Checks the fields of a header. Without an id, the other two mean nothing.

@@ -158,11 +158,17 @@ fn write_item(out: &mut impl Write, output: Output, dir: &Path, item: Item) -> i
             file.display(),
         ),
         Item::Entry { position, meta, len_bytes, commit, synced, .. } => {
-            let EntryMeta { index, term, kind, base_offset, span, appended_at_ms } = meta;
+            let EntryMeta { index, term, kind, base_offset, span, appended_at_ms, producer } = meta;
+            let producer = producer.map_or_else(String::new, |producer| {
+                format!(
+                    ", producer {}, epoch {}, sequence {}",
+                    producer.id, producer.epoch, producer.base_sequence
+                )
+            });
             writeln!(
                 out,
                 "  {position:>10}  index {index}, term {term}, {kind:?}, offset {base_offset}+{span}, {len_bytes} \
-                 bytes, at {appended_at_ms} ms, commit {commit}, synced {synced}",
+                 bytes, at {appended_at_ms} ms, commit {commit}, synced {synced}{producer}",
             )
         }
         Item::Torn { file, position, len_bytes } => writeln!(

@@ -23,8 +23,15 @@ pub(crate) fn encode_response(id: u64, outcome: Outcome) -> Frame<wire::Response
             retry_after_ms: error.retry_after_ms(),
         }),
         Ok(Reply::Produced(produced)) => {
-            let Produced { base_offset, record_count, term, durability, log_start, high_watermark } =
-                produced;
+            let Produced {
+                base_offset,
+                record_count,
+                term,
+                is_duplicate,
+                durability,
+                log_start,
+                high_watermark,
+            } = produced;
             let reached = match durability {
                 Durability::None => Acks::None,
                 Durability::LeaderFsync => Acks::Leader,
@@ -34,6 +41,7 @@ pub(crate) fn encode_response(id: u64, outcome: Outcome) -> Frame<wire::Response
                 base_offset: base_offset.map(|offset| offset.0),
                 record_count,
                 reached: reached.into(),
+                is_duplicate,
                 bounds: Some(encode_bounds(Bounds { log_start, high_watermark, term })),
             })
         }
@@ -81,6 +89,7 @@ pub(crate) fn decode_response(Frame { head, batches }: Frame<wire::Response>) ->
                 base_offset,
                 record_count,
                 term,
+                is_duplicate: produced.is_duplicate,
                 durability,
                 log_start,
                 high_watermark,
