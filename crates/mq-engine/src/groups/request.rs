@@ -318,7 +318,7 @@ pub struct History {
     pub before: Option<u64>,
     /// The most changes to return; 0 or more than 10,000: 10,000.
     #[prost(uint32, tag = "4")]
-    pub limit: u32,
+    pub page_size: u32,
 }
 
 /// A request for a group's members and offsets.
@@ -337,7 +337,7 @@ pub struct List {
     pub after: String,
     /// The most groups to return; 0 or more than 10,000: 10,000. A page also ends after 1 MiB.
     #[prost(uint32, tag = "2")]
-    pub limit: u32,
+    pub page_size: u32,
     /// Whether to include the members and offsets of each group.
     #[prost(bool, tag = "3")]
     pub with_details: bool,

@@ -5,7 +5,7 @@ use mq_broker::api::{Error, SizeLimit};
 use mq_proto::v1;
 use mq_types::{BrokerId, ErrorReason, Offset, Term, TopicId};
 use prost::Message;
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use tonic::{Code, Status};
 use tonic_types::pb;
 
@@ -38,6 +38,11 @@ fn every_error() -> Vec<Error> {
         Error::OffsetOutOfRange { asked: -1, log_start: Offset(1), high_watermark: Offset(2) },
         Error::OffsetNotAvailable { asked: Offset(1), retry_after_ms: 100 },
         Error::PartlyAppended { appended: 1, failed: 1 },
+        Error::UnknownGroup { group: "g".to_owned() },
+        Error::UnknownMember { group: "g".to_owned(), member: "m".to_owned() },
+        Error::FencedMember { member: "m".to_owned(), current_epoch: 2, problem: "is late".to_owned() },
+        Error::GroupNotEmpty { group: "g".to_owned(), member_count: 2 },
+        Error::InstanceInUse { instance: "i".to_owned(), member: "m".to_owned(), retry_after_ms: 5 },
         Error::Internal { what: "a test" },
     ];
     for error in &all {
@@ -66,11 +71,20 @@ fn every_error() -> Vec<Error> {
             | Error::OffsetOutOfRange { .. }
             | Error::OffsetNotAvailable { .. }
             | Error::PartlyAppended { .. }
+            | Error::UnknownGroup { .. }
+            | Error::UnknownMember { .. }
+            | Error::FencedMember { .. }
+            | Error::GroupNotEmpty { .. }
+            | Error::InstanceInUse { .. }
             | Error::Remote { .. }
             | Error::Internal { .. } => {}
         }
     }
-    assert_eq!(all.iter().map(Error::reason).collect::<BTreeSet<_>>().len(), all.len(), "one of each");
+    assert_eq!(
+        all.iter().map(std::mem::discriminant).collect::<HashSet<_>>().len(),
+        all.len(),
+        "one of each"
+    );
     all
 }
 
