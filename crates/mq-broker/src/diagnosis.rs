@@ -22,7 +22,8 @@ impl Survey {
     pub(crate) fn health(&self) -> Vec<Finding> {
         let mut findings = self.broker_findings();
         findings.extend(self.controller_finding());
-        let live = self.image.names.values().map(|id| &self.image.topics[id]);
+        let live =
+            self.image.names.values().map(|id| &self.image.topics[id]).chain(&self.image.coordinators_topic);
         let partitions =
             live.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
         findings.extend(merge(

@@ -74,6 +74,8 @@ pub(crate) const PEER_UNREACHABLE: &str = "PEER_UNREACHABLE";
 const FILES_PER_LOG: usize = 2;
 /// What clients can do while nobody leads quorum 0.
 pub(crate) const WITHOUT_CONTROLLER: &str = "topics cannot be created, altered, moved or deleted";
+/// What clients cannot do while nobody leads a coordinator.
+pub(crate) const WITHOUT_COORDINATOR: &str = "the groups kept there cannot be joined, and cannot commit";
 /// Corrupt ranges of one log that a message names.
 const RANGES_NAMED_MAX: usize = 3;
 /// The most findings that one health check returns. An operator with more problems begins with the first ones.
@@ -121,7 +123,7 @@ pub(crate) fn own_findings(inner: &Inner) -> Vec<Finding> {
         .collect()
 }
 
-/// The partitions of live topics that have a replica on this broker.
+/// The partitions of live topics and of the coordinators that have a replica on this broker.
 fn own_partitions<'image>(
     inner: &Inner,
     image: &'image Image,
@@ -251,6 +253,7 @@ fn check_replica(
             let effect = match (is_only || view.serving, quorum) {
                 (false, _) => "it is replaced by itself once the other replicas have a leader".to_owned(),
                 (true, QuorumId::CONTROLLER) => WITHOUT_CONTROLLER.to_owned(),
+                (true, _) if quorum.is_coordinator() => WITHOUT_COORDINATOR.to_owned(),
                 (true, _) => format!(
                     "its records before offset {} can be read, acknowledged records from there on may be gone, and \
                      nothing can be written to it",

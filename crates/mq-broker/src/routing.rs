@@ -50,7 +50,17 @@ impl Images {
 
 /// Finds a partition of a topic that is not deleted, by the topic's name, its id, or both.
 pub(crate) fn resolve(image: &Image, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
-    let topic = find_topic(image, to)?;
+    find_partition(find_topic(image, to)?, to)
+}
+
+/// The same as [`resolve`], but also finds the quorums of the coordinators.
+pub(crate) fn resolve_quorum(image: &Image, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
+    image
+        .topic_or_coordinators(&to.topic)
+        .map_or_else(|| resolve(image, to), |topic| find_partition(topic, to))
+}
+
+fn find_partition(topic: &Arc<Topic>, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
     if let Some(asked) = to.topic_id
         && asked != topic.id
     {

@@ -146,6 +146,14 @@ impl BrokerSession {
         routing::resolve(&self.inner.images.current(), to)
     }
 
+    /// The same as [`BrokerSession::resolve`], but also finds the quorums of the coordinators, to explain or move them.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::resolve`].
+    pub fn resolve_quorum(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
+        self.count_if_error(routing::resolve_quorum(&self.inner.images.current(), to))
+    }
+
     /// The newest published view of a partition. `None`: this broker holds no replica of it.
     pub fn view(&self, quorum: QuorumId) -> Option<PartitionView> {
         self.inner.views.view(quorum)

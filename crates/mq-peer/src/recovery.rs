@@ -5,7 +5,7 @@
 //! ordinary rules give the votes back, and add replicas when brokers join. The plan itself deletes no records.
 
 use crate::wire::{SurvivingReplica, Survivor};
-use mq_engine::controller::{self, Assignment, Controller, Image, ReplicaInfo, ReportedHealth};
+use mq_engine::controller::{self, Assignment, Controller, Image, ReplicaInfo, ReportedHealth, Topic};
 use mq_types::persist::{Membership, RecoveredReplica, ReplicaHealth};
 use mq_types::{Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +13,9 @@ use std::sync::Arc;
 
 /// How many producer ids the new cluster skips. The surviving metadata may be too old to know all that were given out.
 const SKIPPED_PRODUCER_IDS_COUNT: i64 = 1 << 40;
+/// How far the new metadata's revision lies beyond the survivors' logs. A coordinator assigns nothing by metadata that
+/// is older than what an earlier leader has seen, and the brokers that are gone may have had newer metadata.
+const SKIPPED_REVISIONS: u64 = 1 << 32;
 
 /// Why the survivors cannot become a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +34,8 @@ pub enum PlanError {
 pub struct Loss {
     /// The partition, as `topic/number`.
     pub partition: String,
+    /// The partition's quorum. That of a coordinator holds groups, and has no offsets.
+    pub quorum: QuorumId,
     /// Acknowledged records from this offset on may be gone. `None`: no copy is left, and the partition begins anew.
     pub next_offset: Option<Offset>,
 }
@@ -64,6 +69,8 @@ impl Survivor {
         let replica = SurvivingReplica {
             replica: found.replica.0,
             is_lost,
+            lacks_snapshot: found.quorum.is_coordinator()
+                && found.snapshot.as_ref().is_none_or(|snapshot| snapshot.index > found.last_index),
             is_damaged: found.health == ReplicaHealth::Damaged,
             term: found.vote.term.0,
             commit: found.commit.0,
@@ -119,13 +126,15 @@ impl RecoveryPlan {
         plan.keep_brokers(&survivors);
         plan.assign_controller(&copies);
         let mut topics = std::mem::take(&mut plan.image.topics);
-        for topic in topics.values_mut().map(Arc::make_mut) {
+        let mut coordinators = plan.image.coordinators_topic.take();
+        for topic in topics.values_mut().chain(&mut coordinators).map(Arc::make_mut) {
             for partition in &mut topic.partitions {
                 let name = format!("{}/{}", topic.name, partition.id);
                 partition.assignment = plan.assign_partition(&survivors, partition.quorum, name);
             }
         }
-        plan.image.topics = topics;
+        (plan.image.topics, plan.image.coordinators_topic) = (topics, coordinators);
+        plan.give_up_unknown_coordinators(&survivors);
         assert_eq!(plan.image.check(), Ok(()), "the planned image is sound");
         Ok(plan)
     }
@@ -154,8 +163,9 @@ impl RecoveryPlan {
     fn assign_controller(&mut self, copies: &[Held<'_>]) {
         let replicas: Vec<ReplicaInfo> =
             copies.iter().filter(|(_, held)| !held.is_lost).map(accepted).collect();
-        let conf_index =
-            Index(copies.iter().map(|(_, held)| held.last_index).max().unwrap_or_default()).next();
+        let conf_index = Index(
+            copies.iter().map(|(_, held)| held.last_index).max().unwrap_or_default() + SKIPPED_REVISIONS,
+        );
         let voters = replicas.iter().map(|info| info.replica).collect();
         let membership = Membership { conf_index, voters, ..Membership::default() };
         self.members.insert(QuorumId::CONTROLLER, (next_term(copies), membership));
@@ -170,25 +180,36 @@ impl RecoveryPlan {
         partition: String,
     ) -> Assignment {
         let mut copies = copies_of(survivors, quorum);
-        let ids =
-            |copies: &[Held<'_>]| Vec::from_iter(copies.iter().map(|(_, held)| ReplicaId(held.replica)));
         self.image.replicas_to_delete.remove(&quorum);
         let corrupt = copies.iter().filter(|(_, held)| held.is_lost || held.is_damaged);
         self.corrupt.extend(corrupt.map(|(survivor, _)| (partition.clone(), BrokerId(survivor.broker))));
         let Some((_, best)) = best(&copies) else {
-            self.losses.push(Loss { partition, next_offset: None });
+            self.losses.push(Loss { partition, quorum, next_offset: None });
             self.image.replicas_to_delete.extend((!copies.is_empty()).then(|| (quorum, ids(&copies))));
             return self.begin_anew(BrokerId(survivors[quorum.0 as usize % survivors.len()].broker));
         };
         let votes = copies.iter().filter(|(_, held)| !held.is_lost && best.voters.contains(&held.replica));
         if votes.count() * 2 <= best.voters.len() {
-            self.losses.push(Loss { partition, next_offset: Some(Offset(best.next_offset)) });
+            self.losses.push(Loss { partition, quorum, next_offset: Some(Offset(best.next_offset)) });
         }
         copies.sort_by_key(|(_, held)| held.replica != best.replica);
         let (conf_index, voters, learners) = (Index(best.last_index), ids(&copies[..1]), ids(&copies[1..]));
         let membership = Membership { conf_index, voters, learners, ..Membership::default() };
         self.members.insert(quorum, (next_term(&copies), membership));
         Assignment { replicas: copies.iter().map(accepted).collect(), ..Assignment::default() }
+    }
+
+    /// Coordinators that the surviving metadata is too old to know will be created again, with the same quorum ids. The
+    /// old replicas would be in the way of the new ones.
+    fn give_up_unknown_coordinators(&mut self, survivors: &[&Survivor]) {
+        for (number, quorum) in QuorumId::COORDINATORS.map(QuorumId).enumerate() {
+            let copies = copies_of(survivors, quorum);
+            if !copies.is_empty() && self.image.assignment(quorum).is_none() {
+                let partition = format!("{}/{number}", Topic::COORDINATORS_NAME);
+                self.losses.push(Loss { partition, quorum, next_offset: None });
+                self.image.replicas_to_delete.insert(quorum, ids(&copies));
+            }
+        }
     }
 
     fn begin_anew(&mut self, broker: BrokerId) -> Assignment {
@@ -200,6 +221,10 @@ impl RecoveryPlan {
     }
 }
 
+fn ids(copies: &[Held<'_>]) -> Vec<ReplicaId> {
+    copies.iter().map(|(_, held)| ReplicaId(held.replica)).collect()
+}
+
 fn copies_of<'a>(survivors: &[&'a Survivor], quorum: QuorumId) -> Vec<Held<'a>> {
     survivors.iter().filter_map(|survivor| Some((*survivor, survivor.replicas.get(&quorum.0)?))).collect()
 }
@@ -207,7 +232,10 @@ fn copies_of<'a>(survivors: &[&'a Survivor], quorum: QuorumId) -> Vec<Held<'a>> 
 /// The replica that would win an election among the survivors. A lost one counts only if there is no other, and stays
 /// readable until it is repaired.
 fn best<'a>(copies: &[Held<'a>]) -> Option<Held<'a>> {
-    let candidates = copies.iter().copied().filter(|(_, held)| held.is_lost || held.last_index > 0);
+    let candidates = copies
+        .iter()
+        .copied()
+        .filter(|(_, held)| !held.lacks_snapshot && (held.is_lost || held.last_index > 0));
     let (_, surest) = candidates.clone().max_by_key(|(_, held)| (!held.is_lost, held.commit))?;
     // Without a majority, the log with the newest term may lack an entry that another survivor knows to be committed.
     let has_committed = |held: &SurvivingReplica| {

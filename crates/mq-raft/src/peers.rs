@@ -8,6 +8,10 @@ use crate::options::ELECTION_TICKS;
 use mq_types::{Index, ReplicaId};
 use std::collections::BTreeMap;
 
+/// An install snapshot gets one more tick to arrive for each so many bytes. If a large one were sent again while it is
+/// still on its way, its copies would fill the connection that all quorums share.
+const SNAPSHOT_BYTES_PER_TICK: usize = 256 << 10;
+
 /// The replication progress of a peer, as its leader knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
@@ -72,14 +76,18 @@ impl PeerActivity {
 
     /// Advances time by one tick. `peers`: for each peer, whether it must still answer an install snapshot. Returns the
     /// peers whose install snapshot counts as lost now.
-    pub(crate) fn tick(&mut self, peers: impl Iterator<Item = (ReplicaId, bool)>) -> Vec<ReplicaId> {
+    pub(crate) fn tick(
+        &mut self,
+        peers: impl Iterator<Item = (ReplicaId, bool)>,
+        snapshot_bytes: usize,
+    ) -> Vec<ReplicaId> {
         let mut lost = Vec::new();
         for (peer, owes_answer) in peers {
             let never = Activity { ticks: usize::MAX, ..Activity::default() };
             let activity = self.0.entry(peer).or_insert(never);
             activity.ticks = activity.ticks.saturating_add(1);
             activity.snapshot_ticks = if owes_answer { activity.snapshot_ticks + 1 } else { 0 };
-            if activity.snapshot_ticks >= ELECTION_TICKS {
+            if activity.snapshot_ticks >= ELECTION_TICKS + snapshot_bytes / SNAPSHOT_BYTES_PER_TICK {
                 activity.snapshot_ticks = 0;
                 lost.push(peer);
             }

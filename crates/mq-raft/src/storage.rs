@@ -351,6 +351,11 @@ impl RaftStorage {
         self.tail.get(usize::try_from(index.0.checked_sub(first.0)?).ok()?)
     }
 
+    /// The size of the image that an install snapshot carries.
+    pub(crate) fn image_bytes(&self) -> usize {
+        self.image_snapshot.as_ref().map_or(0, |snapshot| snapshot.image.len())
+    }
+
     /// Takes the log reads that the owner was not given yet.
     pub(crate) fn take_log_reads(&mut self) -> Vec<LogRead> {
         self.log_reads.get_mut().take_unsent()

@@ -47,6 +47,12 @@ fn account(plan: &RecoveryPlan) -> String {
         format!("Survivors: {}\nGiven up: {}\n", list(plan.image.brokers.keys()), list(&plan.given_up));
     for loss in &plan.losses {
         text += &match loss.next_offset {
+            Some(_) if loss.quorum.is_coordinator() => {
+                format!("  {}: its groups may go back to older offsets\n", loss.partition)
+            }
+            None if loss.quorum.is_coordinator() => {
+                format!("  {}: no usable copy is left; its groups lose their offsets\n", loss.partition)
+            }
             Some(offset) => {
                 format!("  {}: acknowledged records from offset {offset} on may be gone\n", loss.partition)
             }
@@ -58,7 +64,8 @@ fn account(plan: &RecoveryPlan) -> String {
             "  {partition}: the copy of broker {broker} is corrupt; try `mqctl log repair` there first\n"
         );
     }
-    let (losses, all) = (plan.losses.len(), plan.image.partition_count());
+    let losses = plan.losses.iter().filter(|loss| !loss.quorum.is_coordinator()).count();
+    let all = plan.image.partition_count();
     text + &format!(
         "{losses} of {all} partitions may lack records, and the last changes of topics may be undone.\n"
     )

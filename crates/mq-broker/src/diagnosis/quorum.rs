@@ -3,7 +3,9 @@
 //! Messages here name brokers in ascending order, and nothing that differs between partitions with the same problem.
 //! Otherwise they could not be merged.
 
-use crate::health::{CONTROLLER, Finding, Severity, WITHOUT_CONTROLLER, partition_subject};
+use crate::health::{
+    CONTROLLER, Finding, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
+};
 use crate::survey::{QuorumState, ReplicaState, Survey};
 use mq_engine::controller::{Assignment, PartitionInfo, ReportedHealth, Topic};
 use mq_types::BrokerId;
@@ -41,7 +43,12 @@ impl Survey {
         let (assignment, state) = (&partition.assignment, self.partition(partition));
         let subject = partition_subject(topic, partition);
         if state.leader.is_none() {
-            let message = format!("nothing can be written: {}", self.why_leaderless(assignment, &state));
+            let effect = if partition.quorum.is_coordinator() {
+                WITHOUT_COORDINATOR
+            } else {
+                "nothing can be written"
+            };
+            let message = format!("{effect}: {}", self.why_leaderless(assignment, &state));
             let finding = Finding::new(Severity::Error, "LEADERLESS_PARTITION", subject, message);
             return vec![finding.since(leaderless_since_ms(&state))];
         }

@@ -4,6 +4,7 @@
 
 mod assignments;
 mod commands;
+mod coordinators;
 mod formats;
 mod images;
 mod log;

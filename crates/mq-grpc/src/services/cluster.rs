@@ -88,11 +88,12 @@ impl ClusterService for Cluster {
         // One partition more than a page shows whether another page follows.
         let candidates_max =
             if request.unhealthy_only || request.moving_only { usize::MAX } else { page_size + 1 };
-        let candidates: Vec<_> = image
-            .names
-            .iter()
-            .filter(|(name, _)| named.is_empty() || named.contains(name.as_str()))
-            .map(|(_, id)| &image.topics[id])
+        let live = image.replicated_topics().filter(|topic| topic.deleted_at_ms.is_none());
+        let mut topics =
+            Vec::from_iter(live.filter(|topic| named.is_empty() || named.contains(topic.name.as_str())));
+        topics.sort_unstable_by_key(|topic| &topic.name);
+        let candidates: Vec<_> = topics
+            .into_iter()
             .flat_map(|topic| topic.partitions.iter().map(move |info| (topic, info)))
             .filter(|(topic, info)| Some((topic.name.as_str(), info.id.0)) > after)
             .take(candidates_max)
@@ -149,6 +150,10 @@ impl ClusterService for Cluster {
         let broker = Call::of(request.extensions()).broker;
         let v1::TransferLeaderRequest { topic_partition, to_broker_id, validate_only } = request.into_inner();
         let partition = resolve(&broker, topic_partition)?;
+        if partition.quorum.is_coordinator() {
+            let problem = "a coordinator is led by its first replica; move it, and name the new leader first";
+            return Err(invalid(&broker, "topic_partition", problem.to_owned()));
+        }
         let to = (to_broker_id != 0).then(|| broker_id(&broker, to_broker_id)).transpose()?;
         let leader =
             broker.transfer_leader(&partition, to, validate_only).await.map_err(|error| status(&error))?;
@@ -253,7 +258,7 @@ fn describe_broker(image: &Image, id: BrokerId, state: BrokerState) -> v1::Broke
 
 fn resolve(broker: &BrokerSession, named: Option<v1::TopicPartition>) -> Result<ResolvedPartition, Status> {
     let named = partition(named).map_err(|error| rejection_status(broker, &error))?;
-    broker.resolve(&named).map_err(|error| status(&error))
+    broker.resolve_quorum(&named).map_err(|error| status(&error))
 }
 
 /// A broker's id as a client gives it. Whether the broker exists is for the leader to say, whose image is the newest.
@@ -277,7 +282,7 @@ async fn begin_moves(
     let image = broker.image();
     // A topic in the trash is not found by its name. Its moves have no topic id and no size.
     let find = |planned: &Move| {
-        let topic = image.topic(&planned.topic)?;
+        let topic = image.topic_or_coordinators(&planned.topic)?;
         Some((topic.id, topic.partitions.get(planned.partition as usize)?))
     };
     let quorums = moves.iter().filter_map(find).map(|(_, info)| info.quorum).collect();

@@ -162,6 +162,12 @@ pub enum Refusal {
          `mqctl log dump` still prints what can be read"
     )]
     Metadata,
+    /// The replica is a coordinator, and a cut would leave it without the snapshot that its log builds on.
+    #[error(
+        "it holds consumer groups, and their snapshot is corrupt or lies beyond the damage. Put its files back from a \
+         copy, or run `mqd recover`, which lets these groups begin again without offsets"
+    )]
+    GroupsWithoutSnapshot,
     /// The replica's directory does not exist.
     #[error("its directory is missing: put it back")]
     DirectoryMissing,
@@ -309,7 +315,7 @@ fn plan_replica<D: Disk>(
         Some(refusal) => RepairAction::Refused(refusal),
         None => {
             let point = CutPoint::find(disk, &dir, &examined)?;
-            RepairAction::Cut(Cut {
+            let cut = Cut {
                 last_index: point.last_index(),
                 next_offset: point.next_offset(),
                 loss: point.assess_loss(disk, &dir, &examined.state, synced_index)?,
@@ -318,7 +324,11 @@ fn plan_replica<D: Disk>(
                 quarantined_files: point.files_to_quarantine(disk, &dir, state)?,
                 position: Position(point.position),
                 file: point.file,
-            })
+            };
+            match cut.drops_snapshot && state.quorum.is_coordinator() {
+                true => RepairAction::Refused(Refusal::GroupsWithoutSnapshot),
+                false => RepairAction::Cut(cut),
+            }
         }
     };
     Ok(Some(ReplicaPlan { quorum: state.quorum, replica: state.replica, health, action }))
@@ -345,7 +355,7 @@ fn refusal<D: Disk>(
         Some(Refusal::OtherMembers)
     } else if !is_of_bytes {
         Some(Refusal::UncertainPromises)
-    } else if state.quorum < QuorumId::FIRST_PARTITION {
+    } else if state.quorum == QuorumId::CONTROLLER {
         Some(Refusal::Metadata)
     } else if !is_there {
         Some(Refusal::DirectoryMissing)

@@ -304,20 +304,33 @@ fn a_replica_that_no_cut_can_repair_is_refused_with_the_reason() {
     // The replica holds the cluster's metadata.
     let disk = MemDisk::new();
     let mut store = fresh(&disk);
-    create_controller(&mut store);
+    create_with_snapshot(&mut store, CONTROLLER);
     store.close().expect("nothing fails");
     let file = PathBuf::from(format!("quorums/0-{}/00000000000000000002-1.seg", replica(1)));
     disk.flip_bit(&file, 8 * 70).expect("it exists");
     assert_eq!(refusal_of(&plan(&disk)), Refusal::Metadata);
 }
 
-/// Creates quorum 0 as the first broker of a cluster does, with a few entries.
-fn create_controller(store: &mut ShardStore<MemDisk>) -> Model {
+#[test]
+fn the_log_of_a_coordinator_is_cut_only_if_it_keeps_its_snapshot() {
+    let disk = MemDisk::new();
+    let mut store = fresh(&disk);
+    create_with_snapshot(&mut store, QuorumId(1));
+    store.close().expect("nothing fails");
+    let dir = PathBuf::from(format!("quorums/1-{}", replica(1)));
+    disk.flip_bit(&dir.join("00000000000000000002-1.seg"), 8 * 70).expect("it exists");
+    assert_eq!(cut_of(&plan(&disk)).last_index, Index(1));
+    disk.flip_bit(&dir.join("00000000000000000001.snap"), 8 * 50).expect("it exists");
+    assert_eq!(refusal_of(&plan(&disk)), Refusal::GroupsWithoutSnapshot);
+}
+
+/// Creates the only replica of a quorum of commands, with a few entries.
+fn create_with_snapshot(store: &mut ShardStore<MemDisk>, quorum: QuorumId) -> Model {
     let snapshot = Some(Snapshot { index: Index(1), data: "image".into() });
     let create =
         NewReplica { start: TrimPoint::INITIAL, membership: membership(1, &[1]), accepted: true, snapshot };
-    let mut model = Model::of(&create, CONTROLLER, replica(1));
-    let write = ReplicaWrite { create: Some(create), ..ReplicaWrite::new(CONTROLLER, replica(1)) };
+    let mut model = Model::of(&create, quorum, replica(1));
+    let write = ReplicaWrite { create: Some(create), ..ReplicaWrite::new(quorum, replica(1)) };
     store.persist_round(vec![write]).expect("nothing fails");
     append(store, &mut model, 2, &[0, 0]);
     model
@@ -339,7 +352,7 @@ fn an_outdated_plan_changes_nothing() {
 /// 0. Returns the positions of the blocks.
 fn several_records(disk: &MemDisk) -> (Vec<Model>, Vec<usize>) {
     let mut store = fresh(disk);
-    create_controller(&mut store);
+    create_with_snapshot(&mut store, CONTROLLER);
     let mut first = create_partition(&mut store);
     append(&mut store, &mut first, 2, &[1, 2]);
     store.close().expect("nothing fails");

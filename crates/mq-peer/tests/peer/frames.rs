@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mq_engine::PeerMessage;
 use mq_engine::controller::Command;
-use mq_peer::{DecodeError, Frame, Header, Packet, wire};
+use mq_peer::{DecodeError, Frame, Header, Lane, Outbox, Packet, wire};
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::message::MessageKind;
 use mq_types::persist::{InstallSnapshot, Membership, TrimPoint};
@@ -164,4 +164,21 @@ fn a_frame_needs_one_batch_for_each_data_entry() {
         frame.batches = vec![batch(1); count];
         assert_eq!(receive(frame.encode().concat()).err(), Some(DecodeError::Invalid(what)));
     }
+}
+
+#[test]
+fn a_snapshot_of_32_mib_passes_the_outbox_and_the_frames() {
+    let image = Some(vec![7; 32 << 20].into());
+    let snapshot = InstallSnapshot { start: TrimPoint::INITIAL, membership: Membership::default(), image };
+    let sent = PeerMessage::Raft(Message {
+        snapshot: Some(Box::new(snapshot)),
+        ..message(MessageKind::Snapshot, Vec::new())
+    });
+    let mut outbox = Outbox::default();
+    assert_eq!(outbox.push(sent), None);
+    let bytes = outbox.pop(Lane::Bulk).expect("it waits").into_frame().encode().concat();
+    let Some(PeerMessage::Raft(arrived)) = receive(bytes).expect("it is sound").pop() else {
+        panic!("no message")
+    };
+    assert_eq!(arrived.snapshot.and_then(|snapshot| snapshot.image).map(|image| image.len()), Some(32 << 20));
 }

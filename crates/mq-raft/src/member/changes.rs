@@ -156,8 +156,8 @@ impl Member {
         }
     }
 
-    /// Advances the leader's view of its peers by one tick. An install snapshot without an answer for an election
-    /// timeout is reported as lost, or the `raft` crate would wait for the answer for ever.
+    /// Advances the leader's view of its peers by one tick. An install snapshot that is not answered in time
+    /// is reported as lost, or the `raft` crate would wait for the answer for ever.
     pub(super) fn tick_peers(&mut self) {
         if !self.is_leader() {
             self.peer_activity.forget();
@@ -166,7 +166,7 @@ impl Member {
         let own = self.options.replica.0;
         let peers = self.node.raft.prs().iter().filter(|(id, _)| **id != own);
         let peers = peers.map(|(&id, peer)| (ReplicaId(id), peer.state == ProgressState::Snapshot));
-        for peer in self.peer_activity.tick(peers) {
+        for peer in self.peer_activity.tick(peers, self.node.store().image_bytes()) {
             if mq_types::planted!("lost_install_snapshot_never_reported") {
                 continue;
             }

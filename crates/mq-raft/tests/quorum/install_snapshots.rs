@@ -4,7 +4,7 @@ use crate::members::target;
 use crate::world::{World, id};
 use mq_raft::{ELECTION_TICKS, HEARTBEAT_TICKS, Kind};
 use mq_types::message::MessageKind;
-use mq_types::persist::{LostReason, ReplicaHealth, TrimPoint};
+use mq_types::persist::{LostReason, ReplicaHealth, Snapshot, TrimPoint};
 use mq_types::{Index, Message, Offset, Term};
 
 /// Three voters led by replica 1. Replica 3 lacks entries, of which the others have trimmed some.
@@ -198,6 +198,17 @@ fn a_lost_install_snapshot_is_sent_again() {
     world.member(id(1)).unreachable(id(3));
     world.pass(2 * HEARTBEAT_TICKS);
     assert_eq!(world.member(id(3)).last_index(), world.member(id(1)).last_index());
+}
+
+#[test]
+fn a_snapshot_of_32_mib_gets_128_more_ticks_before_it_is_sent_again() {
+    let mut world = left_behind(Kind::Commands);
+    let index = world.member(id(1)).applied_index();
+    world.member(id(1)).image_snapshot_stored(Snapshot { index, data: vec![0; 32 << 20].into() });
+    let _on_its_way = until_offered(&mut world, 3);
+    world.pass(ELECTION_TICKS + 127);
+    assert_eq!(world.disk(id(3)).last_index(), Index(2));
+    until_offered(&mut world, 3);
 }
 
 #[test]

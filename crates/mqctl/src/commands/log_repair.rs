@@ -191,6 +191,9 @@ fn describe_cut(dir: &Path, replica: &ReplicaPlan, cut: &Cut) -> Vec<String> {
         0 => "  lost: nothing, as far as is known".to_owned(),
         entries => {
             let offsets = match cut.lost_records() {
+                0 if replica.quorum.is_coordinator() => {
+                    "with commits and seeks of consumer groups".to_owned()
+                }
                 0 => "no known offsets".to_owned(),
                 records => format!(
                     "offsets {} to {} ({})",
@@ -207,6 +210,11 @@ fn describe_cut(dir: &Path, replica: &ReplicaPlan, cut: &Cut) -> Vec<String> {
             format!("  lost: {} ({first} to {last}), {offsets}; {committed}", entry_count(entries))
         }
     });
+    if replica.quorum.is_coordinator() {
+        lines.push(
+            "  the groups of this coordinator go back to the offsets that they had at the cut".to_owned(),
+        );
+    }
     if cut.drops_snapshot {
         lines.push("  lost: the snapshot, which is corrupt or belongs to a lost entry".to_owned());
     }

@@ -14,7 +14,8 @@ use crate::{
 
 /// `partition list`.
 pub(super) async fn list(session: &Session, args: PartitionList) -> anyhow::Result<Exit> {
-    for topic in &args.topics {
+    // The coordinators' quorums have no topic to look up.
+    for topic in args.topics.iter().filter(|topic| *topic != "@groups") {
         session.topic(topic).await?;
     }
     let unhealthy = args.leaderless || args.under_replicated;
