@@ -5,9 +5,11 @@
 
 use crate::api::{self, Error};
 use crate::clock::Clock;
+use crate::coordinators::Coordinators;
 use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::Meta;
 use crate::forward::Forwarding;
+use crate::group_lag::AppendTimeCache;
 use crate::health::{self, Finding};
 use crate::inbox::{ClientRequest, Inbox, Permits};
 use crate::metrics::Metrics;
@@ -173,6 +175,8 @@ pub(crate) struct Inner {
     /// One permit for each survey of the cluster that may run at the same time.
     pub(crate) surveys: Semaphore,
     pub(crate) forwarding: Forwarding,
+    pub(crate) coordinators: Coordinators,
+    pub(crate) append_times: Arc<AppendTimeCache>,
     /// Decompressed records that a response had no room for.
     pub(crate) unsent_records: UnsentRecords,
     /// Cancelled when the replicas have caught up after the start.
@@ -299,7 +303,11 @@ impl Inner {
     pub(crate) async fn submit_and_wait(&self, quorum: QuorumId, request: api::Request) -> api::Outcome {
         self.check_running()?;
         let permits = self.permits(quorum, 0, WhenFull::Refuse).await?;
-        let outcome = self.submit(quorum, request, permits);
+        self.wait_for_outcome(self.submit(quorum, request, permits)).await
+    }
+
+    /// Waits for the outcome of a submitted request that has no timeout of its own.
+    pub(crate) async fn wait_for_outcome(&self, outcome: oneshot::Receiver<api::Outcome>) -> api::Outcome {
         match tokio::time::timeout(self.limits.request_timeout(), outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(Error::OutcomeUnknown { why: "the broker stopped before it could answer" }),

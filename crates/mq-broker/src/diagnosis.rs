@@ -1,8 +1,9 @@
 //! The problems of the whole cluster, and why one partition is stuck. Both follow from a [`Survey`] alone.
 //!
 //! One cause gives one finding, however many partitions it affects. `quorum` has the problems of a single quorum, and
-//! `health` those that only a broker itself can see.
+//! `health` those that only a broker itself can see. `group` explains a consumer group.
 
+mod group;
 mod quorum;
 
 use crate::health::{CONTROLLER, Finding, PEER_UNREACHABLE, Severity, broker_subject, partition_subject};
@@ -30,7 +31,8 @@ impl Survey {
             partitions.flat_map(|(topic, partition)| self.partition_findings(topic, partition)),
         ));
         findings.extend(self.level_finding());
-        let mut findings = shorten(findings);
+        let mut findings =
+            shorten(findings, "cluster", "`mqctl explain partition` shows all that concern one partition");
         findings.sort_by_key(|finding| Reverse(finding.severity));
         findings
     }
@@ -135,8 +137,8 @@ fn merge(findings: impl Iterator<Item = Finding>) -> impl Iterator<Item = Findin
     })
 }
 
-/// Keeps the first findings of each code and severity, and counts the others.
-fn shorten(mut findings: Vec<Finding>) -> Vec<Finding> {
+/// Keeps the first findings of each code and severity, and counts the others in a finding about `subject`.
+fn shorten(mut findings: Vec<Finding>, subject: &str, where_to_look: &str) -> Vec<Finding> {
     let mut counts: BTreeMap<(String, Severity), usize> = BTreeMap::new();
     findings.retain(|finding| {
         let count = counts.entry((finding.code.clone(), finding.severity)).or_default();
@@ -144,11 +146,8 @@ fn shorten(mut findings: Vec<Finding>) -> Vec<Finding> {
         *count <= FINDINGS_PER_CODE_MAX
     });
     for ((code, severity), count) in counts.into_iter().filter(|(_, count)| *count > FINDINGS_PER_CODE_MAX) {
-        let message = format!(
-            "and {} more of this kind; `mqctl explain partition` shows all that concern one partition",
-            count - FINDINGS_PER_CODE_MAX
-        );
-        findings.push(Finding::new(severity, &code, "cluster", message));
+        let message = format!("and {} more of this kind; {where_to_look}", count - FINDINGS_PER_CODE_MAX);
+        findings.push(Finding::new(severity, &code, subject, message));
     }
     findings
 }

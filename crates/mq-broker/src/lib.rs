@@ -3,11 +3,12 @@
 //! Reading order: [`BrokerSession`] (what a client can call), [`Broker`], `start` (recovery, threads, background
 //! tasks), `inbox` (what waits for a shard), `shard` (the thread that runs an engine), `writer` (persists what the
 //! engine wants written), `views` and `fetch` (reads, which bypass the engine), `peers` and `forward` (other brokers),
-//! `shutdown`. The shell only carries out
+//! `coordinators` and `group_lag` (consumer groups), `shutdown`. The shell only carries out
 //! what the engine decides: the rules of the log, of replication and of topics are in `mq-engine`.
 
 mod broker;
 mod clock;
+mod coordinators;
 mod corrupt_ranges;
 mod data_dir;
 mod deletion;
@@ -15,6 +16,7 @@ mod diagnosis;
 mod events;
 mod fetch;
 mod forward;
+mod group_lag;
 mod health;
 mod inbox;
 mod lost_majority;
@@ -45,10 +47,11 @@ pub use broker::{
 };
 pub use clock::wall_ms;
 pub use data_dir::DataDirError;
+pub use group_lag::{GroupStatus, PartitionLag};
 pub use health::{Finding, Severity};
 pub use lost_majority::{RecoverError, SurvivingBroker};
 pub use metrics::Metrics;
-pub use mq_engine::{PartitionView, api, controller};
+pub use mq_engine::{PartitionView, api, controller, groups};
 pub use mq_log::ScrubOptions;
 pub use mq_peer::{BROKERS_MAX, RecoveryPlan};
 pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError};

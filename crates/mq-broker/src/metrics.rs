@@ -1,5 +1,6 @@
 //! The broker's metrics, in base units.
 
+mod groups;
 mod open_files;
 mod partitions;
 mod peers;
@@ -7,6 +8,7 @@ mod peers;
 use crate::peers::Peers;
 use crate::routing::Images;
 use crate::views::Views;
+use groups::GroupMetrics;
 use mq_types::{ErrorReason, ShardId};
 use mq_writer::PersistedRound;
 use open_files::OpenFiles;
@@ -40,6 +42,7 @@ struct ByPeer {
 /// The metrics of one broker.
 pub struct Metrics {
     registry: Registry,
+    groups: GroupMetrics,
     produced_records: Counter,
     produced_bytes: Counter,
     fetched_records: Counter,
@@ -69,6 +72,7 @@ impl Metrics {
         let latencies = || Histogram::new(exponential_buckets(0.000_064, 2.0, 18));
         let mut metrics = Metrics {
             registry: Registry::default(),
+            groups: GroupMetrics::default(),
             produced_records: Counter::default(),
             produced_bytes: Counter::default(),
             fetched_records: Counter::default(),
@@ -97,6 +101,7 @@ impl Metrics {
         metrics.register_replication(own);
         metrics.register_scrub(own);
         own.register_collector(Box::new(Partitions { views, images, partitions_max }));
+        own.register_collector(Box::new(metrics.groups.clone()));
         metrics.registry = registry;
         metrics
     }

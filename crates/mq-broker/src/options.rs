@@ -1,7 +1,7 @@
 //! The options of a broker. The broker reads no configuration itself.
 
 use crate::data_dir::DataDirError;
-use mq_engine::controller;
+use mq_engine::{controller, groups};
 use mq_log::{OpenError, PersistError};
 use mq_types::{BrokerId, ShardId};
 use std::path::PathBuf;
@@ -36,6 +36,10 @@ pub struct Options {
     pub version: String,
     /// Defaults and limits for topics, and how long deleted topics stay in the trash. The fields say their defaults.
     pub controller: controller::Options,
+    /// Timeouts and limits of consumer groups.
+    pub groups: groups::Options,
+    /// How often the lag of groups is measured for the metrics, in ms. Default 10 s.
+    pub group_metrics_interval_ms: u64,
     /// How often retention is applied, in ms. Default 30 s.
     pub retention_interval_ms: u64,
     /// For how long nothing is deleted by age after the wall clock has jumped by more than a day, in ms. Default a day.
@@ -87,6 +91,8 @@ pub struct Limits {
     pub log_files_open_max: usize,
     /// Partitions with metrics of their own. Sums are always of all partitions. Default 1000.
     pub metrics_partitions_max: usize,
+    /// Series of each metric of groups. A group takes one for each of its topics. Default 1000.
+    pub metrics_group_series_max: usize,
 }
 
 impl Options {
@@ -104,6 +110,8 @@ impl Options {
             rack: String::new(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             controller: controller::Options::default(),
+            groups: groups::Options::default(),
+            group_metrics_interval_ms: 10_000,
             retention_interval_ms: 30_000,
             clock_pause_ms: 24 * 60 * 60 * 1_000,
             segment_size_bytes_max: 1 << 30,
@@ -149,6 +157,7 @@ impl Default for Limits {
             disk_ballast_bytes: 64 << 20,
             log_files_open_max: usize::MAX,
             metrics_partitions_max: 1_000,
+            metrics_group_series_max: 1_000,
         }
     }
 }

@@ -90,7 +90,7 @@ impl Inner {
         append: Append,
     ) -> Result<BoxFuture<'static, Outcome>, Error> {
         let (quorum, follows_leader) = (append.partition.quorum, caller.follows_leader());
-        let leader = self.leader_for(caller, Some(&append.partition)).await?;
+        let leader = self.leader_for(caller, append.partition.quorum, Some(&append.partition)).await?;
         // A client that leaves the way to the broker is not sent elsewhere.
         let hide_leader =
             move |error| if follows_leader && is_not_leading(&error) { NO_LEADER } else { error };

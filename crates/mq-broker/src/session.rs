@@ -3,6 +3,8 @@
 //! Front ends only translate their protocol into these calls, so a call means the same in every protocol. Every call
 //! works on every broker: what needs the leader is forwarded to it.
 
+mod groups;
+
 use crate::api::Error;
 use crate::broker::{Bounds, Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
 use crate::broker::{ResolvedPartition, TopicPartition, WhenFull};
@@ -96,6 +98,14 @@ impl BrokerSession {
     #[must_use]
     pub fn without_forwarding(&self) -> BrokerSession {
         self.only_led_by(self.inner.meta.broker_id)
+    }
+
+    /// A handle whose calls go to whichever broker leads.
+    #[must_use]
+    pub fn with_forwarding(&self) -> BrokerSession {
+        let mut handle = self.clone();
+        handle.caller.only_leader = None;
+        handle
     }
 
     /// The same as [`BrokerSession::without_forwarding`], but `leader` must lead. Calls are forwarded to it.

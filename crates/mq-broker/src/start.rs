@@ -235,6 +235,8 @@ async fn assemble(
         fetch_reads: Arc::new(Semaphore::new(limits.fetch_reads_max)),
         surveys: Semaphore::new(crate::survey::SURVEYS_MAX),
         forwarding: Forwarding::new(&limits),
+        coordinators: Default::default(),
+        append_times: Arc::default(),
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
         caught_up: CancellationToken::new(),
         stopping: CancellationToken::new(),
@@ -270,6 +272,10 @@ fn start_tasks(options: &Options, broker: &Arc<Inner>) {
         metrics: Arc::clone(&broker.metrics),
     };
     tokio::spawn(Arc::new(scrub).run(options.scrub, broker.stopping.clone()));
+    let interval = Duration::from_millis(options.group_metrics_interval_ms);
+    tokio::spawn(
+        broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).update_group_metrics(interval)),
+    );
     broker.peers.start(broker);
 }
 
@@ -348,7 +354,7 @@ fn engine_options(
         segment_bytes_default: options.segment_size_bytes_max,
         clock_pause_ms: options.clock_pause_ms,
         clock: Some(context.clock),
-        groups: mq_engine::groups::Options::default(),
+        groups: options.groups,
         partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
         catch_up: mq_engine::CatchUpLimits::default(),
     }

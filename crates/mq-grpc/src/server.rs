@@ -113,7 +113,7 @@ impl Server {
         let decode_bytes_max = options.request_bytes_max + ENVELOPE_BYTES;
         let producer = Producer::new(options.clone(), stopping.clone());
         let producer = ProducerServiceServer::new(producer).max_decoding_message_size(decode_bytes_max);
-        let consumer = Consumer { options: options.clone(), stopping: stopping.clone() };
+        let consumer = || Consumer { options: options.clone(), stopping: stopping.clone() };
         let (reporter, health_service) = tonic_health::server::health_reporter();
         report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
             .await;
@@ -122,10 +122,10 @@ impl Server {
             .add_service(reflection().build_v1().expect("our own descriptors are well formed"))
             .add_service(reflection().build_v1alpha().expect("our own descriptors are well formed"))
             .add_service(producer)
-            .add_service(ConsumerServiceServer::new(consumer))
+            .add_service(ConsumerServiceServer::new(consumer()))
             .add_service(AdminServiceServer::new(Admin { options: options.clone() }))
             .add_service(ClusterServiceServer::new(Cluster { options: options.clone() }))
-            .add_service(GroupServiceServer::new(Group))
+            .add_service(GroupServiceServer::new(Group { consumer: consumer() }))
             .prepare();
         let response_budget = Arc::new(ResponseBudget::new(
             options.responses_bytes_max,
@@ -173,28 +173,26 @@ fn meter(
 }
 
 /// The names whose health grpc.health.v1 reports: the whole server, and every service.
-const HEALTH_NAMES: [&str; 5] = [
+const HEALTH_NAMES: [&str; 6] = [
     "",
     ProducerServiceServer::<Producer>::NAME,
     ConsumerServiceServer::<Consumer>::NAME,
     AdminServiceServer::<Admin>::NAME,
     ClusterServiceServer::<Cluster>::NAME,
+    GroupServiceServer::<Group>::NAME,
 ];
-/// A service that is not built yet. Its health is always NOT_SERVING.
-const NOT_BUILT: &str = GroupServiceServer::<Group>::NAME;
 
 async fn report(reporter: &HealthReporter, status: ServingStatus) {
     for name in HEALTH_NAMES {
         reporter.set_service_status(name, status).await;
     }
-    reporter.set_service_status(NOT_BUILT, ServingStatus::NotServing).await;
 }
 
 /// Tells clients that watch the health that the server stops, and ends their calls. Open calls would keep their
 /// connections, and so the server, from ending.
 async fn stop_serving(mut reporter: HealthReporter) {
     report(&reporter, ServingStatus::NotServing).await;
-    for name in HEALTH_NAMES.into_iter().chain([NOT_BUILT]) {
+    for name in HEALTH_NAMES {
         reporter.clear_service_status(name).await;
     }
 }

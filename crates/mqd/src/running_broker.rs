@@ -194,6 +194,13 @@ fn broker_options(
             request_bytes_max: config.request_bytes_max,
             ..defaults.controller
         },
+        groups: mq_broker::groups::Options {
+            session_timeout_ms: whole_ms(config.group_session_timeout) as u32,
+            rebalance_timeout_ms: whole_ms(config.group_rebalance_timeout) as u32,
+            retention_ms: Some(whole_ms(config.group_retention)).filter(|ms| *ms > 0),
+            members_max: config.group_members_max_count,
+            ..defaults.groups
+        },
         retention_interval_ms: whole_ms(config.retention_interval),
         clock_pause_ms: whole_ms(config.clock_pause),
         segment_size_bytes_max: config.segment_bytes,
@@ -211,6 +218,7 @@ fn broker_options(
             disk_reserve_bytes: config.disk_reserve_bytes,
             disk_ballast_bytes: config.disk_ballast_bytes,
             log_files_open_max: files.logs_max_count,
+            metrics_group_series_max: config.group_metrics_series_max_count as usize,
             ..defaults.limits
         },
         ..defaults

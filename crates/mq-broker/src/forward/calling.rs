@@ -88,7 +88,7 @@ impl Forwarding {
             let problem = format!("too many calls are waiting for broker {broker}, which leads");
             Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }
         })?;
-        let (only_reads, (reply_to, outcome)) = (request.only_reads(), oneshot::channel());
+        let (is_repeatable, (reply_to, outcome)) = (request.is_repeatable(), oneshot::channel());
         let call = Call { session: session.clone(), term, request };
         // The queue holds all that fits into the windows, so this fails only if the connection has ended.
         line.calls.try_send((call, Waiter { reply_to, _permit: permit })).map_err(|_| NO_LEADER)?;
@@ -98,7 +98,7 @@ impl Forwarding {
                 Ok(Err(_)) => "the connection to the leader was lost after the request was sent",
                 Err(_) => "the leader did not answer before the timeout",
             };
-            Err(if only_reads { NO_LEADER } else { Error::OutcomeUnknown { why } })
+            Err(if is_repeatable { NO_LEADER } else { Error::OutcomeUnknown { why } })
         })
     }
 

@@ -8,15 +8,15 @@ use crate::api::Error;
 use crate::broker::{Inner, NO_LEADER, ResolvedPartition};
 use crate::routing;
 use futures::StreamExt;
-use mq_engine::PartitionView;
 use mq_engine::controller::{Assignment, ReportedHealth};
+use mq_engine::{PartitionView, groups};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, ErrorReason, Offset, QuorumId, ReplicaId, Term};
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// For how long a leader that others have named is used before they are asked again.
 const FRESH_FOR: Duration = Duration::from_secs(1);
@@ -25,6 +25,8 @@ const FIND_WAIT: Duration = Duration::from_millis(500);
 /// The pause after a first refusal. It doubles up to `PAUSE_MAX`, and ends early when the local view changes.
 const PAUSE_MIN: Duration = Duration::from_millis(4);
 const PAUSE_MAX: Duration = Duration::from_millis(64);
+/// How long a change of a group still waits for a leader that was replaced. One that has handed over answers by then.
+const REPLACED_WAIT: Duration = Duration::from_millis(500);
 /// The leaders of this many quorums are remembered, deleted ones included.
 const QUORUMS_MAX_COUNT: usize = 1 << 18;
 /// When there are too many quorums, those are forgotten that were not used for this long. No batch is on its way for
@@ -91,10 +93,10 @@ pub(crate) fn is_not_leading(error: &Error) -> bool {
 }
 
 impl Inner {
-    /// Has the leader carry out a request: that of the request's partition, or else the controller's. While the
-    /// leader is changing, tries again for as long as the caller waits.
-    pub(crate) async fn call_leader(&self, caller: &Caller, request: Request) -> Outcome {
-        let quorum = request.partition().map_or(QuorumId::CONTROLLER, |partition| partition.quorum);
+    /// Has the leader of a request's quorum carry it out. While the leader is changing, tries again for
+    /// as long as the caller waits.
+    pub(crate) async fn call_leader(&self, caller: &Caller, mut request: Request) -> Outcome {
+        let quorum = request.quorum();
         let deadline = match &request {
             Request::Produce(append) => append.deadline,
             _ => caller.waits_until.unwrap_or_else(|| Instant::now() + self.limits.leaders_wait()),
@@ -108,6 +110,10 @@ impl Inner {
                 Err(error) if caller.follows_leader() && is_not_leading(&error) => {}
                 outcome => return outcome,
             }
+            // The member's lease has been running out since it sent the heartbeat, so the next leader answers at once.
+            if let Request::Group { request: groups::Request::Heartbeat(heartbeat), .. } = &mut request {
+                heartbeat.max_wait_ms = 0;
+            }
             // An attempt at the last moment would turn a certain refusal into an unknown outcome.
             if Instant::now() + 2 * pause >= deadline {
                 return Err(NO_LEADER);
@@ -119,35 +125,44 @@ impl Inner {
 
     async fn try_leader(&self, caller: &Caller, quorum: QuorumId, request: Request) -> Outcome {
         let changed = self.views.leader_changed(quorum);
-        let leader = self.leader_for(caller, request.partition()).await?;
+        let leader = self.leader_for(caller, quorum, request.partition()).await?;
         let outcome = if leader.broker == self.meta.broker_id {
             self.execute(request, leader.term).await
         } else {
-            let only_reads = request.only_reads();
+            let (is_repeatable, is_of_group) = (request.is_repeatable(), quorum.is_coordinator());
             let answered = async { self.forwarding.send(leader, &caller.session, request).await?.await };
+            // A leader whose disk hangs does not notice that it was replaced.
+            let replaced = async {
+                changed.await;
+                if is_repeatable {
+                    return NO_LEADER;
+                }
+                sleep(REPLACED_WAIT).await;
+                Error::OutcomeUnknown { why: "the coordinator's leader was replaced before it answered" }
+            };
             tokio::select! {
                 outcome = answered => outcome,
-                // A leader whose disk hangs does not notice that it was replaced.
-                () = changed, if only_reads => Err(NO_LEADER),
+                error = replaced, if is_repeatable || is_of_group => Err(error),
             }
         };
         self.forwarding.leaders.note(quorum, leader, &outcome);
         outcome
     }
 
-    /// The leader to give this caller's request to: that of the partition, or else the controller's.
+    /// The leader to give this caller's request to. `partition` is that of `quorum`, if the request names one.
     ///
     /// # Errors
     /// The topic was deleted, no leader is known, or the caller insists on a broker that does not lead.
     pub(crate) async fn leader_for(
         &self,
         caller: &Caller,
+        quorum: QuorumId,
         partition: Option<&ResolvedPartition>,
     ) -> Result<Leader, Error> {
         let image = self.images.current();
-        let (quorum, assignment) = match partition {
-            Some(partition) => (partition.quorum, routing::assignment(&image, partition)?),
-            None => (QuorumId::CONTROLLER, &image.controller_assignment),
+        let assignment = match partition {
+            Some(partition) => routing::assignment(&image, partition)?,
+            None => image.assignment(quorum).ok_or(NO_LEADER)?,
         };
         let leader = match self.views.view(quorum).filter(knows_its_leader) {
             Some(view) => Leader::of(&view).map(|leader| self.forwarding.leaders.learn(quorum, leader)),

@@ -3,10 +3,13 @@
 use super::leaders::Leader;
 use crate::api::{self, Error, Produced};
 use crate::broker::{Bounds, Fetched, FoundOffset, Inner, NO_LEADER, OffsetSpec, ResolvedPartition};
+use crate::coordinators;
+use crate::group_lag::{Position, Tail};
 use crate::produce::Append;
 use crate::reports::{BrokerReport, ReportRequest};
-use mq_engine::controller;
+use mq_engine::{controller, groups};
 use mq_types::{BrokerId, Index, Offset, QuorumId, Term};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The error for a reply that does not belong to its kind of request.
 pub(crate) const WRONG_REPLY: Error = Error::Internal { what: "a request was answered by something else" };
@@ -43,6 +46,11 @@ pub(crate) enum Request {
     AwaitRevision(Index),
     FindLeader(QuorumId),
     Report(ReportRequest),
+    Group {
+        quorum: QuorumId,
+        request: groups::Request,
+    },
+    Tails(BTreeSet<Position>),
 }
 
 /// The replies, in the order of their requests.
@@ -58,6 +66,8 @@ pub(crate) enum Reply {
     Revision(Index),
     Leader(Leader),
     Report(BrokerReport),
+    Group(groups::Reply),
+    Tails(BTreeMap<Position, Tail>),
 }
 
 pub(crate) type Outcome = Result<Reply, Error>;
@@ -75,12 +85,22 @@ impl Request {
             Request::ChangeMetadata(_)
             | Request::AwaitRevision(_)
             | Request::FindLeader(_)
-            | Request::Report(_) => None,
+            | Request::Report(_)
+            | Request::Group { .. }
+            | Request::Tails(_) => None,
         }
     }
 
-    /// Whether the request changes nothing, and so may be sent again when its answer is missing.
-    pub(super) fn only_reads(&self) -> bool {
+    /// The quorum whose leader must carry out this request.
+    pub(super) fn quorum(&self) -> QuorumId {
+        match self {
+            Request::Group { quorum, .. } => *quorum,
+            _ => self.partition().map_or(QuorumId::CONTROLLER, |partition| partition.quorum),
+        }
+    }
+
+    /// Whether the request does no harm twice, and so may be sent again when its answer is missing.
+    pub(super) fn is_repeatable(&self) -> bool {
         match self {
             Request::Produce(_) | Request::ChangeMetadata(_) => false,
             Request::DeleteRecords { validate_only, .. } | Request::TransferLeader { validate_only, .. } => {
@@ -91,7 +111,9 @@ impl Request {
             | Request::FindOffset { .. }
             | Request::AwaitRevision(_)
             | Request::FindLeader(_)
-            | Request::Report(_) => true,
+            | Request::Report(_)
+            | Request::Tails(_) => true,
+            Request::Group { request, .. } => coordinators::is_repeatable(request),
         }
     }
 }
@@ -140,6 +162,10 @@ impl Inner {
                 self.views.view(quorum).as_ref().and_then(Leader::of).map(Reply::Leader).ok_or(NO_LEADER)
             }
             Request::Report(request) => Ok(Reply::Report(self.report(&request))),
+            Request::Group { quorum, request } => {
+                self.call_coordinator_here(quorum, request, term).await.map(Reply::Group)
+            }
+            Request::Tails(positions) => Ok(Reply::Tails(self.tails(positions).await)),
         }
     }
 }

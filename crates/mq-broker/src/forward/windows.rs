@@ -4,6 +4,8 @@
 //! of its own: batches that wait for the leader's memory, or long polls, hold up nothing else.
 
 use super::request::Request;
+use crate::coordinators::{GROUP_REQUEST_BYTES_MIN, group_request_bytes};
+use mq_engine::groups;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -19,12 +21,20 @@ const POLLS_MAX_COUNT: u32 = 32_768;
 const SLOW_CALLS_MAX_COUNT: u32 = 1_024;
 /// Calls that are answered from memory.
 const QUICK_CALLS_MAX_COUNT: u32 = 64;
+/// The window for heartbeats of members, in bytes. Coordinators hold them for seconds.
+const HEARTBEAT_BYTES_MAX: u32 = 16 << 20;
+/// The window for commits and other changes of groups, in bytes.
+const GROUP_CHANGE_BYTES_MAX: u32 = 8 << 20;
+/// Reads of groups are few, because each answer may have megabytes.
+const GROUP_READS_MAX_COUNT: u32 = 64;
 
 /// How many calls fit into all windows together.
 pub(super) const CALLS_MAX_COUNT: usize = (PRODUCE_BYTES_MAX / PRODUCE_BYTES_MIN
     + FETCHES_MAX_COUNT
     + POLLS_MAX_COUNT
     + SLOW_CALLS_MAX_COUNT
+    + (HEARTBEAT_BYTES_MAX + GROUP_CHANGE_BYTES_MAX) / GROUP_REQUEST_BYTES_MIN
+    + GROUP_READS_MAX_COUNT
     + QUICK_CALLS_MAX_COUNT) as usize;
 
 /// The windows of one end of a connection.
@@ -34,6 +44,9 @@ pub(super) struct Windows {
     polls: Arc<Semaphore>,
     slow_calls: Arc<Semaphore>,
     quick_calls: Arc<Semaphore>,
+    heartbeat_bytes: Arc<Semaphore>,
+    group_change_bytes: Arc<Semaphore>,
+    group_reads: Arc<Semaphore>,
 }
 
 impl Windows {
@@ -45,6 +58,9 @@ impl Windows {
             polls: window(POLLS_MAX_COUNT),
             slow_calls: window(SLOW_CALLS_MAX_COUNT),
             quick_calls: window(QUICK_CALLS_MAX_COUNT),
+            heartbeat_bytes: window(HEARTBEAT_BYTES_MAX),
+            group_change_bytes: window(GROUP_CHANGE_BYTES_MAX),
+            group_reads: window(GROUP_READS_MAX_COUNT),
         }
     }
 
@@ -57,7 +73,15 @@ impl Windows {
             }
             Request::Fetch { .. } => (&self.fetches, 1),
             Request::Bounds { known: Some(_), .. } => (&self.polls, 1),
+            Request::Group { request: request @ groups::Request::Heartbeat(_), .. } => {
+                (&self.heartbeat_bytes, group_request_bytes(request, HEARTBEAT_BYTES_MAX))
+            }
+            Request::Group { request, .. } if request.only_reads() => (&self.group_reads, 1),
+            Request::Group { request, .. } => {
+                (&self.group_change_bytes, group_request_bytes(request, GROUP_CHANGE_BYTES_MAX))
+            }
             Request::FindOffset { .. }
+            | Request::Tails(_)
             | Request::DeleteRecords { .. }
             | Request::TransferLeader { .. }
             | Request::ChangeMetadata(_)
@@ -72,6 +96,7 @@ impl Windows {
     /// Waits until all calls that may change something are answered.
     pub(super) async fn changes_answered(&self) {
         drop(self.produce_bytes.acquire_many(PRODUCE_BYTES_MAX).await);
+        drop(self.group_change_bytes.acquire_many(GROUP_CHANGE_BYTES_MAX).await);
         drop(self.slow_calls.acquire_many(SLOW_CALLS_MAX_COUNT).await);
     }
 }

@@ -290,7 +290,8 @@ fn page_key(topic: &Topic) -> String {
     format!("{} {}", topic.name, topic.id)
 }
 
-fn pattern(broker: &BrokerSession, given: &str) -> Result<Option<regex::Regex>, Status> {
+/// The pattern for whole names that a request gives; `None`: all names are wanted.
+pub(crate) fn pattern(broker: &BrokerSession, given: &str) -> Result<Option<regex::Regex>, Status> {
     if given.is_empty() {
         return Ok(None);
     }

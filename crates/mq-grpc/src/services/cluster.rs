@@ -2,7 +2,7 @@
 
 use super::admin::{count, page_size};
 use super::convert::{partition, topic_id_bytes};
-use super::{describe, unimplemented};
+use super::describe;
 use crate::server::Options;
 use crate::status::{invalid, rejection_status, status};
 use crate::transport::calls::Call;
@@ -116,12 +116,13 @@ impl ClusterService for Cluster {
         request: Request<v1::ExplainRequest>,
     ) -> Result<Response<v1::ExplainResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
-        let named = match &request.get_ref().subject {
-            Some(Subject::TopicPartition(named)) => Some(named.clone()),
-            Some(Subject::Group(_)) => return Err(unimplemented(&request, "explaining a group")),
-            None => None,
+        let findings = match request.into_inner().subject {
+            Some(Subject::TopicPartition(named)) => broker.explain(&resolve(&broker, Some(named))?).await,
+            Some(Subject::Group(group)) => {
+                broker.explain_group(&group).await.map_err(|error| status(&error))?
+            }
+            None => return Err(invalid(&broker, "subject", "it is missing; name a partition or a group")),
         };
-        let findings = broker.explain(&resolve(&broker, named)?).await;
         Ok(Response::new(v1::ExplainResponse { findings: describe::findings(findings) }))
     }
 

@@ -1,97 +1,324 @@
-//! GroupService, which is not built yet: every call fails with UNIMPLEMENTED.
+//! GroupService: members, committed offsets, and what operators do with groups.
 
-use super::unimplemented;
+mod messages;
+
+use super::admin::{page_size, pattern};
+use super::consumer::Consumer;
+use super::convert::{offset_spec, partition};
+use super::deadline::time_left;
+use super::describe::broker_id;
+use crate::status::{invalid, rejection_status, status, stopping};
+use crate::transport::calls::Call;
+use crate::transport::response_budget::{COPIES, CallBudget, ResponsePermit};
+use futures::{StreamExt, TryStreamExt, stream};
+use mq_broker::api::Error;
+use mq_broker::groups::{self, Reply, Request as GroupRequest};
+use mq_broker::{BrokerSession, OffsetSpec, ResolvedPartition};
 use mq_proto::v1;
 use mq_proto::v1::group_service_server::GroupService;
-use tokio_stream::Empty;
+use mq_types::PartitionId;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Serves GroupService.
-pub(crate) struct Group;
+/// How many offsets of a seek are looked up at the same time.
+const LOOKUPS_CONCURRENT_MAX_COUNT: usize = 32;
+/// The memory that is reserved for a response before its size is known, in bytes.
+const RESPONSE_ESTIMATE_BYTES: usize = 1 << 20;
 
-/// The failure of every call of this service.
-fn not_built<R, T>(request: &Request<R>) -> Result<Response<T>, Status> {
-    Err(unimplemented(request, "consumption in groups"))
+/// Serves GroupService.
+pub(crate) struct Group {
+    pub(crate) consumer: Consumer,
 }
 
 #[tonic::async_trait]
 impl GroupService for Group {
-    type ConsumeStream = Empty<Result<v1::ConsumeResponse, Status>>;
+    type ConsumeStream = tokio_stream::Empty<Result<v1::ConsumeResponse, Status>>;
 
     async fn consume(
         &self,
         request: Request<Streaming<v1::ConsumeRequest>>,
     ) -> Result<Response<Self::ConsumeStream>, Status> {
-        not_built(&request)
+        Err(super::unimplemented(&request, "consumption in groups"))
     }
 
     async fn group_heartbeat(
         &self,
         request: Request<v1::GroupHeartbeatRequest>,
     ) -> Result<Response<v1::GroupHeartbeatResponse>, Status> {
-        not_built(&request)
+        let broker = Call::of(request.extensions()).broker;
+        let time_left = time_left(request.metadata().as_ref());
+        let mut heartbeat =
+            messages::heartbeat(&broker, request).map_err(|error| rejection_status(&broker, &error))?;
+        // The coordinator ends a wait at its next tick, and the response must still come before the deadline.
+        let wait_ms_max = time_left.and_then(|left| u32::try_from(left.as_millis() / 2).ok());
+        heartbeat.max_wait_ms = heartbeat.max_wait_ms.min(wait_ms_max.unwrap_or(u32::MAX));
+        let answered = call(&broker, GroupRequest::Heartbeat(heartbeat));
+        match self.consumer.stopping.run_until_cancelled(answered).await.ok_or_else(stopping)?? {
+            Reply::Heartbeat(reply) => Ok(Response::new(messages::heartbeat_response(&reply))),
+            _ => Err(wrong_reply(&broker)),
+        }
     }
 
     async fn commit_offsets(
         &self,
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
-        not_built(&request)
+        let broker = Call::of(request.extensions()).broker;
+        let v1::CommitOffsetsRequest { group, member_id: member, member_epoch: epoch, offsets } =
+            request.into_inner();
+        let offsets = self
+            .parse_all(&broker, "offsets", offsets, |offset| messages::partition_offset(&broker, offset))?;
+        call(&broker, GroupRequest::Commit(groups::Commit { group, member, epoch, offsets })).await?;
+        Ok(Response::new(v1::CommitOffsetsResponse {}))
     }
 
     async fn fetch_offsets(
         &self,
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
-        not_built(&request)
+        let Call { broker, budget } = &Call::of(request.extensions());
+        let v1::FetchOffsetsRequest { group, partitions, member_id: member, member_epoch: epoch } =
+            request.into_inner();
+        let partitions = self.parse_all(broker, "partitions", partitions, |named| {
+            messages::group_partition(broker, Some(named))
+        })?;
+        let fetch = &groups::FetchOffsets { group, partitions, member, epoch };
+        within_budget(broker, budget, || async move {
+            let Reply::Offsets(mut found) = call(broker, GroupRequest::FetchOffsets(fetch.clone())).await?
+            else {
+                return Err(wrong_reply(broker));
+            };
+            let image = broker.image();
+            // A client that goes by names would use the offset of a deleted topic for its successor.
+            let is_live = |id| image.topics.get(&id).is_some_and(|topic| topic.deleted_at_ms.is_none());
+            found
+                .offsets
+                .retain(|offset| !fetch.partitions.is_empty() || is_live(offset.position.partition.topic()));
+            Ok(v1::FetchOffsetsResponse { offsets: messages::committed_offsets(&image, found.offsets) })
+        })
+        .await
     }
 
     async fn list_groups(
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
-        not_built(&request)
+        let Call { broker, budget } = &Call::of(request.extensions());
+        let request = request.into_inner();
+        let pattern = pattern(broker, &request.name_pattern)?;
+        let is_wanted = |name: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
+        let page_size = page_size(broker, request.page_size)? as u32;
+        let list = &groups::List { after: request.page_token, page_size, with_details: false };
+        within_budget(broker, budget, || async move {
+            let Reply::Groups(page) = call(broker, GroupRequest::List(list.clone())).await? else {
+                return Err(wrong_reply(broker));
+            };
+            let last = page.groups.last().filter(|_| page.has_more);
+            Ok(v1::ListGroupsResponse {
+                groups: page
+                    .groups
+                    .iter()
+                    .filter(|group| is_wanted(&group.name))
+                    .map(messages::summary)
+                    .collect(),
+                next_page_token: last.map(|group| group.name.clone()).unwrap_or_default(),
+            })
+        })
+        .await
     }
 
     async fn describe_group(
         &self,
         request: Request<v1::DescribeGroupRequest>,
     ) -> Result<Response<v1::DescribeGroupResponse>, Status> {
-        not_built(&request)
+        let Call { broker, budget } = &Call::of(request.extensions());
+        let group = &request.into_inner().group;
+        within_budget(broker, budget, || async move {
+            let found = broker.describe_group(group).await.map_err(|error| status(&error))?;
+            Ok(v1::DescribeGroupResponse {
+                coordinator_id: broker.coordinator_leader(group).await.map_or(0, broker_id),
+                summary: Some(messages::summary(&found.group)),
+                members: found.group.members.into_iter().map(messages::member).collect(),
+                partitions: found.partitions.into_iter().map(messages::lag).collect(),
+            })
+        })
+        .await
     }
 
     async fn seek_group(
         &self,
         request: Request<v1::SeekGroupRequest>,
     ) -> Result<Response<v1::SeekGroupResponse>, Status> {
-        not_built(&request)
+        let broker = Call::of(request.extensions()).broker;
+        let v1::SeekGroupRequest { group, partitions, validate_only } = request.into_inner();
+        if partitions.is_empty() {
+            return Err(invalid(
+                &broker,
+                "partitions",
+                "none is named; DescribeGroup lists those of the group",
+            ));
+        }
+        let targets = self.parse_all(&broker, "partitions", partitions, |target| {
+            Ok((
+                broker.resolve_without_metrics(&partition(target.topic_partition)?)?,
+                offset_spec(target.spec)?,
+            ))
+        })?;
+        let lookups = stream::iter(targets).map(|(partition, spec)| find_offset(&broker, partition, spec));
+        let offsets = lookups.buffered(LOOKUPS_CONCURRENT_MAX_COUNT).try_collect().await?;
+        let (changes, _) =
+            changes(&broker, GroupRequest::Seek(groups::Seek { group, offsets, validate_only })).await?;
+        Ok(Response::new(v1::SeekGroupResponse { changes }))
     }
 
     async fn undo_seek(
         &self,
         request: Request<v1::UndoSeekRequest>,
     ) -> Result<Response<v1::UndoSeekResponse>, Status> {
-        not_built(&request)
+        let Call { broker, budget } = &Call::of(request.extensions());
+        let v1::UndoSeekRequest { group, validate_only } = request.into_inner();
+        let permit = reserve(broker, budget, RESPONSE_ESTIMATE_BYTES).await?;
+        let (changes, _) = changes(broker, GroupRequest::Undo(groups::Undo { group, validate_only })).await?;
+        budget.hand_over(permit);
+        Ok(Response::new(v1::UndoSeekResponse { changes }))
     }
 
     async fn list_group_history(
         &self,
         request: Request<v1::ListGroupHistoryRequest>,
     ) -> Result<Response<v1::ListGroupHistoryResponse>, Status> {
-        not_built(&request)
+        let Call { broker, budget } = &Call::of(request.extensions());
+        let request = request.into_inner();
+        let partition = request.topic_partition.map(|named| messages::group_partition(broker, Some(named)));
+        let before = (!request.page_token.is_empty()).then(|| request.page_token.parse());
+        let bad_token =
+            |_| invalid(broker, "page_token", "it is not one that this call gave; begin with an empty one");
+        let history = &groups::History {
+            group: request.group,
+            partition: partition.transpose().map_err(|error| rejection_status(broker, &error))?,
+            before: before.transpose().map_err(bad_token)?,
+            page_size: page_size(broker, request.page_size)? as u32,
+        };
+        within_budget(broker, budget, || async move {
+            let (changes, next_page_token) = changes(broker, GroupRequest::History(history.clone())).await?;
+            Ok(v1::ListGroupHistoryResponse { changes, next_page_token })
+        })
+        .await
     }
 
     async fn remove_member(
         &self,
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
-        not_built(&request)
+        let Call { broker, budget } = &Call::of(request.extensions());
+        let v1::RemoveMemberRequest { group, member_id, validate_only } = request.into_inner();
+        let remove = groups::RemoveMember { group, member: member_id.clone(), validate_only };
+        let permit = reserve(broker, budget, RESPONSE_ESTIMATE_BYTES).await?;
+        let Reply::Group(before) = call(broker, GroupRequest::RemoveMember(remove)).await? else {
+            return Err(wrong_reply(broker));
+        };
+        let by_id = before.members.iter().find(|member| member.id == member_id);
+        let removed =
+            by_id.or_else(|| before.members.iter().find(|member| member.profile.instance == member_id));
+        budget.hand_over(permit);
+        Ok(Response::new(v1::RemoveMemberResponse { member: removed.cloned().map(messages::member) }))
     }
 
     async fn delete_group(
         &self,
         request: Request<v1::DeleteGroupRequest>,
     ) -> Result<Response<v1::DeleteGroupResponse>, Status> {
-        not_built(&request)
+        let Call { broker, budget } = &Call::of(request.extensions());
+        let v1::DeleteGroupRequest { group, validate_only } = request.into_inner();
+        let permit = reserve(broker, budget, RESPONSE_ESTIMATE_BYTES).await?;
+        let Reply::Group(before) =
+            call(broker, GroupRequest::Delete(groups::Delete { group, validate_only })).await?
+        else {
+            return Err(wrong_reply(broker));
+        };
+        budget.hand_over(permit);
+        Ok(Response::new(v1::DeleteGroupResponse {
+            offsets: messages::committed_offsets(&broker.image(), before.offsets),
+        }))
     }
+}
+
+impl Group {
+    /// Converts the items of a request, one for each partition.
+    fn parse_all<Given, Parsed>(
+        &self,
+        broker: &BrokerSession,
+        field: &'static str,
+        items: Vec<Given>,
+        parse: impl Fn(Given) -> Result<Parsed, Error>,
+    ) -> Result<Vec<Parsed>, Status> {
+        let (count, most) = (items.len(), self.consumer.options.request_partitions_max_count);
+        if count > most {
+            let problem =
+                format!("{count} are named; expected {most} at most (limits.request_partitions_max)");
+            return Err(invalid(broker, field, problem));
+        }
+        items.into_iter().map(|item| parse(item).map_err(|error| rejection_status(broker, &error))).collect()
+    }
+}
+
+async fn call(broker: &BrokerSession, request: GroupRequest) -> Result<Reply, Status> {
+    broker.call_group(request).await.map_err(|error| status(&error))
+}
+
+/// The changes that a request makes or lists, and the token of their next page.
+async fn changes(
+    broker: &BrokerSession,
+    request: GroupRequest,
+) -> Result<(Vec<v1::OffsetChange>, String), Status> {
+    let Reply::Changes(page) = call(broker, request).await? else { return Err(wrong_reply(broker)) };
+    Ok((
+        messages::changes(&broker.image(), page.changes),
+        page.next.map(|next| next.to_string()).unwrap_or_default(),
+    ))
+}
+
+async fn find_offset(
+    broker: &BrokerSession,
+    to: ResolvedPartition,
+    spec: OffsetSpec,
+) -> Result<groups::PartitionOffset, Status> {
+    let found = broker.with_forwarding().find_offset(&to, spec).await.map_err(|error| status(&error))?;
+    let partition = groups::TopicPartition::new(to.topic.id, PartitionId(to.partition));
+    Ok(groups::PartitionOffset { partition, offset: found.offset.0, ..Default::default() })
+}
+
+async fn reserve(
+    broker: &BrokerSession,
+    budget: &CallBudget,
+    bytes: usize,
+) -> Result<ResponsePermit, Status> {
+    budget.acquire_in_time(bytes).await.map_err(|error| rejection_status(broker, &error))
+}
+
+/// Answers a call that changes nothing within the memory for responses: a small request can ask for megabytes. A
+/// response that is larger than expected is dropped, and made again when there is room for it.
+async fn within_budget<Message: prost::Message, Answer: Future<Output = Result<Message, Status>>>(
+    broker: &BrokerSession,
+    budget: &CallBudget,
+    answer: impl Fn() -> Answer,
+) -> Result<Response<Message>, Status> {
+    let mut reserved_bytes = RESPONSE_ESTIMATE_BYTES;
+    loop {
+        let mut permit = reserve(broker, budget, reserved_bytes).await?;
+        let response = answer().await?;
+        let bytes = response.encoded_len() * COPIES;
+        if permit.fits(bytes, budget) {
+            permit.shrink(bytes);
+            budget.hand_over(permit);
+            return Ok(Response::new(response));
+        }
+        reserved_bytes = 2 * bytes;
+    }
+}
+
+fn wrong_reply(broker: &BrokerSession) -> Status {
+    rejection_status(
+        broker,
+        &Error::Internal { what: "a request of a group was answered with something else" },
+    )
 }

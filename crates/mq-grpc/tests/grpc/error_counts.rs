@@ -140,12 +140,7 @@ async fn a_call_that_is_not_built_is_counted_once() {
             "AdminService/DescribeConfigs",
             DescribeConfigsRequest { scope: v1::ConfigScope::Group.into() }
         ),
-        case!(
-            "ClusterService/Explain",
-            ExplainRequest { subject: Some(v1::explain_request::Subject::Group("g".into())) }
-        ),
         case("GroupService/Consume", ()),
-        case("GroupService/ListGroups", ()),
         case("ProducerService/InitProducer", ()),
         case!("ProducerService/Produce", ProduceRequest { producer: Some(Default::default()) }),
     ];

@@ -13,7 +13,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 26] = [
+const SERVED: [&str; 36] = [
     "AdminService/AddPartitions",
     "AdminService/AlterConfigs",
     "AdminService/CreateTopic",
@@ -38,6 +38,16 @@ const SERVED: [&str; 26] = [
     "ConsumerService/FetchStream",
     "ConsumerService/ListOffsets",
     "ConsumerService/Read",
+    "GroupService/CommitOffsets",
+    "GroupService/DeleteGroup",
+    "GroupService/DescribeGroup",
+    "GroupService/FetchOffsets",
+    "GroupService/GroupHeartbeat",
+    "GroupService/ListGroupHistory",
+    "GroupService/ListGroups",
+    "GroupService/RemoveMember",
+    "GroupService/SeekGroup",
+    "GroupService/UndoSeek",
     "ProducerService/Produce",
     "ProducerService/ProduceStream",
 ];
@@ -110,10 +120,7 @@ async fn every_service_and_the_whole_report_their_health() {
     for service in services.chain([String::new()]) {
         let request = HealthCheckRequest { service: service.clone() };
         let status = health.check(request).await.expect("it is known").into_inner().status();
-        // Health knows the group service, but reports it as not serving.
-        let expected =
-            if service == "mq.v1.GroupService" { ServingStatus::NotServing } else { ServingStatus::Serving };
-        assert_eq!(status, expected, "{service:?}");
+        assert_eq!(status, ServingStatus::Serving, "{service:?}");
     }
     running.stop().await;
 }

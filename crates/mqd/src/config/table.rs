@@ -243,6 +243,34 @@ pub(super) const KEYS: &[Key] = &[
         field: Field::Bool(|config| &mut config.rebalance_on_join),
     },
     Key {
+        name: "groups.session_timeout",
+        meaning: "After how long without a heartbeat a member of a consumer group loses its partitions, unless it\n\
+                  asks for another time.",
+        field: Field::Duration(|config| &mut config.group_session_timeout, seconds(1)..=seconds(3600)),
+    },
+    Key {
+        name: "groups.rebalance_timeout",
+        meaning: "How long a member may keep a partition that it should give to another, unless it asks for another\n\
+                  time. Then it loses all its partitions.",
+        field: Field::Duration(|config| &mut config.group_rebalance_timeout, seconds(1)..=seconds(3600)),
+    },
+    Key {
+        name: "groups.retention",
+        meaning: "After how long without members, commits and seeks a group is deleted with its offsets. 0s: never.",
+        field: Field::Duration(|config| &mut config.group_retention, seconds(0)..=seconds(365 * 24 * 3600)),
+    },
+    Key {
+        name: "groups.members_max",
+        meaning: "Members that one group may have.",
+        field: Field::Number(|config| &mut config.group_members_max_count, 1..=10_000),
+    },
+    Key {
+        name: "groups.metrics_series_max",
+        meaning: "Series of each mq_group_* metric on this broker. A group takes one for each of its topics.\n\
+                  mq_groups_omitted counts the groups that are left out.",
+        field: Field::Number(|config| &mut config.group_metrics_series_max_count, 0..=100_000),
+    },
+    Key {
         name: "retention.interval",
         meaning: "How often expired records are deleted. How long records are kept is configured for each topic:\n\
                   retention.ms and retention.bytes.",

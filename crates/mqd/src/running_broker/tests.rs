@@ -41,6 +41,11 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("topic_defaults.partitions", "7"),
     ("topic_defaults.replication_factor", "7"),
     ("cluster.rebalance_on_join", "true"),
+    ("groups.session_timeout", "1s"),
+    ("groups.rebalance_timeout", "1s"),
+    ("groups.retention", "1s"),
+    ("groups.members_max", "7"),
+    ("groups.metrics_series_max", "7"),
     ("retention.interval", "1s"),
     ("retention.trash_grace", "1s"),
     ("retention.clock_pause", "1s"),
@@ -78,6 +83,8 @@ fn handed_over(config: &Config) -> String {
         rack,
         version,
         controller,
+        groups,
+        group_metrics_interval_ms: _,
         retention_interval_ms,
         clock_pause_ms,
         segment_size_bytes_max,
@@ -91,7 +98,7 @@ fn handed_over(config: &Config) -> String {
     let names = (data_dir, broker_id, shards, grpc_endpoint, peer_endpoint, seeds, rack, version);
     let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms);
-    format!("{:?}", (names, sizes, controller, times, syncfs, scrub, limits, grpc_options(config)))
+    format!("{:?}", (names, sizes, controller, groups, times, syncfs, scrub, limits, grpc_options(config)))
 }
 
 #[test]

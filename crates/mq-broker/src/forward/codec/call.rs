@@ -1,6 +1,6 @@
 //! Requests on the wire.
 
-use super::{decode_bounds, encode_bounds};
+use super::{decode_bounds, decode_position, encode_bounds, encode_position};
 use crate::api::{Acks, Error};
 use crate::broker::{NO_LEADER, OffsetSpec, ResolvedPartition, TopicPartition, WhenFull};
 use crate::forward::{Call, Request};
@@ -9,6 +9,7 @@ use crate::reports::ReportRequest;
 use crate::routing;
 use crate::session::{Principal, Session};
 use mq_engine::controller::{self, Image};
+use mq_engine::groups;
 use mq_peer::Frame;
 use mq_peer::wire::call::Request as Wire;
 use mq_peer::wire::call::offset_spec::Spec;
@@ -54,6 +55,12 @@ pub(crate) fn encode_call(id: u64, Call { session, term, request }: Call) -> Fra
         Request::ChangeMetadata(change) => Wire::ChangeMetadata(change.encode().into()),
         Request::AwaitRevision(revision) => Wire::AwaitRevision(revision.0),
         Request::FindLeader(quorum) => Wire::FindLeader(quorum.0),
+        Request::Group { quorum, request } => {
+            Wire::Group(call::Group { quorum: quorum.0, request: request.to_bytes().into() })
+        }
+        Request::Tails(positions) => {
+            Wire::Tails(call::Tails { positions: positions.into_iter().map(encode_position).collect() })
+        }
         Request::Report(ReportRequest { quorums, findings }) => {
             Wire::Report(call::Report { quorums: quorums.iter().map(|quorum| quorum.0).collect(), findings })
         }
@@ -131,6 +138,11 @@ fn decode_request(
         Wire::ChangeMetadata(bytes) => Request::ChangeMetadata(controller::Request::decode(&bytes).ok()?),
         Wire::AwaitRevision(revision) => Request::AwaitRevision(Index(revision)),
         Wire::FindLeader(quorum) => Request::FindLeader(QuorumId(quorum)),
+        Wire::Group(call::Group { quorum, request }) => Request::Group {
+            quorum: Some(QuorumId(quorum)).filter(|quorum| quorum.is_coordinator())?,
+            request: groups::Request::from_bytes(&request).ok()?,
+        },
+        Wire::Tails(asked) => Request::Tails(asked.positions.into_iter().map(decode_position).collect()),
         Wire::Report(call::Report { quorums, findings }) => {
             Request::Report(ReportRequest { quorums: quorums.into_iter().map(QuorumId).collect(), findings })
         }

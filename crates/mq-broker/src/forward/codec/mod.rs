@@ -8,8 +8,9 @@ pub(super) use call::{decode_call, encode_call};
 pub(super) use response::{decode_response, encode_response};
 
 use crate::broker::Bounds;
+use crate::group_lag::Position;
 use mq_peer::wire;
-use mq_types::{Offset, Term};
+use mq_types::{Offset, QuorumId, Term};
 
 fn encode_bounds(Bounds { log_start, high_watermark, term }: Bounds) -> wire::Bounds {
     wire::Bounds { log_start: log_start.0, high_watermark: high_watermark.0, term: term.0 }
@@ -17,6 +18,14 @@ fn encode_bounds(Bounds { log_start, high_watermark, term }: Bounds) -> wire::Bo
 
 fn decode_bounds(wire::Bounds { log_start, high_watermark, term }: wire::Bounds) -> Bounds {
     Bounds { log_start: Offset(log_start), high_watermark: Offset(high_watermark), term: Term(term) }
+}
+
+fn encode_position((quorum, offset): Position) -> wire::Position {
+    wire::Position { quorum: quorum.0, offset: offset.0 }
+}
+
+fn decode_position(wire::Position { quorum, offset }: wire::Position) -> Position {
+    (QuorumId(quorum), Offset(offset))
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
 //! Replies and errors on the wire.
 
 use super::report::{decode_report, encode_report};
-use super::{decode_bounds, encode_bounds};
+use super::{decode_bounds, decode_position, encode_bounds, encode_position};
 use crate::api::{Durability, Error, Produced};
 use crate::broker::{Bounds, Fetched, FoundOffset};
 use crate::forward::leaders::Leader;
 use crate::forward::{Outcome, Reply};
-use mq_engine::controller;
+use crate::group_lag::{Position, Tail};
+use mq_engine::{controller, groups};
 use mq_peer::Frame;
 use mq_peer::wire::call::Acks;
 use mq_peer::wire::response::Outcome as Wire;
@@ -65,6 +66,10 @@ pub(crate) fn encode_response(id: u64, outcome: Outcome) -> Frame<wire::Response
             Wire::Leader(response::Leader { broker: broker.0, term: term.0 })
         }
         Ok(Reply::Report(report)) => Wire::Report(encode_report(report)),
+        Ok(Reply::Group(reply)) => Wire::Group(reply.to_bytes().into()),
+        Ok(Reply::Tails(tails)) => {
+            Wire::Tails(response::Tails { tails: tails.into_iter().map(encode_tail).collect() })
+        }
     };
     Frame { head: wire::Response { id, stopping: false, outcome: Some(outcome) }, batches: fetched_batches }
 }
@@ -116,5 +121,15 @@ pub(crate) fn decode_response(Frame { head, batches }: Frame<wire::Response>) ->
             Reply::Leader(Leader { broker: BrokerId(leader.broker), term: Term(leader.term) })
         }
         Wire::Report(report) => Reply::Report(decode_report(report)?),
+        Wire::Group(reply) => Reply::Group(groups::Reply::from_bytes(&reply).ok()?),
+        Wire::Tails(found) => Reply::Tails(found.tails.into_iter().map(decode_tail).collect::<Option<_>>()?),
     }))
+}
+
+fn encode_tail((position, Tail { bounds, age_ms }): (Position, Tail)) -> response::Tail {
+    response::Tail { position: Some(encode_position(position)), bounds: Some(encode_bounds(bounds)), age_ms }
+}
+
+fn decode_tail(response::Tail { position, bounds, age_ms }: response::Tail) -> Option<(Position, Tail)> {
+    Some((decode_position(position?), Tail { bounds: decode_bounds(bounds?), age_ms }))
 }

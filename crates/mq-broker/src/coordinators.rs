@@ -1,0 +1,214 @@
+//! Calls to the coordinators of consumer groups: finds or creates the coordinator, and hands it the request.
+//!
+//! Reads and heartbeats are repeated at the next leader. Any other request whose outcome is unknown is not: a second
+//! copy could overwrite a later commit or seek. It is taken only in the term that it was routed in, so a copy that is
+//! still on its way to an old leader cannot overtake the client's next request.
+
+use crate::api::{self, Error};
+use crate::broker::{Inner, NO_LEADER, WhenFull, acquire};
+use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
+use crate::inbox::Permits;
+use crate::survey::REPORT_WAIT;
+use futures::StreamExt;
+use futures::future::try_join_all;
+use mq_engine::controller::{self, Image};
+use mq_engine::groups::{self, GroupPage};
+use mq_types::name::check_group_name;
+use mq_types::{ErrorReason, Index, QuorumId, Term};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+/// How many bytes of heartbeats, and of other requests, may wait for the coordinators of one broker.
+const IN_FLIGHT_BYTES_MAX: u32 = 32 << 20;
+/// What the smallest request counts for, in bytes: its call needs memory too.
+pub(crate) const GROUP_REQUEST_BYTES_MIN: u32 = 1 << 10;
+
+/// What the calls to coordinators share. Their permits are not those of the shards: heartbeats are held for seconds and
+/// must keep out nothing else, and members must not time out because producers have filled a shard.
+pub(crate) struct Coordinators {
+    heartbeat_bytes: Arc<Semaphore>,
+    request_bytes: Arc<Semaphore>,
+    /// Held while the coordinators are created, so that a wave of first joins makes one request to the controller.
+    creating: Mutex<()>,
+}
+
+impl Default for Coordinators {
+    fn default() -> Coordinators {
+        let permits = || Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize));
+        Coordinators { heartbeat_bytes: permits(), request_bytes: permits(), creating: Mutex::default() }
+    }
+}
+
+/// How much a request takes of a budget of `bytes_max`. A larger request takes all of it.
+pub(crate) fn group_request_bytes(request: &groups::Request, bytes_max: u32) -> u32 {
+    u32::try_from(request.encoded_len()).unwrap_or(u32::MAX).clamp(GROUP_REQUEST_BYTES_MIN, bytes_max)
+}
+
+/// Whether a request may be carried out twice.
+pub(crate) fn is_repeatable(request: &groups::Request) -> bool {
+    request.only_reads() || matches!(request, groups::Request::Heartbeat(_))
+}
+
+impl Inner {
+    pub(crate) async fn call_group(
+        &self,
+        caller: &Caller,
+        request: groups::Request,
+    ) -> Result<groups::Reply, Error> {
+        // Clients do not look for coordinators.
+        let caller = &Caller { only_leader: None, ..caller.clone() };
+        if let groups::Request::List(list) = &request {
+            return Box::pin(self.list_groups(caller, list)).await.map(groups::Reply::Groups);
+        }
+        let group = request.group().unwrap_or_default();
+        check_group_name(group)
+            .map_err(|error| Error::InvalidRequest { field: "group", problem: error.to_string() })?;
+        let quorum = match self.images.current().coordinator_of(group) {
+            Some(quorum) => quorum,
+            // Boxed, so that the futures of all later calls are small.
+            None => Box::pin(self.missing_coordinator(caller, group, &request)).await?,
+        };
+        let wants_all =
+            matches!(&request, groups::Request::FetchOffsets(fetch) if fetch.partitions.is_empty());
+        let reply = self.call_coordinator(caller, quorum, request).await?;
+        // Front ends leave out the offsets of deleted topics. A topic that is new must not be taken for one of them.
+        if let (true, groups::Reply::Offsets(found)) = (wants_all, &reply) {
+            let image = self.images.current();
+            let mut topics = found.offsets.iter().map(|offset| offset.position.partition.topic());
+            if topics.any(|topic| !image.topics.contains_key(&topic)) {
+                Box::pin(self.confirmed_image(caller)).await?;
+            }
+        }
+        Ok(reply)
+    }
+
+    async fn call_coordinator(
+        &self,
+        caller: &Caller,
+        quorum: QuorumId,
+        request: groups::Request,
+    ) -> Result<groups::Reply, Error> {
+        let is_heartbeat = matches!(request, groups::Request::Heartbeat(_));
+        let outcome = tokio::select! {
+            outcome = self.call_leader(caller, Request::Group { quorum, request }) => outcome,
+            () = self.stopping.cancelled(), if is_heartbeat => Err(NO_LEADER),
+        };
+        match outcome? {
+            Reply::Group(reply) => Ok(reply),
+            _ => Err(WRONG_REPLY),
+        }
+    }
+
+    /// Hands a request to this broker's replica of a coordinator, unless that has gone past `term`.
+    pub(crate) async fn call_coordinator_here(
+        &self,
+        quorum: QuorumId,
+        request: groups::Request,
+        term: Term,
+    ) -> Result<groups::Reply, Error> {
+        self.check_running()?;
+        let (budget, kind) = match request {
+            groups::Request::Heartbeat(_) => (&self.coordinators.heartbeat_bytes, "heartbeats"),
+            _ => (&self.coordinators.request_bytes, "requests"),
+        };
+        let problem =
+            || format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of {kind} of groups may be in flight");
+        let bytes = group_request_bytes(&request, IN_FLIGHT_BYTES_MAX);
+        let permits =
+            Permits { _request: acquire(budget, bytes, WhenFull::Refuse, problem).await?, _bytes: None };
+        let is_repeatable = is_repeatable(&request);
+        let submit = || self.submit(quorum, api::Request::Group { quorum, request }, permits);
+        let outcome = self.wait_for_outcome(self.views.until_term(quorum, term, submit).ok_or(NO_LEADER)?);
+        match outcome.await {
+            Ok(api::Reply::Group(reply)) => Ok(reply),
+            Ok(_) => Err(WRONG_REPLY),
+            Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Finds the coordinator of a group while this broker's image has none. The image may be stale, so only a
+    /// coordinator may tell a consumer that nothing is committed. Requests that need an existing group create nothing.
+    async fn missing_coordinator(
+        &self,
+        caller: &Caller,
+        group: &str,
+        request: &groups::Request,
+    ) -> Result<QuorumId, Error> {
+        use groups::Request::{Commit, FetchOffsets, Heartbeat, Seek};
+        if matches!(request, Heartbeat(_) | Commit(_) | FetchOffsets(_) | Seek(_)) {
+            self.create_coordinators(caller).await?;
+            return self.images.current().coordinator_of(group).ok_or(NO_LEADER);
+        }
+        let found = self.confirmed_image(caller).await?.coordinator_of(group);
+        found.ok_or_else(|| Error::UnknownGroup { group: group.to_owned() })
+    }
+
+    async fn create_coordinators(&self, caller: &Caller) -> Result<(), Error> {
+        let deadline = caller.waits_until.unwrap_or_else(|| Instant::now() + self.limits.leaders_wait());
+        let _creating =
+            timeout_at(deadline, self.coordinators.creating.lock()).await.map_err(|_| NO_LEADER)?;
+        while self.images.current().coordinators_topic.is_none() {
+            let Err(error) = self.change_metadata(caller, controller::Request::CreateCoordinators).await
+            else {
+                break;
+            };
+            let retry_at = Instant::now() + Duration::from_millis(error.retry_after_ms().into());
+            match error.reason() {
+                ErrorReason::Overloaded if retry_at < deadline => sleep_until(retry_at).await,
+                // The client's own request has certainly not been carried out.
+                ErrorReason::OutcomeUnknown => return Err(NO_LEADER),
+                _ => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// An image that is at least as new as those of a majority of the controller's voters.
+    async fn confirmed_image(&self, caller: &Caller) -> Result<Arc<Image>, Error> {
+        let voters =
+            Vec::from_iter(self.images.current().controller_voters().iter().map(|voter| voter.broker()));
+        let others_count = voters.len() / 2 + 1 - usize::from(voters.contains(&self.meta.broker_id));
+        let (request, mut newest) = (Request::AwaitRevision(Index(0)), Index(0));
+        let mut replies = pin!(self.forwarding.ask(voters, &caller.session, &request, REPORT_WAIT));
+        for _ in 0..others_count {
+            let Some((_, Reply::Revision(revision))) = replies.next().await else { return Err(NO_LEADER) };
+            newest = newest.max(revision);
+        }
+        self.wait_for_image(|image| image.revision >= newest).await;
+        Some(self.images.current()).filter(|image| image.revision >= newest).ok_or(NO_LEADER)
+    }
+
+    async fn list_groups(&self, caller: &Caller, list: &groups::List) -> Result<GroupPage, Error> {
+        let mut image = self.images.current();
+        if image.coordinators_topic.is_none() {
+            image = self.confirmed_image(caller).await?;
+        }
+        let page_of = |quorum| async move {
+            match self.call_coordinator(caller, quorum, groups::Request::List(list.clone())).await? {
+                groups::Reply::Groups(page) => Ok(page),
+                _ => Err(WRONG_REPLY),
+            }
+        };
+        let pages = Vec::from_iter(image.coordinators().map(page_of));
+        Ok(merge_pages(try_join_all(pages).await?, list.page_size as usize))
+    }
+}
+
+/// Merges the pages of all coordinators into one of at most `page_size` groups; 0: any number. The result ends with
+/// the first page that has more, or the next page would skip groups of that coordinator.
+fn merge_pages(pages: Vec<GroupPage>, page_size: usize) -> GroupPage {
+    let unfinished = pages.iter().filter(|page| page.has_more);
+    let last = unfinished.filter_map(|page| Some(page.groups.last()?.name.clone())).min();
+    let mut groups = Vec::from_iter(pages.into_iter().flat_map(|page| page.groups));
+    groups.retain(|group| last.as_ref().is_none_or(|last| group.name <= *last));
+    groups.sort_by(|one, other| one.name.cmp(&other.name));
+    let is_too_long = (1..groups.len()).contains(&page_size);
+    if is_too_long {
+        groups.truncate(page_size);
+    }
+    GroupPage { groups, has_more: is_too_long || last.is_some() }
+}

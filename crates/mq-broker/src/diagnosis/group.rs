@@ -1,0 +1,138 @@
+//! Why a consumer group makes no progress.
+
+use super::{PARTITIONS_NAMED_MAX, merge, shorten};
+use crate::group_lag::{GroupStatus, PartitionLag};
+use crate::health::{Finding, Severity};
+use mq_engine::controller::Image;
+use mq_engine::groups::{HeldPartition, MemberDescription};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// A revoked partition that is not released within this time holds up its rebalance, in ms.
+const SLOW_RELEASE_MS: i64 = 5_000;
+/// A member is stuck or behind once records have waited for its commit for this long, in ms.
+const SLOW_COMMIT_MS: i64 = 30_000;
+
+impl GroupStatus {
+    /// The problems of the group, the worst first.
+    pub(crate) fn findings(&self, image: &Image, now_ms: i64) -> Vec<Finding> {
+        let mut findings =
+            Vec::from_iter(self.group.members.iter().filter_map(|member| member_finding(member, now_ms)));
+        findings.extend(merge(self.partitions.iter().filter_map(|lag| partition_finding(lag, now_ms))));
+        let subscribed =
+            BTreeSet::from_iter(self.group.members.iter().flat_map(|member| &member.subscription.topics));
+        findings.extend(subscribed.into_iter().filter(|topic| image.topic(topic).is_none()).map(|topic| {
+            let message =
+                "members subscribe to this topic, which does not exist; create it, or correct its name";
+            Finding::new(Severity::Warning, "MISSING_TOPIC", topic, message)
+        }));
+        findings.extend(self.group_finding());
+        let mut findings =
+            shorten(findings, "group", "`mqctl group describe` shows all members and partitions");
+        findings.sort_by_key(|finding| Reverse(finding.severity));
+        findings
+    }
+
+    fn group_finding(&self) -> Option<Finding> {
+        let members = &self.group.members;
+        let lag: u64 = self.partitions.iter().filter_map(PartitionLag::lag_records).sum();
+        let idle_count = members.iter().filter(|member| member.assignment.partitions.is_empty()).count();
+        let (severity, code, message) = if members.is_empty() {
+            let severity = if lag > 0 { Severity::Warning } else { Severity::Info };
+            (
+                severity,
+                "NO_MEMBERS",
+                "nobody reads; start a consumer, or `mqctl group delete` if the group is no longer needed"
+                    .to_owned(),
+            )
+        } else if self.group.is_rebalancing {
+            (
+                Severity::Info,
+                "REBALANCING",
+                "partitions are being assigned anew; those that stay are read as usual".to_owned(),
+            )
+        } else if idle_count > 0 {
+            let message = format!(
+                "there is no partition for {idle_count} of the {} members; check what they subscribe to, or add partitions",
+                members.len()
+            );
+            (Severity::Info, "IDLE_MEMBERS", message)
+        } else {
+            return None;
+        };
+        Some(Finding::new(severity, code, "group", message).since(Some(self.group.changed_at_ms)))
+    }
+}
+
+fn member_finding(member: &MemberDescription, now_ms: i64) -> Option<Finding> {
+    let MemberDescription { id, profile, assignment, .. } = member;
+    let (code, problem, timeout_ms, since_ms) = if member.is_away
+        || member.silent_ms > 2 * u64::from(member.interval_ms)
+    {
+        let what = if member.is_away { "has left to come back" } else { "sends no heartbeats" };
+        let problem =
+            format!("{what}, and holds {}", names(assignment.partitions.iter().chain(&assignment.revoking)));
+        (
+            "MEMBER_SILENT",
+            problem,
+            profile.session_timeout_ms,
+            now_ms.saturating_sub_unsigned(member.silent_ms),
+        )
+    } else {
+        let revoked_at_ms = assignment.revoking.iter().map(|held| held.changed_at_ms).min();
+        let since_ms = revoked_at_ms.filter(|at_ms| now_ms.saturating_sub(*at_ms) >= SLOW_RELEASE_MS)?;
+        let problem =
+            format!("holds up the rebalance: it has not released {}", names(assignment.revoking.iter()));
+        ("REBALANCE_STUCK", problem, profile.rebalance_timeout_ms, since_ms)
+    };
+    let message = format!(
+        "the client at {} {problem}; that ends after its timeout of {timeout_ms} ms, or with `mqctl group remove-member`",
+        profile.address
+    );
+    Some(Finding::new(Severity::Warning, code, format!("member {id}"), message).since(Some(since_ms)))
+}
+
+/// The messages name nothing that differs between partitions with the same problem, so that they can be merged.
+fn partition_finding(lag: &PartitionLag, now_ms: i64) -> Option<Finding> {
+    let subject = format!("{}/{}", lag.partition.topic.name, lag.partition.partition);
+    let Some(bounds) = lag.bounds else {
+        let message = "no leader answers, so the lag is unknown; `mqctl explain partition` says why";
+        return Some(Finding::new(Severity::Error, "PARTITION_UNAVAILABLE", subject, message));
+    };
+    if lag.is_out_of_range() {
+        let message = match lag.committed < Some(bounds.log_start) {
+            true => {
+                "records were deleted before the group committed them; to go on without them, stop the members \
+                     and run `mqctl group seek --to earliest --out-of-range`"
+            }
+            false => {
+                "the committed offset lies beyond the end of the log; stop the members, and choose another \
+                      with `mqctl group seek --out-of-range`"
+            }
+        };
+        return Some(Finding::new(Severity::Error, "OFFSET_OUT_OF_RANGE", subject, message));
+    }
+    let member = lag.member.as_ref()?;
+    let appended_at_ms = now_ms.saturating_sub(lag.lag_ms.filter(|lag_ms| *lag_ms >= SLOW_COMMIT_MS)?);
+    let waits_since_ms = appended_at_ms.max(lag.committed_at_ms.max(lag.assigned_at_ms)?);
+    Some(if now_ms.saturating_sub(waits_since_ms) >= SLOW_COMMIT_MS {
+        let message =
+            format!("records wait, but member {member} commits nothing; see its log, or restart it");
+        Finding::new(Severity::Warning, "NOT_COMMITTING", subject, message).since(Some(waits_since_ms))
+    } else {
+        let message =
+            format!("member {member} is behind; if the lag does not shrink, add members or speed it up");
+        Finding::new(Severity::Info, "LAGGING", subject, message).since(Some(appended_at_ms))
+    })
+}
+
+/// Names the first of these partitions, and counts the others.
+fn names<'held>(mut held: impl Iterator<Item = &'held HeldPartition>) -> String {
+    let name = |held: &HeldPartition| format!("{}/{}", held.topic_name, held.partition.partition());
+    let named = Vec::from_iter(held.by_ref().take(PARTITIONS_NAMED_MAX).map(name)).join(", ");
+    match held.count() {
+        0 if named.is_empty() => "no partition".to_owned(),
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}

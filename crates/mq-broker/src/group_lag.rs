@@ -1,0 +1,191 @@
+//! The lag of consumer groups: how far their committed offsets lie behind the ends of the partitions.
+//!
+//! Each broker is asked once for all offsets, and answers for the partitions that it leads. The log is read only for an
+//! offset that lags, and only the first time.
+
+use crate::broker::{Bounds, Inner, ResolvedPartition};
+use crate::clock;
+use crate::forward::{Reply, Request};
+use crate::session::Session;
+use crate::survey::REPORT_WAIT;
+use crate::views::Views;
+use futures::StreamExt;
+use mq_engine::controller::Image;
+use mq_engine::groups::{self, GroupDescription};
+use mq_types::{Offset, QuorumId};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// For how long one request may read logs. The remaining append times are unknown until a later request reads them.
+const READING_TIME_MAX: Duration = Duration::from_secs(1);
+/// How many append times are cached. A full cache is emptied: most of its offsets have long been passed.
+const CACHED_TIMES_MAX_COUNT: usize = 1 << 16;
+
+/// A group with its lag.
+#[derive(Clone, Debug)]
+pub struct GroupStatus {
+    /// What the coordinator says about the group.
+    pub group: GroupDescription,
+    /// All partitions of the live topics in which the group has an offset or a member, by name and number.
+    pub partitions: Vec<PartitionLag>,
+}
+
+/// A group's progress in one partition.
+#[derive(Clone, Debug)]
+pub struct PartitionLag {
+    /// The partition.
+    pub partition: ResolvedPartition,
+    /// The committed offset. Without one, the lag is the whole log.
+    pub committed: Option<Offset>,
+    /// When the offset was committed, in ms since the Unix epoch.
+    pub committed_at_ms: Option<i64>,
+    /// The member that holds the partition.
+    pub member: Option<String>,
+    /// When the partition was given to the member, or revoked, in ms since the Unix epoch.
+    pub assigned_at_ms: Option<i64>,
+    /// The partition's bounds; `None`: no leader has answered.
+    pub bounds: Option<Bounds>,
+    /// The age of the oldest stored record that is not committed, in ms; `None`: unknown.
+    pub lag_ms: Option<i64>,
+}
+
+impl PartitionLag {
+    /// How many offsets are not committed; `None`: unknown.
+    pub fn lag_records(&self) -> Option<u64> {
+        let bounds = self.bounds?;
+        bounds.high_watermark.0.checked_sub(self.committed.unwrap_or(bounds.log_start).0)
+    }
+
+    /// Whether the committed offset is known to lie outside the log.
+    pub fn is_out_of_range(&self) -> bool {
+        let known = self.bounds.zip(self.committed);
+        known.is_some_and(|(bounds, committed)| {
+            !(bounds.log_start..=bounds.high_watermark).contains(&committed)
+        })
+    }
+
+    fn position(&self) -> Position {
+        (self.partition.quorum, self.committed.unwrap_or(Offset(0)))
+    }
+}
+
+/// An offset in a partition.
+pub(crate) type Position = (QuorumId, Offset);
+
+/// What a partition's leader says about the records from a [`Position`] on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tail {
+    pub(crate) bounds: Bounds,
+    /// The age of the first of them by the leader's clock, in ms: 0 if there is none, `None` if it was not read.
+    pub(crate) age_ms: Option<i64>,
+}
+
+/// When records were appended, in ms since the Unix epoch.
+#[derive(Default)]
+pub(crate) struct AppendTimeCache(Mutex<HashMap<Position, i64>>);
+
+impl AppendTimeCache {
+    fn get(&self, views: &Views, (quorum, offset): Position, may_read: bool) -> Option<i64> {
+        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = lock().get(&(quorum, offset)).copied();
+        if cached.is_some() || !may_read {
+            return cached;
+        }
+        let appended_at_ms = views.reader(quorum)?.meta_at(offset).ok()??.appended_at_ms;
+        let mut times = lock();
+        if times.len() >= CACHED_TIMES_MAX_COUNT {
+            times.clear();
+        }
+        times.insert((quorum, offset), appended_at_ms);
+        Some(appended_at_ms)
+    }
+}
+
+impl GroupStatus {
+    /// A group whose lag is not measured yet.
+    pub(crate) fn new(image: &Image, group: GroupDescription) -> GroupStatus {
+        let offsets =
+            BTreeMap::from_iter(group.offsets.iter().map(|offset| (offset.position.partition, offset)));
+        let holders = BTreeMap::from_iter(group.members.iter().flat_map(|member| {
+            let all = member.assignment.partitions.iter().chain(&member.assignment.revoking);
+            all.map(|held| (held.partition, (&member.id, held.changed_at_ms)))
+        }));
+        let topics = offsets.keys().chain(holders.keys()).filter_map(|key| image.topics.get(&key.topic()));
+        let live = topics.filter(|topic| topic.deleted_at_ms.is_none()).map(|topic| (&topic.name, topic));
+        let mut partitions = Vec::new();
+        for topic in BTreeMap::from_iter(live).into_values() {
+            partitions.extend(topic.partitions.iter().map(|info| {
+                let key = groups::TopicPartition::new(topic.id, info.id);
+                let (offset, holder) = (offsets.get(&key), holders.get(&key).copied());
+                PartitionLag {
+                    partition: ResolvedPartition {
+                        topic: Arc::clone(topic),
+                        partition: info.id.0,
+                        quorum: info.quorum,
+                    },
+                    committed: offset.map(|offset| Offset(offset.position.offset)),
+                    committed_at_ms: offset.map(|offset| offset.committed_at_ms),
+                    member: holder.map(|(member, _)| member.clone()),
+                    assigned_at_ms: holder.map(|(_, at_ms)| at_ms),
+                    bounds: None,
+                    lag_ms: None,
+                }
+            }));
+        }
+        GroupStatus { group, partitions }
+    }
+}
+
+impl Inner {
+    /// Fills in the bounds and the lag. The bounds are newer than the offsets, so a busy group never seems to be ahead.
+    pub(crate) async fn measure_lag(&self, session: &Session, groups: &mut [GroupStatus]) {
+        let positions = BTreeSet::from_iter(
+            groups.iter().flat_map(|group| &group.partitions).map(PartitionLag::position),
+        );
+        if positions.is_empty() {
+            return;
+        }
+        let _permit = self.surveys.acquire().await;
+        let request = Request::Tails(positions.clone());
+        let others = self.forwarding.ask(self.forwarding.connected(), session, &request, REPORT_WAIT);
+        let (mut tails, replies) = tokio::join!(self.tails(positions), others.collect::<Vec<_>>());
+        for (_, reply) in replies {
+            let Reply::Tails(reported) = reply else { continue };
+            for (position, tail) in reported {
+                // A leader of an earlier term is deposed, whether it knows that or not.
+                if tails.get(&position).is_none_or(|other| other.bounds.term < tail.bounds.term) {
+                    tails.insert(position, tail);
+                }
+            }
+        }
+        for lag in groups.iter_mut().flat_map(|group| &mut group.partitions) {
+            let Some(tail) = tails.get(&lag.position()) else { continue };
+            lag.bounds = Some(tail.bounds);
+            lag.lag_ms = lag.lag_records().and(tail.age_ms);
+        }
+    }
+
+    /// The tails at those positions whose partitions this broker leads.
+    pub(crate) async fn tails(&self, positions: BTreeSet<Position>) -> BTreeMap<Position, Tail> {
+        let (views, times) = (Arc::clone(&self.views), Arc::clone(&self.append_times));
+        let reads_until = Instant::now() + READING_TIME_MAX;
+        let tail = move |(quorum, offset): Position| {
+            let bounds = Bounds::of(&views.view(quorum).filter(|view| view.serving)?);
+            let first = offset.max(bounds.log_start);
+            let age_ms = match first < bounds.high_watermark {
+                true => times
+                    .get(&views, (quorum, first), Instant::now() < reads_until)
+                    .map(|appended_at_ms| clock::wall_ms().saturating_sub(appended_at_ms).max(0)),
+                false => Some(0),
+            };
+            Some(((quorum, offset), Tail { bounds, age_ms }))
+        };
+        let permit = Arc::clone(&self.fetch_reads).acquire_owned().await;
+        let read = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            positions.into_iter().filter_map(tail).collect()
+        });
+        read.await.unwrap_or_default()
+    }
+}
