@@ -23,6 +23,8 @@ use tonic::{Request, Response, Status, Streaming};
 const LOOKUPS_CONCURRENT_MAX_COUNT: usize = 32;
 /// The memory that is reserved for a response before its size is known, in bytes.
 const RESPONSE_ESTIMATE_BYTES: usize = 1 << 20;
+/// The size of a committed offset with the longest name and metadata, in bytes.
+const OFFSET_BYTES_MAX: usize = 4_500;
 
 /// Serves GroupService.
 pub(crate) struct Group {
@@ -82,7 +84,12 @@ impl GroupService for Group {
             messages::group_partition(broker, Some(named))
         })?;
         let fetch = &groups::FetchOffsets { group, partitions, member, epoch };
-        within_budget(broker, budget, || async move {
+        // A thousand members that wait for a new leader must not take the memory of all readers.
+        let estimate_bytes = match fetch.partitions.len() {
+            0 => RESPONSE_ESTIMATE_BYTES,
+            count => RESPONSE_ESTIMATE_BYTES.min(count * OFFSET_BYTES_MAX * COPIES),
+        };
+        within_budget(broker, budget, estimate_bytes, || async move {
             let Reply::Offsets(mut found) = call(broker, GroupRequest::FetchOffsets(fetch.clone())).await?
             else {
                 return Err(wrong_reply(broker));
@@ -108,7 +115,7 @@ impl GroupService for Group {
         let is_wanted = |name: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
         let page_size = page_size(broker, request.page_size)? as u32;
         let list = &groups::List { after: request.page_token, page_size, with_details: false };
-        within_budget(broker, budget, || async move {
+        within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
             let Reply::Groups(page) = call(broker, GroupRequest::List(list.clone())).await? else {
                 return Err(wrong_reply(broker));
             };
@@ -132,7 +139,7 @@ impl GroupService for Group {
     ) -> Result<Response<v1::DescribeGroupResponse>, Status> {
         let Call { broker, budget } = &Call::of(request.extensions());
         let group = &request.into_inner().group;
-        within_budget(broker, budget, || async move {
+        within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
             let found = broker.describe_group(group).await.map_err(|error| status(&error))?;
             Ok(v1::DescribeGroupResponse {
                 coordinator_id: broker.coordinator_leader(group).await.map_or(0, broker_id),
@@ -198,7 +205,7 @@ impl GroupService for Group {
             before: before.transpose().map_err(bad_token)?,
             page_size: page_size(broker, request.page_size)? as u32,
         };
-        within_budget(broker, budget, || async move {
+        within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
             let (changes, next_page_token) = changes(broker, GroupRequest::History(history.clone())).await?;
             Ok(v1::ListGroupHistoryResponse { changes, next_page_token })
         })
@@ -300,9 +307,9 @@ async fn reserve(
 async fn within_budget<Message: prost::Message, Answer: Future<Output = Result<Message, Status>>>(
     broker: &BrokerSession,
     budget: &CallBudget,
+    mut reserved_bytes: usize,
     answer: impl Fn() -> Answer,
 ) -> Result<Response<Message>, Status> {
-    let mut reserved_bytes = RESPONSE_ESTIMATE_BYTES;
     loop {
         let mut permit = reserve(broker, budget, reserved_bytes).await?;
         let response = answer().await?;
