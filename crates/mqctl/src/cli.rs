@@ -3,6 +3,7 @@
 
 pub mod bench;
 pub mod cluster;
+pub mod group;
 pub mod log;
 
 use std::path::PathBuf;
@@ -77,13 +78,16 @@ pub enum Command {
     /// Print records
     #[command(after_help = examples::CONSUME)]
     Consume(Consume),
+    /// Show consumer groups and their lag; set their offsets
+    #[command(subcommand, after_help = examples::GROUP)]
+    Group(group::Group),
     /// Show the cluster and its health; drain, remove and rebalance brokers
     #[command(subcommand, after_help = examples::CLUSTER)]
     Cluster(cluster::Cluster),
     /// List partitions; move their replicas and their leadership
     #[command(subcommand, after_help = examples::PARTITION)]
     Partition(cluster::Partition),
-    /// Say why a partition is stuck, since when, and what to do
+    /// Say why a partition or a group is stuck, since when, and what to do
     #[command(subcommand, after_help = examples::EXPLAIN)]
     Explain(cluster::Explain),
     /// Read, check and repair the logs of a stopped broker

@@ -261,3 +261,67 @@ Examples:
 
 Nothing is deleted: what is cut off stays in the old files, or is moved to quarantine/ in the data directory, which you
 may empty later. Exit codes: 0 everything is good now, 10 something is wrong that was not repaired.";
+
+pub(crate) const GROUP: &str = "\
+Examples:
+  mqctl group list
+  mqctl group describe billing
+  mqctl group seek billing --to @-1h --dry-run";
+
+pub(crate) const GROUP_LIST: &str = "\
+Examples:
+  mqctl group list
+  mqctl group list --pattern 'bill.*' -o wide
+  mqctl group list -o json";
+
+pub(crate) const GROUP_DESCRIBE: &str = "\
+Examples:
+  mqctl group describe billing
+  mqctl group describe billing -o wide
+  mqctl group describe billing -o json
+
+LAG counts the records that are not committed, BEHIND is the age of the oldest one. A dash: none, or unknown.";
+
+pub(crate) const GROUP_SEEK: &str = "\
+Examples:
+  mqctl group seek billing --to earliest --dry-run
+  mqctl group seek billing --to @2026-01-31T12:00 --topic orders
+  mqctl group seek billing --by 1 --topic orders --partition 3
+
+Stop the members first. Without --dry-run the offsets are set at once; mqctl group undo takes that back.";
+
+pub(crate) const GROUP_HISTORY: &str = "\
+Examples:
+  mqctl group history billing
+  mqctl group history billing orders/3 -n 10
+  mqctl group history billing -o json
+
+Commits in a row are shown as one change. To go back to any change, seek to its FROM.";
+
+pub(crate) const GROUP_UNDO: &str = "\
+Examples:
+  mqctl group undo billing --dry-run
+  mqctl group undo billing
+  mqctl group undo billing -o json
+
+Commits since the seek are taken back too. An undo is a seek itself, so a second one takes back the first.";
+
+pub(crate) const GROUP_REMOVE_MEMBER: &str = "\
+Examples:
+  mqctl group remove-member billing worker-2 --dry-run
+  mqctl group remove-member billing worker-2
+  mqctl group remove-member billing worker-2 -o json
+
+What the member has not committed is read again. A member that still runs joins again.";
+
+pub(crate) const GROUP_DELETE: &str = "\
+Examples:
+  mqctl group delete billing --dry-run
+  mqctl group delete billing
+  mqctl group delete billing --yes -o json";
+
+pub(crate) const EXPLAIN_GROUP: &str = "\
+Examples:
+  mqctl explain group billing
+  mqctl explain group billing -o wide
+  mqctl explain group billing -o json";

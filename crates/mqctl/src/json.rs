@@ -2,6 +2,7 @@
 //! Unknown offsets are null, topic ids are UUIDs, times are ms since the Unix epoch.
 
 mod cluster;
+pub mod group;
 
 use std::collections::BTreeMap;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use mq_client::v1::TopicPartition;
 
-use super::OutputArgs;
+use super::{OutputArgs, group::OneGroup};
 use crate::examples;
 
 /// The cluster and its brokers.
@@ -209,6 +209,9 @@ pub enum Explain {
     /// Say why a partition is stuck, since when, and what to do; exit with 10 if there is an error
     #[command(after_help = examples::EXPLAIN)]
     Partition(ExplainPartition),
+    /// Say who holds what in a group, who is stuck, since when, and what to do; exit with 10 if there is an error
+    #[command(after_help = examples::EXPLAIN_GROUP)]
+    Group(OneGroup),
 }
 
 /// `explain partition`.
@@ -226,7 +229,7 @@ fn broker_id(text: &str) -> Result<i32, &'static str> {
     id.ok_or("write the id of a broker, a number from 1 on; mqctl cluster brokers lists them")
 }
 
-fn topic_partition(text: &str) -> Result<TopicPartition, &'static str> {
+pub(super) fn topic_partition(text: &str) -> Result<TopicPartition, &'static str> {
     let parsed = text.rsplit_once('/').and_then(|(topic, number)| Some((topic, number.parse().ok()?)));
     match parsed {
         Some((topic, partition @ 0..)) if !topic.is_empty() => {

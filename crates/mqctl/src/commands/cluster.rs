@@ -130,7 +130,7 @@ pub(super) fn findings_text(findings: &[json::Finding]) -> String {
 }
 
 /// An age as one word. It is 0 if the broker's clock is ahead of this machine's by more than the age.
-fn age_text(age_ms: i64) -> String {
+pub(super) fn age_text(age_ms: i64) -> String {
     match age_ms.max(0) / 1_000 {
         seconds @ 0..120 => format!("{seconds}s"),
         seconds @ 120..7_200 => format!("{}m", seconds / 60),

@@ -7,6 +7,8 @@ mod cluster_change;
 mod completion;
 mod consume;
 mod explain;
+mod group;
+mod group_change;
 mod healthcheck;
 mod log;
 mod log_repair;
@@ -24,6 +26,7 @@ use crate::{
     cli::{
         Cli, Command, Generate, Globals, OutputArgs, Topic, Trash,
         cluster::{Cluster, Explain, Partition},
+        group::Group,
         log::Log,
     },
     exit::Exit,
@@ -42,10 +45,14 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
             let output = Output { format: args.output.or(format).unwrap_or_default() };
             consume::run(&globals, output, args).await
         }
+        Command::Group(command) => group(&globals, format, command).await,
         Command::Cluster(command) => cluster(&globals, format, command).await,
         Command::Partition(command) => partition(&globals, format, command).await,
         Command::Explain(Explain::Partition(args)) => {
             explain::partition(&Session::open(&globals, output(args.output)).await?, args).await
+        }
+        Command::Explain(Explain::Group(args)) => {
+            explain::group(&Session::open(&globals, output(args.output)).await?, &args.group).await
         }
         Command::Log(Log::Dump(args)) => log::dump(output(args.output), &args, globals.quiet),
         Command::Log(Log::Verify(args)) => log::verify(output(args.output), &args, globals.quiet),
@@ -71,6 +78,21 @@ async fn topic(globals: &Globals, before: Option<OutputFormat>, command: Topic) 
             topic_trash::restore(&open(args.output).await?, &args.topic).await
         }
         Topic::Trash(Trash::Purge(args)) => topic_trash::purge(&open(args.output).await?, args).await,
+    }
+}
+
+async fn group(globals: &Globals, before: Option<OutputFormat>, command: Group) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        Group::List(args) => group::list(&open(args.output).await?, args).await,
+        Group::Describe(args) => group::describe(&open(args.output).await?, &args.group).await,
+        Group::History(args) => group::history(&open(args.output).await?, args).await,
+        Group::Seek(args) => group_change::seek(&open(args.change.output).await?, args).await,
+        Group::Undo(args) => group_change::undo(&open(args.output).await?, args).await,
+        Group::RemoveMember(args) => {
+            group_change::remove_member(&open(args.change.output).await?, args).await
+        }
+        Group::Delete(args) => group_change::delete(&open(args.change.output).await?, args).await,
     }
 }
 

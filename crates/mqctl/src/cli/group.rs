@@ -1,0 +1,123 @@
+//! The commands that show and change consumer groups.
+
+use clap::{Args, Subcommand};
+use mq_client::v1::TopicPartition;
+
+use super::{OutputArgs, cluster::topic_partition};
+use crate::{examples, offset_range::OffsetBound};
+
+/// Consumer groups.
+#[derive(Debug, Subcommand)]
+pub enum Group {
+    /// List groups
+    #[command(after_help = examples::GROUP_LIST)]
+    List(GroupList),
+    /// Show a group's members, committed offsets and lag
+    #[command(after_help = examples::GROUP_DESCRIBE)]
+    Describe(OneGroup),
+    /// Set the committed offsets of a group without members
+    #[command(after_help = examples::GROUP_SEEK)]
+    Seek(GroupSeek),
+    /// List past commits and seeks, the newest first
+    #[command(after_help = examples::GROUP_HISTORY)]
+    History(GroupHistory),
+    /// Take back the last seek of a group without members
+    #[command(after_help = examples::GROUP_UNDO)]
+    Undo(GroupChange),
+    /// Give a member's partitions to the others now, instead of after its timeout
+    #[command(after_help = examples::GROUP_REMOVE_MEMBER)]
+    RemoveMember(GroupRemoveMember),
+    /// Delete a group without members, with its offsets and their history
+    #[command(after_help = examples::GROUP_DELETE)]
+    Delete(GroupDelete),
+}
+
+/// `group list`.
+#[derive(Debug, Args)]
+pub struct GroupList {
+    /// Only groups whose whole name matches this expression (RE2)
+    #[arg(long, value_name = "REGEX")]
+    pub pattern: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `group describe` and `explain group`.
+#[derive(Debug, Args)]
+pub struct OneGroup {
+    /// Name of the group
+    pub group: String,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// The arguments of every change of a group.
+#[derive(Debug, Args)]
+pub struct GroupChange {
+    /// Name of the group
+    pub group: String,
+    /// Only show what would be done
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `group seek`.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("target").args(["to", "by"]).required(true))]
+pub struct GroupSeek {
+    #[command(flatten)]
+    pub change: GroupChange,
+    /// The next record to read: earliest, latest, an offset, -N (the last N of each partition), or @TIME (time of
+    /// appending, written as for consume -o)
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    pub to: Option<OffsetBound>,
+    /// Move each offset by this much, at most to the start or the end of the log; negative: backwards
+    #[arg(long, visible_alias = "shift-by", value_name = "COUNT", allow_negative_numbers = true)]
+    pub by: Option<i64>,
+    /// These topics; with them, a group that does not exist is created [default: all topics of the group]
+    #[arg(short, long = "topic", value_name = "TOPIC", value_delimiter = ',')]
+    pub topics: Vec<String>,
+    /// Only these partitions of each topic
+    #[arg(short, long = "partition", value_name = "N", value_delimiter = ',', allow_negative_numbers = true,
+        value_parser = clap::value_parser!(i32).range(0..))]
+    pub partitions: Vec<i32>,
+    /// Only partitions whose committed offset lies outside the log
+    #[arg(long)]
+    pub out_of_range: bool,
+}
+
+/// `group history`.
+#[derive(Debug, Args)]
+pub struct GroupHistory {
+    /// Name of the group
+    pub group: String,
+    /// Only this partition, e.g. orders/3
+    #[arg(value_name = "TOPIC/N", value_parser = topic_partition)]
+    pub partition: Option<TopicPartition>,
+    /// Stop after this many changes
+    #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
+    pub count: usize,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `group remove-member`.
+#[derive(Debug, Args)]
+pub struct GroupRemoveMember {
+    #[command(flatten)]
+    pub change: GroupChange,
+    /// The member's id, or the instance id of a static member
+    pub member: String,
+}
+
+/// `group delete`.
+#[derive(Debug, Args)]
+pub struct GroupDelete {
+    #[command(flatten)]
+    pub change: GroupChange,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+}
