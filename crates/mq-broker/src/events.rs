@@ -41,6 +41,10 @@ pub(crate) fn log(event: &Event, image: &Image) {
             let partition = name(quorum);
             tracing::error!(partition, %quorum, %replica, ?reason, "a replica has lost data: it never votes or acknowledges again");
         }
+        Event::ProducersForgotten { quorum, replica, before } => {
+            let partition = name(quorum);
+            tracing::warn!(partition, %quorum, %replica, %before, "corruption or a repair has made a replica forget the producers of earlier records; they may need new ids");
+        }
         Event::Damaged { quorum, replica } => {
             let partition = name(quorum);
             tracing::error!(partition, %quorum, %replica, "a part of a replica's log is corrupt; the replica goes on with the rest");

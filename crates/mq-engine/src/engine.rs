@@ -348,6 +348,9 @@ impl Engine {
         let is_retention_due = now_ms >= self.next_retention_ms;
         let is_fit_to_lead = self.priority() == Priority::Normal;
         self.tick_count += 1;
+        if !self.admission.disk_full && !self.admission.stopping {
+            self.snapshot_producers(self.tick_count);
+        }
         for (quorum, replica) in &mut self.replicas {
             replica.tick(missed_ticks, turn);
             replica.reconcile(turn);
@@ -394,7 +397,7 @@ impl Engine {
 fn recover_machine(options: &Options, found: &RecoveredReplica) -> Result<Machine, OpenError> {
     let (commit, high_watermark) = committed_end(found);
     if found.quorum != QuorumId::CONTROLLER {
-        let partition = Partition::new(found.start.log_start, high_watermark);
+        let partition = Partition::recover(found, high_watermark);
         return Ok(Machine::Partition(Box::new(partition)));
     }
     let snapshot = found.snapshot.as_ref().ok_or(OpenError::NoImage)?;

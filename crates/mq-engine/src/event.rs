@@ -86,6 +86,16 @@ pub enum Event {
         /// The replica.
         replica: ReplicaId,
     },
+    /// A replica cannot rebuild its producer table: a frame or its snapshot is corrupt, or an operator has cut its log.
+    /// While it leads, the producers that it has forgotten need new ids.
+    ProducersForgotten {
+        /// The partition.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+        /// The producers of the records before this offset are forgotten.
+        before: Offset,
+    },
     /// A peer's message was refused, and had no effect.
     MessageRefused {
         /// The quorum.

@@ -43,6 +43,7 @@ mod entry_builder;
 mod lag;
 mod leadership;
 pub(crate) mod membership;
+mod producer_snapshots;
 mod stall_detector;
 mod work;
 
@@ -191,6 +192,9 @@ impl Replica {
             // If a snapshot covers the whole log, no entry is applied after the restart that would tell the term.
             replica.applied_term = found.term_history.term(replica.applied).unwrap_or_default();
             replica.member = Some(member);
+        }
+        if found.producer_replay.has_corrupt_frame {
+            replica.mark_damaged();
         }
         replica
     }

@@ -107,6 +107,11 @@ pub(crate) enum Machine {
 }
 
 impl Machine {
+    /// The partition, if this is one.
+    pub(crate) fn partition(&self) -> Option<&Partition> {
+        if let Machine::Partition(partition) = self { Some(partition) } else { None }
+    }
+
     /// The partition; `None` for quorum 0.
     pub(crate) fn partition_mut(&mut self) -> Option<&mut Partition> {
         match self {

@@ -70,7 +70,7 @@ pub(crate) struct DurableChanges {
     pub(crate) installed: Option<InstallSnapshot>,
     /// The record of a committed membership change is stored, so the change may take effect.
     pub(crate) members_changed: bool,
-    /// A snapshot of the controller's image is stored.
+    /// A snapshot of the state machine is stored.
     pub(crate) snapshot: Option<Snapshot>,
 }
 

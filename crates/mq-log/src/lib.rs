@@ -23,6 +23,7 @@ mod log_recovery;
 mod merge;
 mod options;
 mod paths;
+mod producer_replay;
 mod reader;
 mod recovery;
 pub mod repair;

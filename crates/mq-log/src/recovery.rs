@@ -13,8 +13,8 @@
 //!  5. `log_recovery::scan_tail` judges the bytes after that frame. A torn write was never acknowledged, so the log
 //!     ends before it. If synced entries are missing, or a frame was written whole and is corrupt now, the replica is
 //!     lost.
-//!  6. `replica_recovery::examine` reads the snapshot and the entries after it (without a snapshot: after the commit
-//!     index), and decides on the replica's health.
+//!  6. `replica_recovery::examine` reads the snapshot and the entries after it (in a partition: after the commit
+//!     index), and decides on the replica's health. `producer_replay` reads a partition's entries in between.
 //!  7. `replica_recovery::reopen_log` opens the log for appending, with a new segment after a torn write. The log of a
 //!     lost replica stays closed.
 //!

@@ -15,8 +15,10 @@ use crate::state_recovery::Purpose;
 use crate::sync_plan::SyncPlan;
 use crate::walk::Step;
 use crate::write_plan::NewSegment;
-use crate::{Options, snapshot};
-use mq_types::persist::{LostReason, RecoveredEntry, RecoveredReplica, ReplicaHealth, Snapshot, Vote};
+use crate::{Options, producer_replay, snapshot};
+use mq_types::persist::{
+    LostReason, ProducerReplay, RecoveredEntry, RecoveredReplica, ReplicaHealth, Snapshot, Vote,
+};
 use mq_types::{Index, Offset, SegmentNumber, Term, TermHistory};
 use std::collections::BTreeSet;
 use std::io;
@@ -104,7 +106,10 @@ pub(crate) fn examine<D: Disk>(
     let (mut tail, mut is_tail_whole) = (Vec::new(), true);
     let mut high_watermark = state.start.base_offset;
     if let Some(readable_end) = &readable_end {
-        let from = snapshot.as_ref().map_or(readable_end.commit, |snapshot| snapshot.index);
+        let from = snapshot
+            .as_ref()
+            .filter(|_| !state.quorum.is_partition())
+            .map_or(readable_end.commit, |snapshot| snapshot.index);
         (tail, is_tail_whole) = entries_after(disk, &dir, &segments, from)?;
         let next = tail.iter().find(|entry| entry.meta.index > readable_end.commit);
         high_watermark = match next {
@@ -129,7 +134,7 @@ pub(crate) fn examine<D: Disk>(
     {
         found_log.lost.get_or_insert(LostReason::CorruptEnd);
     }
-    if snapshot.is_none() && state.snapshot_index.is_some() {
+    if snapshot.is_none() && state.snapshot_index.is_some() && !state.quorum.is_partition() {
         // The entries that the snapshot replaced are no longer in the log, so this replica's state machine cannot be
         // rebuilt.
         found_log.lost.get_or_insert(LostReason::BadSnapshot);
@@ -170,8 +175,15 @@ pub(crate) fn recover<D: Disk>(
     }
     let FoundReplica { mut state, found_log, snapshot, segments, readable_end, tail, high_watermark } =
         examined;
+    let mut producer_replay = ProducerReplay::default();
     let log = match state.health {
         ReplicaHealth::Sound | ReplicaHealth::Damaged => {
+            if let Some(end) = readable_end.as_ref().filter(|_| state.quorum.is_partition()) {
+                // A corrupt snapshot is dropped, so that the next one can have the same index.
+                state.snapshot_index = snapshot.as_ref().map(|snapshot| snapshot.index);
+                producer_replay =
+                    producer_replay::read(disk, &dir, &segments, state.snapshot_index, end.commit)?;
+            }
             Some(reopen_log(disk, &dir, found_log, &mut state, readable_end.as_ref(), salts, options)?)
         }
         ReplicaHealth::Lost(_) | ReplicaHealth::Deleted => None,
@@ -183,7 +195,15 @@ pub(crate) fn recover<D: Disk>(
     if state != before {
         state.version += 1;
     }
-    let for_engine = describe_for_engine(&state, readable_end, high_watermark, snapshot, tail, &durable_log);
+    let for_engine = describe_for_engine(
+        &state,
+        readable_end,
+        high_watermark,
+        snapshot,
+        producer_replay,
+        tail,
+        &durable_log,
+    );
     Ok(ReopenedReplica {
         state,
         for_engine: Some(for_engine),
@@ -397,6 +417,7 @@ fn describe_for_engine<F: crate::DiskFile>(
     readable_end: Option<ReadableEnd>,
     high_watermark: Offset,
     snapshot: Option<Snapshot>,
+    producer_replay: ProducerReplay,
     tail: Vec<RecoveredEntry>,
     durable_log: &RwLock<DurableLog<F>>,
 ) -> RecoveredReplica {
@@ -432,6 +453,7 @@ fn describe_for_engine<F: crate::DiskFile>(
         commit,
         high_watermark,
         snapshot,
+        producer_replay,
         tail,
         segments: durable_log.segments.iter().map(|segment| segment.info()).collect(),
     }

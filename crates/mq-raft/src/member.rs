@@ -110,7 +110,8 @@ impl Member {
         let prev_index = recovered.start.prev_index;
         let snapshot_index = recovered.snapshot.as_ref().map(|snapshot| snapshot.index);
         let commit = recovered.commit.max(prev_index).max(snapshot_index.unwrap_or_default());
-        let applied = snapshot_index.unwrap_or(commit).max(prev_index);
+        let applied =
+            snapshot_index.filter(|_| options.kind == Kind::Commands).unwrap_or(commit).max(prev_index);
         assert!(
             commit <= recovered.last_index,
             "commit {commit} is beyond the last entry {}",

@@ -174,7 +174,7 @@ fn check_install_snapshot(message: &Message, kind: Kind) -> Result<(), ProtocolV
         && start.prev_term <= message.term
         && start.base_offset <= start.log_start
         && start.log_start.0 <= i64::MAX as u64;
-    if !is_possible || image.is_some() != (kind == Kind::Commands) {
+    if !is_possible || (image.is_none() && kind == Kind::Commands) {
         return Err(ProtocolViolation::InvalidInstallSnapshot);
     }
     if !membership::is_valid(membership) || !membership::contains(membership, message.to) {

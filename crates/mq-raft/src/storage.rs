@@ -264,7 +264,7 @@ impl RaftStorage {
         assert_eq!(
             self.kind,
             Kind::Commands,
-            "a partition has no snapshots, but one of entry {index} was stored"
+            "a partition has no image, but one of entry {index} was stored"
         );
         let newest =
             self.image_snapshot.as_ref().map_or(self.start.prev_index, |newest| newest.start.prev_index);
@@ -299,7 +299,7 @@ impl RaftStorage {
     /// which the log continues.
     pub(crate) fn install_snapshot(&self) -> Option<InstallSnapshot> {
         let (start, image) = match self.kind {
-            Kind::Records => (self.start, None),
+            Kind::Records => (self.start, None), // the owner adds its producer table to the message
             Kind::Commands => {
                 let snapshot = self.image_snapshot.as_ref()?;
                 (snapshot.start, Some(snapshot.image.clone()))

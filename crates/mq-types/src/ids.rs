@@ -114,6 +114,11 @@ impl QuorumId {
     /// The lowest id of a partition.
     pub const FIRST_PARTITION: QuorumId = QuorumId(1024);
 
+    /// Whether this quorum is a partition.
+    pub fn is_partition(self) -> bool {
+        self >= QuorumId::FIRST_PARTITION
+    }
+
     /// Whether this quorum is a coordinator of consumer groups.
     pub fn is_coordinator(self) -> bool {
         QuorumId::COORDINATORS.contains(&self.0)

@@ -31,6 +31,9 @@
 //! - **high watermark**: the offset after the last committed record. Consumers read up to it.
 //! - **plausible** append time: neither in the future nor earlier than a plausible time before it. Other times come
 //!   from a wall clock that was wrong (see [`append_times`]).
+//! - **idempotent** producer: it has an id and an epoch, and gives its records in each partition **sequence** numbers.
+//! - **producer table**: the latest batches of a partition's idempotent producers, by which a retry is recognised as a
+//!   **duplicate**. It is all that a partition's snapshot holds.
 //! - **synced index**: the last index of a log that is known to be durable on this broker.
 //! - **state record**: what must be durable of a replica besides its log: term, vote, members, the list of segments.
 //!
@@ -43,8 +46,8 @@
 //!   the log without a vote.
 //! - **initial replicas**: the replicas with which a quorum is created, all of them voters. A replica that is added
 //!   later begins empty, as a learner.
-//! - **state machine**: what the committed entries of a quorum are applied to: a partition, or the controller. Only the
-//!   controller has commands and snapshots.
+//! - **state machine**: what the committed entries of a quorum are applied to: a partition, the controller or a
+//!   coordinator. A partition has no commands.
 //! - **controller**: quorum 0, which keeps the cluster metadata (Kafka's KRaft controller).
 //! - **image**: the cluster metadata as of one index. Its **revision** is the index of the last command in it.
 //! - **assignment**: the replicas that the controller wants a quorum to have. The members follow step by step.

@@ -83,7 +83,8 @@ pub struct InstallSnapshot {
     /// The members that the leader has applied. `conf_index` may be greater than `start.prev_index`: then the replica
     /// skips the membership entries up to `conf_index` when it receives them.
     pub membership: Membership,
-    /// The image of the cluster metadata as of `start.prev_index`, encoded by the engine; `None` for a partition.
+    /// The state machine as of `start.prev_index`, encoded by the engine. For a partition, the leader's producer table,
+    /// which may cover later entries too.
     pub image: Option<Bytes>,
 }
 
@@ -98,7 +99,7 @@ pub enum LostReason {
     AcceptedElsewhere,
     /// A message of a peer proves that this replica has acknowledged entries that are not in its log.
     ShorterThanAcknowledged,
-    /// The snapshot that the state record names is missing or corrupt.
+    /// The snapshot that the state record names is missing or corrupt. A partition can do without its snapshot.
     BadSnapshot,
     /// A repair has read the state record from a file that is corrupt in both copies, so the last record may be
     /// missing.
@@ -141,12 +142,12 @@ impl Trim {
     }
 }
 
-/// A snapshot of the cluster metadata, which replaces the log up to `index`.
+/// A snapshot of a state machine, which then needs no entry up to `index` to be rebuilt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     /// The last index that the snapshot covers. The entry there must be committed, and durable on this replica.
     pub index: Index,
-    /// The image, encoded by the engine.
+    /// The state, encoded by the engine.
     pub data: Bytes,
 }
 
@@ -296,6 +297,15 @@ pub struct RecoveredEntry {
     pub body: Option<Body>,
 }
 
+/// The committed entries of a partition after its snapshot, from which its producer table is rebuilt.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProducerReplay {
+    /// The entries, in order. Where batches could not be read, the offsets have a gap.
+    pub entries: Vec<EntryMeta>,
+    /// Whether a corrupt frame was met.
+    pub has_corrupt_frame: bool,
+}
+
 /// The durable state of a replica after a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveredReplica {
@@ -327,7 +337,9 @@ pub struct RecoveredReplica {
     pub high_watermark: Offset,
     /// The newest snapshot, if the replica has any.
     pub snapshot: Option<Snapshot>,
-    /// The entries after `snapshot.index`, or after `commit` if there is no snapshot, in order.
+    /// For a partition that is not lost, the entries between the snapshot and `tail`.
+    pub producer_replay: ProducerReplay,
+    /// The entries to apply, in order: in a partition those after `commit`, otherwise those after the snapshot.
     pub tail: Vec<RecoveredEntry>,
     /// All segments, oldest first; the last one is the active segment.
     pub segments: Vec<SegmentInfo>,

@@ -108,7 +108,11 @@ fn check_replica(found: &RecoveredReplica) {
     assert!(found.term_history.term(found.last_index).is_some(), "{found:?}");
     let last_term = found.term_history.last_term();
     assert!(last_term <= found.vote.term || matches!(found.health, ReplicaHealth::Lost(_)), "{found:?}");
-    let from = found.snapshot.as_ref().map_or(found.commit, |snapshot| snapshot.index);
+    let from = found
+        .snapshot
+        .as_ref()
+        .filter(|_| !found.quorum.is_partition())
+        .map_or(found.commit, |snapshot| snapshot.index);
     for (at, recovered) in found.tail.iter().enumerate() {
         assert_eq!(recovered.meta.index.0, from.0 + 1 + at as u64, "{found:?}");
     }

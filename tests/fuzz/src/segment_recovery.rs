@@ -171,7 +171,7 @@ fn forge_frame(input: &mut Input<'_>, salt: &[u8], frame: &mut [u8]) {
     if is_data && payload.len() > BATCH_PREFIX_BYTES {
         let crc = crc32c(&payload[BATCH_PREFIX_BYTES..]);
         payload[17..21].copy_from_slice(&crc.to_be_bytes());
-        covered = BATCH_PREFIX_BYTES;
+        covered = mq_types::batch::HEADER_BYTES.min(payload.len());
     }
     let crc = checksum(&[salt, &header[4..], &payload[..covered]]);
     header[..4].copy_from_slice(&crc.to_le_bytes());
@@ -213,7 +213,7 @@ fn check_damage(log: &WrittenLog, damaged: &MemDisk, found: &RecoveredReplica) {
     if intact.heads {
         assert!(found.last_index >= intact.last_in_active, "the frames before the damage are there");
     } else {
-        assert!(matches!(found.health, ReplicaHealth::Lost(_)), "a segment or a snapshot is missing");
+        assert!(matches!(found.health, ReplicaHealth::Lost(_)), "a segment is missing");
     }
     let reopened = open(damaged, 1, 31).expect("it was opened before");
     let reader = reopened[0].store.reader(PARTITION).expect("it was recovered");
@@ -232,7 +232,7 @@ fn check_damage(log: &WrittenLog, damaged: &MemDisk, found: &RecoveredReplica) {
 struct Intact {
     /// Whether everything but the indexes is undamaged.
     all_but_indexes: bool,
-    /// Whether all segment headers and snapshots are undamaged, and no sealed segment is too short.
+    /// Whether all segment headers are undamaged, and no sealed segment is too short.
     heads: bool,
     /// The last entry before the damage in the newest segment. If there is none, the entry before the segment.
     last_in_active: Index,
@@ -254,8 +254,7 @@ impl Intact {
             intact.all_but_indexes &= bytes.as_ref().is_ok_and(|bytes| bytes == original);
             let bytes = bytes.unwrap_or_default();
             if number(path).is_none() {
-                intact.heads &= bytes == *original;
-                continue;
+                continue; // a partition can do without its snapshot
             }
             // After the end of a sealed segment there may be entries that were cut off. They do not count.
             let sealed = log.recovered.segments.iter().find(|segment| Some(segment.number) == number(path));

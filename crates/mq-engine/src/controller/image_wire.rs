@@ -167,7 +167,11 @@ impl TryFrom<ImageWire> for Image {
             revision: Index(wire.revision),
             cluster_id: wire.cluster_id,
             next_quorum: wire.next_quorum,
-            next_producer_id: wire.next_producer_id,
+            next_producer_id: if mq_types::planted!("producer_ids_given_twice") {
+                0
+            } else {
+                wire.next_producer_id
+            },
             next_allocation: wire.next_allocation.into_iter().map(|(b, next)| (BrokerId(b), next)).collect(),
             controller_assignment: wire
                 .controller_assignment

@@ -34,12 +34,14 @@ pub(super) enum ProposalKind {
         base_offset: Offset,
         /// The number of records.
         record_count: u32,
+        /// Whether the entry is that of an earlier request with the same batch.
+        is_duplicate: bool,
     },
     /// A new log start, for a request to delete records or for retention.
     LogStart,
 }
 
-/// The waiting requests of one partition. Each list is in the order of proposal: by term, then by index.
+/// The waiting requests of one partition. Each list is in the order of the entries: by term, then by index.
 #[derive(Debug, Default)]
 pub(super) struct PendingRequests {
     /// Requests that wait until their entry is durable on this broker.
@@ -52,17 +54,14 @@ pub(super) struct PendingRequests {
 }
 
 impl PendingRequests {
-    /// Adds a request whose entry was just proposed.
+    /// Adds a request whose entry is in flight. A duplicate waits for an older entry than the requests before it.
     pub(super) fn add(&mut self, pending: PendingRequest) {
         let list = match pending.kind {
             ProposalKind::Records { acks: Acks::Leader, .. } => &mut self.sync,
             ProposalKind::Records { .. } | ProposalKind::LogStart => &mut self.commit,
         };
-        assert!(
-            list.back().is_none_or(|newest| (newest.term, newest.index) < (pending.term, pending.index)),
-            "requests come in the order of their entries"
-        );
-        list.push_back(pending);
+        let at = list.partition_point(|other| (other.term, other.index) <= (pending.term, pending.index));
+        list.insert(at, pending);
     }
 
     /// Lets a request to delete records wait for the write that makes the new log start durable.

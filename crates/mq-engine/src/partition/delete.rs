@@ -9,7 +9,6 @@ use crate::segments::Segments;
 use crate::turn::{STOPPING_RETRY_MS, Turn};
 use crate::writes::Writes;
 use mq_types::Offset;
-use mq_types::persist::Trim;
 
 /// How soon a client should retry after too many read indexes were requested, in ms.
 const OVERLOADED_RETRY_MS: u32 = 100;
@@ -103,15 +102,16 @@ impl Partition {
         writes: &mut Writes,
     ) {
         let Some(topic) = self.topic.as_ref().filter(|topic| !topic.in_trash) else { return };
+        let config = topic.config;
         // A segment cannot be deleted by a control entry that it holds itself, since recovery needs the entry until the
         // new log start is durable. Such segments are deleted here, later, if none of their records is kept. The trim
         // ends at the end of a segment, not at the log start: after an install snapshot, the log start may lie beyond
         // the end of a log that has not caught up yet.
         let commit = writes.next_commit(status.applied);
         if let Some(trimmable_until) = segments.trimmable_until(self.log_start, commit, is_at_rest) {
-            writes.trim(Trim::Offset(trimmable_until));
+            self.trim(trimmable_until, status, writes);
         }
-        let is_old = |wall_ms| retention::should_roll(segments, &topic.config, wall_ms);
+        let is_old = |wall_ms| retention::should_roll(segments, &config, wall_ms);
         if !writes.is_rolling() && wall_ms.is_some_and(is_old) {
             writes.next_write().roll = true;
         }
@@ -119,7 +119,7 @@ impl Partition {
             return;
         }
         let (start, end) = (self.log_start, self.high_watermark);
-        let new_start = retention::new_log_start(segments, start, end, &topic.config, wall_ms);
+        let new_start = retention::new_log_start(segments, start, end, &config, wall_ms);
         if let Some(offset) = new_start {
             self.controls.push((None, Control::SetLogStart { offset }));
         }

@@ -5,10 +5,12 @@ pub(crate) mod acks;
 pub mod control;
 mod delete;
 mod produce;
+mod producers;
 pub(crate) mod reads;
 mod retention;
 
 pub use control::{Control, ControlError};
+pub use producers::ProducerTable;
 
 use crate::controller::TopicConfig;
 use crate::replica::{EntryBuilder, ReplicaStatus};
@@ -18,8 +20,9 @@ use crate::writes::Writes;
 use crate::{Event, RequestId, WriteNumber, api};
 use acks::{PendingRequest, PendingRequests, ProposalKind};
 use mq_raft::{Kind, Limits, PayloadCheck};
-use mq_types::persist::{InstallSnapshot, Trim};
+use mq_types::persist::{InstallSnapshot, RecoveredReplica, ReplicaHealth, Trim};
 use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
+use producers::Producers;
 use reads::ReadIndexes;
 
 /// The name, state and configuration of a partition's topic.
@@ -43,13 +46,14 @@ pub(crate) struct Partition {
     high_watermark: Offset,
     /// The log start, as of the last applied entry. Never goes back.
     log_start: Offset,
-    /// Produce requests that arrived in this turn.
+    /// Produce requests that arrived in this turn, or that wait until this leader serves.
     produces: Vec<(RequestId, api::Produce)>,
     /// Control entries to propose in this turn, with the request to reply to. Those of retention have no request.
     controls: Vec<(Option<RequestId>, Control)>,
     /// Entries built in this turn that Raft has not accepted yet.
     proposals: Vec<produce::Proposal>,
     in_flight: produce::InFlight,
+    pub(crate) producers: Producers,
     /// Whether this leader has appended an entry with the time that the wall clock should show, since the clock was
     /// set back. See [`Partition::note_set_back`].
     has_noted_set_back: bool,
@@ -60,7 +64,7 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    /// A partition of which recovery knows that the records below `high_watermark` are committed.
+    /// A partition without producers, whose records below `high_watermark` are committed.
     pub(crate) fn new(log_start: Offset, high_watermark: Offset) -> Partition {
         Partition {
             topic: None,
@@ -70,11 +74,19 @@ impl Partition {
             controls: Vec::new(),
             proposals: Vec::new(),
             in_flight: produce::InFlight::default(),
+            producers: Producers::default(),
             has_noted_set_back: false,
             pending_requests: PendingRequests::default(),
             ready_replies: Vec::new(),
             reads: ReadIndexes::default(),
         }
+    }
+
+    /// The partition of a recovered replica.
+    pub(crate) fn recover(found: &RecoveredReplica, high_watermark: Offset) -> Partition {
+        let is_lost = matches!(found.health, ReplicaHealth::Lost(_));
+        let producers = if is_lost { Producers::default() } else { Producers::recover(found) };
+        Partition { producers, ..Partition::new(found.start.log_start, high_watermark) }
     }
 
     /// Takes the topic's name, state and configuration from new metadata.
@@ -119,9 +131,14 @@ impl Partition {
         };
         self.log_start = offset;
         let number = writes.hold_commit_until_next(index);
-        writes.trim(Trim::Offset(offset));
+        self.trim(offset, status, writes);
         turn.event(Event::Trimmed { quorum: status.quorum, log_start: offset });
         Some(number)
+    }
+
+    fn trim(&mut self, log_start: Offset, status: &ReplicaStatus, writes: &mut Writes) {
+        self.producers.ensure_snapshot(log_start, status, writes);
+        writes.trim(Trim::Offset(log_start));
     }
 
     fn reply_to_reads(&mut self, status: &ReplicaStatus, turn: &mut Turn) {
@@ -147,7 +164,9 @@ impl Partition {
 
 impl StateMachine for Partition {
     fn raft_options(&self) -> (Kind, Limits, PayloadCheck) {
-        (Kind::Records, Limits::PARTITION, control::check_payload)
+        (Kind::Records, Limits::PARTITION, |message| {
+            control::check_payload(message).and(producers::check_payload(message))
+        })
     }
 
     fn is_quiet(&self) -> bool {
@@ -203,6 +222,7 @@ impl StateMachine for Partition {
         );
         self.high_watermark = self.high_watermark.max(meta.end_offset());
         self.in_flight.committed(meta.index);
+        self.producers.apply(meta);
         let trim_write = match body {
             Some(Body::Control(bytes)) => {
                 // `check_payload` has refused entries that do not decode. Skipping one would let replicas diverge.
@@ -237,7 +257,7 @@ impl StateMachine for Partition {
 
     fn snapshot_installed(&mut self, snapshot: InstallSnapshot, turn: &mut Turn) {
         self.give_up_pending(None, turn); // the snapshot does not tell which entries it stands for
-        assert!(snapshot.image.is_none(), "a partition was given an install snapshot with an image");
+        self.producers = Producers::from_snapshot(snapshot.image.as_deref());
         let start = snapshot.start;
         if mq_types::planted!("install_snapshot_ignores_log_start") {
             self.high_watermark = self.high_watermark.max(start.base_offset);
@@ -262,6 +282,7 @@ impl StateMachine for Partition {
             self.has_noted_set_back = false;
         }
         self.reply_to_reads(status, turn);
+        self.producers.handle_missed_batches(status, turn);
     }
 
     fn clock_was_behind(&mut self, status: &ReplicaStatus) {

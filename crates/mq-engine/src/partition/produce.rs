@@ -4,6 +4,7 @@
 //! when the request arrived.
 
 use super::acks::{PendingRequest, ProposalKind};
+use super::producers::{AppendedBatch, Original};
 use super::{Control, Partition, ReplicaStatus};
 use crate::RequestId;
 use crate::api::{self, Acks, Durability, Error, Produced, Reply, SizeLimit};
@@ -11,7 +12,7 @@ use crate::controller::TopicConfig;
 use crate::replica::EntryBuilder;
 use crate::turn::{NO_LEADER_RETRY_MS, STOPPING_RETRY_MS, Turn};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Body, Index, Offset, Term};
+use mq_types::{Body, Index};
 use std::collections::VecDeque;
 
 /// How soon a client should retry after too many bytes were in flight, in ms: about the length of one write.
@@ -41,14 +42,23 @@ impl InFlight {
     }
 }
 
-/// An entry built in this turn that Raft has not accepted yet.
+/// An entry built in this turn that Raft has not accepted yet, or a duplicate of an entry in flight.
 #[derive(Debug)]
 pub(super) struct Proposal {
     /// The request to reply to; `None`: the entry comes from retention.
     id: Option<RequestId>,
     index: Index,
+    /// The size of the batch that the entry adds; 0: none.
     size_bytes: usize,
     kind: ProposalKind,
+}
+
+/// What a leader does with a batch that it does not refuse.
+enum Verdict {
+    Append,
+    Duplicate(Original),
+    /// Decide when this leader serves.
+    Wait,
 }
 
 impl Partition {
@@ -65,10 +75,18 @@ impl Partition {
         }
         let mut in_flight_bytes = self.in_flight.size_bytes;
         for (id, produce) in std::mem::take(&mut self.produces) {
-            match self.admit(id, produce, in_flight_bytes, status, builder.as_mut(), turn) {
-                Ok(proposed) => {
-                    in_flight_bytes += proposed.size_bytes;
-                    self.proposals.push(proposed);
+            let size_bytes = produce.batch.batch().len_bytes();
+            match self.admit(&produce, in_flight_bytes, status, builder.as_ref(), turn) {
+                Ok(Verdict::Append) => {
+                    in_flight_bytes += size_bytes;
+                    self.append(id, produce, builder.as_mut().expect("only a leader admits batches"));
+                }
+                Ok(Verdict::Duplicate(original)) => {
+                    self.answer_duplicate(id, &produce, original, status, turn);
+                }
+                Ok(Verdict::Wait) => {
+                    in_flight_bytes += size_bytes;
+                    self.produces.push((id, produce));
                 }
                 Err(error) => turn.reply(id, Err(error)),
             }
@@ -106,20 +124,37 @@ impl Partition {
 
     fn admit(
         &self,
-        id: RequestId,
-        produce: api::Produce,
+        produce: &api::Produce,
         in_flight_bytes: usize,
         status: &ReplicaStatus,
-        builder: Option<&mut EntryBuilder>,
+        builder: Option<&EntryBuilder>,
         turn: &Turn,
-    ) -> Result<Proposal, Error> {
+    ) -> Result<Verdict, Error> {
         if turn.admission.stopping && builder.is_some() {
             return Err(Error::NoLeader { retry_after_ms: STOPPING_RETRY_MS });
         }
         self.check_health(status)?;
         let config = self.check_topic(status, turn)?;
         let builder = builder.ok_or_else(|| turn.not_leader(status.leadership))?;
-        let size_bytes = produce.batch.batch().len_bytes();
+        let batch = produce.batch.batch();
+        let size_bytes = batch.len_bytes();
+        if !status.serving && !builder.has_majority_with_room() {
+            return Err(turn.not_leader(status.leadership)); // a new leader has not heard from all followers yet
+        }
+        if !status.serving
+            && batch.producer().is_some()
+            && !mq_types::planted!("sequence_checked_before_serving")
+        {
+            // The log may hold batches of this producer that are not in the table yet.
+            return check_in_flight(in_flight_bytes, size_bytes, turn).map(|()| Verdict::Wait);
+        }
+        if mq_types::planted!("condition_before_duplicate") {
+            check_condition(produce, builder)?;
+        }
+        // A duplicate is stored already, so none of the later refusals would be true of it.
+        if let Some(original) = self.producers.check(batch, builder.appended_at_ms())? {
+            return Ok(Verdict::Duplicate(original));
+        }
         if size_bytes as u64 > config.max_message_bytes {
             return Err(Error::BatchTooLarge {
                 limit: SizeLimit::Batch,
@@ -127,36 +162,49 @@ impl Partition {
                 max_bytes: config.max_message_bytes,
             });
         }
-        if !status.serving && !builder.has_majority_with_room() {
-            return Err(turn.not_leader(status.leadership)); // a new leader has not heard from all followers yet
-        }
         if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
         }
-        let limit_bytes = turn.options.partition_inflight_bytes_max;
-        // With nothing in flight, a batch of any size is accepted. Otherwise a batch above the limit could never be
-        // appended.
-        if in_flight_bytes > 0 && in_flight_bytes + size_bytes > limit_bytes {
-            let problem = format!(
-                "{in_flight_bytes} bytes are waiting to be durable in this partition \
-                 (limits.partition_inflight_bytes_max is {limit_bytes})"
-            );
-            return Err(Error::Overloaded { problem, retry_after_ms: OVERLOADED_RETRY_MS });
-        }
-        if let Some(expected) = produce.expected_next_offset
-            && expected != builder.next_offset()
-        {
-            return Err(Error::UnexpectedNextOffset { expected, next_offset: builder.next_offset() });
-        }
+        check_in_flight(in_flight_bytes, size_bytes, turn)?;
+        check_condition(produce, builder)?;
+        Ok(Verdict::Append)
+    }
+
+    fn append(&mut self, id: RequestId, produce: api::Produce, builder: &mut EntryBuilder) {
         let base_offset = builder.next_offset();
         let mut batch = produce.batch.into_batch();
-        if config.log_append_time {
+        if self.topic.as_ref().is_some_and(|topic| topic.config.log_append_time) {
             batch.set_log_append_time(builder.appended_at_ms());
         }
-        let record_count = batch.record_count();
+        let (producer, record_count, size_bytes) =
+            (batch.producer(), batch.record_count(), batch.len_bytes());
         let index = builder.push(Body::Data(batch));
-        let kind = ProposalKind::Records { acks: produce.acks, base_offset, record_count };
-        Ok(Proposal { id: Some(id), index, size_bytes, kind })
+        if let Some(identity) = producer {
+            self.producers.in_flight.add(index, AppendedBatch { identity, record_count, base_offset });
+        }
+        let kind =
+            ProposalKind::Records { acks: produce.acks, base_offset, record_count, is_duplicate: false };
+        self.proposals.push(Proposal { id: Some(id), index, size_bytes, kind });
+    }
+
+    /// Answers a duplicate with the offset of its original, once that is committed.
+    fn answer_duplicate(
+        &mut self,
+        id: RequestId,
+        produce: &api::Produce,
+        Original { base_offset, in_flight_at }: Original,
+        status: &ReplicaStatus,
+        turn: &mut Turn,
+    ) {
+        // The original may be synced here already, and then no further sync would release the request.
+        let acks = if produce.acks == Acks::Leader { Acks::Majority } else { produce.acks };
+        let record_count = produce.batch.batch().record_count();
+        let kind = ProposalKind::Records { acks, base_offset, record_count, is_duplicate: true };
+        let term = status.leadership.term;
+        match in_flight_at.filter(|_| !mq_types::planted!("duplicate_answered_before_commit")) {
+            Some(index) => self.proposals.push(Proposal { id: Some(id), index, size_bytes: 0, kind }),
+            None => self.reply(PendingRequest { id, index: status.applied, term, kind }, status, turn),
+        }
     }
 
     /// Refuses requests if this replica is lost. If it is the quorum's only voter, the error tells why. Otherwise
@@ -188,58 +236,68 @@ impl Partition {
     /// Raft has accepted all entries of this turn (`taken`) or none. Requests that wait for their entry are kept.
     pub(super) fn entries_proposed(&mut self, taken: bool, status: &ReplicaStatus, turn: &mut Turn) {
         self.has_noted_set_back &= taken;
+        if !taken && let Some(first) = self.proposals.iter().find(|proposed| proposed.size_bytes > 0) {
+            self.producers.in_flight.cut(first.index);
+        }
         for proposed in std::mem::take(&mut self.proposals) {
             let Proposal { id, index, size_bytes, kind } = proposed;
             if taken && size_bytes > 0 {
                 self.in_flight.add(index, size_bytes);
             }
             let Some(id) = id else { continue };
+            let pending = PendingRequest { id, index, term: status.leadership.term, kind };
             match kind {
-                _ if !taken => {
-                    turn.reply(id, Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS }));
-                }
-                ProposalKind::Records { acks: Acks::None, record_count, .. } => {
-                    let reply = self.produced(None, record_count, status.leadership.term, Durability::None);
-                    turn.reply(id, Ok(reply));
-                }
-                kind => self.pending_requests.add(PendingRequest {
-                    id,
-                    index,
-                    term: status.leadership.term,
-                    kind,
-                }),
+                _ if !taken => turn.reply(id, Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS })),
+                ProposalKind::Records { acks: Acks::None, .. } => self.reply(pending, status, turn),
+                _ => self.pending_requests.add(pending),
             }
         }
     }
 
-    /// Replies to a request whose entry is durable here, and perhaps committed.
+    /// Replies to a request whose entry is as durable as the request has asked for.
     pub(super) fn reply(&self, pending: PendingRequest, status: &ReplicaStatus, turn: &mut Turn) {
         let reply = match pending.kind {
             ProposalKind::LogStart => Reply::Deleted { log_start: self.log_start },
-            ProposalKind::Records { base_offset, record_count, .. } => {
-                let committed = pending.index <= status.applied;
-                let durability = if committed { Durability::MajorityFsync } else { Durability::LeaderFsync };
-                self.produced(Some(base_offset), record_count, pending.term, durability)
+            ProposalKind::Records { acks, base_offset, record_count, is_duplicate } => {
+                Reply::Produced(Produced {
+                    base_offset: (acks != Acks::None).then_some(base_offset),
+                    record_count,
+                    term: pending.term,
+                    is_duplicate,
+                    durability: match acks {
+                        Acks::None => Durability::None,
+                        _ if pending.index <= status.applied => Durability::MajorityFsync,
+                        _ => Durability::LeaderFsync,
+                    },
+                    log_start: self.log_start,
+                    high_watermark: self.high_watermark,
+                })
             }
         };
         turn.reply(pending.id, Ok(reply));
     }
+}
 
-    fn produced(
-        &self,
-        base_offset: Option<Offset>,
-        record_count: u32,
-        term: Term,
-        durability: Durability,
-    ) -> Reply {
-        Reply::Produced(Produced {
-            base_offset,
-            record_count,
-            term,
-            durability,
-            is_duplicate: false,
-            log_start: self.log_start,
-            high_watermark: self.high_watermark,
-        })
+fn check_in_flight(in_flight_bytes: usize, size_bytes: usize, turn: &Turn) -> Result<(), Error> {
+    let limit_bytes = turn.options.partition_inflight_bytes_max;
+    // With nothing in flight, a batch of any size is accepted. Otherwise a batch above the limit could never be
+    // appended.
+    if in_flight_bytes > 0 && in_flight_bytes + size_bytes > limit_bytes {
+        let problem = format!(
+            "{in_flight_bytes} bytes are waiting to be durable in this partition \
+                 (limits.partition_inflight_bytes_max is {limit_bytes})"
+        );
+        return Err(Error::Overloaded { problem, retry_after_ms: OVERLOADED_RETRY_MS });
+    }
+    Ok(())
+}
+
+fn check_condition(produce: &api::Produce, builder: &EntryBuilder) -> Result<(), Error> {
+    let next_offset = builder.next_offset();
+    match produce.expected_next_offset {
+        Some(expected) if expected != next_offset => {
+            Err(Error::UnexpectedNextOffset { expected, next_offset })
+        }
+        _ => Ok(()),
     }
 }

@@ -9,7 +9,7 @@ use crate::writes::DurableChanges;
 use crate::{Event, WriteNumber};
 use mq_raft::Member;
 use mq_types::persist::{
-    InstallSnapshot, LogStatus, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint, Vote,
+    InstallSnapshot, LogStatus, NewReplica, ProducerReplay, RecoveredReplica, ReplicaHealth, TrimPoint, Vote,
 };
 use mq_types::{QuorumId, ReplicaId, TermHistory};
 
@@ -40,7 +40,9 @@ impl Replica {
         if let Some(installed) = installed {
             self.snapshot_installed(installed, turn);
         }
-        if let (Some(snapshot), Some(member)) = (changes.snapshot.take(), &mut self.member) {
+        if let (Some(snapshot), Some(member)) = (changes.snapshot.take(), &mut self.member)
+            && !self.quorum.is_partition()
+        {
             member.image_snapshot_stored(snapshot);
         }
         if changes.members_changed {
@@ -143,6 +145,7 @@ fn as_recovered(
         commit: prev_index,
         high_watermark: log_start,
         snapshot: create.snapshot,
+        producer_replay: ProducerReplay::default(),
         tail: Vec::new(),
         segments: segments.list().to_vec(),
     }

@@ -78,6 +78,9 @@ impl Replica {
             works += 1;
             assert!(works <= WORKS_PER_TURN_MAX, "quorum {} does not come to rest", self.quorum);
             self.carry_out(work, turn);
+            if self.quorum.is_partition() && self.machine.has_proposals() && self.status().serving {
+                self.propose(turn); // batches of idempotent producers have waited for this leader to serve
+            }
         }
         if works == 0 && !std::mem::take(&mut self.needs_publish) && self.writes.is_quiet() {
             return;
@@ -139,7 +142,11 @@ impl Replica {
     }
 
     /// Carries out one `Work` of Raft in the required order: persist, send, apply.
-    fn carry_out(&mut self, work: Work, turn: &mut Turn) {
+    fn carry_out(&mut self, mut work: Work, turn: &mut Turn) {
+        if let Some(partition) = self.machine.partition() {
+            let held = work.send_after_persist.iter_mut().flat_map(|send| &mut send.messages);
+            held.chain(&mut work.send_now).for_each(|message| partition.producers.attach_table(message));
+        }
         if let Some(persist) = work.persist {
             if let Some(first) = persist.entries.first() {
                 // Entries that a new leader overwrites were never committed, so none was applied before the restart.

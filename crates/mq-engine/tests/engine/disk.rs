@@ -3,8 +3,8 @@
 //! The model has segments, as retention needs them, but no bytes. The real layout on disk is tested in `mq-log`.
 
 use mq_types::persist::{
-    LogStatus, Membership, RecoveredEntry, RecoveredReplica, ReplicaHealth, ReplicaWrite, SegmentInfo,
-    Snapshot, Trim, TrimPoint, Vote,
+    LogStatus, Membership, ProducerReplay, RecoveredEntry, RecoveredReplica, ReplicaHealth, ReplicaWrite,
+    SegmentInfo, Snapshot, Trim, TrimPoint, Vote,
 };
 use mq_types::{Body, Entry, EntryKind, Index, Offset, QuorumId, ReplicaId, SegmentNumber, TermHistory};
 use std::collections::BTreeMap;
@@ -211,7 +211,11 @@ impl Stored {
         for entry in &self.entries {
             term_history.append(entry.index, entry.term, entry.base_offset);
         }
-        let applied = self.snapshot.as_ref().map_or(self.commit, |snapshot| snapshot.index);
+        let snapshot_index = self.snapshot.as_ref().map(|snapshot| snapshot.index);
+        let commit = self.commit.max(snapshot_index.unwrap_or_default());
+        let applied = snapshot_index.filter(|_| !quorum.is_partition()).unwrap_or(commit);
+        let replayed =
+            self.entries.iter().filter(|entry| Some(entry.index) > snapshot_index && entry.index <= applied);
         let tail = self.entries.iter().filter(|entry| entry.index > applied).map(|entry| {
             let body = (entry.meta().kind != EntryKind::Data).then(|| entry.body.clone());
             RecoveredEntry { meta: entry.meta(), body }
@@ -231,8 +235,12 @@ impl Stored {
                 .entries
                 .last()
                 .map_or(self.start.prev_appended_at_ms, |entry| entry.appended_at_ms),
-            commit: self.commit,
-            high_watermark: self.end_offset(self.commit),
+            commit,
+            high_watermark: self.end_offset(commit),
+            producer_replay: ProducerReplay {
+                entries: replayed.map(Entry::meta).collect(),
+                has_corrupt_frame: false,
+            },
             snapshot: self.snapshot.clone(),
             tail: tail.collect(),
             segments: self.status().segments,

@@ -19,6 +19,7 @@ mod members;
 mod operations;
 mod power_cuts;
 mod produce;
+mod producers;
 mod real_log;
 mod retention;
 mod shell;

@@ -52,7 +52,7 @@ impl SizedLog {
     pub(crate) fn forge_frame(&self, position: usize, field_at: usize, value: u64) {
         self.damage(&first_segment(), |bytes| {
             bytes[position + field_at..][..8].copy_from_slice(&value.to_le_bytes());
-            let checksum = crc32fast::hash(&[&bytes[SALT], &bytes[position..][4..85]].concat());
+            let checksum = crc32fast::hash(&[&bytes[SALT], &bytes[position..][4..125]].concat());
             bytes[position..][..4].copy_from_slice(&checksum.to_le_bytes());
         });
     }

@@ -113,7 +113,8 @@ fn recorded_members_prove_their_entry_committed_also_after_an_older_snapshot() {
     log.change(snapshot_at(3, "image"));
     log.change(|write| (write.commit, write.membership) = (Index(6), Some(membership(6, &[1, 2]))));
     let found = log.restart();
-    assert_eq!((found.commit, found.high_watermark, found.tail.len()), (Index(6), Offset(5), 10));
+    assert_eq!((found.commit, found.high_watermark, found.tail.len()), (Index(6), Offset(5), 7));
+    assert_eq!(Vec::from_iter(found.producer_replay.entries.iter().map(|meta| meta.index.0)), [4, 5, 6]);
 }
 
 #[test]

@@ -151,7 +151,7 @@ fn the_search_after_a_bad_frame_reads_chunks_that_overlap_by_less_than_a_header(
     let report = log.reader().scrub(None, 131_036).expect("the disk answers");
     assert_eq!((report.bad[0].offset, report.bad[0].end_offset), (Offset(0), Offset(1)));
     let reads = log.calls.take(&first_segment()).reads;
-    assert!(reads.ends_with(&[(137, 65_536 + 63), (65_673, 65_500 + 63), (131_172, 85)]), "{reads:?}");
+    assert!(reads.ends_with(&[(137, 65_536 + 63), (65_673, 65_500 + 63), (131_172, 125)]), "{reads:?}");
 }
 
 #[test]

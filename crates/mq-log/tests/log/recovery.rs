@@ -3,7 +3,9 @@
 use crate::fixture::*;
 use mq_log::disk::{Crash, Disk, Fault};
 use mq_log::{MemDisk, OpenError};
-use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth, ReplicaWrite, Snapshot, TrimPoint};
+use mq_types::persist::{
+    LostReason, NewReplica, RecoveredReplica, ReplicaHealth, ReplicaWrite, Snapshot, TrimPoint,
+};
 use mq_types::{Index, Offset, Term};
 use std::path::{Path, PathBuf};
 
@@ -319,20 +321,19 @@ fn a_missing_or_headless_segment_makes_the_replica_lost() {
 }
 
 #[test]
-fn a_damaged_snapshot_makes_the_replica_lost() {
+fn a_damaged_snapshot_makes_a_replica_of_the_controller_lost() {
     let disk = MemDisk::new();
-    let mut store = fresh(&disk);
-    let mut model = create_partition(&mut store);
-    append(&mut store, &mut model, 2, &[0, 0, 0]);
-    let snapshot = Snapshot { index: Index(3), data: "the image".into() };
-    let write = ReplicaWrite { commit: Index(3), snapshot: Some(snapshot), ..model.write() };
-    persist(&mut store, &mut model, &write);
-    drop(store);
+    let snapshot = Some(Snapshot { index: Index(1), data: "the image".into() });
+    let create =
+        NewReplica { start: TrimPoint::INITIAL, membership: membership(1, &[1]), accepted: true, snapshot };
+    let replica = create.membership.voters[0];
+    let write = ReplicaWrite { create: Some(create), ..ReplicaWrite::new(CONTROLLER, replica) };
+    fresh(&disk).persist_round(vec![write]).expect("nothing fails");
     let disk = crash_process(&disk);
-    assert_eq!(recover(&disk.fork(), &model).tail.len(), 1);
-    let file = partition_files(&disk, ".snap").pop().expect("there is one");
-    disk.flip_bit(&file, 8 * 50).expect("it exists");
-    recover_lost(&disk, LostReason::BadSnapshot, &model);
+    let dir = Path::new("quorums").join(format!("{CONTROLLER}-{replica}"));
+    let name = disk.names(&dir).expect("it exists").into_iter().find(|name| name.ends_with(".snap"));
+    disk.flip_bit(&dir.join(name.expect("there is one")), 8 * 50).expect("it exists");
+    assert_eq!(reopen(&disk, 2).1[0].health, ReplicaHealth::Lost(LostReason::BadSnapshot));
 }
 
 #[test]

@@ -228,7 +228,7 @@ fn a_log_is_cut_at_a_missing_or_headless_segment_and_later_ones_are_quarantined(
 }
 
 #[test]
-fn a_partitions_bad_snapshot_is_dropped_without_losing_a_record() {
+fn a_partitions_bad_snapshot_needs_no_repair() {
     let disk = MemDisk::new();
     let mut store = fresh(&disk);
     let mut model = create_partition(&mut store);
@@ -238,14 +238,9 @@ fn a_partitions_bad_snapshot_is_dropped_without_losing_a_record() {
     store.close().expect("nothing fails");
     let file = partition_files(&disk, ".snap").remove(0);
     disk.flip_bit(&file, 8 * 50).expect("it exists");
-    let plan = plan(&disk);
-    assert_eq!(plan.replicas[0].health, ReplicaHealth::Lost(LostReason::BadSnapshot));
-    let cut = cut_of(&plan);
-    assert_eq!((cut.lost_entries(), cut.lost_records(), cut.drops_snapshot), (0, 0, true));
-    assert_eq!(apply(&disk, &plan), [ReplicaHealth::Sound]);
+    assert_eq!(plan(&disk).replicas.len(), 0);
     model.commit = Index(3);
     opens_as(&disk, &model);
-    assert!(names(&disk, &quarantine()).iter().any(|name| name.ends_with(".snap")));
 }
 
 #[test]

@@ -137,7 +137,7 @@ fn a_missing_or_damaged_index_is_rebuilt() {
 }
 
 #[test]
-fn any_flipped_bit_in_a_snapshot_makes_the_replica_lost() {
+fn a_partitions_snapshot_with_any_flipped_bit_is_dropped() {
     let disk = MemDisk::new();
     let mut store = fresh(&disk);
     let mut model = create_partition(&mut store);
@@ -148,24 +148,24 @@ fn any_flipped_bit_in_a_snapshot_makes_the_replica_lost() {
     store.close().expect("nothing fails");
     let file = partition_files(&disk, ".snap").remove(0);
     let bytes = bytes_of(&disk, &file).len() as u64;
-    let is_lost = |disk: &MemDisk| {
+    let is_dropped = |disk: &MemDisk| {
         let found = &open_one(disk).recovered[0];
-        assert_eq!((found.health, &found.snapshot), (ReplicaHealth::Lost(LostReason::BadSnapshot), &None));
+        assert_eq!((found.health, &found.snapshot), (ReplicaHealth::Sound, &None));
     };
     for bit in 0..bytes * 8 {
         let disk = disk.fork();
         disk.flip_bit(&file, bit).expect("it exists");
         assert_eq!(problems_of(&disk, &file), [Problem::BadSnapshot], "bit {bit}");
-        is_lost(&disk);
+        is_dropped(&disk);
     }
     for len in 0..bytes {
         let disk = disk.fork();
         disk.damage(&file, |stored| stored.truncate(len as usize)).expect("it exists");
-        is_lost(&disk);
+        is_dropped(&disk);
     }
     disk.unlink(&file).expect("it exists");
     assert_eq!(problems_of(&disk, &file), [Problem::Missing]);
-    is_lost(&disk);
+    is_dropped(&disk);
 }
 
 /// The process is killed right after a round, before the synced index was recorded. The round's entry was
@@ -316,6 +316,8 @@ fn a_bad_committed_frame_does_not_keep_a_replica_from_starting() {
     let found = &shard.recovered[0];
     assert_eq!((found.health, found.commit, found.last_index), (ReplicaHealth::Sound, Index(4), Index(8)));
     assert_eq!(found.tail.first().map(|entry| entry.meta.index), Some(Index(5)));
+    let replayed = Vec::from_iter(found.producer_replay.entries.iter().map(|meta| meta.index.0));
+    assert_eq!((replayed, found.producer_replay.has_corrupt_frame), (vec![2, 4], true));
     let reader = shard.store.reader(PARTITION).expect("it is here");
     assert!(matches!(reader.entries(Index(3), Index(4), 1 << 20), Err(ReadError::Corrupt { .. })));
     assert_eq!(reader.entries(Index(4), Index(9), 1 << 20).expect("they are sound").len(), 5);

@@ -394,7 +394,7 @@ fn a_lost_replica_stays_lost_and_readable_after_a_restart() {
 }
 
 #[test]
-fn opening_does_not_read_sealed_segments() {
+fn opening_does_not_read_sealed_segments_below_the_snapshot() {
     let reads_to_open = |rounds: u32| {
         let disk = MemDisk::new();
         let mut store = fresh(&disk);
@@ -403,10 +403,11 @@ fn opening_does_not_read_sealed_segments() {
             append(&mut store, &mut model, 2, &[30; 10]);
         }
         let last = model.last_index();
+        let snapshot = Some(Snapshot { index: last, data: "producers".into() });
         persist(
             &mut store,
             &mut model,
-            &ReplicaWrite { commit: last, roll: true, ..ReplicaWrite::new(PARTITION, replica(1)) },
+            &ReplicaWrite { commit: last, roll: true, snapshot, ..ReplicaWrite::new(PARTITION, replica(1)) },
         );
         append(&mut store, &mut model, 2, &[1]);
         let before = disk.reads();

@@ -28,9 +28,9 @@ fn small_writes_go_into_zeros_that_were_written_ahead() {
 fn records_of_more_than_two_kibibytes_are_written_without_a_copy() {
     let mut log = SizedLog::of(&[1_000]);
     log.calls.take(&first_segment());
-    // The first 85 bytes of a frame are always copied.
-    log.append(2, &[1_000, 85 + 2_048, 85 + 2_049, 1_000]);
-    assert_eq!(log.calls.take(&first_segment()).writes, [[3_218, 2_049, 1_000]]);
+    // The first 125 bytes of a frame are always copied.
+    log.append(2, &[1_000, 125 + 2_048, 125 + 2_049, 1_000]);
+    assert_eq!(log.calls.take(&first_segment()).writes, [[3_298, 2_049, 1_000]]);
     recover(&log.disk, &log.model);
 }
 

@@ -126,6 +126,7 @@ impl Disk {
         let last_appended_at_ms =
             self.log.last().map_or(self.start.prev_appended_at_ms, |entry| entry.appended_at_ms);
         RecoveredReplica {
+            producer_replay: Default::default(),
             quorum: QUORUM,
             replica,
             vote: self.vote,

@@ -11,12 +11,7 @@ use mq_types::{Index, Message, Term};
 #[test]
 fn an_impossible_install_snapshot_is_refused() {
     type Breaks = fn(&mut InstallSnapshot);
-    let breaks: [(&str, Breaks, ProtocolViolation); 10] = [
-        (
-            "an image for a partition",
-            |it| it.image = Some("image".into()),
-            ProtocolViolation::InvalidInstallSnapshot,
-        ),
+    let breaks: [(&str, Breaks, ProtocolViolation); 9] = [
         (
             "at the beginning of time",
             |it| it.start.prev_index = Index(0),

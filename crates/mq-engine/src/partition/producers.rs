@@ -1,0 +1,162 @@
+//! The idempotent producers of a partition on one replica: keeps their table in step with the log, and stores it.
+//!
+//! After a restart the table is rebuilt from its snapshot and the headers of the entries after that. So records may
+//! leave the log only together with a snapshot that covers them. All other snapshots only shorten recovery.
+
+mod sequences;
+mod table;
+
+pub(super) use sequences::Original;
+pub(super) use table::AppendedBatch;
+pub use table::ProducerTable;
+
+use crate::Event;
+use crate::api::Error;
+use crate::controller::Command;
+use crate::replica::ReplicaStatus;
+use crate::turn::Turn;
+use crate::writes::Writes;
+use mq_types::persist::{RecoveredReplica, Snapshot};
+use mq_types::{Batch, EntryKind, EntryMeta, Message, Offset};
+use sequences::SequencesInFlight;
+
+/// How many entries recovery must have to read before a snapshot is worth its syncs, and how many for each producer.
+const BACKLOG_ENTRIES_MIN: usize = 128;
+const BACKLOG_ENTRIES_PER_PRODUCER_MIN: usize = 4;
+/// How often a leader with an incomplete table announces its term to the controller, in ms.
+const ANNOUNCE_INTERVAL_MS: u64 = 1_000;
+
+/// The idempotent producers of a partition.
+#[derive(Debug, Default)]
+pub(crate) struct Producers {
+    table: ProducerTable,
+    pub(super) in_flight: SequencesInFlight,
+    /// The records below this offset are covered by the newest snapshot, which is durable before any later write.
+    snapshot_end: Offset,
+    /// How many entries were applied since that snapshot.
+    backlog_entries: usize,
+    /// The offset before which the table has missed batches, until the operator is told.
+    missed_before: Option<Offset>,
+    next_announcement_ms: u64,
+}
+
+impl Producers {
+    /// Begins with a durable snapshot. Without a readable one, the next entry shows whether batches were missed.
+    pub(super) fn from_snapshot(data: Option<&[u8]>) -> Producers {
+        let table = data.and_then(ProducerTable::decode).unwrap_or_default();
+        Producers { snapshot_end: table.end_offset(), table, ..Producers::default() }
+    }
+
+    /// Rebuilds the table up to the commit index of a recovered replica.
+    pub(super) fn recover(found: &RecoveredReplica) -> Producers {
+        let mut producers = Producers::from_snapshot(found.snapshot.as_ref().map(|snapshot| &*snapshot.data));
+        for meta in &found.producer_replay.entries {
+            let producer = meta.producer.filter(|_| !mq_types::planted!("producers_not_replayed"));
+            producers.apply(&EntryMeta { producer, ..*meta });
+        }
+        // The last committed entries may be missing too.
+        producers.apply(&EntryMeta {
+            kind: EntryKind::NoOp,
+            index: found.commit,
+            term: found.term_history.term(found.commit).unwrap_or_default(),
+            span: 0,
+            base_offset: found.high_watermark,
+            appended_at_ms: 0,
+            producer: None,
+        });
+        producers
+    }
+
+    pub(crate) fn table(&self) -> &ProducerTable {
+        &self.table
+    }
+
+    /// Applies a committed entry.
+    pub(super) fn apply(&mut self, meta: &EntryMeta) {
+        if meta.term > self.table.term() {
+            // What is still in flight from an earlier term will never be committed.
+            self.in_flight = SequencesInFlight::default();
+        }
+        if let Some(producer) = meta.producer {
+            self.in_flight.applied(producer.id, meta.index);
+        }
+        self.backlog_entries = self.backlog_entries.saturating_add(1);
+        if !self.table.apply(meta) {
+            (self.missed_before, self.snapshot_end) = (Some(meta.base_offset), Offset(0));
+            self.backlog_entries = usize::MAX;
+        }
+    }
+
+    /// Returns the original if the batch is a duplicate, and `None` if it is to be appended. Only a serving leader can
+    /// tell.
+    pub(super) fn check(&self, batch: &Batch, appended_at_ms: i64) -> Result<Option<Original>, Error> {
+        let Some(identity) = batch.producer() else { return Ok(None) };
+        self.in_flight.check(&self.table, identity, batch.record_count(), appended_at_ms)
+    }
+
+    /// How many entries a snapshot would spare recovery; `None`: too few.
+    pub(crate) fn snapshot_backlog(&self) -> Option<usize> {
+        let entries_min =
+            BACKLOG_ENTRIES_MIN.max(self.table.producers_count() * BACKLOG_ENTRIES_PER_PRODUCER_MIN);
+        (self.backlog_entries >= entries_min).then_some(self.backlog_entries)
+    }
+
+    /// Adds a snapshot to the next write, unless the log is being replaced or given up.
+    pub(crate) fn take_snapshot(&mut self, status: &ReplicaStatus, writes: &mut Writes) {
+        if !status.is_installing && !writes.is_marking_lost() {
+            writes.next_write().snapshot =
+                Some(Snapshot { index: status.applied, data: self.table.encode() });
+            (self.snapshot_end, self.backlog_entries) = (self.table.end_offset(), 0);
+        }
+    }
+
+    /// Makes sure that the next write, or any later one, may remove the committed records below `end`.
+    pub(super) fn ensure_snapshot(&mut self, end: Offset, status: &ReplicaStatus, writes: &mut Writes) {
+        if self.snapshot_end < end && !mq_types::planted!("records_removed_without_snapshot") {
+            self.take_snapshot(status, writes);
+        }
+    }
+
+    /// Adds the table to the message if that is an install snapshot.
+    pub(crate) fn attach_table(&self, message: &mut Message) {
+        if let Some(offered) = &mut message.snapshot
+            && !mq_types::planted!("install_snapshot_without_producers")
+        {
+            offered.image = Some(self.table.encode());
+        }
+    }
+
+    /// Reports that the table has missed batches. A leader also finds out which producers are too new to have sent them.
+    pub(super) fn handle_missed_batches(&mut self, status: &ReplicaStatus, turn: &mut Turn) {
+        let (quorum, term) = (status.quorum, status.leadership.term);
+        if let Some(before) = self.missed_before.take() {
+            turn.event(Event::ProducersForgotten { quorum, replica: status.replica, before });
+        }
+        if !status.serving || !self.table.distrusts_all_ids() {
+            return;
+        }
+        let Some(assignment) = turn.image.assignment(quorum) else { return };
+        // Only metadata that is newer than the election knows all ids of earlier terms.
+        if assignment.announced_term == term {
+            self.table.trust_ids_from(turn.image.next_producer_id);
+            self.backlog_entries = usize::MAX;
+        } else if turn.now.monotonic_ms >= self.next_announcement_ms {
+            self.next_announcement_ms = turn.now.monotonic_ms + ANNOUNCE_INTERVAL_MS;
+            turn.command(Command::AnnounceLeader { quorum, term });
+        }
+    }
+}
+
+/// Refuses a peer's install snapshot if its producer table cannot be used.
+pub(super) fn check_payload(message: &Message) -> Result<(), String> {
+    let Some(data) = message.snapshot.as_ref().and_then(|offered| offered.image.as_ref()) else {
+        return Ok(());
+    };
+    match ProducerTable::decode(data) {
+        Some(table) if table.term() <= message.term => Ok(()),
+        _ => Err("the install snapshot has no valid producer table".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

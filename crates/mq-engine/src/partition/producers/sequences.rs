@@ -1,0 +1,109 @@
+//! A leader's check of a batch's sequence number, against the producer table and the batches in flight.
+
+use super::table::{AppendedBatch, Producer, ProducerTable};
+use crate::api::Error;
+use crate::fetch::RETRY_SOON_MS;
+use mq_types::batch::ProducerIdentity;
+use mq_types::{Index, Offset};
+use std::collections::{BTreeMap, VecDeque};
+
+/// How many batches of one producer may be in flight. The search for a duplicate looks at all of them.
+const BATCHES_IN_FLIGHT_MAX: usize = 4_096;
+
+/// The batch in the log that a retry repeats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Original {
+    pub(crate) base_offset: Offset,
+    /// The index of its entry, if that is not committed yet.
+    pub(crate) in_flight_at: Option<Index>,
+}
+
+/// The batches that a leader has appended in its term and not applied yet, by producer id. No list is empty.
+#[derive(Debug, Default)]
+pub(crate) struct SequencesInFlight(BTreeMap<i64, VecDeque<(Index, AppendedBatch)>>);
+
+impl SequencesInFlight {
+    pub(crate) fn add(&mut self, index: Index, batch: AppendedBatch) {
+        self.0.entry(batch.identity.id).or_default().push_back((index, batch));
+    }
+
+    /// The producer's batch at this index is in the table now.
+    pub(super) fn applied(&mut self, id: i64, index: Index) {
+        let Some(batches) = self.0.get_mut(&id) else { return };
+        batches.pop_front_if(|oldest| oldest.0 == index);
+        if batches.is_empty() {
+            self.0.remove(&id);
+        }
+    }
+
+    /// Forgets the batches from this index on, which Raft has not accepted.
+    pub(crate) fn cut(&mut self, index: Index) {
+        self.0.retain(|_, batches| {
+            batches.retain(|batch| batch.0 < index);
+            !batches.is_empty()
+        });
+    }
+
+    /// Returns the original if the batch is a duplicate, and `None` if it is to be appended.
+    pub(super) fn check(
+        &self,
+        table: &ProducerTable,
+        identity: ProducerIdentity,
+        record_count: u32,
+        appended_at_ms: i64,
+    ) -> Result<Option<Original>, Error> {
+        let ProducerIdentity { id: producer_id, epoch, base_sequence } = identity;
+        let (known, in_flight) = (table.get(producer_id), self.0.get(&producer_id));
+        let last = in_flight.and_then(VecDeque::back).map(|(_, batch)| batch).or(known.map(Producer::last));
+        let next = last.map(AppendedBatch::next);
+        if next != Some(identity) {
+            if let Some(original) = self.find_original(known, identity, record_count) {
+                let is_missed =
+                    original.in_flight_at.is_some() && mq_types::planted!("duplicate_in_flight_appended");
+                return Ok((!is_missed).then_some(original));
+            }
+            // A client that is told of a gap sends the records again in a new epoch.
+            if known.is_some_and(|known| known.has_passed(identity, record_count))
+                && !mq_types::planted!("duplicate_called_a_gap")
+            {
+                return Err(Error::DuplicateSequence { producer_id, base_sequence });
+            }
+        }
+        let expected_sequence = match next {
+            Some(next) if epoch < next.epoch => {
+                return Err(Error::FencedProducer { producer_id, epoch, current_epoch: next.epoch });
+            }
+            Some(next) if epoch == next.epoch => next.base_sequence,
+            Some(_) => 0,
+            None => {
+                table.check_not_forgotten(identity)?;
+                table.check_room(self.0.len(), appended_at_ms)?;
+                0
+            }
+        };
+        if base_sequence != expected_sequence && !mq_types::planted!("sequence_gap_taken") {
+            return Err(Error::OutOfOrderSequence { producer_id, base_sequence, expected_sequence });
+        }
+        if in_flight.is_some_and(|batches| batches.len() >= BATCHES_IN_FLIGHT_MAX) {
+            let problem = format!(
+                "{BATCHES_IN_FLIGHT_MAX} batches of producer {producer_id} are waiting to be committed"
+            );
+            return Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS });
+        }
+        Ok(None)
+    }
+
+    fn find_original(
+        &self,
+        known: Option<&Producer>,
+        identity: ProducerIdentity,
+        record_count: u32,
+    ) -> Option<Original> {
+        let committed = known.into_iter().flat_map(|known| &known.batches).map(|batch| (None, batch));
+        let in_flight =
+            self.0.get(&identity.id).into_iter().flatten().map(|(index, batch)| (Some(*index), batch));
+        let (in_flight_at, batch) =
+            committed.chain(in_flight).rfind(|(_, batch)| batch.is_repeated_by(identity, record_count))?;
+        Some(Original { base_offset: batch.base_offset, in_flight_at })
+    }
+}

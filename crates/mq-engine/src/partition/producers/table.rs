@@ -1,0 +1,241 @@
+//! The producer table: the latest committed batches of each idempotent producer of a partition.
+//!
+//! The table follows from the log alone, so all replicas have the same one. The exception is a replica that has missed
+//! batches, because a frame or its snapshot is corrupt, or an operator has cut its log. It may be wrong about any
+//! producer, so it forgets all of them, and from then on is *incomplete*.
+
+mod wire;
+
+use crate::api::Error;
+use mq_types::batch::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};
+use mq_types::persist::TrimPoint;
+use mq_types::{EntryMeta, Index, Offset, Term};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// For how long no producer is forgotten after its last batch, in ms. Later, a retry of its first batch would be
+/// appended again.
+const REMEMBERED_MS_MIN: u64 = 15 * 60 * 1_000;
+/// The latest producers are remembered longer: this many, for this long in ms.
+const LATEST_PRODUCERS_COUNT: usize = 1_024;
+const REMEMBERED_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
+/// How many producers a table may have. While none of them may be forgotten, new ones are refused.
+const PRODUCERS_COUNT_MAX: usize = 16_384;
+/// How far the table's clock advances from one batch to the next, in ms. Otherwise one leader with a wrong wall clock
+/// would make the table forget all producers.
+const CLOCK_STEP_MS_MAX: u64 = 60 * 60 * 1_000;
+/// Sequence numbers wrap around, so half of them count as before a given one, and half as after it.
+const SEQUENCES_BEHIND_MAX: u32 = 1 << 30;
+/// How soon a producer should try again that the table cannot admit yet, in ms.
+const ADMISSION_RETRY_MS: u32 = 500;
+
+/// A batch of an idempotent producer in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct AppendedBatch {
+    pub(crate) identity: ProducerIdentity,
+    pub(crate) record_count: u32,
+    pub(crate) base_offset: Offset,
+}
+
+impl AppendedBatch {
+    /// The identity of the batch that follows this one.
+    pub(super) fn next(&self) -> ProducerIdentity {
+        self.identity.after(self.record_count)
+    }
+
+    /// Whether another batch is a retry of this one. Its bytes may differ: a broker may have built it anew.
+    pub(super) fn is_repeated_by(&self, identity: ProducerIdentity, record_count: u32) -> bool {
+        (self.identity, self.record_count) == (identity, record_count)
+    }
+}
+
+/// What a partition knows of one producer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Producer {
+    /// The latest batches, oldest first. Never empty.
+    pub(super) batches: VecDeque<AppendedBatch>,
+    /// Whether the sequence numbers of the present epoch have wrapped around.
+    has_wrapped: bool,
+    /// The table's clock at the last batch.
+    seen_at_ms: u64,
+}
+
+impl Producer {
+    pub(super) fn last(&self) -> &AppendedBatch {
+        self.batches.back().expect("a producer is known by a batch")
+    }
+
+    /// Whether all of these records precede the producer's next sequence number, and so are committed.
+    pub(super) fn has_passed(&self, identity: ProducerIdentity, record_count: u32) -> bool {
+        let next = self.last().next();
+        let behind = (next.base_sequence.wrapping_sub(identity.base_sequence) & i32::MAX).cast_unsigned();
+        identity.epoch == next.epoch
+            && (record_count..=SEQUENCES_BEHIND_MAX).contains(&behind)
+            && (identity.base_sequence < next.base_sequence || self.has_wrapped)
+    }
+}
+
+/// The producers of which a table may have missed batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Missed {
+    None,
+    /// Any producer, until a leader finds out which ids were given out.
+    Any,
+    IdsBelow(i64),
+}
+
+/// The producer table of a partition, as of one entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProducerTable {
+    /// Index, term and end offset of the last entry that the table covers. After an install snapshot, the log may not
+    /// have reached that entry yet.
+    index: Index,
+    term: Term,
+    end_offset: Offset,
+    producers: BTreeMap<i64, Producer>,
+    /// The ids of `producers`, by the offset of their last batch.
+    by_age: BTreeSet<(Offset, i64)>,
+    /// A clock that follows the append times of the producers' batches, and the last of these times.
+    clock_ms: u64,
+    appended_at_ms: i64,
+    highest_expired_id: Option<i64>,
+    missed: Missed,
+}
+
+impl Default for ProducerTable {
+    /// The table of a new partition.
+    fn default() -> ProducerTable {
+        ProducerTable {
+            index: TrimPoint::INITIAL.prev_index,
+            term: TrimPoint::INITIAL.prev_term,
+            end_offset: TrimPoint::INITIAL.base_offset,
+            producers: BTreeMap::new(),
+            by_age: BTreeSet::new(),
+            clock_ms: 0,
+            appended_at_ms: 0,
+            highest_expired_id: None,
+            missed: Missed::None,
+        }
+    }
+}
+
+impl ProducerTable {
+    /// Whether the table has seen all batches. Complete tables are equal if they cover the same entries.
+    pub fn is_complete(&self) -> bool {
+        self.missed == Missed::None
+    }
+
+    /// The term of the last entry that the table covers.
+    pub(super) fn term(&self) -> Term {
+        self.term
+    }
+
+    /// The offset after the last record that the table covers.
+    pub(super) fn end_offset(&self) -> Offset {
+        self.end_offset
+    }
+
+    pub(super) fn producers_count(&self) -> usize {
+        self.producers.len()
+    }
+
+    pub(super) fn get(&self, id: i64) -> Option<&Producer> {
+        self.producers.get(&id)
+    }
+
+    /// Applies a committed entry. Returns whether it continues what the table had seen; if not, the table has forgotten
+    /// all producers.
+    pub(super) fn apply(&mut self, meta: &EntryMeta) -> bool {
+        // The terms do not fit if an operator has given up entries that the table covers and the log had not reached.
+        if (meta.index < self.index && meta.term <= self.term)
+            || (meta.index, meta.term) == (self.index, self.term)
+        {
+            return true;
+        }
+        let continues = meta.index > self.index && meta.base_offset == self.end_offset;
+        if !continues {
+            *self = ProducerTable { missed: Missed::Any, ..ProducerTable::default() };
+        }
+        (self.index, self.term, self.end_offset) = (meta.index, meta.term, meta.end_offset());
+        if let Some(identity) = meta.producer {
+            (self.clock_ms, self.appended_at_ms) = (self.clock_at(meta.appended_at_ms), meta.appended_at_ms);
+            self.add(AppendedBatch { identity, record_count: meta.span, base_offset: meta.base_offset });
+            self.expire();
+        }
+        continues
+    }
+
+    /// A wall clock that was set back advances the table's clock too, or a full table would stay full.
+    fn clock_at(&self, appended_at_ms: i64) -> u64 {
+        self.clock_ms.saturating_add(appended_at_ms.abs_diff(self.appended_at_ms).min(CLOCK_STEP_MS_MAX))
+    }
+
+    fn add(&mut self, batch: AppendedBatch) {
+        let ProducerIdentity { id, epoch, base_sequence } = batch.identity;
+        let producer = self.producers.entry(id).or_default();
+        if let Some(last) = producer.batches.back() {
+            self.by_age.remove(&(last.base_offset, id));
+            producer.has_wrapped &= last.identity.epoch == epoch;
+        }
+        if producer.batches.len() == REMEMBERED_BATCHES_COUNT {
+            producer.batches.pop_front();
+        }
+        producer.batches.push_back(batch);
+        producer.has_wrapped |= batch.next().base_sequence <= base_sequence;
+        producer.seen_at_ms = self.clock_ms;
+        self.by_age.insert((batch.base_offset, id));
+    }
+
+    fn expire(&mut self) {
+        while let Some(&(_, id)) = self.by_age.first() {
+            let is_among_latest = self.producers.len() <= LATEST_PRODUCERS_COUNT;
+            let remembered_ms = if is_among_latest { REMEMBERED_MS_MAX } else { REMEMBERED_MS_MIN };
+            if self.clock_ms - self.producers[&id].seen_at_ms < remembered_ms {
+                return;
+            }
+            self.by_age.pop_first();
+            self.producers.remove(&id);
+            self.highest_expired_id = self.highest_expired_id.max(Some(id));
+        }
+    }
+
+    /// Refuses the batch of a producer that is not in the table, if the table may have forgotten the producer.
+    pub(super) fn check_not_forgotten(&self, identity: ProducerIdentity) -> Result<(), Error> {
+        let unknown = Err(Error::UnknownProducer { producer_id: identity.id });
+        match self.missed {
+            Missed::Any => {
+                let problem =
+                    "the partition has lost its producer table, and waits for the controller".to_owned();
+                Err(Error::Overloaded { problem, retry_after_ms: ADMISSION_RETRY_MS })
+            }
+            Missed::IdsBelow(end) if identity.id < end => unknown,
+            _ if identity.base_sequence > 0 && Some(identity.id) <= self.highest_expired_id => unknown,
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a new producer if the table has no room for it, after up to `in_flight_count` others.
+    pub(super) fn check_room(&self, in_flight_count: usize, appended_at_ms: i64) -> Result<(), Error> {
+        let Some(excess) = (self.producers.len() + in_flight_count).checked_sub(PRODUCERS_COUNT_MAX) else {
+            return Ok(());
+        };
+        let idle_ms = |id| self.clock_at(appended_at_ms) - self.producers[id].seen_at_ms;
+        if self.by_age.iter().nth(excess).is_some_and(|(_, id)| idle_ms(id) >= REMEMBERED_MS_MIN) {
+            return Ok(());
+        }
+        let problem = format!(
+            "{PRODUCERS_COUNT_MAX} producers have written to the partition within {} minutes; keep producers open",
+            REMEMBERED_MS_MIN / 60_000
+        );
+        Err(Error::Overloaded { problem, retry_after_ms: ADMISSION_RETRY_MS })
+    }
+
+    /// Whether new producers are refused until [`ProducerTable::trust_ids_from`] is called.
+    pub(super) fn distrusts_all_ids(&self) -> bool {
+        self.missed == Missed::Any
+    }
+
+    /// The ids from this one on were given out after all batches that the table has missed.
+    pub(super) fn trust_ids_from(&mut self, id: i64) {
+        self.missed = Missed::IdsBelow(id);
+    }
+}

@@ -1,0 +1,136 @@
+//! The byte format of the producer table, which is the content of a partition's snapshots.
+
+use super::{AppendedBatch, Missed, Producer, ProducerTable};
+use bytes::Bytes;
+use mq_types::batch::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};
+use mq_types::{Index, Offset, Term};
+use prost::Message;
+
+const VERSION: u32 = 1;
+
+#[derive(Clone, PartialEq, Message)]
+struct TableWire {
+    #[prost(uint32, tag = "1")]
+    version: u32,
+    #[prost(uint64, tag = "2")]
+    index: u64,
+    #[prost(uint64, tag = "3")]
+    term: u64,
+    #[prost(uint64, tag = "4")]
+    end_offset: u64,
+    #[prost(message, repeated, tag = "5")]
+    producers: Vec<ProducerWire>,
+    #[prost(uint64, tag = "6")]
+    clock_ms: u64,
+    #[prost(int64, tag = "7")]
+    appended_at_ms: i64,
+    #[prost(int64, optional, tag = "8")]
+    highest_expired_id: Option<i64>,
+    #[prost(int64, optional, tag = "9")]
+    missed_ids_below: Option<i64>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ProducerWire {
+    #[prost(int64, tag = "1")]
+    id: i64,
+    #[prost(message, repeated, tag = "2")]
+    batches: Vec<BatchWire>,
+    #[prost(bool, tag = "3")]
+    has_wrapped: bool,
+    #[prost(uint64, tag = "4")]
+    seen_at_ms: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct BatchWire {
+    #[prost(uint32, tag = "1")]
+    epoch: u32,
+    #[prost(uint32, tag = "2")]
+    base_sequence: u32,
+    #[prost(uint32, tag = "3")]
+    record_count: u32,
+    #[prost(uint64, tag = "4")]
+    base_offset: u64,
+}
+
+impl ProducerTable {
+    /// The table as the bytes of a snapshot.
+    pub(crate) fn encode(&self) -> Bytes {
+        let producers = self.producers.iter().filter(|_| !mq_types::planted!("snapshot_without_producers"));
+        let wire = TableWire {
+            version: VERSION,
+            index: self.index.0,
+            term: self.term.0,
+            end_offset: self.end_offset.0,
+            producers: producers.map(|(id, producer)| ProducerWire::new(*id, producer)).collect(),
+            clock_ms: self.clock_ms,
+            appended_at_ms: self.appended_at_ms,
+            highest_expired_id: self.highest_expired_id,
+            missed_ids_below: match self.missed {
+                Missed::None => None,
+                Missed::Any => Some(i64::MAX),
+                Missed::IdsBelow(end) => Some(end),
+            },
+        };
+        wire.encode_to_vec().into()
+    }
+
+    /// Decodes the bytes of [`ProducerTable::encode`]; `None` if this version cannot have written them.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<ProducerTable> {
+        let wire = TableWire::decode(bytes).ok().filter(|wire| wire.version == VERSION)?;
+        let mut table = ProducerTable {
+            index: Index(wire.index),
+            term: Term(wire.term),
+            end_offset: Offset(wire.end_offset),
+            clock_ms: wire.clock_ms,
+            appended_at_ms: wire.appended_at_ms,
+            highest_expired_id: wire.highest_expired_id,
+            missed: match wire.missed_ids_below {
+                None => Missed::None,
+                Some(i64::MAX) => Missed::Any,
+                Some(end) => Missed::IdsBelow(end),
+            },
+            ..ProducerTable::default()
+        };
+        for wire in wire.producers {
+            let producer = wire.to_producer().filter(|producer| producer.seen_at_ms <= table.clock_ms)?;
+            table.by_age.insert((producer.last().base_offset, wire.id));
+            if table.producers.insert(wire.id, producer).is_some() {
+                return None;
+            }
+        }
+        Some(table)
+    }
+}
+
+impl ProducerWire {
+    fn new(id: i64, producer: &Producer) -> ProducerWire {
+        let batches = producer.batches.iter().map(|batch| BatchWire {
+            epoch: batch.identity.epoch.cast_unsigned().into(),
+            base_sequence: batch.identity.base_sequence.cast_unsigned(),
+            record_count: batch.record_count,
+            base_offset: batch.base_offset.0,
+        });
+        let Producer { has_wrapped, seen_at_ms, .. } = *producer;
+        ProducerWire { id, batches: batches.collect(), has_wrapped, seen_at_ms }
+    }
+
+    fn to_producer(&self) -> Option<Producer> {
+        let ProducerWire { id, has_wrapped, seen_at_ms, .. } = *self;
+        if !(1..=REMEMBERED_BATCHES_COUNT).contains(&self.batches.len()) {
+            return None;
+        }
+        let batches = self.batches.iter().map(|wire| {
+            let (epoch, base_sequence) = (wire.epoch.try_into().ok()?, wire.base_sequence.try_into().ok()?);
+            let identity = ProducerIdentity { id, epoch, base_sequence };
+            let batch = AppendedBatch {
+                identity,
+                record_count: wire.record_count,
+                base_offset: Offset(wire.base_offset),
+            };
+            i64::try_from(wire.base_offset).is_ok().then_some(batch)
+        });
+        Some(Producer { batches: batches.collect::<Option<_>>()?, has_wrapped, seen_at_ms })
+    }
+}

@@ -1,0 +1,184 @@
+//! The answers to sequence numbers, and what the producer table forgets.
+
+use super::{AppendedBatch, Original, ProducerTable, Producers};
+use crate::api::Error;
+use mq_types::batch::ProducerIdentity;
+use mq_types::{EntryKind, EntryMeta, Index, Offset, Term};
+
+const MINUTE_MS: i64 = 60_000;
+
+/// Producer id, epoch, base sequence and record count.
+type Sent = (i64, i16, i32, u32);
+
+/// The producers of a partition, and the last entry of its log.
+struct Log {
+    producers: Producers,
+    last: EntryMeta,
+}
+
+impl Log {
+    fn of(batches: impl IntoIterator<Item = Sent>) -> Log {
+        let (kind, index, term, base_offset) = (EntryKind::Data, Index(1), Term(2), Offset(0));
+        let last = EntryMeta { kind, index, term, span: 0, base_offset, appended_at_ms: 5, producer: None };
+        let mut log = Log { producers: Producers::default(), last };
+        batches.into_iter().for_each(|batch| log.commit(batch));
+        log
+    }
+
+    fn append(&mut self, (id, epoch, base_sequence, span): Sent) {
+        let identity = ProducerIdentity { id, epoch, base_sequence };
+        let (index, base_offset) = (self.last.index.next(), self.last.end_offset());
+        self.last = EntryMeta { index, base_offset, span, producer: Some(identity), ..self.last };
+        self.producers.in_flight.add(index, AppendedBatch { identity, record_count: span, base_offset });
+    }
+
+    fn commit(&mut self, batch: Sent) {
+        self.append(batch);
+        self.producers.apply(&self.last);
+    }
+
+    fn restart(&mut self) {
+        let restarted = Producers::from_snapshot(Some(&self.producers.table.encode()));
+        assert_eq!(restarted.table, self.producers.table);
+        self.producers = restarted;
+    }
+
+    fn answer(&self, (id, epoch, base_sequence, count): Sent) -> String {
+        let identity = ProducerIdentity { id, epoch, base_sequence };
+        match self.producers.in_flight.check(&self.producers.table, identity, count, self.last.appended_at_ms)
+        {
+            Ok(None) => "append".to_owned(),
+            Ok(Some(Original { base_offset, in_flight_at: None })) => format!("at {base_offset}"),
+            Ok(Some(Original { base_offset, .. })) => format!("in flight at {base_offset}"),
+            Err(Error::OutOfOrderSequence { expected_sequence, .. }) => {
+                format!("{expected_sequence} is next")
+            }
+            Err(error) => error.reason().to_string(),
+        }
+    }
+
+    #[track_caller]
+    fn assert_answers(&self, answers: &[(Sent, &str)]) {
+        for (batch, answer) in answers {
+            assert_eq!(self.answer(*batch), *answer, "{batch:?}");
+        }
+    }
+}
+
+#[test]
+fn only_the_next_sequence_is_appended_and_only_committed_ones_are_called_stored() {
+    let mut log = Log::of((0..17).map(|number| (7, 1, number * 2, 2)));
+    log.append((7, 1, 34, 2));
+    log.assert_answers(&[
+        ((7, 1, 36, 1), "append"),
+        ((7, 1, 34, 2), "in flight at 34"),
+        ((7, 1, 2, 2), "at 2"),
+        ((7, 1, 0, 2), "DUPLICATE_SEQUENCE"),
+        ((7, 1, 33, 1), "DUPLICATE_SEQUENCE"),
+        ((7, 1, 33, 2), "36 is next"),
+        ((7, 1, 34, 1), "36 is next"),
+        ((7, 1, 37, 1), "36 is next"),
+        ((7, 1, i32::MAX, 1), "36 is next"),
+        ((7, 0, 2, 2), "FENCED_EPOCH"),
+        ((7, 2, 36, 1), "0 is next"),
+        ((7, 2, 0, 2), "append"),
+        ((8, 0, 1, 1), "0 is next"),
+        ((8, 3, 0, 1), "append"),
+    ]);
+    log.producers.in_flight.cut(log.last.index);
+    log.assert_answers(&[((7, 1, 34, 2), "append")]);
+}
+
+#[test]
+fn a_duplicate_of_a_fenced_epoch_gets_its_offset() {
+    let log = Log::of([(7, 0, 0, 2), (7, 1, 0, 2)]);
+    log.assert_answers(&[((7, 0, 0, 2), "at 0"), ((7, 1, 0, 2), "at 2"), ((7, 0, 2, 1), "FENCED_EPOCH")]);
+}
+
+#[test]
+fn sequences_wrap_around() {
+    let mut log = Log::of([(7, 0, 0, (1 << 31) - 2), (7, 0, i32::MAX - 1, 5)]);
+    log.restart();
+    log.assert_answers(&[
+        ((7, 0, 3, 1), "append"),
+        ((7, 0, i32::MAX - 1, 5), "at 2147483646"),
+        ((7, 0, i32::MAX - 9, 5), "DUPLICATE_SEQUENCE"),
+        ((7, 0, 9, 1), "3 is next"),
+    ]);
+    log.commit((7, 1, 0, 1));
+    log.assert_answers(&[((7, 1, i32::MAX - 9, 5), "1 is next")]);
+}
+
+#[test]
+fn a_full_table_refuses_new_producers_for_15_minutes_and_then_keeps_the_latest_1024() {
+    let mut log = Log::of((0..16_383).map(|id| (id, 0, 0, 1)));
+    log.assert_answers(&[((16_383, 0, 0, 1), "append")]);
+    log.append((16_383, 0, 0, 1));
+    log.assert_answers(&[((20_000, 0, 0, 1), "OVERLOADED")]);
+    log.producers.apply(&log.last);
+    log.last.appended_at_ms += 15 * MINUTE_MS - 1;
+    log.commit((0, 0, 1, 1));
+    log.assert_answers(&[((20_000, 0, 0, 1), "OVERLOADED"), ((1, 0, 1, 1), "append")]);
+    log.last.appended_at_ms += 1;
+    log.assert_answers(&[((20_000, 0, 0, 1), "append")]);
+    log.commit((20_000, 0, 0, 1));
+    log.restart();
+    log.assert_answers(&[
+        ((0, 0, 2, 1), "append"),
+        ((15_361, 0, 1, 1), "UNKNOWN_PRODUCER"),
+        ((15_361, 1, 0, 1), "append"),
+        ((15_362, 0, 1, 1), "append"),
+        ((19_000, 0, 1, 1), "0 is next"),
+    ]);
+}
+
+#[test]
+fn a_producer_expires_after_seven_days_of_which_a_jump_of_the_clock_is_one_hour() {
+    let mut log = Log::of([(7, 0, 0, 1)]);
+    for sequence in 0..7 * 24 {
+        log.assert_answers(&[((7, 0, 1, 1), "append")]);
+        log.last.appended_at_ms += 1_000_000 * MINUTE_MS;
+        log.commit((8, 0, sequence, 1));
+    }
+    log.assert_answers(&[((7, 0, 1, 1), "UNKNOWN_PRODUCER")]);
+}
+
+#[test]
+fn a_table_that_has_missed_a_batch_trusts_only_later_batches_and_later_ids() {
+    let mut log = Log::of([(7, 0, 0, 1), (8, 0, 0, 1)]);
+    log.append((9, 0, 0, 1));
+    log.commit((8, 0, 1, 1));
+    log.restart();
+    log.assert_answers(&[((1_000, 0, 0, 1), "OVERLOADED"), ((8, 0, 2, 1), "append")]);
+    log.producers.table.trust_ids_from(1_000);
+    log.restart();
+    log.assert_answers(&[
+        ((7, 0, 1, 1), "UNKNOWN_PRODUCER"),
+        ((9, 0, 0, 1), "UNKNOWN_PRODUCER"),
+        ((8, 0, 0, 1), "DUPLICATE_SEQUENCE"),
+        ((1_000, 0, 0, 1), "append"),
+    ]);
+}
+
+#[test]
+fn a_table_that_is_ahead_of_its_log_is_dropped_if_the_log_continues_differently() {
+    for (index, term, answer) in [(2, 2, "at 1"), (3, 2, "at 1"), (2, 3, "OVERLOADED"), (3, 1, "OVERLOADED")]
+    {
+        let mut log = Log::of([(7, 0, 0, 1), (7, 0, 1, 1)]);
+        log.producers.apply(&EntryMeta { index: Index(index), term: Term(term), producer: None, ..log.last });
+        log.assert_answers(&[((7, 0, 1, 1), answer)]);
+    }
+}
+
+#[test]
+fn a_table_has_these_bytes_and_impossible_ones_are_refused() {
+    let head = [8, 1, 16, 2, 24, 2, 32, 3];
+    let producer = [42, 12, 8, 7, 18, 6, 8, 1, 16, 4, 24, 3, 32, 5];
+    let clock = [48, 5, 56, 5];
+    assert_eq!(Log::of([(7, 1, 4, 3)]).producers.table.encode(), [&head[..], &producer, &clock].concat());
+    let impossible: [&[&[u8]]; 4] =
+        [&[&[8, 2]], &[&head, &[42, 2, 8, 7]], &[&head, &producer], &[&head, &producer, &producer, &clock]];
+    for parts in impossible {
+        assert_eq!(ProducerTable::decode(&parts.concat()), None, "{parts:?}");
+    }
+}

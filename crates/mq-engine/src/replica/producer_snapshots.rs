@@ -1,0 +1,39 @@
+//! Which partitions of a shard store their producer table to shorten recovery, and when.
+//!
+//! A snapshot costs up to four syncs, and recovery one read for each entry after it. So snapshots go by time and entries,
+//! not by bytes, and are taken in one round, whose syncs they share. Idle partitions take none, not even at a stop.
+
+use super::Replica;
+use crate::Engine;
+use crate::partition::ProducerTable;
+use mq_types::QuorumId;
+use std::cmp::Reverse;
+
+/// How often a shard takes snapshots, in ticks, and how many at most.
+const INTERVAL_TICKS: u64 = 20;
+const SNAPSHOTS_AT_ONCE_MAX: usize = 128;
+
+impl Engine {
+    /// The producer table of this shard's replica of a partition.
+    pub fn producer_table(&self, quorum: QuorumId) -> Option<&ProducerTable> {
+        Some(self.replicas.get(&quorum)?.machine.partition()?.producers.table())
+    }
+
+    /// Takes snapshots of the partitions for which recovery would read most, if this is the tick for it.
+    pub(crate) fn snapshot_producers(&mut self, tick_count: u64) {
+        if !tick_count.is_multiple_of(INTERVAL_TICKS) {
+            return;
+        }
+        let working = self.replicas.values_mut().filter(|replica| replica.member.is_some());
+        let mut due: Vec<(usize, &mut Replica)> = working
+            .filter_map(|replica| Some((replica.machine.partition()?.producers.snapshot_backlog()?, replica)))
+            .collect();
+        due.sort_by_key(|(backlog, _)| Reverse(*backlog));
+        for (_, replica) in due.into_iter().take(SNAPSHOTS_AT_ONCE_MAX) {
+            let status = replica.status();
+            let partition = replica.machine.partition_mut().expect("only partitions have a backlog");
+            partition.producers.take_snapshot(&status, &mut replica.writes);
+            self.touched.insert(status.quorum);
+        }
+    }
+}
