@@ -11,7 +11,7 @@ use crate::writes::Writes;
 use crate::{Effect, PeerMessage, Recipient, RequestId};
 use bytes::Bytes;
 use mq_raft::{Kind, Limits, PayloadCheck, Peer, Role};
-use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot, Trim};
+use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot};
 use mq_types::{Body, BrokerId, EntryMeta, Index, Message, QuorumId, Term};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -297,11 +297,7 @@ impl StateMachine for ControllerDriver {
             return; // no snapshot may be written now
         }
         if let Some(snapshot) = self.controller.take_snapshot_if_due(status.applied) {
-            writes.trim(Trim::Index(snapshot.index));
-            let next = writes.next_write();
-            // Trimming frees whole segments only. Roll now, so that the next snapshot can free this one.
-            next.roll = true;
-            next.snapshot = Some(snapshot);
+            writes.replace_log_with(snapshot);
         }
     }
 }

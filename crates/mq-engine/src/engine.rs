@@ -79,6 +79,14 @@ pub enum OpenError {
     /// The snapshot cannot be read.
     #[error("{0}; start a newer mq if a newer one wrote it, or replace the broker")]
     Image(#[from] RecoverError),
+    /// The snapshot of a coordinator cannot be read.
+    #[error("the groups of quorum {quorum} cannot be read: {error}; start a newer mq, or replace the broker")]
+    Groups {
+        /// The coordinator's quorum.
+        quorum: QuorumId,
+        /// What is wrong with the snapshot.
+        error: controller::DecodeError,
+    },
     /// The cluster has a level that this version does not support.
     #[error(
         "the cluster has level {level}, and this version supports {levels}; run a version that supports level {level}"
@@ -120,7 +128,7 @@ impl Engine {
     /// An engine with the replicas that recovery found. It has no effects before the first turn.
     ///
     /// # Errors
-    /// The controller's snapshot is missing or cannot be read.
+    /// The snapshot of the controller or of a coordinator is missing or cannot be read.
     pub fn new(options: Options, recovered: Vec<RecoveredReplica>) -> Result<Engine, OpenError> {
         assert!(options.shard.0 < options.shards, "shard {} of {}", options.shard, options.shards);
         let mut replicas = BTreeMap::new();
@@ -395,6 +403,9 @@ impl Engine {
 
 /// The state machine of a recovered replica, as of its newest snapshot.
 fn recover_machine(options: &Options, found: &RecoveredReplica) -> Result<Machine, OpenError> {
+    if found.quorum.is_coordinator() {
+        return recover_coordinator(found);
+    }
     let (commit, high_watermark) = committed_end(found);
     if found.quorum != QuorumId::CONTROLLER {
         let partition = Partition::recover(found, high_watermark);
@@ -412,6 +423,17 @@ fn recover_machine(options: &Options, found: &RecoveredReplica) -> Result<Machin
         ControllerDriver::new(controller)
     };
     Ok(Machine::Controller(Box::new(driver)))
+}
+
+fn recover_coordinator(found: &RecoveredReplica) -> Result<Machine, OpenError> {
+    if matches!(found.health, ReplicaHealth::Lost(_)) {
+        return Ok(Machine::new_coordinator()); // it never serves, and its snapshot may be what is lost
+    }
+    let snapshot = found.snapshot.as_ref().ok_or(controller::DecodeError::Missing { field: "the snapshot" });
+    match snapshot.and_then(|snapshot| groups::Coordinator::recover(&snapshot.data)) {
+        Ok(coordinator) => Ok(Machine::Coordinator(Box::new(coordinator))),
+        Err(error) => Err(OpenError::Groups { quorum: found.quorum, error }),
+    }
 }
 
 /// Checks that this version supports the level at the end of the controller's log. The stored commit index lags behind,

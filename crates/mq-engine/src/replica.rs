@@ -469,9 +469,11 @@ impl Replica {
         }
     }
 
-    /// Applies the topic's retention. `wall_ms`: the time by which age is judged; `None` while the clock is not
-    /// believed.
+    /// Applies retention. `wall_ms`: the time by which age is judged; `None` while the clock is not believed.
     pub(crate) fn apply_retention(&mut self, wall_ms: Option<i64>) {
+        if let Machine::Coordinator(coordinator) = &mut self.machine {
+            return coordinator.apply_retention(wall_ms);
+        }
         let status = self.status();
         if let (Some(partition), Some(member)) = (self.machine.partition_mut(), &self.member)
             && !status.is_installing

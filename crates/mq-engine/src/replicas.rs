@@ -14,7 +14,7 @@ use crate::replica::Replica;
 use crate::replica::membership::DesiredMembers;
 use crate::state_machine::Machine;
 use crate::turn::Turn;
-use crate::{Effect, Engine, Event};
+use crate::{Effect, Engine, Event, groups};
 use mq_types::persist::{LostReason, Membership, NewReplica, TrimPoint};
 use mq_types::{QuorumId, ReplicaId, ShardId};
 use std::sync::Arc;
@@ -73,8 +73,8 @@ impl Engine {
     pub(crate) fn adopt_image(&mut self, image: &Arc<Image>, turn: &mut Turn) {
         let old = std::mem::replace(&mut self.image, Arc::clone(image));
         let was_known = std::mem::replace(&mut self.is_image_known, true);
-        for (id, topic) in &image.topics {
-            let same = was_known && old.topics.get(id).is_some_and(|old| Arc::ptr_eq(old, topic));
+        for topic in image.replicated_topics() {
+            let same = was_known && old.replicated_topic(topic.id).is_some_and(|old| Arc::ptr_eq(old, topic));
             if !same {
                 self.topic_changed(topic, turn);
             }
@@ -151,16 +151,19 @@ impl Engine {
         let quorum = partition.quorum;
         let Some(here) = self.touch(quorum) else {
             let TrimPoint { log_start, base_offset, .. } = TrimPoint::INITIAL;
-            let machine = Machine::Partition(Box::new(Partition::new(log_start, base_offset)));
+            let machine = match quorum.is_coordinator() {
+                true => Machine::new_coordinator(),
+                false => Machine::Partition(Box::new(Partition::new(log_start, base_offset))),
+            };
+            let (start, membership) = start_and_membership(partition, own);
+            let snapshot = quorum.is_coordinator().then(|| groups::empty_snapshot(start.prev_index));
             match own.accepted_directory {
                 None => {
-                    let (start, membership) = start_and_membership(partition, own);
-                    let create = NewReplica { start, membership, accepted: false, snapshot: None };
+                    let create = NewReplica { start, membership, accepted: false, snapshot };
                     self.create_replica(quorum, own.replica, create, machine);
                 }
                 Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => {
-                    let (start, membership) = start_and_membership(partition, own);
-                    let create = NewReplica { start, membership, accepted: true, snapshot: None };
+                    let create = NewReplica { start, membership, accepted: true, snapshot };
                     self.create_replica(quorum, own.replica, create, machine);
                 }
                 Some(_) => {

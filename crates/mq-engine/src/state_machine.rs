@@ -1,10 +1,11 @@
-//! The state machine that a replica applies its log to: one partition's records, or the cluster's metadata.
+//! The state machine that a replica applies its log to: a partition's records, the cluster's metadata, or groups.
 //!
 //! A [`crate::replica::Replica`] knows Raft, the disk and the members of its quorum; a [`StateMachine`] knows what the
 //! entries mean. They interact through this trait. Code outside [`Machine`] rarely needs to know which kind it
 //! has.
 
 use crate::controller_driver::ControllerDriver;
+use crate::groups::Coordinator;
 use crate::partition::Partition;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::turn::Turn;
@@ -16,7 +17,7 @@ use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
 use std::ops::{Deref, DerefMut};
 
 /// A state machine on a Raft log. The order of calls within a turn is: `request` for each request, `build_entries`,
-/// `proposed`, `apply` for each committed entry, `end_turn`.
+/// `proposed`, `read_index_to_ask`, `apply` for each committed entry, `end_turn`.
 pub(crate) trait StateMachine {
     /// How Raft replicates the log, its limits, and the check that refuses a peer's entries and snapshots that this
     /// version cannot apply.
@@ -64,12 +65,12 @@ pub(crate) trait StateMachine {
     /// The replica is being deleted: replies to all waiting requests.
     fn abandon(&mut self, quorum: QuorumId, turn: &mut Turn);
 
-    /// The log start; 0 for the controller, which has no records.
+    /// The log start; 0 for a log without records.
     fn log_start(&self) -> Offset {
         Offset(0)
     }
 
-    /// The first offset not yet committed; 0 for the controller, which has no records.
+    /// The first offset not yet committed; 0 for a log without records.
     fn high_watermark(&self) -> Offset {
         Offset(0)
     }
@@ -104,6 +105,8 @@ pub(crate) enum Machine {
     Partition(Box<Partition>),
     /// The cluster's metadata.
     Controller(Box<ControllerDriver>),
+    /// Some of the consumer groups.
+    Coordinator(Box<Coordinator>),
 }
 
 impl Machine {
@@ -112,19 +115,24 @@ impl Machine {
         if let Machine::Partition(partition) = self { Some(partition) } else { None }
     }
 
-    /// The partition; `None` for quorum 0.
+    /// A coordinator without groups.
+    pub(crate) fn new_coordinator() -> Machine {
+        Machine::Coordinator(Box::default())
+    }
+
+    /// The partition; `None` for other quorums.
     pub(crate) fn partition_mut(&mut self) -> Option<&mut Partition> {
         match self {
             Machine::Partition(partition) => Some(partition),
-            Machine::Controller(_) => None,
+            Machine::Controller(_) | Machine::Coordinator(_) => None,
         }
     }
 
-    /// The controller; `None` for a partition.
+    /// The controller; `None` for other quorums.
     pub(crate) fn controller_mut(&mut self) -> Option<&mut ControllerDriver> {
         match self {
             Machine::Controller(controller) => Some(controller),
-            Machine::Partition(_) => None,
+            Machine::Partition(_) | Machine::Coordinator(_) => None,
         }
     }
 }
@@ -136,6 +144,7 @@ impl Deref for Machine {
         match self {
             Machine::Partition(partition) => &**partition,
             Machine::Controller(controller) => &**controller,
+            Machine::Coordinator(coordinator) => &**coordinator,
         }
     }
 }
@@ -145,6 +154,7 @@ impl DerefMut for Machine {
         match self {
             Machine::Partition(partition) => &mut **partition,
             Machine::Controller(controller) => &mut **controller,
+            Machine::Coordinator(coordinator) => &mut **coordinator,
         }
     }
 }

@@ -105,6 +105,15 @@ impl Writes {
         next.trim = Trim::merge(next.trim, Some(trim));
     }
 
+    /// Adds a snapshot to the next write, and trims the entries that the snapshot covers.
+    pub(crate) fn replace_log_with(&mut self, snapshot: Snapshot) {
+        self.trim(Trim::Index(snapshot.index));
+        let next = self.next_write();
+        // Trimming frees whole segments only. Roll now, so that the next snapshot can free this one.
+        next.roll = true;
+        next.snapshot = Some(snapshot);
+    }
+
     /// Sets the latest plausible append time, in ms since the Unix epoch. Every write carries it.
     pub(crate) fn set_plausible_time_max(&mut self, plausible_time_ms_max: i64) {
         self.plausible_time_ms_max = plausible_time_ms_max;

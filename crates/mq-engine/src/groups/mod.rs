@@ -1,9 +1,23 @@
-//! Consumer groups and their committed offsets.
+//! Consumer groups and their committed offsets. Each group belongs to one *coordinator*, a state machine on a quorum.
+//!
+//! - `leader` has the rules. It judges requests on a draft of the state, and records what it decides as facts.
+//! - `command` is the format of the facts; `state`, `group` and `places` store them, on every replica.
+//! - `coordinator` runs both on the Raft log, and holds back each reply until what it rests on is committed.
 
+mod assignor;
+mod command;
+mod coordinator;
+mod group;
+mod leader;
 mod options;
+mod places;
 mod reply;
 mod request;
+mod state;
+mod subscription;
+mod validate;
 
+pub(crate) use coordinator::{Coordinator, empty_snapshot};
 pub use options::{Options, STATE_BYTES_MAX};
 pub use reply::{
     Assignment, Changes, CommittedOffset, GroupDescription, GroupKind, GroupPage, HeartbeatReply,

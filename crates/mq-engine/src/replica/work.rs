@@ -21,8 +21,12 @@ impl Replica {
     /// Proposes the entries of all requests of this turn as one append. This and the shared sync of a round make up the
     /// group commit.
     pub(crate) fn propose(&mut self, turn: &mut Turn) {
-        self.ask_read_index(turn);
         self.inform_controller(turn);
+        self.propose_entries(turn);
+        self.ask_read_index(turn);
+    }
+
+    fn propose_entries(&mut self, turn: &mut Turn) {
         // During a transfer requests wait: a refusal could not tell them where to go yet.
         if !self.machine.has_proposals() || self.member.as_ref().is_some_and(Member::is_transferring) {
             return;

@@ -1,0 +1,247 @@
+//! Heartbeats: their replies, held replies, and the expiry of members that send none.
+//!
+//! Heartbeats are not logged. A new leader gives every member a full session timeout, which is longer than any lease
+//! that its predecessor can have granted. So a change of leaders moves no partition.
+
+use super::{Answer, Leader, fenced, unknown_member};
+use crate::RequestId;
+use crate::api::Error;
+use crate::groups::command::Member;
+use crate::groups::group::{Group, MemberState};
+use crate::groups::state::State;
+use crate::groups::{Heartbeat, HeartbeatReply, Reply, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The heartbeat interval of a small group, in ms. Each full thousand of members adds as much again.
+const INTERVAL_MS: u32 = 1_000;
+const INTERVAL_MS_MAX: u32 = 5_000;
+
+/// What only the leader knows about the members, by group and id. Times are those of the leader's clock.
+pub(super) struct Sessions(BTreeMap<String, BTreeMap<String, Session>>);
+
+#[derive(Default)]
+pub(super) struct Session {
+    /// When the last heartbeat arrived; `None`: not in this term.
+    heard_ms: Option<u64>,
+    /// Since when the member has been told of revoked partitions without releasing any.
+    revoking_since_ms: Option<u64>,
+    held: Option<Held>,
+}
+
+/// A heartbeat whose reply waits for news.
+struct Held {
+    id: RequestId,
+    session: u64,
+    epoch: i32,
+    until_ms: u64,
+}
+
+impl Sessions {
+    pub(super) fn of(state: &State) -> Sessions {
+        let mut sessions = Sessions(BTreeMap::new());
+        for (name, group) in &state.groups {
+            group.members.keys().for_each(|id| sessions.add(name, id));
+        }
+        sessions
+    }
+
+    pub(super) fn add(&mut self, group: &str, id: &str) {
+        self.0.entry(group.to_owned()).or_default().entry(id.to_owned()).or_default();
+    }
+
+    pub(super) fn remove(&mut self, group: &str, id: &str) {
+        let Some(sessions) = self.0.get_mut(group) else { return };
+        sessions.remove(id);
+        if sessions.is_empty() {
+            self.0.remove(group);
+        }
+    }
+
+    fn get_mut(&mut self, group: &str, id: &str) -> &mut Session {
+        self.0.get_mut(group).and_then(|sessions| sessions.get_mut(id)).expect("every member has a session")
+    }
+
+    fn held(&self) -> impl Iterator<Item = (&String, &String, &Held)> {
+        self.0.iter().flat_map(|(group, sessions)| {
+            sessions.iter().filter_map(move |(id, session)| Some((group, id, session.held.as_ref()?)))
+        })
+    }
+}
+
+/// The member's heartbeat interval. A lease lasts four of them at least: a held reply renews it only after two.
+pub(super) fn interval_ms(group: &Group, member: &Member) -> u32 {
+    let by_size_ms = INTERVAL_MS * (1 + group.members.len() as u32 / 1_000);
+    by_size_ms.min(INTERVAL_MS_MAX).min(member.profile.session_timeout_ms / 6)
+}
+
+impl Leader {
+    /// The reply to a heartbeat; `None`: it is held.
+    pub(super) fn heartbeat(
+        &mut self,
+        id: RequestId,
+        heartbeat: &Heartbeat,
+    ) -> Result<Option<HeartbeatReply>, Error> {
+        let &Heartbeat { ref group, ref member, session, epoch, .. } = heartbeat;
+        if let Some(leave) = heartbeat.leave {
+            return self.leave(heartbeat, leave).map(|()| Some(HeartbeatReply::default()));
+        }
+        let facts_bytes = self.facts_bytes;
+        let released =
+            if epoch == 0 { self.first_heartbeat(heartbeat)? } else { self.later_heartbeat(heartbeat)? };
+        if !released.is_empty() {
+            self.sessions.get_mut(group, member).revoking_since_ms = None;
+            self.release(group, &released);
+        }
+        self.end_hold(group, member);
+        let reply = self.heartbeat_reply(group, member, session, epoch)?;
+        let known = self.sessions.get_mut(group, member);
+        // The first reply of a term is not held: the election has used up a part of the member's lease.
+        let is_first = known.heard_ms.replace(self.clock_ms).is_none();
+        if is_first || reply.epoch != epoch || heartbeat.max_wait_ms == 0 || self.facts_bytes > facts_bytes {
+            return Ok(Some(reply));
+        }
+        let until_ms = self.clock_ms + u64::from(heartbeat.max_wait_ms.min(reply.interval_ms));
+        known.held = Some(Held { id, session, epoch, until_ms });
+        Ok(None)
+    }
+
+    /// Lets a member join. Returns the partitions that it releases: none unless it was shut out for keeping them, since
+    /// this may be a late copy of the join of a member that is reading.
+    fn first_heartbeat(&mut self, heartbeat: &Heartbeat) -> Result<Vec<TopicPartition>, Error> {
+        self.join(heartbeat)?;
+        let state = self.member(&heartbeat.group, &heartbeat.member)?;
+        let is_overdue = self.is_overdue(&heartbeat.group, state);
+        Ok(if is_overdue { state.revoking.iter().copied().collect() } else { Vec::new() })
+    }
+
+    /// Takes the heartbeat of a member that has joined. Returns the partitions that it releases.
+    fn later_heartbeat(&mut self, heartbeat: &Heartbeat) -> Result<Vec<TopicPartition>, Error> {
+        let Heartbeat { group, member, .. } = heartbeat;
+        let state = self.member_in_session(group, member, heartbeat.session, heartbeat.epoch)?;
+        let mut released = Vec::new();
+        if let Some(owned) = heartbeat.owned.as_ref().filter(|_| !state.revoking.is_empty()) {
+            let owned: BTreeSet<TopicPartition> = owned.partitions.iter().copied().collect();
+            let holdings = &self.group(group)?.holdings;
+            // A heartbeat from before the revocation may lack the partition because the member had yet to get it.
+            released.extend(state.revoking.difference(&owned).filter(|partition| {
+                holdings[*partition].revoked_epoch <= Some(heartbeat.epoch)
+                    || mq_types::planted!("late_heartbeat_releases")
+            }));
+        }
+        if released.is_empty() && self.is_overdue(group, state) {
+            // The member has a lease, so its partitions cannot move before it joins again or its session expires.
+            return Err(unknown_member(group, member));
+        }
+        if let Some(subscription) =
+            heartbeat.subscription.as_ref().filter(|new| **new != state.member.subscription)
+        {
+            self.put_member(
+                group,
+                Member { subscription: subscription.clone(), ..(*state.member).clone() },
+                None,
+            )?;
+        }
+        Ok(released)
+    }
+
+    fn is_overdue(&self, group: &str, state: &MemberState) -> bool {
+        let since_ms = self.sessions.0[group][&state.member.id].revoking_since_ms;
+        let timeout_ms = u64::from(state.member.profile.rebalance_timeout_ms);
+        // A member that releases its partitions when the timeout is over gets the time to say so.
+        !state.revoking.is_empty()
+            && since_ms.is_some_and(|ms| self.clock_ms >= ms + timeout_ms + u64::from(INTERVAL_MS))
+    }
+
+    pub(super) fn member_in_session(
+        &self,
+        group: &str,
+        id: &str,
+        session: u64,
+        epoch: i32,
+    ) -> Result<&MemberState, Error> {
+        let state = self.member(group, id)?;
+        if state.member.session != session {
+            return Err(fenced(
+                state,
+                "has joined again in another session; give each consumer its own member id",
+            ));
+        }
+        if state.member.has_had(epoch) { Ok(state) } else { Err(unknown_member(group, id)) }
+    }
+
+    fn heartbeat_reply(
+        &mut self,
+        name: &str,
+        id: &str,
+        session: u64,
+        epoch: i32,
+    ) -> Result<HeartbeatReply, Error> {
+        let state = if epoch == 0 {
+            self.member(name, id)?
+        } else {
+            self.member_in_session(name, id, session, epoch)?
+        };
+        let (group, member, is_revoking) = (self.group(name)?, &state.member, !state.revoking.is_empty());
+        let reply = HeartbeatReply {
+            epoch: member.epoch,
+            interval_ms: interval_ms(group, member),
+            lease_ms: member.profile.session_timeout_ms / 3 * 2,
+            rebalance_timeout_ms: member.profile.rebalance_timeout_ms,
+            assignment: (member.epoch != epoch || is_revoking).then(|| group.assignment(state)),
+        };
+        let since_ms = &mut self.sessions.get_mut(name, id).revoking_since_ms;
+        *since_ms = is_revoking.then(|| since_ms.unwrap_or(self.clock_ms));
+        Ok(reply)
+    }
+
+    /// Counts a heartbeat as a sign of life without granting a lease.
+    pub(in crate::groups) fn note_alive(&mut self, heartbeat: &Heartbeat) {
+        let Heartbeat { group, member, session, epoch, .. } = heartbeat;
+        if self.member_in_session(group, member, *session, *epoch).is_ok() {
+            self.sessions.get_mut(group, member).heard_ms = Some(self.clock_ms);
+        }
+    }
+
+    pub(super) fn silent_ms(&self, group: &str, id: &str) -> u64 {
+        self.clock_ms - self.sessions.0[group][id].heard_ms.unwrap_or(0)
+    }
+
+    /// Answers the member's held heartbeat, if there is one.
+    pub(super) fn end_hold(&mut self, group: &str, member: &str) {
+        if let Some(Held { id, session, epoch, .. }) = self.sessions.get_mut(group, member).held.take() {
+            let outcome = self.heartbeat_reply(group, member, session, epoch).map(Reply::Heartbeat);
+            self.answer(Answer { id, outcome, has_facts: false });
+        }
+    }
+
+    /// Answers the held heartbeats that are due by this time on the leader's clock.
+    pub(in crate::groups) fn end_holds(&mut self, due_ms: u64) {
+        let due = self.sessions.held().filter(|(_, _, held)| held.until_ms <= due_ms);
+        for (group, member) in due.map(|(group, id, _)| (group.clone(), id.clone())).collect::<Vec<_>>() {
+            self.end_hold(&group, &member);
+        }
+    }
+
+    pub(in crate::groups) fn held_requests(&self) -> impl Iterator<Item = RequestId> {
+        self.sessions.held().map(|(_, _, held)| held.id)
+    }
+
+    pub(super) fn expire_sessions(&mut self) {
+        let mut expired = Vec::new();
+        for (name, sessions) in &self.sessions.0 {
+            let members = &self.draft.groups[name].members;
+            assert_eq!(members.len(), sessions.len(), "every member of {name} has a session");
+            for ((id, session), state) in sessions.iter().zip(members.values()) {
+                if self.clock_ms
+                    >= session.heard_ms.unwrap_or(0) + u64::from(state.member.profile.session_timeout_ms)
+                {
+                    expired.push((name.clone(), id.clone()));
+                }
+            }
+        }
+        for (group, id) in expired {
+            self.remove_member(&group, &id, "");
+            self.end_decision();
+        }
+    }
+}

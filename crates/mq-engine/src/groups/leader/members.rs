@@ -1,0 +1,191 @@
+//! Members join, change their subscription, leave and are removed.
+
+use super::Leader;
+use crate::api::Error;
+use crate::groups::command::{Fact, FirstSubscribed, Member, Removal};
+use crate::groups::group::{Group, NAME_BYTES};
+use crate::groups::subscription::compile;
+use crate::groups::validate::invalid;
+use crate::groups::{GroupDescription, Heartbeat, Leave, RemoveMember, Subscription};
+use crate::turn::NO_LEADER_RETRY_MS;
+use std::collections::BTreeSet;
+
+/// How many different subscriptions the members of a group may have. A rebalance resolves each.
+const SUBSCRIPTIONS_MAX: usize = 256;
+/// How many different patterns the members of a group may have. A rebalance matches each against all topics.
+const PATTERNS_MAX: usize = 16;
+/// After so many epochs nobody can join a group. The remaining epochs are for the members that it has.
+const EPOCHS_MAX: i32 = i32::MAX - (1 << 24);
+
+impl Leader {
+    pub(super) fn join(&mut self, heartbeat: &Heartbeat) -> Result<(), Error> {
+        let Heartbeat { group, member: id, session, .. } = heartbeat;
+        let subscription = heartbeat.subscription.clone();
+        let subscription =
+            subscription.ok_or_else(|| invalid("subscription", "a member that joins needs one"))?;
+        let mut profile = heartbeat.profile.clone();
+        if profile.session_timeout_ms == 0 {
+            profile.session_timeout_ms = self.options.session_timeout_ms;
+        }
+        if profile.rebalance_timeout_ms == 0 {
+            profile.rebalance_timeout_ms = self.options.rebalance_timeout_ms;
+        }
+        let predecessor = self.predecessor(group, id, &profile.instance)?;
+        let known = self.member(group, id).ok().map(|state| &*state.member);
+        let member =
+            match known.filter(|old| old.session == *session && !old.is_away && predecessor.is_none()) {
+                Some(old) => Member { profile, subscription, ..old.clone() },
+                None => {
+                    let epoch = self.group(group).map_or(1, Group::next_epoch);
+                    let (id, session, joined_at_ms) = (id.clone(), *session, self.wall_ms);
+                    Member {
+                        id,
+                        session,
+                        first_epoch: epoch,
+                        epoch,
+                        profile,
+                        subscription,
+                        joined_at_ms,
+                        is_away: false,
+                    }
+                }
+            };
+        if known == Some(&member) { Ok(()) } else { self.put_member(group, member, predecessor.as_deref()) }
+    }
+
+    /// The static member whose place a joining member takes.
+    fn predecessor(&self, group: &str, id: &str, instance: &str) -> Result<Option<String>, Error> {
+        let other = self.draft.groups.get(group).and_then(|group| group.instances.get(instance));
+        let Some(other) = other.filter(|other| *other != id) else { return Ok(None) };
+        let old = &self.member(group, other)?.member;
+        // A lease ends after two thirds of the session timeout. The rest up to three quarters is for clocks that drift.
+        let wait_ms =
+            u64::from(old.profile.session_timeout_ms / 4 * 3).saturating_sub(self.silent_ms(group, other));
+        if old.is_away || wait_ms == 0 {
+            return Ok(Some(other.clone()));
+        }
+        Err(Error::InstanceInUse {
+            instance: instance.to_owned(),
+            member: other.clone(),
+            retry_after_ms: wait_ms as u32,
+        })
+    }
+
+    /// Adds or changes a member, if the limits allow it.
+    pub(super) fn put_member(
+        &mut self,
+        name: &str,
+        member: Member,
+        predecessor: Option<&str>,
+    ) -> Result<(), Error> {
+        let no_group = Group::default();
+        let group = self.group(name).unwrap_or(&no_group);
+        let old = group.members.get(predecessor.unwrap_or(&member.id)).map(|state| &state.member);
+        if old.is_none() && group.members.len() >= self.options.members_max as usize {
+            let problem =
+                format!("it has {} members, which is the limit; use fewer consumers", group.members.len());
+            return Err(invalid("group", problem));
+        }
+        if group.info.epoch >= EPOCHS_MAX {
+            return Err(invalid(
+                "group",
+                format!("it has used up its {EPOCHS_MAX} epochs; use another group"),
+            ));
+        }
+        admit_subscription(group, &member.subscription)?;
+        let keys = member.subscription.keys().filter(|key| !group.first_subscribed.contains_key(key));
+        let new_keys: BTreeSet<String> = keys.collect();
+        if !new_keys.is_empty() && !self.image.is_known() {
+            return Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS });
+        }
+        let size_bytes =
+            member.size_bytes() + new_keys.iter().map(|key| NAME_BYTES + key.len()).sum::<usize>();
+        self.admit(name, size_bytes.saturating_sub(old.map_or(0, |old| old.size_bytes())))?;
+
+        if old.is_none_or(|old| old.subscription != member.subscription) {
+            self.request_rebalance(name);
+        }
+        for key in new_keys {
+            self.record(name, Fact::Subscribed(FirstSubscribed { key, next_quorum: self.image.next_quorum }));
+        }
+        let id = member.id.clone();
+        self.record(name, Fact::Member(Box::new(member)));
+        self.sessions.add(name, &id);
+        if let Some(predecessor) = predecessor {
+            self.remove_member(name, predecessor, &id);
+        }
+        Ok(())
+    }
+
+    pub(super) fn leave(&mut self, heartbeat: &Heartbeat, leave: Leave) -> Result<(), Error> {
+        let Heartbeat { group, member: id, session, .. } = heartbeat;
+        let Ok(state) = self.member(group, id) else { return Ok(()) };
+        // A member that has had no reply to its join knows no epoch.
+        let epoch = if heartbeat.epoch == 0 { state.member.epoch } else { heartbeat.epoch };
+        match self.member_in_session(group, id, *session, epoch) {
+            Err(Error::UnknownMember { .. }) => return Ok(()), // a repetition
+            outcome => outcome?,
+        };
+        if !leave.coming_back || state.member.profile.instance.is_empty() {
+            self.remove_member(group, id, "");
+            return Ok(());
+        }
+        let away = Member { is_away: true, ..(*state.member).clone() };
+        if !state.revoking.is_empty() {
+            self.request_rebalance(group);
+        }
+        self.note_alive(heartbeat);
+        self.record(group, Fact::Member(Box::new(away)));
+        self.end_hold(group, id);
+        Ok(())
+    }
+
+    pub(super) fn remove_on_request(&mut self, request: &RemoveMember) -> Result<GroupDescription, Error> {
+        let RemoveMember { group: name, member, validate_only } = request;
+        let group = self.group(name)?;
+        let id =
+            group.instances.get(member).filter(|_| !group.members.contains_key(member)).unwrap_or(member);
+        let id = self.member(name, id)?.member.id.clone();
+        let before = self.describe(name, true)?;
+        if !validate_only {
+            self.remove_member(name, &id, "");
+        }
+        Ok(before)
+    }
+
+    /// Removes a member. Its partitions go to `successor`; if that is empty, they are free until the next rebalance.
+    pub(super) fn remove_member(&mut self, group: &str, id: &str, successor: &str) {
+        self.record(
+            group,
+            Fact::MemberRemoved(Removal { member: id.to_owned(), successor: successor.to_owned() }),
+        );
+        self.end_hold(group, id);
+        self.sessions.remove(group, id);
+        self.request_rebalance(group);
+    }
+}
+
+fn admit_subscription(group: &Group, subscription: &Subscription) -> Result<(), Error> {
+    if group.subscriptions.contains_key(subscription) {
+        return Ok(());
+    }
+    let too_many = |field, count, what| {
+        invalid(
+            field,
+            format!("the group's members have {count} different {what}, which is the limit; use more groups"),
+        )
+    };
+    if group.subscriptions.len() >= SUBSCRIPTIONS_MAX {
+        return Err(too_many("topics", SUBSCRIPTIONS_MAX, "subscriptions"));
+    }
+    let (pattern, patterns) = (subscription.pattern.as_str(), group.patterns());
+    if pattern.is_empty() || patterns.contains(pattern) {
+        return Ok(());
+    }
+    if patterns.len() >= PATTERNS_MAX {
+        return Err(too_many("topic_pattern", PATTERNS_MAX, "patterns"));
+    }
+    compile(pattern).map(drop).map_err(|error| {
+        invalid("topic_pattern", format!("it cannot be used as a regular expression: {error}"))
+    })
+}

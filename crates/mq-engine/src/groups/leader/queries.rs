@@ -1,0 +1,138 @@
+//! The requests that only read: offsets, histories, and descriptions of groups.
+
+use super::Leader;
+use super::heartbeats::interval_ms;
+use crate::api::Error;
+use crate::groups::command::{Holding, Place};
+use crate::groups::group::{Group, MemberState};
+use crate::groups::{
+    Assignment, Changes, CommittedOffset, FetchOffsets, GroupDescription, GroupPage, HeldPartition, History,
+    List, MemberDescription, OffsetChange, Offsets, TopicPartition,
+};
+use prost::Message;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+const PAGE_ITEMS_MAX: usize = 10_000;
+/// A page of groups ends with the group that takes it beyond this size.
+const PAGE_BYTES: usize = 1 << 20;
+
+impl Leader {
+    pub(super) fn fetch_offsets(&self, fetch: &FetchOffsets) -> Result<Offsets, Error> {
+        if !fetch.member.is_empty() {
+            self.member_with_epoch(&fetch.group, &fetch.member, fetch.epoch)?;
+        }
+        let Ok(group) = self.group(&fetch.group) else { return Ok(Offsets::default()) };
+        let places = &group.places.by_partition;
+        if fetch.partitions.is_empty() {
+            return Ok(Offsets { offsets: places.values().filter_map(committed).collect() });
+        }
+        let find = |partition: &TopicPartition| {
+            if mq_types::planted!("offsets_by_name") && !places.contains_key(partition) {
+                let name = |key: TopicPartition| {
+                    (self.image.topics.get(&key.topic()).map(|topic| &topic.name), key.partition())
+                };
+                let mut found =
+                    committed(places.values().find(|old| name(old.partition) == name(*partition))?)?;
+                found.position.partition = *partition;
+                return Some(found);
+            }
+            committed(places.get(partition)?)
+        };
+        Ok(Offsets { offsets: BTreeSet::from_iter(&fetch.partitions).into_iter().filter_map(find).collect() })
+    }
+
+    pub(super) fn history(&self, request: &History) -> Result<Changes, Error> {
+        let bound = request.partition.map_or(Bound::Unbounded, Bound::Included);
+        let places = self.group(&request.group)?.places.by_partition.range((bound, bound));
+        let steps =
+            places.flat_map(|(partition, place)| place.history.iter().map(move |step| (partition, step)));
+        let mut steps: Vec<_> =
+            steps.filter(|(_, step)| request.before.is_none_or(|end| step.number < end)).collect();
+        steps.sort_unstable_by_key(|(_, step)| Reverse(step.number));
+        let count = page_size(request.page_size);
+        let changes = steps.iter().take(count).map(|&(&partition, step)| OffsetChange {
+            partition,
+            from: step.from,
+            to: step.to,
+            member: step.member.clone(),
+            changed_at_ms: step.ended_at_ms,
+            is_seek: step.is_seek,
+        });
+        Ok(Changes {
+            changes: changes.collect(),
+            next: (steps.len() > count).then(|| steps[count - 1].1.number),
+        })
+    }
+
+    pub(super) fn list(&self, list: &List) -> Result<GroupPage, Error> {
+        let (mut groups, mut size_bytes) = (Vec::new(), 0);
+        for (name, _) in
+            self.draft.groups.range::<String, _>((Bound::Excluded(&list.after), Bound::Unbounded))
+        {
+            if groups.len() == page_size(list.page_size) || size_bytes >= PAGE_BYTES {
+                return Ok(GroupPage { groups, has_more: true });
+            }
+            let description = self.describe(name, list.with_details)?;
+            size_bytes += description.encoded_len();
+            groups.push(description);
+        }
+        Ok(GroupPage { groups, has_more: false })
+    }
+
+    pub(super) fn describe(&self, name: &str, with_details: bool) -> Result<GroupDescription, Error> {
+        let group = self.group(name)?;
+        let members = group.members.values().map(|state @ MemberState { member, .. }| MemberDescription {
+            id: member.id.clone(),
+            epoch: member.epoch,
+            profile: member.profile.clone(),
+            subscription: member.subscription.clone(),
+            assignment: group.assignment(state),
+            joined_at_ms: member.joined_at_ms,
+            silent_ms: self.silent_ms(name, &member.id),
+            interval_ms: interval_ms(group, member),
+            is_away: member.is_away,
+        });
+        let offsets = group.places.by_partition.values().filter_map(committed).map(|mut offset| {
+            offset.position.metadata = String::new();
+            offset
+        });
+        Ok(GroupDescription {
+            name: name.to_owned(),
+            kind: group.info.kind,
+            member_count: group.members.len() as u32,
+            is_rebalancing: group
+                .members
+                .values()
+                .any(|state| group.info.needs_rebalance || !state.revoking.is_empty()),
+            rebalance_count: group.info.rebalance_count,
+            changed_at_ms: group.info.changed_at_ms,
+            assignor: group.assignor().to_owned(),
+            members: if with_details { members.collect() } else { Vec::new() },
+            offsets: if with_details { offsets.collect() } else { Vec::new() },
+        })
+    }
+}
+
+impl Group {
+    pub(super) fn assignment(&self, state: &MemberState) -> Assignment {
+        let held = |partition: &TopicPartition| {
+            let Holding { partition, topic_name, is_new, changed_at_ms, successor, .. } =
+                self.holdings[partition].clone();
+            HeldPartition { partition, topic_name, is_new, changed_at_ms, successor }
+        };
+        Assignment {
+            partitions: state.assigned.iter().map(held).collect(),
+            revoking: state.revoking.iter().map(held).collect(),
+        }
+    }
+}
+
+fn committed(place: &Place) -> Option<CommittedOffset> {
+    Some(CommittedOffset { position: place.position.clone()?, committed_at_ms: place.committed_at_ms })
+}
+
+fn page_size(asked: u32) -> usize {
+    if asked == 0 { PAGE_ITEMS_MAX } else { PAGE_ITEMS_MAX.min(asked as usize) }
+}

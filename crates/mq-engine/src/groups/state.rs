@@ -1,0 +1,59 @@
+//! The replicated state of a coordinator: its groups, as the facts in the log have made them.
+
+use super::command::{Command, Fact, GroupFacts};
+use super::group::Group;
+use bytes::Bytes;
+use prost::Message;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The groups of one coordinator. A clone shares each group with the original until one of them changes it.
+#[derive(Clone, Default)]
+pub(super) struct State {
+    pub(super) groups: BTreeMap<String, Arc<Group>>,
+    /// The revision of the newest image that any fact rests on. What an older image lacks may be new, not deleted.
+    pub(super) metadata_seen: u64,
+    size_bytes: usize,
+}
+
+impl State {
+    /// About how much memory the groups take, and more than their snapshot does.
+    pub(super) fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    pub(super) fn apply_command(&mut self, command: &Command) {
+        self.metadata_seen = command.metadata_seen;
+        for group in &command.groups {
+            group.facts().for_each(|fact| self.apply(&group.group, fact));
+        }
+    }
+
+    /// Stores a fact. Any facts in any order give a valid state, so bytes that decode cannot stop a replica.
+    pub(super) fn apply(&mut self, name: &str, fact: &Fact) {
+        let group = match self.groups.get_mut(name) {
+            Some(group) => {
+                self.size_bytes -= group.size_bytes();
+                group
+            }
+            None => self.groups.entry(name.to_owned()).or_default(),
+        };
+        if let Fact::Deleted(()) = fact {
+            self.groups.remove(name);
+        } else {
+            Arc::make_mut(group).apply(fact);
+            self.size_bytes += group.size_bytes();
+        }
+    }
+
+    /// The state as one command.
+    pub(super) fn snapshot(&self) -> Bytes {
+        let mut bytes = Command::new(self.metadata_seen, Vec::new()).encode_to_vec();
+        // Protobuf messages that follow each other read as one. So only one group at a time is copied.
+        for (name, group) in &self.groups {
+            let groups = vec![GroupFacts::new(name, group.facts())];
+            bytes.extend(Command { groups, ..Command::default() }.encode_to_vec());
+        }
+        bytes.into()
+    }
+}

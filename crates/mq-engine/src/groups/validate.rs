@@ -1,0 +1,127 @@
+//! The checks of a request that need no state. Anybody who reaches a broker can send any request.
+
+use super::subscription::{RANGE, UNIFORM};
+use super::{Heartbeat, Options, PartitionOffset, Request, Subscription};
+use crate::api::Error;
+use mq_types::name::{check_group_name, check_topic_name};
+use std::collections::BTreeSet;
+
+/// The size of an encoded request, and so about that of the largest entry.
+const REQUEST_BYTES_MAX: usize = 2 << 20;
+/// A member's id is stored with each partition that it holds, and with each step of a history.
+const MEMBER_ID_BYTES_MAX: usize = 64;
+const TEXT_BYTES_MAX: usize = 255;
+const PATTERN_BYTES_MAX: usize = 1_024;
+/// Kafka's default for `offset.metadata.max.bytes`.
+const METADATA_BYTES_MAX: usize = 4_096;
+const SUBSCRIBED_TOPICS_MAX: usize = 1_024;
+
+pub(super) fn invalid(field: &'static str, problem: impl Into<String>) -> Error {
+    Error::InvalidRequest { field, problem: problem.into() }
+}
+
+pub(super) fn check_request(request: &Request, options: &Options) -> Result<(), Error> {
+    check_size("request", request.encoded_len(), REQUEST_BYTES_MAX)?;
+    if let Some(group) = request.group() {
+        check_group_name(group).map_err(|error| invalid("group", error.to_string()))?;
+    }
+    match request {
+        Request::Heartbeat(heartbeat) => check_heartbeat(heartbeat, options),
+        Request::Commit(commit) => {
+            check_text("member_id", &commit.member, MEMBER_ID_BYTES_MAX)?;
+            check_offsets(&commit.offsets)
+        }
+        Request::FetchOffsets(fetch) => check_text("member_id", &fetch.member, MEMBER_ID_BYTES_MAX),
+        Request::Seek(seek) => check_offsets(&seek.offsets),
+        Request::RemoveMember(remove) => check_text("member_id", &remove.member, TEXT_BYTES_MAX),
+        Request::Undo(_)
+        | Request::History(_)
+        | Request::Describe(_)
+        | Request::List(_)
+        | Request::Delete(_) => Ok(()),
+    }
+}
+
+fn check_heartbeat(heartbeat: &Heartbeat, options: &Options) -> Result<(), Error> {
+    let Heartbeat { member, epoch, profile, subscription, .. } = heartbeat;
+    if member.is_empty() {
+        return Err(invalid("member_id", "it is empty; expected a random UUID"));
+    }
+    check_text("member_id", member, MEMBER_ID_BYTES_MAX)?;
+    subscription.as_ref().map_or(Ok(()), check_subscription)?;
+    if *epoch < 0 {
+        return Err(invalid(
+            "member_epoch",
+            format!("it is {epoch}; expected 0 to join, or the member's epoch"),
+        ));
+    }
+    if *epoch > 0 || heartbeat.leave.is_some() {
+        return Ok(()); // a member must outlive a change to a leader with other limits
+    }
+    check_text("instance_id", &profile.instance, TEXT_BYTES_MAX)?;
+    check_text("client_id", &profile.client_id, TEXT_BYTES_MAX)?;
+    check_text("address", &profile.address, TEXT_BYTES_MAX)?;
+    check_text("rack", &profile.rack, TEXT_BYTES_MAX)?;
+    let longest_ms = options.session_timeout_ms_max;
+    for (field, ms, shortest_ms) in [
+        ("session_timeout_ms", profile.session_timeout_ms, options.session_timeout_ms_min),
+        ("rebalance_timeout_ms", profile.rebalance_timeout_ms, 1),
+    ] {
+        if ms != 0 && !(shortest_ms..=longest_ms).contains(&ms) {
+            return Err(invalid(
+                field,
+                format!("it is {ms}; expected {shortest_ms} to {longest_ms}, or 0 for the default"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn check_subscription(subscription: &Subscription) -> Result<(), Error> {
+    let Subscription { topics, pattern, assignor } = subscription;
+    if topics.len() > SUBSCRIBED_TOPICS_MAX {
+        let problem =
+            format!("there are {}; name {SUBSCRIBED_TOPICS_MAX} at most, or use a pattern", topics.len());
+        return Err(invalid("topics", problem));
+    }
+    for topic in topics {
+        check_topic_name(topic).map_err(|error| invalid("topics", error.to_string()))?;
+    }
+    if !["", UNIFORM, RANGE].contains(&assignor.as_str()) {
+        return Err(invalid("assignor", format!("there is no such assignor; expected {UNIFORM} or {RANGE}")));
+    }
+    check_text("topic_pattern", pattern, PATTERN_BYTES_MAX)
+}
+
+fn check_offsets(offsets: &[PartitionOffset]) -> Result<(), Error> {
+    let mut seen = BTreeSet::new();
+    for PartitionOffset { partition, offset, metadata, .. } in offsets {
+        check_size("metadata", metadata.len(), METADATA_BYTES_MAX)?;
+        if i64::try_from(*offset).is_err() {
+            return Err(invalid("next_offset", format!("it is {offset}; expected less than 2^63")));
+        }
+        if !seen.insert(partition) {
+            return Err(invalid(
+                "offsets",
+                format!("partition {partition:?} appears twice; give it one offset"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks a text that is shown to operators, whose terminals would obey control characters.
+fn check_text(field: &'static str, text: &str, bytes_max: usize) -> Result<(), Error> {
+    check_size(field, text.len(), bytes_max)?;
+    match text.find(char::is_control) {
+        Some(at) => Err(invalid(field, format!("byte {at} begins a control character; expected none"))),
+        None => Ok(()),
+    }
+}
+
+fn check_size(field: &'static str, bytes: usize, bytes_max: usize) -> Result<(), Error> {
+    if bytes > bytes_max {
+        return Err(invalid(field, format!("it has {bytes} bytes; expected {bytes_max} at most")));
+    }
+    Ok(())
+}
