@@ -15,6 +15,7 @@ pub(crate) mod group;
 mod produce_stream;
 pub(crate) mod producer;
 mod read;
+mod readers;
 mod record;
 mod response_stream;
 
