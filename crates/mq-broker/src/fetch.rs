@@ -43,6 +43,9 @@ impl Inner {
             true => {
                 let read =
                     self.read(partition, from, move |reader| reader.read(from, until, bytes_max)).await?;
+                if let Some(appended_at_ms) = read.appended_at_ms {
+                    self.metrics.observe_delivery(clock::wall_ms().saturating_sub(appended_at_ms));
+                }
                 (read.batches, read.next_offset)
             }
         };

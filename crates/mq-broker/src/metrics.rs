@@ -49,6 +49,7 @@ pub struct Metrics {
     fetched_bytes: Counter,
     decompressed_bytes: Counter,
     commit_seconds: Histogram,
+    delivery_seconds: Histogram,
     leader_changes: Counter,
     round_seconds: Histogram,
     round_bytes: Histogram,
@@ -79,6 +80,8 @@ impl Metrics {
             fetched_bytes: Counter::default(),
             decompressed_bytes: Counter::default(),
             commit_seconds: latencies(),
+            // 1 ms to 70 minutes.
+            delivery_seconds: Histogram::new(exponential_buckets(0.001, 2.0, 23)),
             leader_changes: Counter::default(),
             round_seconds: latencies(),
             // 256 bytes to 64 MiB.
@@ -190,6 +193,12 @@ impl Metrics {
             Unit::Seconds,
             self.commit_seconds.clone(),
         );
+        registry.register_with_unit(
+            "delivery",
+            "Time from when a batch was appended until it was read for a client, for the oldest batch of each read",
+            Unit::Seconds,
+            self.delivery_seconds.clone(),
+        );
         registry.register(
             "leader_changes",
             "Times that a replica on this broker became leader, also of a new partition",
@@ -241,6 +250,11 @@ impl Metrics {
 
     pub(crate) fn observe_commit(&self, took: Duration) {
         self.commit_seconds.observe(took.as_secs_f64());
+    }
+
+    /// The age of a batch is negative if the clock of its leader is ahead, and then counts as 0.
+    pub(crate) fn observe_delivery(&self, age_ms: i64) {
+        self.delivery_seconds.observe(age_ms.max(0) as f64 / 1e3);
     }
 
     pub(crate) fn count_leader_change(&self) {

@@ -45,6 +45,8 @@ pub struct ReadBatches {
     pub batches: Vec<Batch>,
     /// The offset at which the next read continues. The requested offset if there are no batches.
     pub next_offset: Offset,
+    /// When the first batch was appended, in ms since the Unix epoch.
+    pub appended_at_ms: Option<i64>,
 }
 
 /// Why a read failed.
@@ -217,7 +219,7 @@ impl<D: Disk> Reader<D> {
     /// Reads whole batches, from the one that holds `from` (or the next one) up to `until`: at most `max_bytes`, but
     /// at least one batch. All checksums are verified.
     pub fn read(&self, from: Offset, until: Offset, max_bytes: usize) -> Result<ReadBatches, ReadError> {
-        let mut found = ReadBatches { batches: Vec::new(), next_offset: from };
+        let mut found = ReadBatches { batches: Vec::new(), next_offset: from, appended_at_ms: None };
         let take = |frame: Frame| {
             let Some(Body::Data(batch)) = frame.body else { return true };
             let end = frame.header.end_offset();
@@ -226,6 +228,7 @@ impl<D: Disk> Reader<D> {
             }
             found.next_offset = end;
             found.batches.push(batch);
+            found.appended_at_ms.get_or_insert(frame.header.appended_at_ms);
             true
         };
         if from < until {
