@@ -27,3 +27,4 @@ pub use request::{
     Commit, Delete, Describe, FetchOffsets, Heartbeat, History, Leave, List, Owned, PartitionOffset, Profile,
     RemoveMember, Request, Seek, Subscription, TopicPartition, Undo,
 };
+pub use validate::METADATA_BYTES_MAX;

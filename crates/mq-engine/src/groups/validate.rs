@@ -13,7 +13,7 @@ const MEMBER_ID_BYTES_MAX: usize = 64;
 const TEXT_BYTES_MAX: usize = 255;
 const PATTERN_BYTES_MAX: usize = 1_024;
 /// Kafka's default for `offset.metadata.max.bytes`.
-const METADATA_BYTES_MAX: usize = 4_096;
+pub const METADATA_BYTES_MAX: usize = 4_096;
 const SUBSCRIBED_TOPICS_MAX: usize = 1_024;
 
 pub(super) fn invalid(field: &'static str, problem: impl Into<String>) -> Error {

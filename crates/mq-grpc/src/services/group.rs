@@ -1,6 +1,6 @@
 //! GroupService: members, committed offsets, and what operators do with groups.
 
-mod messages;
+pub(super) mod messages;
 
 use super::admin::{page_size, pattern};
 use super::consumer::Consumer;
@@ -33,13 +33,14 @@ pub(crate) struct Group {
 
 #[tonic::async_trait]
 impl GroupService for Group {
-    type ConsumeStream = tokio_stream::Empty<Result<v1::ConsumeResponse, Status>>;
+    type ConsumeStream = stream::BoxStream<'static, Result<v1::ConsumeResponse, Status>>;
 
     async fn consume(
         &self,
         request: Request<Streaming<v1::ConsumeRequest>>,
     ) -> Result<Response<Self::ConsumeStream>, Status> {
-        Err(super::unimplemented(&request, "consumption in groups"))
+        let (call, client_id) = (Call::of(request.extensions()).for_reading(), messages::client_id(&request));
+        Ok(Response::new(super::consume::serve(self.consumer.clone(), request.into_inner(), call, client_id)))
     }
 
     async fn group_heartbeat(

@@ -5,6 +5,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod cluster;
+mod consume;
 pub(crate) mod consumer;
 mod convert;
 mod cursor;

@@ -140,7 +140,6 @@ async fn a_call_that_is_not_built_is_counted_once() {
             "AdminService/DescribeConfigs",
             DescribeConfigsRequest { scope: v1::ConfigScope::Group.into() }
         ),
-        case("GroupService/Consume", ()),
         case("ProducerService/InitProducer", ()),
         case!("ProducerService/Produce", ProduceRequest { producer: Some(Default::default()) }),
     ];

@@ -13,7 +13,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 36] = [
+const SERVED: [&str; 37] = [
     "AdminService/AddPartitions",
     "AdminService/AlterConfigs",
     "AdminService/CreateTopic",
@@ -39,6 +39,7 @@ const SERVED: [&str; 36] = [
     "ConsumerService/ListOffsets",
     "ConsumerService/Read",
     "GroupService/CommitOffsets",
+    "GroupService/Consume",
     "GroupService/DeleteGroup",
     "GroupService/DescribeGroup",
     "GroupService/FetchOffsets",

@@ -12,7 +12,11 @@ use tonic::Request;
 /// The header with a client's name.
 const CLIENT_ID: &str = "mq-client-id";
 
-fn not_negative<T: TryFrom<i64>>(field: &'static str, given: impl Into<i64>) -> Result<T, Error> {
+pub(crate) fn client_id<T>(request: &Request<T>) -> String {
+    request.metadata().get(CLIENT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned()
+}
+
+pub(crate) fn not_negative<T: TryFrom<i64>>(field: &'static str, given: impl Into<i64>) -> Result<T, Error> {
     let given = given.into();
     T::try_from(given).map_err(|_| Error::InvalidRequest { field, problem: format!("{given} is negative") })
 }
@@ -47,8 +51,7 @@ pub(super) fn heartbeat(
     broker: &BrokerSession,
     request: Request<v1::GroupHeartbeatRequest>,
 ) -> Result<groups::Heartbeat, Error> {
-    let client_id =
-        request.metadata().get(CLIENT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned();
+    let client_id = client_id(&request);
     let request = request.into_inner();
     // By stale metadata a name may mean another topic, and a partition that is still read would be released.
     let by_id = |named: v1::TopicPartition| match named.topic_id.is_empty() {
@@ -101,7 +104,7 @@ fn assignment<'held>(held: impl IntoIterator<Item = &'held groups::HeldPartition
     }
 }
 
-fn named(topic: String, partition: groups::TopicPartition) -> v1::TopicPartition {
+pub(crate) fn named(topic: String, partition: groups::TopicPartition) -> v1::TopicPartition {
     v1::TopicPartition {
         topic,
         partition: partition.partition().0 as i32,

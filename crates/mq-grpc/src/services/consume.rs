@@ -1,0 +1,327 @@
+//! Consume: the broker is a member of a group on behalf of its client, and pushes the records of its partitions.
+//!
+//! Each stream has one task, in which four things go on side by side, so that none can hold up another: a heartbeat that
+//! the coordinator holds (`membership`), a round of commits (`round`), a read ([`Readers`]), and sending (`outbox`).
+//! Their results and the client's requests change the states of the `partitions`.
+
+mod membership;
+mod outbox;
+mod partitions;
+mod round;
+
+use self::membership::{Membership, subscription};
+use self::outbox::{Outbox, Response};
+use self::partitions::Partitions;
+use self::round::{Outcome, Round};
+use super::consumer::{Consumer, partition_request};
+use super::convert::{check_isolation, partition};
+use super::readers::{ChosenBy, Next, RESPONSES_WAITING_MAX_COUNT, Readers, correlation_id, credit_bytes};
+use super::response_stream;
+use crate::status::{invalid, rejection_status, status, stopping, unreadable};
+use crate::transport::calls::Call;
+use crate::transport::response_budget::ResponsePermit;
+use futures::future::{BoxFuture, OptionFuture};
+use futures::stream::BoxStream;
+use mq_broker::BrokerSession;
+use mq_broker::api::Error;
+use mq_proto::v1;
+use mq_proto::v1::consume_request::Action;
+use mq_proto::v1::consume_response::Event;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::{Status, Streaming};
+
+/// How long the last commits and their results may take when the broker stops.
+const STOPPING_PATIENCE: Duration = Duration::from_millis(500);
+/// The pause before offsets to begin at are looked for again, as when a partition has no leader.
+const START_RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The requests of a cancelled call end like those of a half-closed one. Within this time the task of a cancelled call
+/// is dropped, so that its member does not leave.
+const HALF_CLOSE_PAUSE: Duration = Duration::from_millis(20);
+
+struct Stream {
+    consumer: Consumer,
+    broker: BrokerSession,
+    requests: Streaming<v1::ConsumeRequest>,
+    membership: Membership,
+    partitions: Partitions,
+    outbox: Outbox,
+    /// Records that were read, and wait for the events in the outbox, for the lease and for the client.
+    fetched: Option<(Box<v1::FetchedPartition>, ResponsePermit)>,
+    /// Credit that the readers have yet to get, in bytes.
+    granted_bytes: i64,
+    round: Option<BoxFuture<'static, Outcome>>,
+    /// What has come in since `round` began.
+    next_round: Round,
+    start_at: Instant,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The first response is not known yet. Requests wait, since they may be about partitions that the member has kept.
+    Joining,
+    Open,
+    HalfClosed,
+    Leaving {
+        coming_back: bool,
+    },
+    Stopping,
+}
+
+/// Serves one stream until its member leaves or is fenced, the client cancels the call, or the broker stops.
+pub(crate) fn serve(
+    consumer: Consumer,
+    requests: Streaming<v1::ConsumeRequest>,
+    call: Call,
+    client_id: String,
+) -> BoxStream<'static, Result<v1::ConsumeResponse, Status>> {
+    response_stream::stream_with_permits(
+        RESPONSES_WAITING_MAX_COUNT,
+        call.budget.clone(),
+        |responses| async {
+            let stop = consumer.stopping.clone();
+            let opened =
+                stop.run_until_cancelled(Stream::open(consumer, requests, call, client_id, responses));
+            let (mut stream, readers) = opened.await.ok_or_else(stopping)??;
+            if let Some(ended) = stop.run_until_cancelled(stream.run(readers)).await {
+                return ended;
+            }
+            // The member stays in the group: its client continues on another broker.
+            stream.phase = Phase::Stopping;
+            let _ = timeout(STOPPING_PATIENCE, stream.finish()).await;
+            Err(stopping())
+        },
+    )
+}
+
+impl Stream {
+    async fn open(
+        consumer: Consumer,
+        mut requests: Streaming<v1::ConsumeRequest>,
+        call: Call,
+        client_id: String,
+        responses: mpsc::Sender<Response>,
+    ) -> Result<(Stream, Readers), Status> {
+        let broker = call.broker.clone();
+        let first = requests.message().await.map_err(|broken| unreadable(&broker, broken))?;
+        let Some(Action::Subscribe(subscribe)) = first.and_then(|request| request.action) else {
+            return Err(invalid(&broker, "action", "the first message of Consume is `subscribe`"));
+        };
+        let rejected = |error| rejection_status(&broker, &error);
+        check_isolation(subscribe.isolation_level).map_err(rejected)?;
+        let outbox = Outbox::new(responses, call.budget.clone(), consumer.options.responses_unread_ms_max);
+        let readers =
+            Readers::new(consumer.clone(), call, ChosenBy::Group, subscribe.format, subscribe.credit_bytes)
+                .map_err(rejected)?;
+        let stream = Stream {
+            partitions: Partitions::new(&subscribe, consumer.stream_bytes_max()).map_err(rejected)?,
+            membership: Membership::new(&broker, subscribe, client_id).map_err(rejected)?,
+            consumer,
+            broker,
+            requests,
+            outbox,
+            fetched: None,
+            granted_bytes: 0,
+            round: None,
+            next_round: Round::default(),
+            start_at: Instant::now(),
+            phase: Phase::Joining,
+        };
+        Ok((stream, readers))
+    }
+
+    async fn run(&mut self, mut readers: Readers) -> Result<(), Status> {
+        let joined = self.membership.answered(Vec::new).await;
+        self.reconcile(joined)?;
+        while self.is_reading() {
+            readers.grant(std::mem::take(&mut self.granted_bytes));
+            self.partitions.update(&mut readers).map_err(|error| rejection_status(&self.broker, &error))?;
+            // A read is not broken off for a change: a client that keeps granting credit would never get records.
+            match self.step_during(readers.next_response(), |_| false).await? {
+                Some(Next::Response(fetched, permit)) => {
+                    self.fetched = self.partitions.admit(&fetched).then_some((fetched, permit));
+                    self.step_during(std::future::pending::<()>(), |stream| stream.fetched.is_none()).await?;
+                }
+                Some(Next::Wait(pause)) => {
+                    let has_changes =
+                        |stream: &Stream| stream.granted_bytes > 0 || stream.partitions.has_changes();
+                    self.step_during(readers.wait(pause), has_changes).await?;
+                }
+                None => {}
+            }
+        }
+        self.finish().await
+    }
+
+    fn is_reading(&self) -> bool {
+        matches!(self.phase, Phase::Joining | Phase::Open)
+    }
+
+    /// Stores the last commits, leaves the group if the client wants to, and sends the remaining events.
+    async fn finish(&mut self) -> Result<(), Status> {
+        self.fetched = None;
+        while self.round.is_some() || !self.next_round.is_empty() {
+            self.step().await?;
+        }
+        if self.phase == Phase::HalfClosed {
+            sleep(HALF_CLOSE_PAUSE).await;
+            self.phase = Phase::Leaving { coming_back: false };
+        }
+        let left = match self.phase {
+            Phase::Leaving { coming_back } if !self.outbox.is_closed() => {
+                self.membership.leave(coming_back).await
+            }
+            _ => Ok(()),
+        };
+        self.outbox.flush().await;
+        left.map_err(|error| status(&error))
+    }
+
+    /// Takes steps until `work` is done. `None`: `is_over` said so before, or the client is leaving.
+    async fn step_during<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+        is_over: fn(&Stream) -> bool,
+    ) -> Result<Option<T>, Status> {
+        let mut work = pin!(work);
+        while self.is_reading() && !is_over(self) {
+            tokio::select! {
+                biased;
+                done = &mut work => return Ok(Some(done)),
+                stepped = self.step() => stepped?,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits for one thing to happen, and handles it. The future can be dropped at any time.
+    async fn step(&mut self) -> Result<(), Status> {
+        if let Some((stale, _)) = self.fetched.take_if(|(fetched, _)| self.partitions.is_stale(fetched)) {
+            self.grant(stale.credit_bytes.into());
+            return Ok(());
+        }
+        let has_room = self.outbox.has_room();
+        let wants_starts = self.phase == Phase::Joining
+            || (self.phase == Phase::Open && has_room && self.partitions.may_need_starts());
+        if self.round.is_none() {
+            self.begin_round(wants_starts && self.start_at <= Instant::now());
+        }
+        let can_send = !self.outbox.is_empty() || (self.fetched.is_some() && self.membership.has_lease());
+        tokio::select! {
+            slot = self.outbox.reserve(has_room), if can_send => {
+                let slot = slot.map_err(|error| rejection_status(&self.broker, &error))?;
+                let fetched = || {
+                    let (fetched, permit) = self.fetched.take_if(|_| self.membership.has_lease())?;
+                    Some((v1::ConsumeResponse { event: Some(Event::Fetched(*fetched)) }, permit))
+                };
+                if let Some(response) = self.outbox.pop().or_else(fetched) {
+                    slot.send(response);
+                }
+            }
+            request = self.requests.message(), if self.phase == Phase::Open && has_room => {
+                let request = request.map_err(|broken| unreadable(&self.broker, broken))?;
+                self.handle(request).map_err(|error| rejection_status(&self.broker, &error))?;
+            }
+            answered = self.membership.answered(|| self.partitions.owned()) => self.reconcile(answered)?,
+            Some(outcome) = OptionFuture::from(self.round.as_mut()) => self.end_round(outcome)?,
+            () = sleep_until(self.start_at), if wants_starts && self.round.is_none() => {}
+        }
+        Ok(())
+    }
+
+    /// Handles a request of the client, or the end of its requests.
+    fn handle(&mut self, request: Option<v1::ConsumeRequest>) -> Result<(), Error> {
+        let Some(request) = request else {
+            self.phase = Phase::HalfClosed;
+            return Ok(());
+        };
+        match request
+            .action
+            .ok_or_else(|| Error::Unimplemented { what: "this action of Consume".to_owned() })?
+        {
+            Action::Subscribe(changed) => {
+                self.membership.subscribe(subscription(changed.topics, changed.topic_pattern));
+            }
+            Action::Credit(credit) => self.grant(credit_bytes(credit)?),
+            Action::Commit(commit) => {
+                let result = self.outbox.expect_result(&commit);
+                let offsets = commit
+                    .offsets
+                    .into_iter()
+                    .map(|offset| self.partitions.to_commit(offset, self.membership.member()));
+                let offsets =
+                    offsets.collect::<Result<_, _>>().inspect_err(|error| self.broker.count_rejection(error));
+                self.next_round.add_commit(result, offsets);
+            }
+            Action::Seek(seek) => {
+                let correlation_id = correlation_id(&seek)?;
+                for item in seek.partitions {
+                    self.partitions
+                        .seek(&partition_request(item, self.consumer.stream_bytes_max())?, correlation_id);
+                }
+            }
+            Action::Release(release) => {
+                for item in release.partitions {
+                    self.next_round.releases.extend(self.partitions.release(&partition(Some(item))?));
+                }
+            }
+            Action::Leave(v1::Leave { coming_back }) => self.phase = Phase::Leaving { coming_back },
+        }
+        Ok(())
+    }
+
+    fn grant(&mut self, bytes: i64) {
+        self.granted_bytes = self.granted_bytes.saturating_add(bytes);
+    }
+
+    /// Follows the assignment after the answer to a heartbeat.
+    fn reconcile(&mut self, answered: Result<(), Error>) -> Result<(), Status> {
+        answered.map_err(|error| status(&error))?;
+        for revoked in self.partitions.reconcile(self.membership.assignment(), &mut self.next_round.releases)
+        {
+            self.outbox.push(Event::Revoked(revoked));
+        }
+        Ok(())
+    }
+
+    fn begin_round(&mut self, with_starts: bool) {
+        if with_starts {
+            self.next_round.starts = self.partitions.take_starts();
+        }
+        if with_starts || !self.next_round.is_empty() {
+            let round = std::mem::take(&mut self.next_round);
+            self.round = Some(Box::pin(round.run(self.membership.member().clone())));
+        }
+    }
+
+    fn end_round(&mut self, Outcome { results, releases, started }: Outcome) -> Result<(), Status> {
+        self.round = None;
+        self.outbox.push_results(results);
+        if !releases.is_empty() {
+            self.partitions.remove(&releases);
+            self.membership.beat_now();
+        }
+        let started = started.map_err(|error| status(&error))?;
+        if started.is_incomplete {
+            self.partitions.retry_starts();
+            self.start_at = Instant::now() + START_RETRY_PAUSE;
+        }
+        let (added, resets) = self.partitions.begin_reading(started.offsets);
+        if self.phase == Phase::Joining || !added.is_empty() {
+            let member = self.membership.member();
+            self.outbox.push(Event::Assigned(v1::Assigned {
+                member_id: member.id.clone(),
+                member_epoch: member.epoch,
+                added,
+            }));
+        }
+        resets.into_iter().for_each(|reset| self.outbox.push(Event::OffsetReset(reset)));
+        if self.phase == Phase::Joining {
+            self.phase = Phase::Open;
+        }
+        Ok(())
+    }
+}
