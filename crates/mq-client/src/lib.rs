@@ -1,28 +1,53 @@
-//! The Rust client of mq: a [`Client`] for unary calls, a [`Producer`] that batches and pipelines records, and a
-//! [`Reader`] that reads many partitions and reconnects after a lost connection.
+//! The Rust client of mq: a [`Client`] for unary calls, a [`Producer`] that batches and pipelines records, a
+//! [`Consumer`] that reads as a member of a group, and a [`Reader`] that reads the partitions that it is told to.
 //!
 //! Requests and responses are the messages of `mq_proto::v1`, re-exported as [`v1`]. This crate adds the connection,
 //! batching, partitioning, credit, retries of requests that were certainly not carried out, and errors that say what a
-//! caller can do next ([`ClientError`]). There are no consumer groups.
+//! caller can do next ([`ClientError`]).
 //!
 //! One endpoint of a cluster is enough. The client learns the other brokers, sends records straight to their leaders
 //! where it can reach them, and turns to another broker when one stops, dies or falls silent.
 //!
-//! ```no_run
-//! # async fn example() -> Result<(), mq_client::ClientError> {
+//! # Producing
+//!
+//! ```
 //! use mq_client::{Client, Options, ProducerOptions, ProducerRecord};
 //!
-//! let client = Client::connect(["127.0.0.1:9650"], Options::default()).await?;
+//! # mod broker { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/example_broker.rs.in")); }
+//! # broker::with_orders(&[], async |endpoint| {
+//! let client = Client::connect([endpoint], Options::default()).await?;
 //! let producer = client.producer("orders", ProducerOptions::default()).await?;
 //! let delivery = producer.send(ProducerRecord::value("one order")).await;
-//! println!("stored at offset {}", delivery.await?.offset);
-//! # Ok(()) }
+//! assert_eq!(delivery.await?.offset, 0);
+//! # Ok(()) });
+//! ```
+//!
+//! # Consuming in a group
+//!
+//! ```
+//! use mq_client::{Client, ConsumerOptions, Options};
+//!
+//! # mod broker { include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/example_broker.rs.in")); }
+//! # broker::with_orders(&["tea", "rice"], async |endpoint| {
+//! let client = Client::connect([endpoint], Options::default()).await?;
+//! let mut consumer = client.consumer("billing", ["orders"], ConsumerOptions::default()).await?;
+//! let mut orders = Vec::new();
+//! while orders.len() < 2 {
+//!     // Asking for more says that the records before are processed. Only those are committed.
+//!     let fetched = consumer.next().await?;
+//!     orders.extend(fetched.records.into_iter().filter_map(|record| record.value));
+//! }
+//! assert_eq!(orders, ["tea", "rice"]);
+//! consumer.commit().await?; // the last records are processed too
+//! consumer.close().await?;
+//! # Ok(()) });
 //! ```
 
 mod admin;
 mod brokers;
 mod client;
 mod connection;
+mod consumer;
 mod error;
 mod groups;
 mod metadata;
@@ -33,6 +58,7 @@ mod producer;
 mod reader;
 
 pub use client::Client;
+pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
 pub use error::{Attempt, ClientError, Failure};
 pub use mq_proto::v1;
 pub use mq_types::batch::{BatchBuilder, NewRecord};

@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The least pause before a partition or a stream is tried again after a retriable error.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The options of a reader.
 #[derive(Clone, Debug)]
@@ -422,7 +422,7 @@ impl PartitionState {
 }
 
 /// Adds the partition to an error's message and metadata.
-fn with_partition(error: ClientError, (topic, partition): &(String, i32)) -> ClientError {
+pub(crate) fn with_partition(error: ClientError, (topic, partition): &(String, i32)) -> ClientError {
     let ClientError::Refused(failure) = error else { return error };
     let mut metadata = failure.metadata.clone();
     metadata.entry("topic".to_owned()).or_insert_with(|| topic.clone());

@@ -8,6 +8,7 @@ mod peer;
 
 mod admin;
 mod calls_and_reading;
+mod consuming;
 mod failover;
 mod order;
 mod partitioner;

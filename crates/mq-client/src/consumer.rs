@@ -1,0 +1,259 @@
+//! Reads as a member of a consumer group, over one Consume stream.
+//!
+//! The broker sends the heartbeats, so the consumer needs no task of its own. It commits, releases and reconnects within
+//! the application's calls, and so never while the application is in the middle of its records.
+
+mod partitions;
+mod stream;
+
+use std::time::Duration;
+
+use mq_proto::v1::{
+    Anchor, BatchFormat, FetchedPartition, IsolationLevel, Leave, OffsetReset, OffsetSpec, Subscribe,
+    TopicPartition, consume_request::Action, consume_response::Event, offset_spec::Spec,
+};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use self::{
+    partitions::Partitions,
+    stream::{Received, Stream},
+};
+use crate::{client::Client, error::ClientError};
+
+/// The shortest `commit_interval`. An idle consumer wakes up once in each.
+const COMMIT_INTERVAL_MIN: Duration = Duration::from_millis(10);
+
+/// The options of a consumer.
+#[derive(Clone, Debug)]
+pub struct ConsumerOptions {
+    /// Also read all topics whose whole name matches this RE2 pattern; empty: none.
+    pub topic_pattern: String,
+    /// The name of a static member, which keeps its partitions if it restarts within the session timeout; empty: none.
+    pub instance_id: String,
+    /// Where to begin in partitions without a committed offset. Default: at the log start.
+    pub start: OffsetSpec,
+    /// Where to continue if an offset is out of range; `None`: the partition fails until [`Consumer::seek`].
+    pub out_of_range: Option<Anchor>,
+    /// How often processed records are committed. `None`: only [`Consumer::commit`] commits, for applications that ask
+    /// for more records before they have processed the last ones.
+    pub commit_interval: Option<Duration>,
+    /// For how long the member keeps its partitions without a connection; zero: the broker's default.
+    pub session_timeout: Duration,
+    /// For how long the group waits for a revoked partition, which must be enough to process one response; zero: the
+    /// broker's default.
+    pub rebalance_timeout: Duration,
+    /// The most bytes that the broker may send before the application takes them. A single response may be larger.
+    pub credit_bytes: i64,
+    /// Whether the broker sends decoded records, or batches as they are stored.
+    pub format: BatchFormat,
+    /// Whether records of open transactions are returned.
+    pub isolation_level: IsolationLevel,
+    /// How long the consumer tries to open a stream, at first and after its connection was lost.
+    pub reconnect_timeout: Duration,
+}
+
+impl Default for ConsumerOptions {
+    fn default() -> Self {
+        ConsumerOptions {
+            topic_pattern: String::new(),
+            instance_id: String::new(),
+            start: OffsetSpec { spec: Some(Spec::Anchor(Anchor::Earliest.into())) },
+            out_of_range: None,
+            commit_interval: Some(Duration::from_secs(1)),
+            session_timeout: Duration::ZERO,
+            rebalance_timeout: Duration::ZERO,
+            credit_bytes: 8 << 20,
+            format: BatchFormat::Records,
+            isolation_level: IsolationLevel::Unspecified,
+            reconnect_timeout: Duration::from_secs(30),
+        }
+    }
+}
+
+/// What [`Consumer::next_event`] returns.
+#[derive(Debug)]
+pub enum ConsumerEvent {
+    /// Records of one partition, or only a new `next_offset`.
+    Records(FetchedPartition),
+    /// The member reads these partitions too. Empty if it has joined, and has none yet.
+    Assigned(Vec<TopicPartition>),
+    /// No more records of these partitions follow. They can be committed until the application asks for the next event.
+    Revoked(Vec<TopicPartition>),
+    /// The member no longer has these partitions. The group gets their uncommitted records again.
+    Lost(Vec<TopicPartition>),
+    /// An offset was out of range, and reading continues where [`ConsumerOptions::out_of_range`] says.
+    Reset(OffsetReset),
+    /// A commit has failed. The next one includes its offsets, if the member still has their partitions.
+    CommitFailed(ClientError),
+}
+
+/// A member of a consumer group, which gets each record at least once. See the [example](crate#consuming-in-a-group).
+///
+/// Records count as processed when the application asks for more. Processed records are committed at intervals, before a
+/// partition goes to another member, and by [`Consumer::close`]. When its broker fails, the consumer continues on another
+/// one with the same partitions. A consumer that is dropped commits nothing more, and the group may wait for its
+/// session timeout.
+#[derive(Debug)]
+pub struct Consumer {
+    client: Client,
+    stream: Stream,
+    partitions: Partitions,
+    commit_interval: Option<Duration>,
+    committed_at: Instant,
+    is_static: bool,
+}
+
+impl Client {
+    /// Joins a group, which is created if need be. The topics need not exist yet.
+    pub async fn consumer(
+        &self,
+        group: &str,
+        topics: impl IntoIterator<Item = impl AsRef<str>>,
+        options: ConsumerOptions,
+    ) -> Result<Consumer, ClientError> {
+        let ms = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
+        let subscribe = Subscribe {
+            group: group.to_owned(),
+            topics: topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect(),
+            topic_pattern: options.topic_pattern,
+            instance_id: options.instance_id,
+            start: Some(options.start),
+            out_of_range: options.out_of_range.unwrap_or_default().into(),
+            // 0 would mean no limit, but only the credit limits the records that wait for the application.
+            credit_bytes: options.credit_bytes.max(1),
+            format: options.format.into(),
+            isolation_level: options.isolation_level.into(),
+            session_timeout_ms: ms(options.session_timeout),
+            rebalance_timeout_ms: ms(options.rebalance_timeout),
+            explicit_release: true,
+            ..Subscribe::default()
+        };
+        let mut consumer = Consumer {
+            client: self.clone(),
+            is_static: !subscribe.instance_id.is_empty(),
+            partitions: Partitions::new(subscribe.credit_bytes),
+            stream: Stream::new(self.clone(), subscribe, options.reconnect_timeout),
+            commit_interval: options.commit_interval.map(|interval| interval.max(COMMIT_INTERVAL_MIN)),
+            committed_at: Instant::now(),
+        };
+        while !consumer.stream.has_joined() {
+            consumer.receive().await?;
+        }
+        Ok(consumer)
+    }
+}
+
+impl Consumer {
+    /// The next records; the same as [`Consumer::next_event`] without the other events.
+    pub async fn next(&mut self) -> Result<FetchedPartition, ClientError> {
+        loop {
+            if let ConsumerEvent::Records(fetched) = self.next_event().await? {
+                return Ok(fetched);
+            }
+        }
+    }
+
+    /// The next records, or a change of the partitions. All records returned before count as processed now.
+    ///
+    /// After an error of one partition, call again to read the others, and use [`Consumer::seek`] to read the failed one
+    /// again. The future can be dropped at any time.
+    pub async fn next_event(&mut self) -> Result<ConsumerEvent, ClientError> {
+        self.mark_processed();
+        loop {
+            if let Some(event) = self.partitions.next_notice() {
+                return Ok(event);
+            }
+            if !self.stream.has_joined() {
+                self.receive().await?;
+                continue;
+            }
+            self.send_due();
+            // Receive all that has arrived first: a revocation must not wait until the records before it are processed.
+            let commit_at = self.commit_interval.and_then(|interval| self.committed_at.checked_add(interval));
+            let received = match commit_at {
+                _ if self.partitions.has_records() => futures::FutureExt::now_or_never(self.receive()),
+                Some(commit_at) => timeout_at(commit_at, self.receive()).await.ok(),
+                None => Some(self.receive().await),
+            };
+            if received.transpose()?.is_none()
+                && let Some(fetched) = self.partitions.next_records()
+            {
+                return fetched.map(ConsumerEvent::Records);
+            }
+        }
+    }
+
+    /// Says that all records returned so far are processed, without asking for more.
+    pub fn mark_processed(&mut self) {
+        self.partitions.mark_processed();
+    }
+
+    /// Continues a partition at this offset, which is also the next one to commit. False if the member does not have
+    /// the partition.
+    pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> bool {
+        self.partitions.seek(topic, partition, offset)
+    }
+
+    /// Commits all records returned so far, and waits until that is durable. After an error, the group may get them
+    /// again.
+    pub async fn commit(&mut self) -> Result<(), ClientError> {
+        self.mark_processed();
+        self.partitions.commit_error = None;
+        let waited = self.client.options().request_timeout;
+        let committing = async {
+            while !self.partitions.is_committed() {
+                if self.stream.has_joined() {
+                    self.stream.send(self.partitions.commit());
+                }
+                self.receive().await?;
+                self.partitions.commit_error.take().map_or(Ok(()), Err)?;
+            }
+            Ok(())
+        };
+        let committed = timeout(waited, committing).await;
+        committed.unwrap_or_else(|_| Err(ClientError::TimedOut { endpoint: self.client.endpoint(), waited }))
+    }
+
+    /// Commits the processed records, unless there is no `commit_interval`, and leaves the group. The records returned
+    /// last are not committed without [`Consumer::mark_processed`]: the application may close because it failed on them.
+    pub async fn close(mut self) -> Result<(), ClientError> {
+        self.partitions.rewind_unprocessed();
+        let committed = if self.commit_interval.is_some() { self.commit().await } else { Ok(()) };
+        self.stream.send(Some(Action::Leave(Leave { coming_back: self.is_static })));
+        // If leaving fails, the member times out instead.
+        let _ = timeout(self.client.options().request_timeout, self.stream.ended()).await;
+        committed
+    }
+
+    /// The member's id, as descriptions of the group show it.
+    pub fn member_id(&self) -> &str {
+        self.stream.member_id()
+    }
+
+    /// Sends the commit, release, seek and credit that are due. All returned records must be processed, and the
+    /// application must have seen all revocations.
+    fn send_due(&mut self) {
+        let is_due = |interval| self.partitions.has_revoked() || self.committed_at.elapsed() >= interval;
+        if self.commit_interval.is_some_and(is_due) {
+            self.stream.send(self.partitions.commit());
+            self.committed_at = Instant::now();
+        }
+        self.stream.send(self.partitions.release());
+        self.stream.send(self.partitions.take_seek());
+        self.stream.send(self.partitions.take_credit());
+    }
+
+    /// Handles the next response or the end of the stream. The future can be dropped at any time.
+    async fn receive(&mut self) -> Result<(), ClientError> {
+        match self.stream.receive().await? {
+            Received::Joined(kept) => self.partitions.joined(kept),
+            Received::Event(Event::Assigned(assigned)) => self.partitions.assigned(assigned.added),
+            Received::Event(Event::Revoked(revoked)) => self.partitions.revoked(revoked),
+            Received::Event(Event::Fetched(fetched)) => self.partitions.fetched(fetched),
+            Received::Event(Event::Committed(result)) => self.partitions.committed(result),
+            Received::Event(Event::OffsetReset(reset)) => self.partitions.reset(reset),
+            Received::Nothing => {}
+        }
+        Ok(())
+    }
+}

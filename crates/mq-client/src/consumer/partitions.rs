@@ -1,0 +1,281 @@
+//! A consumer's partitions: how far each was returned and committed, and what waits for the application. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use mq_proto::v1::{
+    CommitOffsets, CommitResult, CommittedOffset, Credit, ErrorReason, FetchPartition, FetchedPartition,
+    OffsetReset, OffsetSpec, Release, Revoked, Seek, TopicPartition, consume_request::Action,
+    offset_spec::Spec,
+};
+
+use super::ConsumerEvent;
+use crate::{
+    error::{ClientError, Failure},
+    reader::with_partition,
+};
+
+/// A topic's id and a partition's number. A name may pass to another topic, where the offsets mean nothing.
+type Key = (Bytes, i32);
+
+#[derive(Debug, Default)]
+pub(super) struct Partitions {
+    progress: BTreeMap<Key, Progress>,
+    /// Events other than records. The application gets them first.
+    notices: VecDeque<ConsumerEvent>,
+    /// Responses that the application has not taken yet. The credit limits them.
+    records: VecDeque<FetchedPartition>,
+    /// The partition whose records the application is working on, and its position before them.
+    unprocessed: Option<(Key, CommittedOffset)>,
+    revoked: BTreeSet<Key>,
+    /// Partitions whose new position the broker has yet to be told.
+    sought: BTreeSet<Key>,
+    last_correlation_id: i64,
+    credit_bytes: i64,
+    credit_to_return_bytes: i64,
+    /// Why returned records were last left uncommitted.
+    pub(super) commit_error: Option<ClientError>,
+}
+
+#[derive(Debug)]
+struct Progress {
+    /// The offset after the last record that was returned.
+    position: CommittedOffset,
+    committed_offset: i64,
+    /// The commits without a result, oldest first: their correlation ids and offsets.
+    committing: VecDeque<(i64, i64)>,
+    /// The correlation id of the last seek. Responses with another one were sent before it.
+    seek: i64,
+}
+
+impl Progress {
+    fn is_committed(&self) -> bool {
+        self.committing.is_empty() && self.committed_offset == self.position.next_offset
+    }
+
+    /// Whether the group's offset is one that this member began at or has committed.
+    fn knows(&self, offset: i64) -> bool {
+        offset == self.committed_offset || self.committing.iter().any(|&(_, sent)| sent == offset)
+    }
+}
+
+impl Partitions {
+    pub(super) fn new(credit_bytes: i64) -> Partitions {
+        Partitions { credit_bytes, ..Partitions::default() }
+    }
+
+    /// A new stream begins at these committed offsets. A partition continues at its own position instead, unless
+    /// another member or an operator has moved the offset meanwhile.
+    pub(super) fn joined(&mut self, offsets: Vec<CommittedOffset>) {
+        self.records.clear();
+        self.sought.clear();
+        self.credit_to_return_bytes = 0;
+        let mut lost: BTreeSet<Key> = self.progress.keys().cloned().collect();
+        let mut added = Vec::new();
+        for offset in offsets {
+            let key = key(offset.topic_partition.as_ref());
+            match self.progress.get_mut(&key) {
+                Some(kept) if kept.knows(offset.next_offset) && !self.revoked.contains(&key) => {
+                    (kept.committed_offset, kept.seek) = (offset.next_offset, 0);
+                    kept.committing.clear();
+                    lost.remove(&key);
+                    self.sought.extend((!kept.is_committed()).then_some(key));
+                }
+                _ => added.push(offset),
+            }
+        }
+        let had_none = self.progress.is_empty();
+        self.lose(&lost);
+        if had_none || !added.is_empty() {
+            self.assigned(added);
+        }
+    }
+
+    pub(super) fn assigned(&mut self, added: Vec<CommittedOffset>) {
+        let named = added.iter().filter_map(|offset| offset.topic_partition.clone()).collect();
+        self.notices.push_back(ConsumerEvent::Assigned(named));
+        for position in added {
+            let (key, committed_offset) = (key(position.topic_partition.as_ref()), position.next_offset);
+            let position = CommittedOffset { metadata: String::new(), ..position };
+            self.progress
+                .insert(key, Progress { position, committed_offset, committing: VecDeque::new(), seek: 0 });
+        }
+    }
+
+    pub(super) fn revoked(&mut self, Revoked { partitions, lost }: Revoked) {
+        let keys = partitions.iter().map(Some).map(key).collect();
+        self.drop_records(&keys);
+        if lost {
+            return self.lose(&keys);
+        }
+        self.revoked.extend(keys);
+        self.notices.push_back(ConsumerEvent::Revoked(partitions));
+    }
+
+    pub(super) fn fetched(&mut self, fetched: FetchedPartition) {
+        let key = key(fetched.topic_partition.as_ref());
+        let is_current =
+            self.progress.get(&key).is_some_and(|progress| progress.seek == fetched.correlation_id);
+        match is_current && !self.sought.contains(&key) {
+            true => self.records.push_back(fetched),
+            false => self.credit_to_return_bytes += i64::from(fetched.credit_bytes),
+        }
+    }
+
+    pub(super) fn reset(&mut self, reset: OffsetReset) {
+        let OffsetReset { topic_partition, to_offset, correlation_id, .. } = reset.clone();
+        if let Some(progress) = self.progress.get_mut(&key(topic_partition.as_ref())) {
+            progress.committed_offset = to_offset;
+        }
+        // The position moves only after the records that came before the reset.
+        self.fetched(FetchedPartition {
+            topic_partition,
+            next_offset: to_offset,
+            correlation_id,
+            ..Default::default()
+        });
+        self.notices.push_back(ConsumerEvent::Reset(reset));
+    }
+
+    pub(super) fn committed(&mut self, CommitResult { correlation_id, error }: CommitResult) {
+        for progress in self.progress.values_mut() {
+            if let Some(&(_, offset)) = progress.committing.front().filter(|(id, _)| *id == correlation_id) {
+                progress.committing.pop_front();
+                if error.is_none() {
+                    progress.committed_offset = offset;
+                }
+            }
+        }
+        if let Some(error) = error.map(ClientError::from) {
+            self.commit_error = Some(error.clone());
+            self.notices.retain(|notice| !matches!(notice, ConsumerEvent::CommitFailed(_)));
+            self.notices.push_back(ConsumerEvent::CommitFailed(error));
+        }
+    }
+
+    pub(super) fn next_notice(&mut self) -> Option<ConsumerEvent> {
+        self.notices.pop_front()
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        !self.records.is_empty()
+    }
+
+    /// Takes the next response for the application, and moves its partition's position past it.
+    pub(super) fn next_records(&mut self) -> Option<Result<FetchedPartition, ClientError>> {
+        let fetched = self.records.pop_front()?;
+        self.credit_to_return_bytes += i64::from(fetched.credit_bytes);
+        if let Some(error) = fetched.error {
+            let named = fetched.topic_partition.unwrap_or_default();
+            return Some(Err(with_partition(error.into(), &(named.topic, named.partition))));
+        }
+        let key = key(fetched.topic_partition.as_ref());
+        let position = &mut self.progress.get_mut(&key)?.position;
+        self.unprocessed = Some((key, position.clone()));
+        (position.next_offset, position.leader_epoch) = (fetched.next_offset, fetched.leader_epoch);
+        Some(Ok(fetched))
+    }
+
+    pub(super) fn mark_processed(&mut self) {
+        self.unprocessed = None;
+    }
+
+    /// Keeps the records that the application is working on out of the last commit.
+    pub(super) fn rewind_unprocessed(&mut self) {
+        if let Some((key, before)) = self.unprocessed.take() {
+            self.progress.entry(key).and_modify(|progress| progress.position = before);
+        }
+    }
+
+    pub(super) fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> bool {
+        let is_it = |named: &TopicPartition| named.topic == topic && named.partition == partition;
+        let mut positions = self.progress.values_mut().map(|progress| &mut progress.position);
+        let Some(position) = positions.find(|position| position.topic_partition.as_ref().is_some_and(is_it))
+        else {
+            return false;
+        };
+        (position.next_offset, position.leader_epoch) = (offset, 0);
+        let key = key(position.topic_partition.as_ref());
+        self.unprocessed.take_if(|(unprocessed, _)| *unprocessed == key);
+        self.drop_records(&[key.clone()].into());
+        self.sought.insert(key);
+        true
+    }
+
+    pub(super) fn is_committed(&self) -> bool {
+        self.progress.values().all(Progress::is_committed)
+    }
+
+    pub(super) fn has_revoked(&self) -> bool {
+        !self.revoked.is_empty()
+    }
+
+    /// The commit of all positions that are neither committed nor on their way.
+    pub(super) fn commit(&mut self) -> Option<Action> {
+        self.last_correlation_id += 1;
+        let (correlation_id, mut offsets) = (self.last_correlation_id, Vec::new());
+        for Progress { position, committed_offset, committing, .. } in self.progress.values_mut() {
+            if position.next_offset != committing.back().map_or(*committed_offset, |&(_, offset)| offset) {
+                committing.push_back((correlation_id, position.next_offset));
+                offsets.push(position.clone());
+            }
+        }
+        (!offsets.is_empty()).then_some(Action::Commit(CommitOffsets { correlation_id, offsets }))
+    }
+
+    /// Gives up the revoked partitions. The broker stores the commits before this first.
+    pub(super) fn release(&mut self) -> Option<Action> {
+        let revoked = std::mem::take(&mut self.revoked);
+        let partitions =
+            revoked.iter().filter_map(|key| self.progress.remove(key)?.position.topic_partition).collect();
+        (!revoked.is_empty()).then_some(Action::Release(Release { partitions }))
+    }
+
+    pub(super) fn take_seek(&mut self) -> Option<Action> {
+        self.last_correlation_id += 1;
+        let (correlation_id, mut partitions) = (self.last_correlation_id, Vec::new());
+        for key in std::mem::take(&mut self.sought) {
+            let Some(Progress { position, seek, .. }) = self.progress.get_mut(&key) else { continue };
+            *seek = correlation_id;
+            partitions.push(FetchPartition {
+                topic_partition: position.topic_partition.clone(),
+                start: Some(OffsetSpec { spec: Some(Spec::Offset(position.next_offset)) }),
+                max_bytes: 0,
+                leader_epoch: position.leader_epoch,
+            });
+        }
+        (!partitions.is_empty()).then_some(Action::Seek(Seek { correlation_id, partitions }))
+    }
+
+    /// Credit is granted for several small responses together. A grant for each would double the number of messages.
+    pub(super) fn take_credit(&mut self) -> Option<Action> {
+        let is_due = self.credit_to_return_bytes > self.credit_bytes / 4;
+        is_due.then(|| Action::Credit(Credit { bytes: std::mem::take(&mut self.credit_to_return_bytes) }))
+    }
+
+    fn lose(&mut self, keys: &BTreeSet<Key>) {
+        self.revoked.retain(|key| !keys.contains(key));
+        let lost: Vec<_> = keys.iter().filter_map(|key| self.progress.remove(key)).collect();
+        if !lost.iter().all(Progress::is_committed) {
+            let message = "the member has lost partitions before their offsets were committed".to_owned();
+            let failure = Failure { reason: ErrorReason::UnknownMember, message, ..Failure::default() };
+            self.commit_error = Some(ClientError::Refused(Box::new(failure)));
+        }
+        if !lost.is_empty() {
+            let named = lost.into_iter().filter_map(|progress| progress.position.topic_partition);
+            self.notices.push_back(ConsumerEvent::Lost(named.collect()));
+        }
+    }
+
+    fn drop_records(&mut self, keys: &BTreeSet<Key>) {
+        self.records.retain(|fetched| {
+            let is_dropped = keys.contains(&key(fetched.topic_partition.as_ref()));
+            self.credit_to_return_bytes += if is_dropped { i64::from(fetched.credit_bytes) } else { 0 };
+            !is_dropped
+        });
+    }
+}
+
+fn key(named: Option<&TopicPartition>) -> Key {
+    named.map(|named| (named.topic_id.clone(), named.partition)).unwrap_or_default()
+}

@@ -1,0 +1,127 @@
+//! A member of a group against a real broker: what is committed, and when.
+
+#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
+
+use std::time::Duration;
+
+use mq_client::{Client, Consumer, ConsumerEvent, ConsumerOptions, Options, v1};
+use tokio::{
+    net::TcpListener,
+    sync::oneshot,
+    time::{sleep, timeout},
+};
+
+use crate::broker::{Running, send, start};
+
+/// Longer than any test takes.
+const LONG: Duration = Duration::from_secs(600);
+
+/// With credit for one response at a time.
+async fn join(client: &Client, commit_interval: Option<Duration>) -> Consumer {
+    let options =
+        ConsumerOptions { commit_interval, session_timeout: LONG, credit_bytes: 1, ..Default::default() };
+    client.consumer("g", ["t"], options).await.unwrap()
+}
+
+async fn within<T>(future: impl Future<Output = T>) -> T {
+    timeout(LONG / 10, future).await.expect("it happens in time")
+}
+
+/// Appends a record, and returns the offsets that the consumer gets next.
+async fn pass(running: &Running, consumer: &mut Consumer, partition: i32) -> Vec<i64> {
+    send(&running.producer().await, Some(partition), "a").await.unwrap();
+    within(consumer.next()).await.unwrap().records.iter().map(|record| record.offset).collect()
+}
+
+async fn committed(running: &Running) -> Vec<i64> {
+    let described = running.client.describe_group("g").await.unwrap();
+    described.partitions.iter().map(|lag| lag.committed_offset).collect()
+}
+
+#[tokio::test]
+async fn records_are_committed_only_after_the_application_has_processed_them() {
+    let running = start().await;
+    running.create(1).await;
+    let mut closing = join(&running.client, Some(LONG)).await;
+    assert_eq!(
+        (pass(&running, &mut closing, 0).await, pass(&running, &mut closing, 0).await),
+        (vec![0], vec![1])
+    );
+    closing.close().await.unwrap();
+    assert_eq!(committed(&running).await, [1]);
+
+    let mut manual = join(&running.client, None).await;
+    assert_eq!(within(manual.next()).await.unwrap().next_offset, 2);
+    manual.commit().await.unwrap();
+    assert_eq!(pass(&running, &mut manual, 0).await, [2]);
+    manual.mark_processed();
+    manual.close().await.unwrap();
+    assert_eq!(committed(&running).await, [2]);
+
+    let mut periodic = join(&running.client, Some(Duration::ZERO)).await;
+    assert_eq!(within(periodic.next()).await.unwrap().next_offset, 3);
+    sleep(Duration::from_millis(50)).await;
+    assert_eq!(committed(&running).await, [2]);
+    tokio::select! {
+        more = periodic.next() => panic!("{more:?}"),
+        () = within(async { while committed(&running).await != [3] {} }) => {}
+    }
+    assert!(periodic.seek("t", 0, 1) && !periodic.seek("t", 1, 0));
+    assert_eq!(within(periodic.next()).await.unwrap().records[0].offset, 1);
+}
+
+#[tokio::test]
+async fn a_partition_is_committed_before_it_goes_to_another_member() {
+    let running = start().await;
+    running.create(2).await;
+    let mut first = join(&running.client, Some(LONG)).await;
+    pass(&running, &mut first, 0).await;
+    pass(&running, &mut first, 1).await;
+    let mut second = join(&running.client, Some(LONG)).await;
+    let event = within(first.next_event()).await;
+    let Ok(ConsumerEvent::Revoked(moved)) = event else { panic!("{event:?}") };
+    tokio::select! {
+        more = first.next_event() => panic!("{more:?}"),
+        offsets = pass(&running, &mut second, moved[0].partition) => assert_eq!(offsets, [1]),
+    }
+}
+
+#[tokio::test]
+async fn a_consumer_continues_on_another_endpoint_without_getting_uncommitted_records_again() {
+    let running = start().await;
+    running.create(1).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoints = [listener.local_addr().unwrap().to_string(), running.client.endpoint()];
+    let (stop, stopped) = oneshot::channel::<()>();
+    let server = mq_grpc::Server::new(running.broker.clone(), mq_grpc::Options::default());
+    let served = tokio::spawn(server.serve(listener, async { stopped.await.unwrap_or(()) }));
+    let mut consumer = join(&Client::connect(endpoints, Options::default()).await.unwrap(), None).await;
+    assert_eq!(pass(&running, &mut consumer, 0).await, [0]);
+    drop(stop);
+    within(served).await.unwrap();
+    assert_eq!((pass(&running, &mut consumer, 0).await, committed(&running).await), (vec![1], vec![0]));
+}
+
+#[tokio::test]
+async fn a_removed_member_cannot_commit_and_joins_again_at_the_offset_of_the_group() {
+    let running = start().await;
+    running.create(1).await;
+    let mut consumer = join(&running.client, None).await;
+    for _ in 0..3 {
+        pass(&running, &mut consumer, 0).await;
+    }
+    let (group, member_id) = ("g".to_owned(), consumer.member_id().to_owned());
+    running
+        .client
+        .remove_member(v1::RemoveMemberRequest { group: group.clone(), member_id, ..Default::default() })
+        .await
+        .unwrap();
+    let partitions = vec![crate::messages::at(0, 1)];
+    running
+        .client
+        .seek_group(v1::SeekGroupRequest { group, partitions, ..Default::default() })
+        .await
+        .unwrap();
+    assert_eq!(consumer.commit().await.unwrap_err().name(), "UNKNOWN_MEMBER");
+    assert_eq!(within(consumer.next()).await.unwrap().records[0].offset, 1);
+}
