@@ -352,7 +352,7 @@ pub enum Acks {
 #[derive(Debug, Args)]
 pub struct Consume {
     /// Topics to read
-    #[arg(required = true, value_name = "TOPIC")]
+    #[arg(required_unless_present = "pattern", value_name = "TOPIC")]
     pub topics: Vec<String>,
     /// Where to begin: start, end, N, -N (the last N of each partition) or @TIME. FROM:TO also stops, at the present
     /// end at the latest. @TIME is the time of appending: @-1h, @2026-01-31 or @2026-01-31T12:00 (local time),
@@ -366,9 +366,6 @@ pub struct Consume {
     #[arg(short, long = "partition", value_name = "N", value_delimiter = ',', allow_negative_numbers = true,
         value_parser = clap::value_parser!(i32).range(0..))]
     pub partitions: Vec<i32>,
-    /// Consume as a member of this consumer group (not available yet)
-    #[arg(short, long)]
-    pub group: Option<String>,
     /// How records are printed; json prints one object per line
     #[arg(short = 'f', long = "format", value_name = "FORMAT", default_value = "%v\\n")]
     pub format: String,
@@ -378,6 +375,40 @@ pub struct Consume {
     /// json means the same as -f json; the short form -o is taken by the offset
     #[arg(long = "output", id = "leaf_output", value_name = "FORMAT", value_enum)]
     pub output: Option<OutputFormat>,
+    #[command(flatten)]
+    pub member: Member,
+}
+
+/// The options of `consume` for a member of a group.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Consumer group")]
+pub struct Member {
+    /// Share the partitions with the other members of this group, and continue at its committed offsets; -o applies
+    /// only where it has none. Records are committed after they were written to stdout
+    #[arg(short, long, conflicts_with = "partitions")]
+    pub group: Option<String>,
+    /// Also read all topics whose whole name matches, now or later
+    #[arg(long, value_name = "REGEX", requires = "group")]
+    pub pattern: Option<String>,
+    /// For how long the member keeps its partitions without a connection [default: the broker's]
+    #[arg(long, value_name = "DURATION", requires = "group", value_parser = humantime::parse_duration)]
+    pub session_timeout: Option<std::time::Duration>,
+    /// Be a static member, which keeps its partitions if it is restarted within the session timeout
+    #[arg(long, value_name = "ID", requires = "group")]
+    pub instance_id: Option<String>,
+    /// Where to continue if the group's offset no longer exists [default: fail]
+    #[arg(long, value_name = "WHERE", requires = "group", value_enum)]
+    pub out_of_range: Option<OutOfRange>,
+}
+
+/// What a member does about an offset that is out of range.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum OutOfRange {
+    Fail,
+    #[value(alias = "earliest")]
+    Start,
+    #[value(alias = "latest")]
+    End,
 }
 
 /// Files for other tools.

@@ -6,6 +6,7 @@
 
 mod disks;
 mod final_logs;
+mod group;
 mod history;
 mod links;
 mod processes;

@@ -1,5 +1,6 @@
 //! `mqctl consume`: prints the records of one or more topics, up to an end or until ctrl-C.
 
+mod member;
 mod offsets;
 mod printer;
 
@@ -32,9 +33,6 @@ const INTERRUPTED_EXIT_CODE: i32 = 130;
 
 /// Prints records until the range ends, the count is reached, or ctrl-C.
 pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> anyhow::Result<Exit> {
-    if let Some(group) = &args.group {
-        return Err(usage(format!("-g {group}: consuming as a group is not available yet; read without -g")));
-    }
     if args.follow && args.offset.to.is_some() {
         return Err(usage("--follow waits for ever and a range FROM:TO ends: leave one of them out"));
     }
@@ -45,12 +43,17 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> any
                 .map_err(|error| usage(format!("-f {}: {error}", args.format)))?,
         ),
     };
+    let mut printer = Printer::new(format, args.count);
+    if let Some(group) = &args.member.group {
+        let options = member::options(&args)?;
+        return member::run(&Session::open(globals, output).await?, group, &args, options, &mut printer)
+            .await;
+    }
     let session = Session::open(globals, output).await?;
     let mut plan = ReadPlan::default();
     for topic in &args.topics {
         plan.add(&session, topic, &args).await?;
     }
-    let mut printer = Printer::new(format, args.count);
     tokio::spawn(exit_at_second_ctrl_c());
     // Following ends with ctrl-C, which is a success. A range or a count has an end of its own; ctrl-C before that is a
     // failure.

@@ -181,7 +181,7 @@ fn invalid_arguments_are_usage_errors() {
         (&["consume"], "TOPIC"),
         (&["consume", "t", "-o", "x"], "is no offset"),
         (&["consume", "t", "-f", "%s"], "%s names nothing"),
-        (&["consume", "t", "-g", "g"], "not available yet"),
+        (&["consume", "t", "-g", "g", "-o", "5"], "mqctl group seek"),
         (&["consume", "t", "--follow", "-o", "start:end"], "leave one of them out"),
         (&["produce", "t", "-k", "k", "-f", "%k %v\\n"], "leave one of them out"),
         (&["topic", "alter", "t"], "--partitions"),

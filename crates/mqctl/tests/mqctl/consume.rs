@@ -98,3 +98,48 @@ async fn a_consume_reports_an_outage_and_goes_on_where_it_was() {
     mqctl.ok("produce t after").await;
     assert_eq!(text(&consume.finish().await.stdout), "after\n");
 }
+
+#[tokio::test]
+async fn a_member_commits_exactly_what_it_has_printed() {
+    let (mqctl, _data) = broker_after(&["topic create t", "produce t a b c d"]).await;
+    let counted = mqctl.run("consume t -g g -n 2").await;
+    assert_eq!((outcome(&counted).0, outcome(&counted).1), (0, "a\nb\n"));
+    assert!(outcome(&counted).2.ends_with("group g: reading t/0\n"), "{counted:?}");
+
+    let mut unread = mqctl.start("consume t -g g");
+    unread.child.stdout = None;
+    assert!(unread.finish().await.status.success());
+    let mut full = tokio::process::Command::new("sh");
+    full.args(["-c", "exec \"$0\" consume t -g g >/dev/full", env!("CARGO_BIN_EXE_mqctl")]);
+    assert_eq!(mqctl.spawn(&mut full).finish().await.status.code(), Some(1));
+
+    let mut interrupted = mqctl.start("consume --pattern t.* -g g");
+    assert_eq!(interrupted.printed_until("d\n").await, "c\nd\n");
+    interrupted.interrupt().await;
+    assert!(interrupted.finish().await.status.success());
+    mqctl.ok("produce t e f").await;
+    assert_eq!(mqctl.ok("consume t -g g -n 1 -o end").await, "e\n");
+}
+
+#[tokio::test]
+async fn a_member_passes_over_deleted_records_only_if_it_is_told_to_and_says_so() {
+    let (mqctl, _data) =
+        broker_after(&["topic create t", "produce t a b c", "consume t -g g -n 1", "topic trim t --to 2 -y"])
+            .await;
+    assert!(
+        mqctl.fails(1, "consume t -g g").await.contains("(OFFSET_OUT_OF_RANGE)\nchoose where to continue")
+    );
+    let ran = mqctl.run("consume t -g g -n 1 --out-of-range start").await;
+    assert_eq!(text(&ran.stdout), "c\n");
+    assert!(text(&ran.stderr).ends_with("t/0: offset 1 is out of range; continuing at 2\n"), "{ran:?}");
+}
+
+#[tokio::test]
+async fn a_static_member_that_was_killed_has_its_partitions_again_at_once() {
+    let (mqctl, _data) = broker_after(&["topic create t -p 2"]).await;
+    let line = "consume t -g g --instance-id one --session-timeout 10m";
+    mqctl.start(line).said_until("group g: reading t/0,1\n").await;
+    assert!(
+        !mqctl.start(line).said_until("group g: reading t/0,1\n").await.contains("waiting for partitions")
+    );
+}

@@ -1,0 +1,174 @@
+//! `mqctl consume -g`: prints records as a member of a group, and commits those that were written to stdout.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    pin::pin,
+    time::SystemTime,
+};
+
+use anyhow::{Context, anyhow};
+use mq_client::{
+    ClientError, Consumer, ConsumerEvent, ConsumerOptions,
+    v1::{Anchor, ErrorReason, FetchedPartition, OffsetReset, OffsetSpec, TopicPartition, offset_spec::Spec},
+};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{
+    exit_at_second_ctrl_c,
+    printer::{Printer, append_times},
+    report_lost_broker,
+};
+use crate::{
+    cli::{Consume, OutOfRange},
+    exit::{Exit, usage},
+    offset_range::OffsetBound,
+    output::{NOT_PRINTED, joined, print_message, stdout_closed},
+    session::Session,
+};
+
+struct Member<'a> {
+    session: &'a Session,
+    group: &'a str,
+    consumer: Consumer,
+    /// The partitions that the user was last told of, by topic.
+    partitions: BTreeMap<String, BTreeSet<i32>>,
+}
+
+pub(super) fn options(args: &Consume) -> anyhow::Result<ConsumerOptions> {
+    if args.offset.to.is_some() {
+        return Err(usage("a member of a group cannot read a range FROM:TO; to stop, use --count or ctrl-C"));
+    }
+    let start = match args.offset.from {
+        OffsetBound::Start => Spec::Anchor(Anchor::Earliest.into()),
+        OffsetBound::End => Spec::Anchor(Anchor::Latest.into()),
+        other => Spec::Time(other.timestamp(SystemTime::now()).ok_or_else(|| {
+            usage("with -g, -o is start, end or @TIME; to move a group to an offset, use `mqctl group seek`")
+        })?),
+    };
+    Ok(ConsumerOptions {
+        topic_pattern: args.member.pattern.clone().unwrap_or_default(),
+        instance_id: args.member.instance_id.clone().unwrap_or_default(),
+        session_timeout: args.member.session_timeout.unwrap_or_default(),
+        start: OffsetSpec { spec: Some(start) },
+        out_of_range: match args.member.out_of_range {
+            None | Some(OutOfRange::Fail) => None,
+            Some(OutOfRange::Start) => Some(Anchor::Earliest),
+            Some(OutOfRange::End) => Some(Anchor::Latest),
+        },
+        ..ConsumerOptions::default()
+    })
+}
+
+/// Prints records until the count is reached, a signal comes, or stdout is closed. Then commits and leaves the group.
+pub(super) async fn run(
+    session: &Session,
+    group: &str,
+    args: &Consume,
+    options: ConsumerOptions,
+    printer: &mut Printer,
+) -> anyhow::Result<Exit> {
+    // A group waits for topics that do not exist. On a command line, such a name is more likely a typing error.
+    for topic in &args.topics {
+        session.topic(topic).await?;
+    }
+    let consumer = session.call(session.client.consumer(group, &args.topics, options)).await?;
+    let mut member = Member { session, group, consumer, partitions: BTreeMap::new() };
+    let read = member.read(printer, args.count.is_some()).await;
+    if let Err(error) = session.wait_for(member.consumer.close()).await {
+        print_message(&format!(
+            "mqctl: the group may get the last records again, whose commit failed: {error}"
+        ));
+        return read.map(|_| Exit::Error);
+    }
+    read
+}
+
+impl Member<'_> {
+    async fn read(&mut self, printer: &mut Printer, has_count: bool) -> anyhow::Result<Exit> {
+        let (mut interrupt, mut terminate) =
+            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        tokio::spawn(exit_at_second_ctrl_c());
+        let (mut closed, mut outages) = (pin!(stdout_closed()), pin!(report_lost_broker(self.session)));
+        loop {
+            let event = tokio::select! {
+                biased;
+                _ = interrupt.recv() => break,
+                _ = terminate.recv() => break,
+                () = &mut closed => return Ok(Exit::Ok),
+                never = &mut outages => match never {},
+                event = self.consumer.next_event() => event.map_err(with_hint)?,
+            };
+            match event {
+                ConsumerEvent::Records(fetched) => {
+                    if self.print(printer, fetched).await?.is_break() {
+                        return Ok(Exit::Ok);
+                    }
+                }
+                ConsumerEvent::Assigned(added) => self.report(added, &[]),
+                ConsumerEvent::Revoked(gone) | ConsumerEvent::Lost(gone) => self.report(Vec::new(), &gone),
+                ConsumerEvent::Reset(OffsetReset { topic_partition, from_offset, to_offset, .. }) => {
+                    let TopicPartition { topic, partition, .. } = topic_partition.unwrap_or_default();
+                    self.session.say(&format!(
+                        "{topic}/{partition}: offset {from_offset} is out of range; continuing at {to_offset}"
+                    ));
+                }
+                ConsumerEvent::CommitFailed(error) => self.session.say(&format!("a commit failed: {error}")),
+            }
+        }
+        if !has_count {
+            return Ok(Exit::Ok);
+        }
+        self.session.say("interrupted before the end");
+        Ok(Exit::Error)
+    }
+
+    /// Prints and flushes records, which then count as processed. After an error none of them does.
+    async fn print(
+        &mut self,
+        printer: &mut Printer,
+        fetched: FetchedPartition,
+    ) -> anyhow::Result<ControlFlow<()>> {
+        let named = fetched.topic_partition.unwrap_or_default();
+        let selected = printer.select(&fetched.records, None);
+        let times = match printer.needs_append_times() {
+            true => append_times(self.session, &named, selected).await?,
+            false => Vec::new(),
+        };
+        let flow = printer.print(&named.topic, named.partition, selected, &times).context(NOT_PRINTED)?;
+        if let Some(unprinted) = fetched.records.get(selected.len()) {
+            self.consumer.seek(&named.topic, named.partition, unprinted.offset);
+        }
+        self.consumer.mark_processed();
+        Ok(flow)
+    }
+
+    /// Tells the user which partitions the member has after a change.
+    fn report(&mut self, added: Vec<TopicPartition>, gone: &[TopicPartition]) {
+        for named in added {
+            self.partitions.entry(named.topic).or_default().insert(named.partition);
+        }
+        for named in gone {
+            self.partitions.entry(named.topic.clone()).or_default().remove(&named.partition);
+        }
+        self.partitions.retain(|_, numbers| !numbers.is_empty());
+        let topics: Vec<_> = self
+            .partitions
+            .iter()
+            .map(|(topic, numbers)| format!("{topic}/{}", joined(numbers.iter().copied())))
+            .collect();
+        self.session.say(&match topics.is_empty() {
+            true => format!("group {}: waiting for partitions", self.group),
+            false => format!("group {}: reading {}", self.group, topics.join(" ")),
+        });
+    }
+}
+
+fn with_hint(error: ClientError) -> anyhow::Error {
+    match error.reason() {
+        ErrorReason::OffsetOutOfRange => anyhow!(
+            "{error}\nchoose where to continue with --out-of-range start|end, or with `mqctl group seek`"
+        ),
+        _ => error.into(),
+    }
+}
