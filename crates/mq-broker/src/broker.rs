@@ -170,6 +170,8 @@ pub(crate) struct Inner {
     pub(crate) clock: Arc<Clock>,
     /// One permit for each byte of the batches that may be in flight: accepted, and without a reply from the engine.
     pub(crate) produce_bytes: Arc<Semaphore>,
+    /// The producer ids that this broker has yet to give out.
+    pub(crate) producer_ids: tokio::sync::Mutex<crate::producer_ids::Block>,
     /// One permit for each read of the log that may run at the same time.
     pub(crate) fetch_reads: Arc<Semaphore>,
     /// One permit for each survey of the cluster that may run at the same time.

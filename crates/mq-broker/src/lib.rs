@@ -25,6 +25,7 @@ mod metrics;
 mod options;
 mod peers;
 mod produce;
+mod producer_ids;
 mod read_pacer;
 mod readiness;
 mod reads;

@@ -54,7 +54,8 @@ impl QueuedBatch {
     /// Waits until the batch is acknowledged or has failed.
     ///
     /// # Errors
-    /// OUTCOME_UNKNOWN: the records may have been appended. After any other error they were not, and will not be.
+    /// OUTCOME_UNKNOWN: the records may have been appended. After any other error this attempt appends nothing,
+    /// but an earlier one may have: a retry can be refused before the partition has looked at its sequence.
     pub async fn outcome(self) -> Result<Produced, Error> {
         let produced = self.outcome.await.and_then(|reply| match reply {
             Reply::Produced(produced) => Ok(produced),

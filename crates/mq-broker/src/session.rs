@@ -177,6 +177,14 @@ impl BrokerSession {
         self.count_if_error(self.inner.produce(&self.caller, produce, when_full).await)
     }
 
+    /// An id for an idempotent producer, which no broker of the cluster has given out before. Never 0.
+    ///
+    /// # Errors
+    /// This broker has no ids left, and the controller has no leader.
+    pub async fn new_producer_id(&self) -> Result<i64, Error> {
+        self.count_if_error(self.inner.new_producer_id(&self.caller).await)
+    }
+
     /// Reads committed batches from offset `from` on. Does not wait for new ones: at the high watermark the result is
     /// empty.
     ///

@@ -232,6 +232,7 @@ async fn assemble(
         produce_bytes: Arc::new(Semaphore::new(
             limits.produce_inflight_bytes_max.min(Semaphore::MAX_PERMITS),
         )),
+        producer_ids: tokio::sync::Mutex::default(),
         fetch_reads: Arc::new(Semaphore::new(limits.fetch_reads_max)),
         surveys: Semaphore::new(crate::survey::SURVEYS_MAX),
         forwarding: Forwarding::new(&limits),

@@ -15,6 +15,7 @@ use mq_broker::controller::TopicConfig;
 use mq_broker::{BrokerSession, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
 use mq_proto::v1;
 use mq_proto::v1::producer_service_server::ProducerService;
+use mq_types::batch::ProducerIdentity;
 use mq_types::{Batch, BrokerId, Compression, ErrorReason, Offset, TopicId, partitioner};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -64,9 +65,6 @@ impl Producer {
         when_full: WhenFull,
         time_left: Option<Duration>,
     ) -> Result<Submitted, Error> {
-        if request.producer.is_some() {
-            return Err(Error::Unimplemented { what: "idempotent produce (`producer`)".to_owned() });
-        }
         let broker = match u32::try_from(request.leader_id) {
             Ok(0) => broker,
             Ok(leader) => &broker.only_led_by(BrokerId(leader)),
@@ -120,6 +118,7 @@ impl Producer {
         request: v1::ProduceRequest,
         resolve: &impl Fn(i64) -> Result<ResolvedPartition, Error>,
     ) -> Result<Vec<PartitionBatch>, Error> {
+        let producer = identity(&request)?;
         match (request.records.is_empty(), request.kafka_batch.is_empty()) {
             (true, true) => Err(field("records", "give records, or one kafka_batch; both are empty")),
             (false, false) => Err(field("kafka_batch", "give either records or a kafka_batch, not both")),
@@ -132,20 +131,21 @@ impl Producer {
                     .map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
                 Ok(vec![PartitionBatch { partition, batch, record_indexes: Vec::new() }])
             }
-            (false, true) => self.batches_of_records(&request, resolve),
+            (false, true) => self.batches_of_records(&request, producer, resolve),
         }
     }
 
     fn batches_of_records(
         &self,
         request: &v1::ProduceRequest,
+        producer: Option<ProducerIdentity>,
         resolve: &impl Fn(i64) -> Result<ResolvedPartition, Error>,
     ) -> Result<Vec<PartitionBatch>, Error> {
         let compression = compression(request.compression)?;
         let now_ms = mq_broker::wall_ms(); // the timestamp of records that come without one
         if let Some(number) = request.partition {
             let partition = resolve(i64::from(number))?;
-            let batch = self.build(&partition, request.records.iter(), compression, now_ms)?;
+            let batch = self.build(&partition, request.records.iter(), producer, compression, now_ms)?;
             return Ok(vec![PartitionBatch { partition, batch, record_indexes: Vec::new() }]);
         }
         let first = resolve(0)?;
@@ -164,7 +164,7 @@ impl Producer {
         let build = |(number, chosen): (u32, Vec<i32>)| {
             let partition = resolve(i64::from(number))?;
             let records = chosen.iter().map(|&i| &request.records[i as usize]);
-            let batch = self.build(&partition, records, compression, now_ms)?;
+            let batch = self.build(&partition, records, None, compression, now_ms)?;
             let record_indexes = if one_partition { Vec::new() } else { chosen };
             Ok(PartitionBatch { partition, batch, record_indexes })
         };
@@ -185,12 +185,13 @@ impl Producer {
         &self,
         partition: &ResolvedPartition,
         records: impl Iterator<Item = &'a v1::Record>,
+        producer: Option<ProducerIdentity>,
         compression: Option<Compression>,
         now_ms: i64,
     ) -> Result<Batch, Error> {
         let config = TopicConfig::of(&partition.topic);
         let compression = compression.unwrap_or(config.compression.unwrap_or_default());
-        record::encode(records, compression, now_ms, config.max_message_bytes)
+        record::encode(records, producer, compression, now_ms, config.max_message_bytes)
     }
 }
 
@@ -282,7 +283,12 @@ impl ProducerService for Producer {
         &self,
         request: Request<v1::InitProducerRequest>,
     ) -> Result<Response<v1::InitProducerResponse>, Status> {
-        Err(unimplemented(&request, "idempotent produce (InitProducer)"))
+        if !request.get_ref().transactional_id.is_empty() {
+            return Err(unimplemented(&request, "a producer with a `transactional_id`"));
+        }
+        let broker = Call::of(request.extensions()).broker;
+        let producer_id = broker.new_producer_id().await.map_err(|error| status(&error))?;
+        Ok(Response::new(v1::InitProducerResponse { producer_id, producer_epoch: 0 }))
     }
 }
 
@@ -331,6 +337,29 @@ fn expected(request: &v1::ProduceRequest) -> Result<Option<Offset>, Error> {
     })
 }
 
+fn identity(request: &v1::ProduceRequest) -> Result<Option<ProducerIdentity>, Error> {
+    let Some(v1::ProducerIdentity { producer_id: id, producer_epoch, base_sequence }) = request.producer
+    else {
+        return Ok(None);
+    };
+    if request.partition.is_none() {
+        return Err(field("producer", "it needs `partition`: sequences are a partition's own"));
+    }
+    if !request.kafka_batch.is_empty() {
+        return Err(field("producer", "it is for `records`; a kafka_batch has the producer in its header"));
+    }
+    match (id, i16::try_from(producer_epoch), base_sequence) {
+        (1.., Ok(epoch @ 0..), 0..) => Ok(Some(ProducerIdentity { id, epoch, base_sequence })),
+        _ => Err(Error::InvalidRequest {
+            field: "producer",
+            problem: format!(
+                "it has id {id}, epoch {producer_epoch} and sequence {base_sequence}; give an id from InitProducer, \
+                 an epoch from 0 to 32767, and a sequence from 0 on"
+            ),
+        }),
+    }
+}
+
 fn produced_partition(
     to: v1::TopicPartition,
     record_indexes: Vec<i32>,
@@ -350,6 +379,7 @@ fn produced_partition(
         durability: durability.into(),
         log_start_offset: produced.log_start.as_i64(),
         high_watermark: produced.high_watermark.as_i64(),
+        duplicate: produced.is_duplicate,
     }
 }
 

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use mq_broker::FetchedRecords;
 use mq_broker::api::{Error, SizeLimit};
 use mq_proto::v1;
-use mq_types::batch::{BatchBuilder, NewRecord, Record};
+use mq_types::batch::{BatchBuilder, NewRecord, ProducerIdentity, Record};
 use mq_types::{Batch, Compression};
 use prost::Message;
 
@@ -89,6 +89,7 @@ fn copy_out(records: &mut [v1::Record]) {
 /// Builds a batch of these records. It may have `bytes_max` before compression.
 pub(crate) fn encode<'a>(
     records: impl Iterator<Item = &'a v1::Record>,
+    producer: Option<ProducerIdentity>,
     compression: Compression,
     now_ms: i64,
     bytes_max: u64,
@@ -114,7 +115,7 @@ pub(crate) fn encode<'a>(
             .push(&record)
             .map_err(|error| Error::InvalidRequest { field: "records", problem: error.to_string() })?;
     }
-    Ok(builder.finish(compression))
+    Ok(builder.finish_as(producer, compression))
 }
 
 /// The size of a record in a message, in bytes; at most a few bytes too high.

@@ -140,8 +140,7 @@ async fn a_call_that_is_not_built_is_counted_once() {
             "AdminService/DescribeConfigs",
             DescribeConfigsRequest { scope: v1::ConfigScope::Group.into() }
         ),
-        case("ProducerService/InitProducer", ()),
-        case!("ProducerService/Produce", ProduceRequest { producer: Some(Default::default()) }),
+        case!("ProducerService/InitProducer", InitProducerRequest { transactional_id: "t".into() }),
     ];
     assert_refused_and_counted(&running, "UNIMPLEMENTED", cases).await;
     running.stop().await;

@@ -13,7 +13,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 37] = [
+const SERVED: [&str; 38] = [
     "AdminService/AddPartitions",
     "AdminService/AlterConfigs",
     "AdminService/CreateTopic",
@@ -49,6 +49,7 @@ const SERVED: [&str; 37] = [
     "GroupService/RemoveMember",
     "GroupService/SeekGroup",
     "GroupService/UndoSeek",
+    "ProducerService/InitProducer",
     "ProducerService/Produce",
     "ProducerService/ProduceStream",
 ];

@@ -287,11 +287,6 @@ async fn contradictory_requests_are_refused() {
         (v1::ProduceRequest { topic: "nope".to_owned(), ..good.clone() }, Code::NotFound, "UNKNOWN_TOPIC"),
         (v1::ProduceRequest { partition: Some(1), ..good.clone() }, Code::NotFound, "UNKNOWN_PARTITION"),
         (v1::ProduceRequest { partition: Some(-1), ..good.clone() }, Code::NotFound, "UNKNOWN_PARTITION"),
-        (
-            v1::ProduceRequest { producer: Some(v1::ProducerIdentity::default()), ..good.clone() },
-            Code::Unimplemented,
-            "UNIMPLEMENTED",
-        ),
     ];
     for (request, code, reason) in refusals {
         let refused = running.producer().produce(request).await.expect_err(reason);

@@ -1,0 +1,59 @@
+//! Gives out producer ids. A broker takes them from the controller in blocks, so most producers cost no write. What is
+//! left of a block when the process ends is never used.
+
+use crate::api::Error;
+use crate::broker::{Inner, NO_LEADER};
+use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
+use mq_engine::controller;
+use mq_types::ErrorReason;
+use std::ops::Range;
+use std::time::Duration;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// An older block is replaced before it is used. A partition that has lost its producers to corruption refuses the ids of
+/// all earlier blocks, and its clients must get a good one before they give up.
+const BLOCK_AGE_MAX: Duration = Duration::from_secs(10);
+/// How long a producer waits for the replacement of a block that still has ids.
+const REPLACEMENT_WAIT: Duration = Duration::from_millis(500);
+
+/// The ids that are left, and when the controller was last asked.
+#[derive(Default)]
+pub(crate) struct Block {
+    ids: Range<i64>,
+    asked_at: Option<Instant>,
+}
+
+impl Inner {
+    pub(crate) async fn new_producer_id(&self, caller: &Caller) -> Result<i64, Error> {
+        self.check_running()?;
+        let deadline = caller.waits_until.unwrap_or_else(|| Instant::now() + self.limits.leaders_wait());
+        // Clients do not look for the controller's leader.
+        let caller = Caller { only_leader: None, waits_until: Some(deadline), ..caller.clone() };
+        // Held while the controller is asked, so that a wave of producers takes one block and not one each.
+        let mut block = timeout_at(deadline, self.producer_ids.lock()).await.map_err(|_| NO_LEADER)?;
+        if block.ids.is_empty() {
+            *block =
+                Block { ids: self.allocate_producer_ids(&caller).await?, asked_at: Some(Instant::now()) };
+        } else if block.asked_at.is_some_and(|at| at.elapsed() > BLOCK_AGE_MAX) {
+            block.asked_at = Some(Instant::now());
+            if let Ok(Ok(ids)) = timeout(REPLACEMENT_WAIT, self.allocate_producer_ids(&caller)).await {
+                block.ids = ids;
+            }
+        }
+        // 0 is what a client sends that forgets to set its id.
+        block.ids.find(|&id| id != 0).ok_or(WRONG_REPLY)
+    }
+
+    async fn allocate_producer_ids(&self, caller: &Caller) -> Result<Range<i64>, Error> {
+        match self
+            .call_leader(caller, Request::ChangeMetadata(controller::Request::AllocateProducerIds))
+            .await
+        {
+            Ok(Reply::Changed { reply: controller::Reply::ProducerIds(ids), .. }) => Ok(ids),
+            Ok(_) => Err(WRONG_REPLY),
+            // A block that nobody has received does no harm, so the client may simply try again.
+            Err(error) if error.reason() == ErrorReason::OutcomeUnknown => Err(NO_LEADER),
+            Err(error) => Err(error),
+        }
+    }
+}
