@@ -131,6 +131,10 @@ impl Connection {
         GroupServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
     }
 
+    pub(crate) fn producer(&self) -> ProducerServiceClient<Intercepted> {
+        ProducerServiceClient::new(self.channel())
+    }
+
     /// A client for one streaming call, which sends `body` instead of the call's requests.
     pub(crate) fn producer_sending(&self, body: Body) -> ProducerServiceClient<WithBody<Intercepted>> {
         let service = WithBody { service: self.channel(), body: Some(body) };

@@ -74,15 +74,17 @@ pub enum ClientError {
         /// The topic's `max.message.bytes`.
         max_bytes: usize,
     },
-    /// The broker refused the batch with a retriable error, but later records of the same partition were appended, or
-    /// may have been. The batch was certainly not appended. It was not sent again, because that would change the order
-    /// of the records.
+    /// An attempt may have appended the record, and the producer could not find out: its `delivery_timeout` has passed,
+    /// or a retry was refused for good. The outcome is unknown.
     #[error(
-        "not appended, and not sent again because later records of the partition may be stored already{}",
+        "an attempt may have appended the records, and after {} s that is still unknown: read the partition to find out{}",
+        seconds(*.waited),
         last_error_text(.last.as_deref())
     )]
-    Overtaken {
-        /// The error with which the broker refused the batch.
+    InDoubt {
+        /// How long the producer tried, from `send` on.
+        waited: Duration,
+        /// The error of the last attempt, which says nothing about the earlier ones.
         last: Option<Box<ClientError>>,
     },
     /// The record could not be delivered within the producer's `delivery_timeout`. It was certainly not appended.
@@ -146,7 +148,7 @@ impl ClientError {
             ClientError::Transport { .. } => "TRANSPORT",
             ClientError::RecordTooLarge { .. } => "RECORD_TOO_LARGE",
             ClientError::BatchTooLarge { .. } => "BATCH_TOO_LARGE",
-            ClientError::Overtaken { .. } => "OVERTAKEN",
+            ClientError::InDoubt { .. } => "IN_DOUBT",
             ClientError::DeliveryTimedOut { .. } => "DELIVERY_TIMED_OUT",
             ClientError::UnexpectedAnswer { .. } => "UNEXPECTED_ANSWER",
         }
@@ -164,7 +166,7 @@ impl ClientError {
     pub fn retriable(&self) -> bool {
         match self {
             ClientError::Refused(failure) => failure.retriable,
-            ClientError::Unreachable { .. } | ClientError::Overtaken { .. } => true,
+            ClientError::Unreachable { .. } => true,
             _ => false,
         }
     }
@@ -179,6 +181,7 @@ impl ClientError {
         match self {
             ClientError::Transport { .. }
             | ClientError::TimedOut { .. }
+            | ClientError::InDoubt { .. }
             | ClientError::UnexpectedAnswer { .. } => true,
             ClientError::Refused(failure) => failure.reason == ErrorReason::OutcomeUnknown,
             _ => false,
@@ -188,6 +191,14 @@ impl ClientError {
     /// Whether the broker has refused because a leader is being elected, or is another one than the client thought.
     pub(crate) fn is_about_leader(&self) -> bool {
         matches!(self.reason(), ErrorReason::NoLeader | ErrorReason::NotLeader)
+    }
+
+    /// Whether a partition has refused a batch because it does not follow the last one of its producer.
+    pub(crate) fn is_about_sequence(&self) -> bool {
+        matches!(
+            self.reason(),
+            ErrorReason::OutOfOrderSequence | ErrorReason::UnknownProducer | ErrorReason::FencedEpoch
+        )
     }
 
     /// Converts the status of a failed call. A status without a reason comes from the transport or a proxy.

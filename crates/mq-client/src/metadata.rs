@@ -116,6 +116,7 @@ impl TopicWatch {
                 | ErrorReason::UnknownPartition
                 | ErrorReason::TopicIdMismatch
                 | ErrorReason::BatchTooLarge
+                | ErrorReason::OutOfOrderSequence
         );
         if may_have_changed || error.is_about_leader() {
             self.refresh_soon();

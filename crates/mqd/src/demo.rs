@@ -14,7 +14,7 @@ use bytesize::ByteSize;
 use mq_client::v1::{
     Anchor, CreateTopicRequest, Durability, OffsetSpec, Partition, ReadRequest, offset_spec,
 };
-use mq_client::{Client, ClientError, Producer, ProducerOptions, ProducerRecord};
+use mq_client::{Client, Producer, ProducerOptions, ProducerRecord};
 use std::fs::File;
 use std::io::{Read, Write};
 use std::ops::Range;
@@ -138,8 +138,8 @@ async fn round_trip(cluster: &mut Cluster, name: &str, lines: &[&[u8]]) -> anyho
     Ok(())
 }
 
-/// Produces half of the lines, kills the leader that the next line needs, and produces one more line to each partition.
-/// Returns how many lines are produced.
+/// Produces half of the lines, kills the leader that the next line needs, and produces that line. Returns how many lines
+/// are produced.
 async fn produce_half_and_kill(
     cluster: &mut Cluster,
     client: &Client,
@@ -163,17 +163,12 @@ async fn produce_half_and_kill(
             counted(half, "line")
         ),
     );
-    produce_once(client, producer, lines, half).await?;
+    produce(producer, lines, half..half + 1).await?;
     say_step(
         "failover",
         &format!("a new leader acknowledged the next line {} later", strong(&in_ms(begun.elapsed()))),
     );
-    // The broker may have led other partitions too.
-    let done_count = lines.len().min(half + PARTITION_COUNT);
-    for number in half + 1..done_count {
-        produce_once(client, producer, lines, number).await?;
-    }
-    Ok(done_count)
+    Ok(half + 1)
 }
 
 /// Waits until every partition can lose any of its replicas. In a new topic, the last one may still be starting.
@@ -188,27 +183,6 @@ async fn partitions_in_sync(client: &Client) -> anyhow::Result<Vec<Partition>> {
         }
         tokio::time::sleep(IN_SYNC_POLL_INTERVAL).await;
     }
-}
-
-/// Produces one line that may go to the dead broker before the client has noticed. The client cannot know that such a
-/// line was not stored, and does not send it again. The end of the partition tells.
-async fn produce_once(
-    client: &Client,
-    producer: &Producer,
-    lines: &[&[u8]],
-    number: usize,
-) -> anyhow::Result<()> {
-    let partition = i32::try_from(number % PARTITION_COUNT).expect("a handful");
-    match produce(producer, lines, number..number + 1).await {
-        Err(error) if error.downcast_ref().is_some_and(ClientError::outcome_unknown) => {}
-        produced => return produced,
-    }
-    if client.offsets_of(TOPIC, &[partition], at(Anchor::Latest)).await?
-        == [(number / PARTITION_COUNT) as i64]
-    {
-        produce(producer, lines, number..number + 1).await?;
-    }
-    Ok(())
 }
 
 /// Sends the lines with these numbers to the partitions in turn. Each must be acknowledged with the expected offset,

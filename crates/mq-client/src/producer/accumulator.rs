@@ -8,14 +8,14 @@ use std::{
 
 use mq_types::{
     Batch, Compression,
-    batch::{BatchBuilder, NewRecord},
+    batch::{BatchBuilder, NewRecord, ProducerIdentity},
 };
 use tokio::{
     sync::{OwnedSemaphorePermit, watch},
     time::Instant,
 };
 
-use super::{delivery::Outcome, in_flight::InFlight, record::ProducerRecord};
+use super::{delivery::Outcome, in_flight::InFlight, record::ProducerRecord, sequences::Sequences};
 use crate::{BatchAck, error::ClientError, partitioner::Partitioner};
 
 /// The records of a batch.
@@ -32,16 +32,16 @@ enum Records {
 pub(super) struct PendingBatch {
     /// The batch's number in the order in which batches were closed, and its correlation id on the stream; 0 while the
     /// batch is open.
-    pub(super) sequence: i64,
+    pub(super) number: i64,
     pub(super) partition: i32,
     records: Records,
     /// When the first record was added.
     pub(super) since: Instant,
-    /// Do not send the batch before this time. Set after a retriable error.
+    /// Do not send the batch before this time. Set after a failed attempt.
     pub(super) not_before: Option<Instant>,
-    /// When the batch was first refused.
-    pub(super) refused_at: Option<Instant>,
-    /// The last retriable error; `None`: the batch was not refused yet.
+    /// When the first attempt failed.
+    pub(super) failed_at: Option<Instant>,
+    /// The error of the last attempt.
     pub(super) last: Option<ClientError>,
     outcome: watch::Sender<Outcome>,
     /// The batch's part of the buffer; `None` until the first record is added.
@@ -51,12 +51,12 @@ pub(super) struct PendingBatch {
 impl PendingBatch {
     fn new(partition: i32, records: Records, permit: Option<OwnedSemaphorePermit>) -> PendingBatch {
         PendingBatch {
-            sequence: 0,
+            number: 0,
             partition,
             records,
             since: Instant::now(),
             not_before: None,
-            refused_at: None,
+            failed_at: None,
             last: None,
             outcome: watch::Sender::new(None),
             permit,
@@ -71,12 +71,17 @@ impl PendingBatch {
     }
 
     /// The encoded batch. The first call compresses it.
-    pub(super) fn build(&mut self, compression: Compression) -> &Batch {
+    pub(super) fn build(&mut self, producer: Option<ProducerIdentity>, compression: Compression) -> &Batch {
         if let Records::Gathered(builder) = &mut self.records {
-            self.records = Records::Built(builder.finish(compression));
+            self.records = Records::Built(builder.finish_as(producer, compression));
         }
-        match &self.records {
-            Records::Built(batch) => batch,
+        match &mut self.records {
+            Records::Built(batch) => {
+                if batch.producer() != producer {
+                    batch.set_producer(producer);
+                }
+                batch
+            }
             Records::Gathered(_) => unreachable!("the batch was built above"),
         }
     }
@@ -119,7 +124,7 @@ pub(super) struct Accumulator {
     linger: Duration,
     open: BTreeMap<i32, PendingBatch>,
     closed: BTreeMap<i64, PendingBatch>,
-    next_sequence: i64,
+    next_number: i64,
     /// How many flushes are running. While there is one, batches are sent without lingering.
     pub(super) flushes: usize,
     closing: bool,
@@ -133,7 +138,7 @@ impl Accumulator {
             linger,
             open: BTreeMap::new(),
             closed: BTreeMap::new(),
-            next_sequence: 1,
+            next_number: 1,
             flushes: 0,
             closing: false,
         }
@@ -223,18 +228,19 @@ impl Accumulator {
     /// Takes the batches that may be sent now, in order: at most `count_max`, and no more than fit into the window of
     /// `window_bytes` with those in flight. If nothing is in flight, the first batch may be larger than the window.
     /// Each partition's batches are sent in the order in which they were closed, so a batch that has to wait blocks the
-    /// later ones of its partition.
+    /// later ones of its partition. Those that are taken have their sequences.
     pub(super) fn take_ready(
         &mut self,
         now: Instant,
         in_flight: &InFlight,
+        sequences: &mut Sequences,
         window_bytes: usize,
         count_max: usize,
     ) -> Vec<PendingBatch> {
         self.close_lingered(now);
         let mut blocked = BTreeSet::new();
         let (mut chosen, mut left_bytes) = (Vec::new(), window_bytes.saturating_sub(in_flight.size_bytes()));
-        for (&sequence, batch) in &self.closed {
+        for (&number, batch) in &self.closed {
             if blocked.contains(&batch.partition) {
                 continue;
             }
@@ -247,36 +253,33 @@ impl Accumulator {
             if chosen.len() == count_max || (batch.size_bytes() > left_bytes && !is_first) {
                 break;
             }
+            if !sequences.assign(batch) {
+                blocked.insert(batch.partition);
+                continue;
+            }
             if !in_flight.allows_many(batch.partition) {
                 blocked.insert(batch.partition);
             }
             left_bytes = left_bytes.saturating_sub(batch.size_bytes());
-            chosen.push(sequence);
+            chosen.push(number);
         }
-        chosen.iter().filter_map(|sequence| self.closed.remove(sequence)).collect()
+        chosen.iter().filter_map(|number| self.closed.remove(number)).collect()
     }
 
-    /// Takes back a batch that was certainly not appended. It will be sent before the later batches of its partition.
+    /// Takes back a batch whose attempt has failed. It will be sent before the later batches of its partition.
     pub(super) fn put_back(&mut self, batch: PendingBatch) {
         assert!(
-            batch.sequence > 0 && batch.sequence < self.next_sequence,
+            batch.number > 0 && batch.number < self.next_number,
             "batch {} was never closed",
-            batch.sequence
+            batch.number
         );
-        let before = self.closed.insert(batch.sequence, batch);
+        let before = self.closed.insert(batch.number, batch);
         assert!(before.is_none(), "a batch is in one place only");
     }
 
-    /// Takes the batches of a partition that were refused, wait to be sent again, and were first sent before the batch
-    /// `sequence`. That one may have been appended, so they would now be out of order.
-    pub(super) fn take_overtaken(&mut self, partition: i32, sequence: i64) -> Vec<PendingBatch> {
-        let overtaken = self.closed.extract_if(..sequence, |_, batch| batch.partition == partition);
-        overtaken.map(|(_, batch)| batch).collect()
-    }
-
-    /// Takes the closed batches whose first record was added before `limit`.
-    pub(super) fn take_expired(&mut self, limit: Instant) -> Vec<PendingBatch> {
-        self.closed.extract_if(.., |_, batch| batch.since < limit).map(|(_, batch)| batch).collect()
+    /// Takes the closed batches that have expired, in their order.
+    pub(super) fn take_expired(&mut self, has_expired: impl Fn(&PendingBatch) -> bool) -> Vec<PendingBatch> {
+        self.closed.extract_if(.., |_, batch| has_expired(batch)).map(|(_, batch)| batch).collect()
     }
 
     /// When the next batch may be sent that has to wait at `now`. Batches that may be sent already are left out: they
@@ -287,10 +290,18 @@ impl Accumulator {
         lingering.chain(refused).filter(|&instant| instant > now).min()
     }
 
+    /// Closes the batches that have lingered, unless they would only queue behind another one. Few batches of a partition
+    /// may be in flight, so they must grow when records come faster than responses.
     fn close_lingered(&mut self, now: Instant) {
         let close_all = self.closing || self.flushes > 0;
         let lingered = self.open.values().filter(|batch| close_all || batch.since + self.linger <= now);
-        for partition in lingered.map(|batch| batch.partition).collect::<Vec<_>>() {
+        let mut partitions: BTreeSet<_> = lingered.map(|batch| batch.partition).collect();
+        if !partitions.is_empty() {
+            for waiting in self.closed.values() {
+                partitions.remove(&waiting.partition);
+            }
+        }
+        for partition in partitions {
             self.close_batch(partition);
         }
     }
@@ -303,9 +314,9 @@ impl Accumulator {
     }
 
     fn push_closed(&mut self, mut batch: PendingBatch) {
-        batch.sequence = self.next_sequence;
-        self.next_sequence += 1;
-        self.closed.insert(batch.sequence, batch);
+        batch.number = self.next_number;
+        self.next_number += 1;
+        self.closed.insert(batch.number, batch);
     }
 }
 

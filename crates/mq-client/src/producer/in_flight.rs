@@ -1,9 +1,8 @@
-//! The batches that were sent and have no response yet, and the rule that keeps their order when leaders change.
+//! The batches that were sent and have no response yet, and their routes.
 //!
-//! All batches of a partition that are in flight take the same route: one stream, and one leader, which they name so
-//! that no other may append them. A leader that steps down therefore refuses the rest of them too, and all can be sent
-//! again in order. A new route gets a single batch first, because a broker that is about to lead would refuse the first
-//! of several and append the next.
+//! All batches of a partition that are in flight take the same route, or they would arrive out of order and be refused.
+//! After a failure the partition waits for its other responses, so that it begins again with its oldest batch. That one
+//! goes alone: during an election, each attempt would otherwise send a whole window in vain.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +23,7 @@ pub(super) struct Route {
 /// The batches in flight.
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
-    /// By their sequence, with the time at which they were sent.
+    /// By their number, with the time at which they were sent.
     batches: BTreeMap<i64, (Instant, PendingBatch)>,
     size_bytes: usize,
     /// The partitions that have batches in flight, or a confirmed route.
@@ -72,22 +71,22 @@ impl InFlight {
         self.size_bytes += batch.size_bytes();
         let new = Pipeline { route, batch_count: 0, is_confirmed: false };
         self.partitions.entry(batch.partition).or_insert(new).batch_count += 1;
-        let before = self.batches.insert(batch.sequence, (now, batch));
-        assert!(before.is_none(), "a sequence is in flight once");
+        let before = self.batches.insert(batch.number, (now, batch));
+        assert!(before.is_none(), "a batch is in flight once");
     }
 
-    pub(super) fn get(&self, sequence: i64) -> Option<(&PendingBatch, &Route)> {
-        self.batches.get(&sequence).map(|(_, batch)| (batch, &self.partitions[&batch.partition].route))
+    pub(super) fn get(&self, number: i64) -> Option<(&PendingBatch, &Route)> {
+        self.batches.get(&number).map(|(_, batch)| (batch, &self.partitions[&batch.partition].route))
     }
 
     /// Takes a batch that has its response. Unless that confirms the route, the partition waits for its other responses,
     /// and is then free to take another route.
-    pub(super) fn take(&mut self, sequence: i64, confirms_route: bool) -> PendingBatch {
-        let (_, batch) = self.batches.remove(&sequence).expect("the batch is in flight");
+    pub(super) fn take(&mut self, number: i64, confirms_route: bool) -> PendingBatch {
+        let (_, batch) = self.batches.remove(&number).expect("the batch is in flight");
         self.size_bytes -= batch.size_bytes();
         let pipeline = self.partitions.get_mut(&batch.partition).expect("it is counted while it is here");
         pipeline.batch_count -= 1;
-        pipeline.is_confirmed = confirms_route;
+        pipeline.is_confirmed = confirms_route && (pipeline.is_confirmed || pipeline.batch_count == 0);
         if pipeline.batch_count == 0 && !confirms_route {
             self.partitions.remove(&batch.partition);
         }
@@ -96,8 +95,8 @@ impl InFlight {
 
     /// Takes the batches that were sent to a broker, in their order, and forgets the routes through it.
     pub(super) fn take_all(&mut self, broker: &Connection) -> Vec<PendingBatch> {
-        let sequences: Vec<_> = self.sent_to(broker).map(|(_, batch)| batch.sequence).collect();
-        let batches = sequences.into_iter().map(|sequence| self.take(sequence, false)).collect();
+        let numbers: Vec<_> = self.sent_to(broker).map(|(_, batch)| batch.number).collect();
+        let batches = numbers.into_iter().map(|number| self.take(number, false)).collect();
         self.partitions.retain(|_, pipeline| pipeline.route.broker != *broker);
         batches
     }

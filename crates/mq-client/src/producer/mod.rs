@@ -4,18 +4,14 @@
 //! [`Producer::send`] takes one record and puts it into a batch with others. [`Producer::send_batch`] takes a batch
 //! that the caller has filled, which is faster for bulk.
 //!
-//! Guarantees of both:
-//! - The acknowledged records of one partition are appended in the order in which they were handed over.
-//! - A batch that was certainly not appended is sent again until `delivery_timeout`, unless later records of its
-//!   partition may have been appended already. A batch that may have been appended is never sent again.
-//! - Every record that was not appended, or whose outcome is unknown, is reported to the caller that awaits its
-//!   delivery. The producer goes on with the later records.
+//! Guarantees of both, unless [`ProducerOptions::idempotent`] is turned off:
+//! - No record is appended twice, and those of one partition are appended in the order in which they were handed over.
+//! - A batch is sent again until `delivery_timeout`, also if its broker has died without a response.
+//! - Every record that is not acknowledged is reported to the caller that awaits its delivery. It was not appended,
+//!   unless the error says [`ClientError::outcome_unknown`]. The producer goes on with the later records.
 //!
-//! A record whose outcome is unknown may be appended after later ones: it can still be on its way, in a connection or in
-//! a broker that forwards it, when the producer goes on by another route.
-//!
-//! `accumulator` holds the batches that were not sent yet, `in_flight` those without a response, and `sender` is the
-//! task that sends them.
+//! `accumulator` holds the batches that wait to be sent, `in_flight` those without a response, `sequences` makes their
+//! retries safe, and `sender` is the task that sends them.
 
 mod accumulator;
 mod delivery;
@@ -23,6 +19,7 @@ mod in_flight;
 mod record;
 mod request;
 mod sender;
+mod sequences;
 mod stream;
 
 use std::{
@@ -30,11 +27,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use mq_proto::v1::{Acks, Compression};
+use mq_proto::v1::{Acks, Compression, InitProducerRequest};
 use mq_types::batch::BatchBuilder;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use self::accumulator::{Accumulator, Pushed};
+use self::{
+    accumulator::{Accumulator, Pushed},
+    sequences::Sequences,
+};
 pub use self::{
     delivery::{Ack, BatchAck, BatchDelivery, Delivery},
     record::ProducerRecord,
@@ -65,9 +65,13 @@ pub struct ProducerOptions {
     pub window_bytes: usize,
     /// The most bytes of batches that wait or are in flight. `send` waits when the buffer is full. At most 1 GiB.
     pub buffer_bytes_max: usize,
-    /// How long the producer tries to deliver a record, from `send` on. After that, a record that was certainly not
-    /// appended fails.
+    /// How long the producer tries to deliver a record, from `send` on. An attempt that is in flight then is still
+    /// awaited. A record that may have been appended is tried for 10 minutes at most.
     pub delivery_timeout: Duration,
+    /// Whether batches carry sequences, by which partitions recognise retries. A partition has room for a limited number
+    /// of recent producers, so turn this off for thousands a minute that each send little. Then a partition has one batch
+    /// in flight instead of 16, and a batch whose outcome is unknown fails at once, and may be appended after later ones.
+    pub idempotent: bool,
 }
 
 impl Default for ProducerOptions {
@@ -80,6 +84,7 @@ impl Default for ProducerOptions {
             window_bytes: 8 << 20,
             buffer_bytes_max: 32 << 20,
             delivery_timeout: Duration::from_secs(120),
+            idempotent: true,
         }
     }
 }
@@ -143,6 +148,10 @@ impl Client {
             partition_count: described.partition_count,
             message_bytes_max: self.message_bytes_max(topic).await,
         };
+        let sequences = match options.idempotent {
+            true => Sequences::new(self.new_producer_id().await?, options.acks),
+            false => Sequences::default(),
+        };
         let wake = Arc::new(Notify::new());
         let topic = TopicWatch::begin(self.clone(), &described, metadata, Arc::clone(&wake));
         let buffer_bytes_max = options.buffer_bytes_max.clamp(1, 1 << 30);
@@ -162,8 +171,16 @@ impl Client {
             options: options.clone(),
             endpoint: Arc::from(self.endpoint()),
         };
-        tokio::spawn(sender::Sender::new(self.clone(), described, options, shared, topic).run());
+        tokio::spawn(sender::Sender::new(self.clone(), described, options, shared, topic, sequences).run());
         Ok(producer)
+    }
+
+    async fn new_producer_id(&self) -> Result<i64, ClientError> {
+        // An id that nobody uses does no harm, so the call may be repeated like one that changes nothing.
+        let response = self.query(InitProducerRequest::default(), |broker, request| async move {
+            broker.producer().init_producer(request).await
+        });
+        Ok(response.await?.producer_id)
     }
 }
 

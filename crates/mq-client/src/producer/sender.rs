@@ -1,7 +1,7 @@
 //! The task of a producer that sends batches: keeps the window full, and resolves each batch with its response.
 //!
 //! A producer has one stream to each broker that it sends to. When a stream breaks or its broker falls silent, the
-//! outcome of its batches is unknown, and the next ones take another route.
+//! outcome of its batches is unknown, and they are sent again by another route.
 
 use std::{
     future::poll_fn,
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use mq_proto::v1::{self, ProduceRequest, ProduceStreamResponse, Topic};
+use mq_proto::v1::{self, ErrorReason, ProduceRequest, ProduceStreamResponse, Topic};
 use mq_types::Compression;
 use tokio::time::Instant;
 
@@ -19,6 +19,7 @@ use super::{
     accumulator::PendingBatch,
     in_flight::{InFlight, Route},
     request::EncodedRequest,
+    sequences::Sequences,
     stream::{IN_FLIGHT_REQUESTS_MAX, Stream},
 };
 use crate::{brokers::PROBE_DELAY, client::Client, error::ClientError, metadata::TopicWatch};
@@ -29,6 +30,9 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The pause is the time for which a batch has been refused, divided by this. So pauses prolong an outage by an eighth.
 const RETRY_PAUSE_DIVISOR: u32 = 8;
+/// For how long a batch in doubt is sent again at most. After 15 minutes a partition may have forgotten the producer, and
+/// would append its first batch a second time.
+const DOUBT_TIMEOUT: Duration = Duration::from_secs(600);
 /// How much later than the request's timeout a response may come. After that, the stream is given up.
 const RESPONSE_GRACE: Duration = Duration::from_secs(5);
 /// How often timeouts are checked while there are batches.
@@ -47,6 +51,7 @@ pub(super) struct Sender {
     compression: Compression,
     streams: Vec<Stream>,
     in_flight: InFlight,
+    sequences: Sequences,
     window_bytes: usize,
     next_timeout_check: Instant,
 }
@@ -58,6 +63,7 @@ impl Sender {
         options: ProducerOptions,
         shared: Arc<Shared>,
         topic: TopicWatch,
+        sequences: Sequences,
     ) -> Sender {
         let timeout_ms = i32::try_from(client.options().request_timeout.as_millis()).unwrap_or(i32::MAX);
         let request = ProduceRequest {
@@ -75,6 +81,7 @@ impl Sender {
             compression: codec(options.compression),
             streams: Vec::new(),
             in_flight: InFlight::default(),
+            sequences,
             window_bytes: options.window_bytes,
             next_timeout_check: Instant::now(),
             options,
@@ -86,9 +93,10 @@ impl Sender {
         loop {
             let now = Instant::now();
             if now >= self.next_timeout_check {
-                self.give_up_expired(now);
                 self.give_up_stalled(now);
-                self.next_timeout_check = now + TIMEOUT_CHECK_INTERVAL;
+                self.give_up_expired(now);
+                self.renew_id().await;
+                self.next_timeout_check = Instant::now() + TIMEOUT_CHECK_INTERVAL;
             }
             let topic = self.topic.latest();
             self.shared.accumulator().set_topic(topic.partition_count, self.options.batch_bytes_max(topic));
@@ -121,11 +129,29 @@ impl Sender {
         accumulator.next_ready_at(now).map_or(check_at, |ready_at| ready_at.min(check_at))
     }
 
+    /// Gets a new producer id if a partition needs one. That is so rare that the other partitions may wait meanwhile.
+    async fn renew_id(&mut self) {
+        if self.sequences.needs_new_id()
+            && let Ok(Ok(id)) =
+                tokio::time::timeout(self.client.options().silence_timeout, self.client.new_producer_id())
+                    .await
+        {
+            self.sequences.set_id(id);
+        }
+    }
+
     fn fill_window(&mut self, now: Instant) {
-        let count_max = IN_FLIGHT_REQUESTS_MAX - self.in_flight.len();
-        let ready = self.shared.accumulator().take_ready(now, &self.in_flight, self.window_bytes, count_max);
-        for batch in ready {
-            self.send(now, batch);
+        // An open batch becomes ready only when the closed ones before it were taken, so one pass is not enough.
+        loop {
+            let count_max = IN_FLIGHT_REQUESTS_MAX - self.in_flight.len();
+            let Sender { shared, in_flight, sequences, window_bytes, .. } = self;
+            let ready = shared.accumulator().take_ready(now, in_flight, sequences, *window_bytes, count_max);
+            if ready.is_empty() {
+                return;
+            }
+            for batch in ready {
+                self.send(now, batch);
+            }
         }
     }
 
@@ -137,7 +163,9 @@ impl Sender {
             .unwrap_or_else(|| self.best_route(batch.partition));
         self.request.partition = Some(batch.partition);
         self.request.leader_id = route.leader_id;
-        let request = EncodedRequest::new(batch.sequence, &self.request, batch.build(self.compression));
+        let producer = self.sequences.identity(&batch);
+        let request =
+            EncodedRequest::new(batch.number, &self.request, batch.build(producer, self.compression));
         let index =
             self.streams.iter().position(|stream| stream.broker == route.broker).unwrap_or_else(|| {
                 self.streams.push(Stream::open(route.broker.clone(), now));
@@ -167,9 +195,12 @@ impl Sender {
         }
         let Some((batch, route)) = self.in_flight.get(response.correlation_id) else { return };
         let outcome = self.outcome(response, batch);
-        let confirms_route =
-            outcome.is_ok() && route.leader_id != 0 && *route == self.best_route(batch.partition);
-        let batch = self.in_flight.take(batch.sequence, confirms_route);
+        // Without sequences, a second batch in flight could be appended after the first one was refused.
+        let confirms_route = self.options.idempotent
+            && outcome.is_ok()
+            && route.leader_id != 0
+            && *route == self.best_route(batch.partition);
+        let batch = self.in_flight.take(batch.number, confirms_route);
         self.resolve_or_retry(batch, outcome);
     }
 
@@ -179,6 +210,15 @@ impl Sender {
         batch: &PendingBatch,
     ) -> Result<BatchAck, ClientError> {
         if let Some(error) = response.error {
+            if error.reason() == ErrorReason::DuplicateSequence && self.sequences.is_in_doubt(batch) {
+                let (partition, record_count) = (batch.partition, batch.record_count());
+                return Ok(BatchAck {
+                    partition,
+                    base_offset: -1,
+                    record_count,
+                    durability: v1::Durability::Unspecified,
+                });
+            }
             return Err(error.into());
         }
         let partitions = response.response.map(|response| response.partitions).unwrap_or_default();
@@ -201,34 +241,33 @@ impl Sender {
         })
     }
 
-    /// Resolves a batch, unless it was certainly not appended and there is time to send it again.
+    /// Resolves a batch, unless it has failed and another attempt is safe and may succeed.
     fn resolve_or_retry(&mut self, mut batch: PendingBatch, outcome: Result<BatchAck, ClientError>) {
-        if outcome.as_ref().err().is_none_or(ClientError::outcome_unknown) {
-            self.give_up_overtaken(&batch);
+        let Err(error) = outcome else {
+            self.sequences.note_outcome(&batch, true);
+            return batch.resolve(outcome);
+        };
+        self.topic.note_error(batch.partition, &error);
+        let may_repeat = self.sequences.note_failure(&batch, &error);
+        if !may_repeat && !error.retriable() && !self.topic.is_stale_refusal(batch.partition, &error) {
+            batch.last = Some(error.clone());
+            return self.give_up(batch, error);
         }
-        if let Err(error) = &outcome {
-            self.topic.note_error(batch.partition, error);
-        }
-        match outcome {
-            Err(error) if error.retriable() || self.topic.is_stale_refusal(batch.partition, &error) => {
-                let now = Instant::now();
-                let refused_for = now - *batch.refused_at.get_or_insert(now);
-                batch.not_before = Some(now + retry_pause(&error, refused_for));
-                batch.last = Some(error);
-                self.shared.accumulator().put_back(batch);
-            }
-            outcome => batch.resolve(outcome),
-        }
+        let now = Instant::now();
+        let failing_for = now - *batch.failed_at.get_or_insert(now);
+        batch.not_before = Some(now + retry_pause(&error, failing_for));
+        batch.last = Some(error);
+        self.shared.accumulator().put_back(batch);
     }
 
-    /// Fails the batches that would now be appended in the wrong order: `batch` may have been appended, and they belong
-    /// to the same partition, were sent before `batch`, were refused, and wait to be sent again.
-    fn give_up_overtaken(&self, batch: &PendingBatch) {
-        let overtaken = self.shared.accumulator().take_overtaken(batch.partition, batch.sequence);
-        for mut earlier in overtaken {
-            let last = earlier.last.take().map(Box::new);
-            earlier.resolve(Err(ClientError::Overtaken { last }));
+    /// Fails a batch with `error`, unless that would deny what an earlier attempt may have appended.
+    fn give_up(&mut self, mut batch: PendingBatch, mut error: ClientError) {
+        if self.sequences.is_in_doubt(&batch) && !error.outcome_unknown() {
+            error =
+                ClientError::InDoubt { waited: batch.since.elapsed(), last: batch.last.take().map(Box::new) };
         }
+        self.sequences.note_outcome(&batch, false);
+        batch.resolve(Err(error));
     }
 
     /// Closes a stream that has failed, and resolves or takes back its batches.
@@ -243,14 +282,14 @@ impl Sender {
     }
 
     fn give_up_expired(&mut self, now: Instant) {
-        let delivery_timeout = self.options.delivery_timeout;
-        if let Some(limit) = now.checked_sub(delivery_timeout) {
-            let expired = self.shared.accumulator().take_expired(limit);
-            for mut batch in expired {
-                let last = batch.last.take().map(Box::new);
-                let waited = now.duration_since(batch.since);
-                batch.resolve(Err(ClientError::DeliveryTimedOut { waited, last }));
-            }
+        let expired = self.shared.accumulator().take_expired(|batch| {
+            let waited = now.duration_since(batch.since);
+            waited > self.options.delivery_timeout
+                || (waited > DOUBT_TIMEOUT && self.sequences.is_in_doubt(batch))
+        });
+        for batch in expired {
+            let (waited, last) = (now.duration_since(batch.since), batch.last.clone().map(Box::new));
+            self.give_up(batch, ClientError::DeliveryTimedOut { waited, last });
         }
     }
 
@@ -288,9 +327,9 @@ impl Sender {
     }
 }
 
-/// The pause before a batch is sent again that was first refused `refused_for` ago.
-fn retry_pause(error: &ClientError, refused_for: Duration) -> Duration {
-    let pause = (refused_for / RETRY_PAUSE_DIVISOR).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
+/// The pause before a batch is sent again whose first attempt failed `failing_for` ago.
+fn retry_pause(error: &ClientError, failing_for: Duration) -> Duration {
+    let pause = (failing_for / RETRY_PAUSE_DIVISOR).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
     // A broker can only guess when there will be a leader, and most elections are over long before.
     if error.is_about_leader() { pause } else { pause.max(error.retry_after()) }
 }

@@ -168,7 +168,7 @@ fn the_given_broker_gets_the_records_if_the_leaders_endpoint_is_useless() {
 }
 
 #[test]
-fn producers_readers_and_calls_leave_a_silent_broker_and_repeat_only_what_changes_nothing() {
+fn producers_readers_and_calls_leave_a_silent_broker_and_repeat_only_what_is_safe() {
     run(async {
         let cluster = Cluster::start(1);
         // Each has its own client, so that each must notice the silence by itself.
@@ -185,7 +185,7 @@ fn producers_readers_and_calls_leave_a_silent_broker_and_repeat_only_what_change
             describing.describe_cluster(&[]),
             creating.create_topic(v1::CreateTopicRequest::default()),
         );
-        assert_eq!(sent, [Err("TIMED_OUT"), Ok(2)]);
+        assert_eq!(sent, [Ok(2), Ok(2)]);
         assert_eq!(read.unwrap().next_offset, 13);
         assert_eq!(described.unwrap().broker_id, 2);
         assert_eq!(created.unwrap_err().name(), "TIMED_OUT");

@@ -1,13 +1,13 @@
 //! The order of records when requests fail or streams break. Records of a partition are stored in the order in which
-//! they were sent, a record that may have been stored is never sent again, and the caller gets an error for every
-//! record that was not stored.
+//! they were sent, a record that may have been stored keeps its sequence, and the caller gets an error for every record
+//! that was not acknowledged.
 
 use std::time::{Duration, Instant};
 
 use mq_client::{
-    ClientError, Delivery, Producer, ProducerOptions, ProducerRecord,
+    Delivery, Producer, ProducerOptions, ProducerRecord,
     v1::{
-        ErrorReason, ItemError, ProduceResponse, ProduceStreamRequest, ProduceStreamResponse,
+        Acks, ErrorReason, ItemError, ProduceResponse, ProduceStreamRequest, ProduceStreamResponse,
         ProducedPartition,
     },
 };
@@ -191,7 +191,7 @@ fn records_that_are_rejected_together_are_sent_again_in_order_and_the_first_one_
         for number in numbers {
             refuse(&call, number, 0).await;
         }
-        // With two of them in flight, b would overtake a if a were rejected again. The record for the other partition
+        // If a were rejected again, b and c would have been sent in vain. The record for the other partition
         // shows that the producer had time to send b and c, and did not.
         let number = expect(&mut call, "a").await;
         let other = send(&producer, 1, "other").await;
@@ -210,48 +210,164 @@ fn records_that_are_rejected_together_are_sent_again_in_order_and_the_first_one_
 }
 
 #[test]
-fn a_rejected_record_that_was_overtaken_fails_and_is_not_sent_again() {
+fn without_idempotence_a_partition_has_one_batch_in_flight() {
     run(async {
         let (peer, mut calls) = Peer::with_produce_calls();
-        let producer = peer.connect().await.producer("t", one_by_one()).await.expect("the topic is there");
+        let options = ProducerOptions { idempotent: false, ..one_by_one() };
+        let producer = peer.connect().await.producer("t", options).await.expect("the topic is there");
         let mut call = confirmed(&producer, &mut calls).await;
-        let (a, b) = (send(&producer, 0, "a").await, send(&producer, 0, "b").await);
-        let (first, second) = (expect(&mut call, "a").await, expect(&mut call, "b").await);
-        refuse(&call, first, 0).await;
-        append(&call, second).await;
-        b.await.expect("it was appended");
-        let error = a.await.expect_err("it would be stored after b");
-        let ClientError::Overtaken { last: Some(last) } = &error else { panic!("{error}") };
-        assert_eq!(last.reason(), ErrorReason::Overloaded);
-        assert!(error.retriable() && !error.outcome_unknown(), "{error}");
-        let c = send(&producer, 0, "c").await;
-        let number = expect(&mut call, "c").await;
-        append(&call, number).await;
-        c.await.expect("the producer goes on");
+        for (partition, value) in [(0, "a"), (0, "b"), (1, "other")] {
+            drop(send(&producer, partition, value).await);
+        }
+        expect(&mut call, "a").await;
+        expect(&mut call, "other").await;
     });
 }
 
-/// Requests of a broken stream must not count against the window of the next one, so this breaks several streams.
-#[test]
-fn a_broken_stream_leaves_unknown_outcomes_and_an_empty_window() {
+/// Sends the records a, b and c, after one that has taken sequence 0. The window has room for two of them.
+///
+/// Each step lists the requests that must arrive, as `value id/epoch/sequence`. Each is followed by its response, which
+/// is sent when all have arrived: `ok`, a reason, or `break` to break the stream. `outcomes` are those of the records.
+fn exchange(acks: Acks, steps: &[&str], outcomes: [&str; 3]) {
     run(async {
         let (peer, mut calls) = Peer::with_produce_calls();
-        // The window has room for two batches of one record.
-        let options = ProducerOptions { window_bytes: 150, ..one_by_one() };
+        let options = ProducerOptions { acks, window_bytes: 150, ..one_by_one() };
         let producer = peer.connect().await.producer("t", options).await.expect("the topic is there");
-        for round in 0..3 {
-            let mut call = confirmed(&producer, &mut calls).await;
-            let (a, b) = (send(&producer, 0, "a").await, send(&producer, 0, "b").await);
-            let first = expect(&mut call, "a").await;
-            expect(&mut call, "b").await; // sent although a has no response yet
-            refuse(&call, first, 0).await;
-            call.break_off().await;
-            let error = b.await.expect_err("the stream broke");
-            assert!(error.outcome_unknown() && !error.retriable(), "round {round}: {error}");
-            let error = a.await.expect_err("b may be stored already");
-            assert!(matches!(error, ClientError::Overtaken { .. }), "round {round}: {error}");
+        let mut call = confirmed(&producer, &mut calls).await;
+        let deliveries =
+            [send(&producer, 0, "a").await, send(&producer, 0, "b").await, send(&producer, 0, "c").await];
+        for step in steps {
+            let mut responses = Vec::new();
+            for (expected, response) in step.split(", ").filter_map(|text| text.rsplit_once(' ')) {
+                let ProduceStreamRequest { correlation_id, request } = call.next().await;
+                let bytes = request.expect("every message has a request").kafka_batch;
+                let value = char::from(peer::records(&bytes)[0].value()[0]);
+                let of =
+                    mq_types::Batch::decode(bytes).expect("a batch").producer().expect("it is idempotent");
+                assert_eq!(
+                    format!("{value} {}/{}/{}", of.id, of.epoch, of.base_sequence),
+                    expected,
+                    "in {step}"
+                );
+                responses.push((correlation_id, response));
+            }
+            for (correlation_id, response) in responses {
+                if response == "ok" {
+                    append(&call, correlation_id).await;
+                } else if response == "break" {
+                    call.break_off().await;
+                    call = calls.recv().await.expect("a stream");
+                    break;
+                } else {
+                    let reason =
+                        ErrorReason::from_str_name(&format!("ERROR_REASON_{response}")).expect("a reason");
+                    let retriable = reason == ErrorReason::Overloaded;
+                    let error = Some(ItemError { reason: reason.into(), retriable, ..Default::default() });
+                    call.respond(ProduceStreamResponse { correlation_id, error, ..Default::default() }).await;
+                }
+            }
+        }
+        for (delivery, expected) in deliveries.into_iter().zip(outcomes) {
+            let error = delivery.await.err();
+            assert_eq!(error.as_ref().map_or("ok", |error| error.name()), expected);
+            assert_eq!(error.is_some_and(|error| error.outcome_unknown()), expected == "IN_DOUBT");
         }
     });
+}
+
+#[test]
+fn batches_of_unknown_outcome_are_sent_again_with_their_sequences() {
+    let steps = [
+        "a 1/0/1 break, b 1/0/2 break",
+        "a 1/0/1 OUTCOME_UNKNOWN",
+        "a 1/0/1 DUPLICATE_SEQUENCE",
+        "b 1/0/2 ok, c 1/0/3 ok",
+    ];
+    exchange(Acks::Majority, &steps, ["ok", "ok", "ok"]);
+}
+
+#[test]
+fn batches_behind_a_refused_one_are_sent_again_with_their_sequences() {
+    let steps = ["a 1/0/1 OVERLOADED, b 1/0/2 OUT_OF_ORDER_SEQUENCE", "a 1/0/1 ok", "b 1/0/2 ok, c 1/0/3 ok"];
+    exchange(Acks::Majority, &steps, ["ok", "ok", "ok"]);
+}
+
+#[test]
+fn batches_behind_one_that_was_never_appended_go_on_in_the_next_epoch() {
+    let steps = ["a 1/0/1 BATCH_TOO_LARGE, b 1/0/2 break", "b 1/1/0 ok", "c 1/1/1 ok"];
+    exchange(Acks::Majority, &steps, ["BATCH_TOO_LARGE", "ok", "ok"]);
+}
+
+#[test]
+fn the_next_epoch_waits_for_a_batch_in_doubt() {
+    let steps = ["a 1/0/1 OUTCOME_UNKNOWN, b 1/0/2 BATCH_TOO_LARGE", "a 1/0/1 ok", "c 1/1/0 ok"];
+    exchange(Acks::Majority, &steps, ["ok", "BATCH_TOO_LARGE", "ok"]);
+}
+
+#[test]
+fn the_refusal_of_a_retry_leaves_the_outcome_unknown() {
+    let steps = [
+        "a 1/0/1 break, b 1/0/2 break",
+        "a 1/0/1 OVERLOADED",
+        "a 1/0/1 BATCH_TOO_LARGE",
+        "b 1/0/2 ok",
+        "c 1/1/0 ok",
+    ];
+    exchange(Acks::Majority, &steps, ["IN_DOUBT", "ok", "ok"]);
+}
+
+#[test]
+fn a_batch_in_doubt_behind_a_gap_gets_no_new_sequence() {
+    let steps = [
+        "a 1/0/1 break, b 1/0/2 break",
+        "a 1/0/1 BATCH_TOO_LARGE",
+        "b 1/0/2 OUT_OF_ORDER_SEQUENCE",
+        "c 1/1/0 ok",
+    ];
+    exchange(Acks::Majority, &steps, ["IN_DOUBT", "IN_DOUBT", "ok"]);
+}
+
+#[test]
+fn a_gap_that_only_a_deposed_leader_can_see_does_not_end_the_retries() {
+    let steps = [
+        "a 1/0/1 break, b 1/0/2 break",
+        "a 1/0/1 OUT_OF_ORDER_SEQUENCE",
+        "a 1/0/1 ok",
+        "b 1/0/2 ok, c 1/0/3 ok",
+    ];
+    exchange(Acks::Majority, &steps, ["ok", "ok", "ok"]);
+}
+
+#[test]
+fn a_producer_goes_on_when_a_new_leader_lacks_what_only_the_old_one_had_acknowledged() {
+    let steps = [
+        "a 1/0/1 OUTCOME_UNKNOWN, b 1/0/2 OVERLOADED",
+        "a 1/0/1 OUT_OF_ORDER_SEQUENCE",
+        "b 1/0/2 OUT_OF_ORDER_SEQUENCE",
+        "b 1/1/0 ok",
+        "c 1/1/1 ok",
+    ];
+    exchange(Acks::Leader, &steps, ["IN_DOUBT", "ok", "ok"]);
+}
+
+#[test]
+fn a_forgotten_or_fenced_producer_goes_on_under_a_new_id() {
+    for reason in ["UNKNOWN_PRODUCER", "FENCED_EPOCH"] {
+        let refused = format!("a 1/0/1 {reason}, b 1/0/2 {reason}");
+        exchange(Acks::Majority, &[&refused, "a 2/0/0 ok", "b 2/0/1 ok, c 2/0/2 ok"], ["ok", "ok", "ok"]);
+    }
+}
+
+#[test]
+fn a_batch_in_doubt_is_not_sent_under_a_new_id() {
+    let steps = [
+        "a 1/0/1 OUTCOME_UNKNOWN, b 1/0/2 OVERLOADED",
+        "a 1/0/1 UNKNOWN_PRODUCER",
+        "b 1/0/2 UNKNOWN_PRODUCER",
+        "b 2/0/0 ok",
+        "c 2/0/1 ok",
+    ];
+    exchange(Acks::Majority, &steps, ["IN_DOUBT", "ok", "ok"]);
 }
 
 #[test]

@@ -129,7 +129,7 @@ fn a_batch_with_a_permanent_error_fails_at_once_and_the_next_one_is_sent() {
 /// The status of a broken stream may be retriable. This only means that a new stream can be opened: the batches in
 /// flight may have been appended all the same.
 #[test]
-fn batches_in_flight_on_a_broken_stream_have_an_unknown_outcome_and_are_never_sent_again() {
+fn without_idempotence_batches_on_a_broken_stream_have_an_unknown_outcome_and_are_never_sent_again() {
     run(async {
         let values = Arc::new(std::sync::Mutex::new(Vec::new()));
         let seen = Arc::clone(&values);
@@ -148,8 +148,8 @@ fn batches_in_flight_on_a_broken_stream_have_an_unknown_outcome_and_are_never_se
             status.metadata_mut().insert("mq-retriable", "true".parse().expect("ASCII"));
             Err(status)
         });
-        let producer =
-            peer.connect().await.producer("t", ProducerOptions::default()).await.expect("the topic is there");
+        let options = ProducerOptions { idempotent: false, ..ProducerOptions::default() };
+        let producer = peer.connect().await.producer("t", options).await.expect("the topic is there");
         producer.send(ProducerRecord::value("good")).await.await.expect("the stream is up");
         let error = producer.send(ProducerRecord::value("bad")).await.await.expect_err("the stream breaks");
         assert!(error.outcome_unknown() && !error.retriable(), "{error}");

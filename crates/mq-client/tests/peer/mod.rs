@@ -6,7 +6,10 @@
 use std::{
     collections::VecDeque,
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicI64, Ordering},
+    },
     time::Duration,
 };
 
@@ -105,6 +108,7 @@ pub(crate) struct Peer {
     pub(crate) produce_calls: Option<mpsc::Sender<ProduceCall>>,
     /// If set, the test serves fetch streams itself, and `on_fetch` is not used.
     pub(crate) fetch_calls: Option<mpsc::Sender<FetchCall>>,
+    pub(crate) next_producer_id: Arc<AtomicI64>,
     /// The `max.message.bytes` of every topic; `None`: DescribeConfigs is not supported.
     pub(crate) message_bytes_max: Option<usize>,
     /// The next fetch streams are refused, each with one of these.
@@ -131,6 +135,7 @@ impl Peer {
             on_describe: Arc::new(Mutex::new(Box::new(topic))),
             produce_calls: None,
             fetch_calls: None,
+            next_producer_id: Arc::new(AtomicI64::new(1)),
             message_bytes_max: None,
             fetch_refusals: Arc::default(),
             listed_topics: &[],
@@ -229,7 +234,8 @@ impl ProducerService for Peer {
         &self,
         _: Request<v1::InitProducerRequest>,
     ) -> Result<Response<v1::InitProducerResponse>, Status> {
-        Err(Status::unimplemented("not in this test"))
+        let producer_id = self.next_producer_id.fetch_add(1, Ordering::SeqCst);
+        Ok(Response::new(v1::InitProducerResponse { producer_id, producer_epoch: 0 }))
     }
 }
 

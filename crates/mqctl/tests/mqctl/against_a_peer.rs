@@ -104,7 +104,12 @@ async fn a_produce_whose_messages_nobody_reads_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_produce_reports_records_with_unknown_outcome() {
-    let peer = Peer::new().on_produce(|_| Err(Status::unavailable("gone")));
+    let mut reasons = [v1::ErrorReason::OutcomeUnknown].into_iter();
+    let peer = Peer::new().on_produce(move |v1::ProduceStreamRequest { correlation_id, .. }| {
+        let reason = reasons.next().unwrap_or(v1::ErrorReason::UnknownTopic).into();
+        let error = Some(v1::ItemError { reason, ..Default::default() });
+        Ok(v1::ProduceStreamResponse { correlation_id, error, ..Default::default() })
+    });
     let ran = mqctl(peer, &["produce", "t", "-o", "json"], b"a\nb\n").await;
     assert_eq!(ran.status.code(), Some(1));
     let account: serde_json::Value = serde_json::from_slice(&ran.stdout).expect("it is JSON");

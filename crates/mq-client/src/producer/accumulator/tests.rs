@@ -17,6 +17,7 @@ const NOTHING: [i64; 0] = [];
 struct Batches {
     waiting: Accumulator,
     in_flight: InFlight,
+    sequences: Sequences,
     window_bytes: usize,
     buffer: Arc<Semaphore>,
 }
@@ -26,12 +27,13 @@ fn route() -> Route {
 }
 
 impl Batches {
-    /// A closed batch for each of these partitions, with sequences from 1. The route of partition 0 is confirmed.
+    /// A closed batch for each of these partitions, with numbers from 1. The route of partition 0 is confirmed.
     fn closed(partitions: &[i32]) -> Batches {
         let waiting = Accumulator::new(2, 1_000, LINGER);
         let mut batches = Batches {
             waiting,
             in_flight: InFlight::default(),
+            sequences: Sequences::default(),
             window_bytes: usize::MAX,
             buffer: Arc::new(Semaphore::new(100)),
         };
@@ -55,28 +57,29 @@ impl Batches {
         self.waiting.open[&partition].since
     }
 
-    fn add_closed(&mut self, partition: i32) -> Instant {
-        let since = self.add(partition);
+    fn add_closed(&mut self, partition: i32) {
+        self.add(partition);
         self.waiting.close_batch(partition);
-        since
     }
 
-    /// Sends the batches that are ready, and returns their sequences.
+    /// Sends the batches that are ready, and returns their numbers.
     fn send(&mut self, now: Instant) -> Vec<i64> {
         let mut sent = Vec::new();
-        for batch in self.waiting.take_ready(now, &self.in_flight, self.window_bytes, usize::MAX) {
-            sent.push(batch.sequence);
+        for batch in
+            self.waiting.take_ready(now, &self.in_flight, &mut self.sequences, self.window_bytes, usize::MAX)
+        {
+            sent.push(batch.number);
             self.in_flight.insert(now, batch, route());
         }
         sent
     }
 
-    fn answer(&mut self, sequence: i64) -> PendingBatch {
-        self.in_flight.take(sequence, true)
+    fn answer(&mut self, number: i64) -> PendingBatch {
+        self.in_flight.take(number, true)
     }
 
-    fn refuse(&mut self, sequence: i64, not_before: Instant) {
-        let mut batch = self.in_flight.take(sequence, false);
+    fn refuse(&mut self, number: i64, not_before: Instant) {
+        let mut batch = self.in_flight.take(number, false);
         batch.not_before = Some(not_before);
         self.waiting.put_back(batch);
     }
@@ -141,8 +144,24 @@ async fn a_partition_has_one_batch_in_flight_until_its_route_is_confirmed() {
 }
 
 #[tokio::test]
-async fn only_batches_from_before_the_limit_expire() {
-    let mut batches = Batches::closed(&[]);
-    let since = batches.add_closed(0);
-    assert_eq!([since, since + TICK].map(|limit| batches.waiting.take_expired(limit).len()), [0, 1]);
+async fn no_batch_is_sent_more_than_16_ahead_of_one_without_an_outcome() {
+    let sequences = Sequences::new(1, crate::v1::Acks::Majority);
+    let mut batches = Batches { sequences, ..Batches::closed(&[0; 20]) };
+    let now = Instant::now();
+    assert_eq!(batches.send(now).len(), 16);
+    for (answered, sent) in [(1, &[17][..]), (3, &[]), (2, &[18, 19])] {
+        let batch = batches.answer(answered);
+        batches.sequences.note_outcome(&batch, true);
+        assert_eq!(batches.send(now), sent);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_grows_beyond_its_linger_while_another_one_waits_before_it() {
+    let mut batches = Batches::closed(&[1, 1]);
+    for _ in 0..3 {
+        let since = batches.add(1);
+        batches.send(since + LINGER);
+    }
+    assert_eq!(batches.waiting.open[&1].record_count(), 3);
 }

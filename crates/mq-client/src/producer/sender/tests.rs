@@ -28,7 +28,14 @@ async fn sender() -> Sender {
     });
     let metadata = TopicMetadata { partition_count: 1, message_bytes_max: None };
     let topic = TopicWatch::begin(client.clone(), &Topic::default(), metadata, Arc::default());
-    let mut sender = Sender::new(client, Topic::default(), ProducerOptions::default(), shared, topic);
+    let mut sender = Sender::new(
+        client,
+        Topic::default(),
+        ProducerOptions::default(),
+        shared,
+        topic,
+        Sequences::default(),
+    );
     set_leader(&sender, "1");
     add(&sender, 1);
     sender.fill_window(Instant::now());
@@ -149,4 +156,26 @@ async fn a_lingering_batch_that_never_finds_room_fails_after_the_delivery_timeou
     sender.give_up_expired(Instant::now() + Duration::from_secs(121));
     let error = outcomes[0].borrow().clone().expect("it was given up").unwrap_err();
     assert_eq!(error.name(), "DELIVERY_TIMED_OUT");
+}
+
+#[tokio::test]
+async fn a_batch_in_doubt_expires_as_such_before_a_partition_may_forget_its_producer() {
+    let mut sender = sender().await;
+    sender.sequences = Sequences::new(1, v1::Acks::Majority);
+    sender.options.delivery_timeout = Duration::from_secs(3600);
+    let outcomes = add(&sender, 2);
+    let now = Instant::now();
+    sender.fill_window(now);
+    for (correlation_id, reason) in [(2, ErrorReason::OutcomeUnknown), (3, ErrorReason::OutOfOrderSequence)] {
+        let error = Some(v1::ItemError { reason: reason.into(), ..Default::default() });
+        sender.on_response(ProduceStreamResponse { correlation_id, error, ..Default::default() });
+    }
+    for (after_s, expected) in
+        [(500, ["", ""]), (601, ["IN_DOUBT", ""]), (3601, ["IN_DOUBT", "DELIVERY_TIMED_OUT"])]
+    {
+        sender.give_up_expired(now + Duration::from_secs(after_s));
+        let name =
+            |at: usize| outcomes[at].borrow().clone().map_or("", |outcome| outcome.unwrap_err().name());
+        assert_eq!([0, 1].map(name), expected, "after {after_s} s");
+    }
 }

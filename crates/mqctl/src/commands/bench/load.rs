@@ -72,6 +72,7 @@ impl Senders {
             window_bytes: load.window_bytes,
             buffer_bytes_max: load.window_bytes + load.args.batch_size,
             delivery_timeout: DELIVERY_TIMEOUT,
+            idempotent: true,
         };
         let mut producers = Vec::with_capacity(load.connections.into());
         for _ in 0..load.connections {
