@@ -28,11 +28,12 @@ pub fn upgrade(metadata: &Metadata, results: &mut String) -> Result<bool> {
     run(test.env("MQ_NEXT_BIN_DIR", next).args(["--", "--ignored"]), results)
 }
 
-/// Builds `mqd`, and returns the command that tests it. With the features of one package instead of the whole
+/// Builds the programs, and returns the command that tests them. With the features of one package instead of the whole
 /// workspace, cargo would build the dependencies again.
 fn test_command(metadata: &Metadata) -> Result<Command> {
-    let built = cargo_command(metadata).args(["build", "--workspace", "--bin", "mqd"]).status();
-    ensure!(built.context("cannot start cargo")?.success(), "mqd does not compile");
+    let built =
+        cargo_command(metadata).args(["build", "--workspace", "--bin", "mqd", "--bin", "mqctl"]).status();
+    ensure!(built.context("cannot start cargo")?.success(), "mqd or mqctl does not compile");
     let mut test = cargo_command(metadata);
     test.args(["test", "--workspace", "--test", "chaos"]);
     Ok(test)

@@ -100,7 +100,8 @@ impl History {
         self.violations.truncate(VIOLATIONS_KEPT_MAX);
     }
 
-    /// Makes the values of a producer's next batch. No batch is sent twice, so no record may be stored twice.
+    /// Makes the values of a producer's next batch. Only the library sends a batch twice, and it is idempotent, so no
+    /// record may be stored twice.
     pub(crate) fn send(
         &mut self,
         partition: usize,
@@ -119,7 +120,7 @@ impl History {
             client: producer.id,
             quorum: quorum(partition),
             stream,
-            idempotent: false,
+            idempotent: via == Via::Library,
             attempt: 1,
             records: values.iter().map(|value| payload::identity(value)).collect(),
         }));
@@ -141,6 +142,10 @@ impl History {
                 raise(progress.failed_sent_at.entry(failure.reason.unwrap_or_default()).or_insert(sent.at));
                 progress.errors.insert(sent.via, failure.message.clone());
                 self.check_reason(&failure);
+                if sent.via == Via::Library {
+                    // No fault lasts as long as the library's delivery timeout.
+                    self.violations.push(format!("the library gave a batch up: {}", failure.message));
+                }
                 self.refused += u64::from(failure.is_certain);
                 self.unknown += u64::from(!failure.is_certain);
                 if failure.is_certain { ProduceOutcome::Fail } else { ProduceOutcome::Info }

@@ -9,6 +9,7 @@ mod final_logs;
 mod group;
 mod history;
 mod links;
+mod numbered_lines;
 mod processes;
 mod proxy;
 mod run;

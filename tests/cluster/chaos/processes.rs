@@ -1,6 +1,6 @@
 //! Scenarios in which brokers are killed, paused, restarted and upgraded.
 
-use crate::history::{PARTITIONS, Via};
+use crate::history::PARTITIONS;
 use crate::run::{Run, faults, require};
 use mq_proto::v1;
 use mq_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -121,9 +121,6 @@ fn restart_all(run: &mut Run) {
         run.cluster.wait_until_ready();
     }
     run.recover();
-    for progress in &run.workload.history().partitions {
-        assert_eq!(progress.errors.get(&Via::Library), None);
-    }
 }
 
 fn stop(run: &mut Run, broker: usize) {

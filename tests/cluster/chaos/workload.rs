@@ -141,13 +141,11 @@ impl Workload {
         Ok(())
     }
 
-    /// The library promises the order of a partition's batches across all its connections, so they count as one stream.
     async fn produce_with_library(self: Arc<Self>, partition: usize, producer: Arc<mq_client::Producer>) {
-        let stream = StreamId(self.history().new_id());
         let mut deliveries = JoinSet::new();
         loop {
             self.pause().await;
-            let (sent, values) = self.history().send(partition, Via::Library, Some(stream));
+            let (sent, values) = self.history().send(partition, Via::Library, None);
             let mut batch = BatchBuilder::new();
             for value in &values {
                 batch
