@@ -163,6 +163,7 @@ impl Setup {
             topic: topic.to_owned(),
             partitions,
             round_robin: true,
+            idempotent: false,
             form: Form::Batch,
             call: Call::Stream,
             clients: 1,

@@ -28,6 +28,8 @@ const SMALL_CLIENTS: u32 = 256;
 const PRODUCE_RATIO_MIN: f64 = 0.7;
 /// The target for fetching over the gRPC server that stores nothing.
 const FETCH_RATIO_MIN: f64 = 0.6;
+/// The target for producing with idempotence over producing without.
+const IDEMPOTENT_RATIO_MIN: f64 = 0.95;
 const IN_CPU_MS_PER_MB_MAX: f64 = 0.6;
 const OUT_CPU_MS_PER_MB_MAX: f64 = 0.4;
 const SMALL_CLIENTS_ACKS_PER_SECOND_MIN: f64 = 40_000.0;
@@ -51,7 +53,20 @@ fn measure(run: &Run) -> Result<Vec<Entry>> {
     measurements.push(small_clients("few connections", 4, Call::Stream));
     measurements.push(small_clients("one connection each", SMALL_CLIENTS, Call::Stream));
     measurements.push(small_clients("unary, few connections", 4, Call::Unary));
+    measurements.extend(idempotent());
     measurement::run_all(run, measurements, sizes)
+}
+
+/// Bulk goes as records. This client sends one batch again and again, and would have to copy it for each sequence: a cost
+/// that no real producer has.
+fn idempotent() -> [Measurement; 2] {
+    let without = [(Contender::WithoutIdempotence, Some(Target::RatioAtLeast(IDEMPOTENT_RATIO_MIN)))];
+    let bulk = Work::Produce { form: Form::Records, batch_bytes: USUAL_BYTES, connections: 4 };
+    let small = Work::ManyClients { clients: SMALL_CLIENTS, connections: 4, call: Call::Stream };
+    [
+        Measurement::new(format!("idempotent {}", shape(Form::Records, USUAL_BYTES, 4)), bulk, &without),
+        Measurement::new(format!("idempotent, {SMALL_CLIENTS} small clients"), small, &without),
+    ]
 }
 
 fn produce(form: Form, batch_bytes: usize, connections: u32) -> Measurement {

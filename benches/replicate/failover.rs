@@ -27,7 +27,7 @@ struct Seen {
 
 pub(crate) fn kill(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
     let [p50, p99, errors] = measure(run, cluster, Signal::KILL, 6)?;
-    entry.rows = vec![at_most(p50, 400.0), at_most(p99, 1_000.0), errors];
+    entry.rows = vec![at_most(p50, 400.0), at_most(p99, 1_000.0), at_most(errors, 0.0)];
     Ok(())
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn terminate(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> 
 
 pub(crate) fn pause(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
     let [p50, p99, errors] = measure(run, cluster, Signal::STOP, 3)?;
-    entry.rows = vec![p50, at_most(p99, 3_000.0), errors];
+    entry.rows = vec![p50, at_most(p99, 3_000.0), at_most(errors, 0.0)];
     Ok(())
 }
 

@@ -77,6 +77,7 @@ fn single_records(connections: u32, requests: u32) -> Load {
         topic: "written".to_owned(),
         partitions: connections,
         round_robin: false,
+        idempotent: false,
         form: Form::Batch,
         call: Call::Stream,
         clients: connections,

@@ -106,6 +106,7 @@ fn name(work: Work, contender: Contender, rounds: &[Observed]) -> String {
     let messages = if matches!(work, Work::Fetch { .. }) { format!(", {kib:.0} KiB") } else { String::new() };
     match contender {
         Contender::Ours => format!("mq{messages}"),
+        Contender::WithoutIdempotence => "mq without idempotence".to_owned(),
         Contender::Grpc => format!("gRPC, nothing stored{messages}"),
         Contender::Disk(Space::Reserved) => format!("write + fdatasync, {kib:.1} KiB"),
         Contender::Disk(Space::Zeroed) => format!("the same into zeros, {kib:.0} KiB"),
@@ -134,13 +135,12 @@ fn tail(work: Work, contender: Contender, rounds: &[Observed]) -> Vec<Row> {
 
 /// The CPU time of server and client, per MB or per record.
 fn cpu(measured: &Measured, contender: Contender, rounds: &[Observed]) -> Vec<Row> {
-    let server = match contender {
-        Contender::Ours => "mq, CPU of the broker",
-        Contender::Grpc => "gRPC, CPU of the server",
+    let (server, client) = match contender {
+        Contender::Ours => ("mq, CPU of the broker", "mq, CPU of the client"),
+        Contender::WithoutIdempotence => ("without, CPU of the broker", "without, CPU of the client"),
+        Contender::Grpc => ("gRPC, CPU of the server", "gRPC, CPU of the client"),
         Contender::Disk(_) => return Vec::new(),
     };
-    let client =
-        if contender == Contender::Ours { "mq, CPU of the client" } else { "gRPC, CPU of the client" };
     let work = measured.measurement.work;
     let row = |what: &str, unit: &'static str, process: usize, scale: fn(&Sample) -> f64| {
         let of_round = |round: &Observed| round.usage.cpu[process].as_secs_f64() * scale(&round.sample);

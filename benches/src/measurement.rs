@@ -46,11 +46,12 @@ pub const ZEROED: (Contender, Option<Target>) = (Contender::Disk(Space::Zeroed),
 /// A measurement fails.
 pub fn run_all(run: &Run, measurements: Vec<Measurement>, sizes: Sizes) -> Result<Vec<Entry>> {
     let wanted = measurements.into_iter().filter(|measurement| run.arguments.wants(&measurement.name));
-    let wanted: Vec<_> = wanted.collect();
+    let mut wanted: Vec<_> = wanted.collect();
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
     let mut testbed = Testbed::start(run.new_dir()?, run.broker()?.as_deref(), sizes)?;
+    wanted.retain(|measurement| testbed.has_broker() || !measurement.is_idempotent());
     let turns = run.arguments.rounds();
     for measurement in &wanted {
         let contenders = measurement.limits.len() as u64 + u64::from(testbed.has_broker());
@@ -71,6 +72,10 @@ impl Measurement {
         Measurement { name, work, limits, cpu_ms_per_mb_max: None, target: None }
     }
 
+    fn is_idempotent(&self) -> bool {
+        self.limits.iter().any(|(contender, _)| *contender == Contender::WithoutIdempotence)
+    }
+
     /// Runs the rounds. In each turn, every contender has one round. The first turn warms up and does not count.
     fn run(self, testbed: &mut Testbed, turns: u32, progress: &ProgressBar) -> Result<Measured> {
         let ours = testbed.has_broker().then_some(Contender::Ours);
@@ -80,7 +85,7 @@ impl Measurement {
         let prepared = testbed.prepare(self.work)?;
         for turn in 0..=turns {
             for (contender, observed) in &mut rounds {
-                let round = testbed.round(self.work, *contender, prepared.as_deref());
+                let round = testbed.round(self.work, *contender, prepared.as_deref(), self.is_idempotent());
                 let round =
                     round.with_context(|| format!("{}: a round of {contender:?} failed", self.name))?;
                 if turn > 0 {

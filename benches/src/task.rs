@@ -33,6 +33,8 @@ pub struct Load {
     pub partitions: u32,
     /// Whether each client sends its requests to all partitions in turn instead.
     pub round_robin: bool,
+    /// Whether each client is an idempotent producer. Only for streams to one partition.
+    pub idempotent: bool,
     /// How records are encoded in messages.
     pub form: Form,
     /// The gRPC method.

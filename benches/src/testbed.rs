@@ -67,6 +67,8 @@ pub enum Work {
 pub enum Contender {
     /// The broker.
     Ours,
+    /// The broker again, in a measurement whose producers are otherwise idempotent.
+    WithoutIdempotence,
     /// A gRPC server that stores nothing.
     Grpc,
     /// Plain writes with a sync after each. Their size is the mean size of the broker's writes in its last round.
@@ -164,11 +166,17 @@ impl Testbed {
     }
 
     /// Runs one round. A round that produces has its own topic, which is deleted before this returns, so that all
-    /// rounds begin with the same state of disk and memory.
+    /// rounds begin with the same state of disk and memory. `idempotent` applies to [`Contender::Ours`].
     ///
     /// # Errors
     /// The round fails.
-    pub fn round(&mut self, work: Work, contender: Contender, prepared: Option<&str>) -> Result<Observed> {
+    pub fn round(
+        &mut self,
+        work: Work,
+        contender: Contender,
+        prepared: Option<&str>,
+        idempotent: bool,
+    ) -> Result<Observed> {
         bench::quiesce(self.dir.path())?;
         match contender {
             Contender::Grpc => {
@@ -179,7 +187,7 @@ impl Testbed {
                 let task = self.write_task(work, space);
                 self.observe(None, &task)
             }
-            Contender::Ours => {
+            Contender::Ours | Contender::WithoutIdempotence => {
                 let mqd = self.mqd.as_ref().context("the broker does not take part")?;
                 let (pid, server) = (mqd.id(), mqd.grpc);
                 if let Some(topic) = prepared {
@@ -187,7 +195,10 @@ impl Testbed {
                     return self.observe(Some(pid), &task);
                 }
                 let topic = self.create_topic(server, partitions(work))?;
-                let task = self.task(work, server, &topic);
+                let mut task = self.task(work, server, &topic);
+                if let Task::Produce { load, .. } = &mut task {
+                    load.idempotent = idempotent && contender == Contender::Ours;
+                }
                 let before = self.mqd.as_ref().map(Mqd::rounds).transpose()?.unwrap_or_default();
                 let observed = self.observe(Some(pid), &task)?;
                 let after = self.mqd.as_ref().map(Mqd::rounds).transpose()?.unwrap_or_default();
@@ -206,6 +217,7 @@ impl Testbed {
             topic: topic.clone(),
             partitions: partitions(work),
             round_robin: false,
+            idempotent: false,
             form: Form::Batch,
             call: Call::Stream,
             clients: 1,

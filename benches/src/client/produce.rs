@@ -2,10 +2,12 @@
 
 use super::connect;
 use crate::payload::{self, RECORD_BYTES};
-use crate::task::{Call, Latencies, Load, Sample};
+use crate::task::{Call, Form, Latencies, Load, Sample};
 use anyhow::{Context, Result, ensure};
 use mq_proto::v1;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
+use mq_types::Batch;
+use mq_types::batch::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -17,7 +19,7 @@ use tonic::transport::Channel;
 
 /// A connected client.
 struct Client {
-    /// The request that is sent each time. Only the partition may change.
+    /// The request that is sent each time. Only the partition and the sequence may change.
     request: v1::ProduceRequest,
     load: Load,
     wire: Wire,
@@ -57,9 +59,15 @@ impl Client {
     async fn open(
         mut connection: ProducerServiceClient<Channel>,
         partition: u32,
-        load: Load,
+        mut load: Load,
     ) -> Result<Client> {
-        let request = payload::request(&load.topic, i32::try_from(partition)?, load.form, load.records)?;
+        let mut request = payload::request(&load.topic, i32::try_from(partition)?, load.form, load.records)?;
+        if load.idempotent {
+            let producer_id =
+                connection.init_producer(v1::InitProducerRequest::default()).await?.get_ref().producer_id;
+            request.producer = Some(v1::ProducerIdentity { producer_id, ..Default::default() });
+            load.window_requests = load.window_requests.min(REMEMBERED_BATCHES_COUNT as u32);
+        }
         let wire = match load.call {
             Call::Unary => Wire::Unary(connection),
             Call::Stream => {
@@ -126,6 +134,21 @@ impl Pipeline {
         if self.load.round_robin {
             request.partition = Some(i32::try_from(number % self.load.partitions)?);
         }
+        if let Some(producer) = request.producer.take() {
+            let base_sequence = i32::try_from(number * self.load.records)?;
+            match self.load.form {
+                Form::Records => request.producer = Some(v1::ProducerIdentity { base_sequence, ..producer }),
+                Form::Batch => {
+                    let mut batch = Batch::decode(request.kafka_batch)?;
+                    batch.set_producer(Some(ProducerIdentity {
+                        id: producer.producer_id,
+                        epoch: 0,
+                        base_sequence,
+                    }));
+                    request.kafka_batch = batch.to_bytes();
+                }
+            }
+        }
         Ok(v1::ProduceStreamRequest { correlation_id: i64::from(number), request: Some(request) })
     }
 }
@@ -136,6 +159,7 @@ fn check(load: &Load, partitions: &[v1::ProducedPartition], number: i64) -> Resu
     let records = i64::from(load.records);
     let alone = load.clients == load.partitions && !load.round_robin;
     let good = matches!(partitions, [done] if done.error.is_none()
+        && !done.duplicate
         && done.durability() == v1::Durability::MajorityFsync
         && i64::from(done.record_count) == records
         && (!alone || done.base_offset == number * records));
