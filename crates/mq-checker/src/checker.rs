@@ -223,8 +223,8 @@ impl Checker {
             partition.end(&produce, placed, findings);
             self.liveness.acknowledge(produce.quorum, produce.sent_event);
             self.counts.acknowledged += 1;
-        } else if matches!(outcome, ProduceOutcome::Fail) {
-            partition.fail(&produce, findings);
+        } else if !matches!(outcome, ProduceOutcome::Ok { .. } | ProduceOutcome::Info) {
+            partition.fail(&produce, outcome, findings);
         }
     }
 

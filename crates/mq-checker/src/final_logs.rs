@@ -75,6 +75,11 @@ impl FinalLogs {
         self.logs.push(HashedLog { replica, event, applied, log_start, high_watermark, content });
     }
 
+    /// The highest high watermark.
+    pub(crate) fn end(&self) -> Offset {
+        self.logs.iter().map(|log| log.high_watermark).max().unwrap_or_default()
+    }
+
     /// Compares the final logs with each other, and with everything that was acknowledged or read.
     pub(crate) fn check(&self, found_records: &FoundRecords, log_start: &LogStart, findings: &mut Findings) {
         let with_records = self.logs.iter().filter(|log| matches!(log.content, Content::Prefixes(_)));

@@ -320,8 +320,14 @@ pub enum ProduceOutcome {
         /// The durability that was promised.
         durability: Durability,
     },
-    /// No record was appended, and none will be.
+    /// This attempt has appended no record, and will append none.
     Fail,
+    /// A failure because an earlier attempt is stored: DUPLICATE_SEQUENCE.
+    AlreadyStored,
+    /// A failure because the leader of this term lacks earlier records of the producer: OUT_OF_ORDER_SEQUENCE.
+    OutOfOrder(Term),
+    /// A failure because the leader of this term has another next offset than the batch expects.
+    ConditionFailed(Term),
     /// Unknown, because of a timeout or a lost connection or leader. The records may even be appended later.
     Info,
 }

@@ -25,6 +25,7 @@ mod partition;
 pub mod payload;
 mod raft;
 mod reads;
+mod retries;
 mod sent;
 mod violation;
 

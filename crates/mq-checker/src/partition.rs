@@ -5,6 +5,7 @@ use crate::found_records::{FoundRecords, RecordSource};
 use crate::history::{FinalContent, FinalLog, PlacedRecord, ProduceOutcome, ProduceSent, StreamId};
 use crate::log_start::LogStart;
 use crate::order::{self, Streams};
+use crate::retries::{Progress, Retries};
 use crate::sent::{Batch, Sent};
 use crate::violation::{Check, Findings};
 use mq_types::{Offset, QuorumId, Term};
@@ -15,6 +16,7 @@ pub(crate) struct Partition {
     sent: Sent,
     found_records: FoundRecords,
     streams: Streams,
+    retries: Retries,
     pub(crate) log_start: LogStart,
     finals: FinalLogs,
     pub(crate) acknowledged: Acknowledged,
@@ -43,6 +45,7 @@ pub(crate) struct Produce {
     idempotent: bool,
     /// What was acknowledged when the produce was sent.
     floor: Acknowledged,
+    progress: Option<Progress>,
 }
 
 /// A request for the end offset (LATEST).
@@ -77,6 +80,7 @@ impl Partition {
             stream: sent.stream,
             idempotent: sent.idempotent,
             floor: self.acknowledged,
+            progress: self.retries.progress(batch),
         })
     }
 
@@ -104,6 +108,9 @@ impl Partition {
         if let Some(stream) = stream.filter(|_| !idempotent) {
             self.streams.acknowledge(stream, sent_event, base_offset, findings);
         }
+        if idempotent {
+            self.retries.acknowledge(batch, term);
+        }
         let end = base_offset.plus(batch.count);
         if end > self.acknowledged.end {
             self.acknowledged = Acknowledged { end, term, event: findings.event };
@@ -111,7 +118,8 @@ impl Partition {
     }
 
     /// Records that a produce has certainly appended nothing.
-    pub(crate) fn fail(&mut self, produce: &Produce, findings: &mut Findings) {
+    pub(crate) fn fail(&mut self, produce: &Produce, outcome: &ProduceOutcome, findings: &mut Findings) {
+        self.retries.refuse(produce.batch.first, produce.progress, outcome, &self.sent, findings);
         self.sent.fail(produce.batch, findings);
     }
 
@@ -159,6 +167,7 @@ impl Partition {
     pub(crate) fn finish(&self, findings: &mut Findings) {
         order::check(&self.sent, &self.found_records, findings);
         if !self.is_deleted {
+            self.retries.finish(&self.sent, &self.found_records, self.finals.end(), findings);
             self.finals.check(&self.found_records, &self.log_start, findings);
         }
     }

@@ -17,7 +17,8 @@ pub enum Check {
     C3,
     /// No record is read that was never sent, or that was certainly refused.
     C4,
-    /// Batches stay whole. Records are in the order of their sequence numbers where that was promised.
+    /// Batches stay whole. Records are in the order of their sequence numbers where that was promised. No batch of an
+    /// idempotent producer is refused as if acknowledged ones were missing.
     C5,
     /// A fetch from offset p returns p, p+1, …. A reader neither skips records nor steps back, unless it seeks.
     C6,

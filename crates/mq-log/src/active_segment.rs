@@ -193,7 +193,7 @@ impl<F: DiskFile> ActiveSegment<F> {
         };
         match body {
             Body::Data(batch) => {
-                put(&batch.header(), Some(&batch.rest()[batch::HEADER_BYTES - batch::PREFIX_BYTES..]))
+                put(&batch.header(), Some(&batch.rest()[batch::HEADER_BYTES - batch::PREFIX_BYTES..]));
             }
             Body::NoOp => put(&[], None),
             Body::Membership(bytes) | Body::Control(bytes) | Body::Command(bytes) => put(bytes, None),

@@ -16,7 +16,7 @@ use crate::shard::Shard;
 use crate::sometimes;
 use crate::time::Clock;
 use crate::turn::EffectFault;
-use mq_engine::api::{Acks, Outcome, Produce, Reply, Request};
+use mq_engine::api::{Acks, Error, Outcome, Produce, Reply, Request};
 use mq_engine::controller::{BrokerInfo, Image};
 use mq_engine::{ClockNote, Engine, Input, PartitionView, RequestId, controller};
 use mq_log::{MemDisk, OpenError, PersistError, Reader, Scrubber};
@@ -422,12 +422,16 @@ impl Broker {
                 .push(Outgoing::ClientResponse(call, Box::new(ClientResponse::BrokerDown)));
         }
         match request {
-            ClientRequest::Produce { quorum, batch, acks } => {
-                let produce = Produce { quorum, batch, acks, expected_next_offset: None };
+            ClientRequest::Produce(produce @ Produce { quorum, acks, .. }) => {
                 if acks == Acks::Leader {
                     sometimes!("a produce was acknowledged by the leader alone");
                 }
-                self.request_engine(quorum, Request::Produce(produce), (call, ReplyTo::Client), context);
+                self.request_engine(
+                    quorum,
+                    Request::Produce(produce),
+                    (call, ReplyTo::ClientWithTerm(quorum)),
+                    context,
+                );
             }
             ClientRequest::Fetch { quorum, from, bytes_max, from_any } => {
                 self.fetch(call, crate::fetch::Fetch { quorum, from, bytes_max, from_any }, context);
@@ -437,7 +441,7 @@ impl Broker {
             }
             ClientRequest::DeleteRecords { quorum, before } => {
                 let request = Request::DeleteRecords { quorum, before, validate_only: false };
-                self.request_engine(quorum, request, (call, ReplyTo::ClientDelete(quorum)), context);
+                self.request_engine(quorum, request, (call, ReplyTo::ClientWithTerm(quorum)), context);
             }
             ClientRequest::TransferLeader { quorum, to } => {
                 let request = Request::TransferLeader { quorum, to, validate_only: false };
@@ -471,10 +475,12 @@ impl Broker {
         let waiter = process.pending_replies.remove(&(shard, id));
         let (call, then) = waiter.unwrap_or_else(|| panic!("{id:?} is unknown or was answered before"));
         match then {
-            ReplyTo::ClientDelete(quorum) => {
+            ReplyTo::ClientWithTerm(quorum) => {
                 let term = process.views.get(&quorum).map_or(Term(0), |view| view.term);
                 let answer = match outcome {
                     Ok(Reply::Deleted { log_start }) => ClientResponse::Deleted { log_start, term },
+                    Err(Error::OutOfOrderSequence { .. }) => ClientResponse::OutOfOrder(term),
+                    Err(Error::UnexpectedNextOffset { .. }) => ClientResponse::ConditionFailed(term),
                     outcome => ClientResponse::Engine(outcome),
                 };
                 context.outgoing.push(Outgoing::ClientResponse(call, Box::new(answer)));

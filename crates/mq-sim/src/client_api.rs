@@ -1,22 +1,14 @@
 //! Requests of clients to a broker, and the responses.
 
-use mq_engine::api::{Acks, Error, Outcome};
+use mq_engine::api::{Error, Outcome, Produce};
 use mq_engine::controller;
-use mq_types::batch::ValidatedBatch;
 use mq_types::{Batch, BrokerId, Offset, QuorumId, Term};
 
 /// A client's request.
 #[derive(Debug)]
 pub(crate) enum ClientRequest {
     /// Append a batch.
-    Produce {
-        /// The partition's quorum.
-        quorum: QuorumId,
-        /// The validated batch.
-        batch: ValidatedBatch,
-        /// Which durability the client waits for.
-        acks: Acks,
-    },
+    Produce(Produce),
     /// Read from an offset on.
     Fetch {
         /// The partition's quorum.
@@ -78,6 +70,10 @@ pub(crate) enum ClientResponse {
         /// The term of the leader that deleted them.
         term: Term,
     },
+    /// The leader of this term has refused a batch for its sequence number.
+    OutOfOrder(Term),
+    /// The leader of this term has refused a batch for its expected offset.
+    ConditionFailed(Term),
     /// The outcome of a fetch.
     Fetched(Result<Fetched, FetchError>),
     /// No process was running: the request was not sent.

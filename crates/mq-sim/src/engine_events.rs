@@ -1,5 +1,6 @@
 //! Events of the engines: which are markers, and which are violations.
 
+use crate::bit_flips::BitFlips;
 use crate::sometimes;
 use mq_engine::{Effect, Event, PartitionView};
 use mq_types::message::MessageKind;
@@ -7,14 +8,23 @@ use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{Message, QuorumId};
 use std::collections::BTreeMap;
 
-/// A violation that an effect reveals: a replica that has lost acknowledged entries although its disk was never lost.
-/// Flipped bits do not excuse it, since they are placed where the log detects them.
-pub(crate) fn violation(effect: &Effect, has_lost_disk: bool) -> Option<String> {
-    let Effect::Event(Event::Lost { quorum, replica, reason }) = effect else { return None };
-    let is_proven = *reason == LostReason::ShorterThanAcknowledged && !has_lost_disk;
-    is_proven.then(|| {
-        format!("a message proves that replica {replica} of quorum {quorum} has lost acknowledged entries")
-    })
+/// A violation that an effect reveals: a replica has forgotten something, and no fault of its disk explains that.
+pub(crate) fn violation(effect: &Effect, has_lost_disk: bool, bit_flips: &BitFlips) -> Option<String> {
+    let Effect::Event(event) = effect else { return None };
+    match *event {
+        // Flipped bits do not excuse this, since they are placed where the log detects them.
+        Event::Lost { quorum, replica, reason: LostReason::ShorterThanAcknowledged } if !has_lost_disk => {
+            Some(format!(
+                "a message proves that replica {replica} of quorum {quorum} has lost acknowledged entries"
+            ))
+        }
+        Event::ProducersForgotten { quorum, replica, before } if !bit_flips.has(quorum, replica) => {
+            Some(format!(
+                "replica {replica} of quorum {quorum} has forgotten the producers before offset {before}"
+            ))
+        }
+        _ => None,
+    }
 }
 
 /// Marks a message that a broker sends.
@@ -31,6 +41,7 @@ fn is_damaged(quorum: QuorumId, views: &BTreeMap<QuorumId, PartitionView>) -> bo
 /// Marks an engine's event.
 pub(crate) fn mark(event: &Event, views: &BTreeMap<QuorumId, PartitionView>) {
     match event {
+        Event::ProducersForgotten { .. } => sometimes!("a replica could not rebuild its producer table"),
         Event::BecameLeader { quorum, .. } if is_damaged(*quorum, views) => {
             sometimes!("a damaged replica led because nobody else could");
         }

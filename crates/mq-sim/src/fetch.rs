@@ -42,8 +42,8 @@ impl Fetch {
 pub(crate) enum ReplyTo {
     /// To the client, unchanged.
     Client,
-    /// To the client, with the term of the leader that deleted the records.
-    ClientDelete(QuorumId),
+    /// To the client, with the term of the leader where the checker needs it.
+    ClientWithTerm(QuorumId),
     /// To a fetch that waits for the leader to confirm the end of the partition.
     Fetch(Fetch),
 }

@@ -40,6 +40,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     wait(world, until_us, "membership does not settle", membership_is_settled)?;
     let until_us = world.context.now_us() + EQUAL_US_MAX;
     wait(world, until_us, "replicas do not converge", replicas_are_equal)?;
+    wait(world, until_us, "producer tables differ", producer_tables_are_equal)?;
     for quorum in world.clients.partitions() {
         for log in final_logs(world, quorum)? {
             world.context.history.fact(world.context.queue.now_us(), Fact::FinalLog(log));
@@ -110,6 +111,21 @@ fn replicas_are_equal(world: &World) -> Result<(), String> {
         }
     }
     unequal.is_empty().then_some(()).ok_or(format!("{unequal:?}"))
+}
+
+fn producer_tables_are_equal(world: &World) -> Result<(), String> {
+    for quorum in world.clients.partitions() {
+        let processes =
+            views(world, quorum).into_iter().filter_map(|(broker, _)| world.brokers[broker].process.as_ref());
+        let tables = processes
+            .flat_map(|process| &process.shards)
+            .filter_map(|shard| shard.engine.producer_table(quorum));
+        let complete: Vec<_> = tables.filter(|table| table.is_complete()).collect();
+        if let Some(pair) = complete.windows(2).find(|pair| pair[0] != pair[1]) {
+            return Err(format!("quorum {quorum}: {pair:?}"));
+        }
+    }
+    Ok(())
 }
 
 /// Runs the simulation until the condition holds, or fails at the deadline.

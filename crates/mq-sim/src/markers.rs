@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 52] = [
+pub const ALL: [&str; 56] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",
@@ -23,6 +23,7 @@ pub const ALL: [&str; 52] = [
     "a disk failed a write or a sync",
     "a disk was full while a write was due",
     "a disk was lost while replicas moved",
+    "a duplicate was too old for its offset to be known",
     "a fetch met records that had just been trimmed",
     "a fetch read a replica that does not lead",
     "a flipped bit was found by a read",
@@ -39,10 +40,13 @@ pub const ALL: [&str; 52] = [
     "a produce met a broker that did not lead",
     "a produce was acknowledged by the leader alone",
     "a produce's outcome was unknown",
+    "a producer table was stored",
+    "a replica could not rebuild its producer table",
     "a replica installed an install snapshot",
     "a replica was marked as lost",
     "a replica was removed",
     "a retry was acknowledged",
+    "a retry was recognised as a duplicate",
     "a round merged several writes",
     "a segment was rolled",
     "a thread was held up between two effects",

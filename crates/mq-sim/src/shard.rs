@@ -58,7 +58,10 @@ impl Shard {
                 sometimes!("a round merged several writes");
             }
             if queued.write.snapshot.is_some() && queued.write.create.is_none() {
-                sometimes!("the controller's image was stored");
+                match queued.write.quorum.is_partition() {
+                    true => sometimes!("a producer table was stored"),
+                    false => sometimes!("the controller's image was stored"),
+                }
             }
         }
         let has_begun = !round.is_empty();

@@ -48,7 +48,9 @@ impl Broker {
         context: &mut SimContext,
     ) -> Result<(), ExitReason> {
         while let Some(effect) = effects.pop_front() {
-            if let Some(what) = crate::engine_events::violation(&effect, self.has_lost_disk) {
+            if let Some(what) =
+                crate::engine_events::violation(&effect, self.has_lost_disk, &self.disk.bit_flips)
+            {
                 return Err(ExitReason::Violation(what));
             }
             match &mut self.effect_fault {

@@ -9,3 +9,4 @@ mod order;
 mod raft;
 mod records;
 mod replicas;
+mod retries;

@@ -38,6 +38,9 @@ struct Call {
 #[derive(Debug)]
 enum Purpose {
     Produce(ProduceAttempt),
+    ProducerId {
+        number: usize,
+    },
     Fetch(PendingFetch),
     /// `is_hinted`: the request went to the presumed leader, so the response may correct that presumption.
     Latest {
@@ -186,6 +189,10 @@ impl Clients {
                 self.metadata.hint(attempt.quorum, hint);
                 self.produce_answered(call, attempt, &answer, context);
             }
+            Purpose::ProducerId { number } => {
+                self.metadata.controller = hint.unwrap_or(self.metadata.controller);
+                self.producers[number].id_answered(&answer);
+            }
             Purpose::Fetch(fetching) => {
                 self.metadata.hint(fetching.quorum, hint.filter(|_| !fetching.from_any));
                 self.fetch_answered(call, fetching, answer, context);
@@ -228,6 +235,7 @@ impl Clients {
                 self.metadata.hint(attempt.quorum, Some(None));
                 self.produce_unknown(call, attempt, context);
             }
+            Purpose::ProducerId { .. } => self.metadata.controller = None,
             Purpose::Fetch(fetching) => {
                 self.metadata.hint(fetching.quorum, Some(None));
                 self.fetch_lost(call, &fetching, context);

@@ -1,5 +1,7 @@
 //! Producers: each keeps several batches in flight, and retries those that failed or whose outcome is unknown.
 
+mod idempotent;
+
 use super::{ClientIo, Clients, Purpose, history_id};
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::context::SimContext;
@@ -11,11 +13,14 @@ use crate::sometimes;
 use crate::time::EPOCH_WALL_MS;
 use mq_checker::history::{self, Durability, Fact, Identity, ProduceOutcome, ProduceSent, StreamId};
 use mq_engine::api::{self, Acks, Error, Reply};
-use mq_types::QuorumId;
+use mq_types::batch::ProducerIdentity;
+use mq_types::{Offset, QuorumId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How long a producer waits before a retry, in microseconds.
 const RETRY_US: u64 = 60_000;
+/// One of this many producers is idempotent.
+const IDEMPOTENT_EVERY: usize = 3;
 
 /// A producer.
 #[derive(Debug)]
@@ -26,12 +31,21 @@ pub(super) struct Producer {
     outstanding: usize,
     /// Batches to retry, each with the earliest time for it.
     retries: VecDeque<(u64, ProduceAttempt)>,
+    /// The id that the controller has given to an idempotent producer.
+    producer_id: Option<i64>,
+    /// The latest acknowledged batches of an idempotent producer.
+    acknowledged: VecDeque<ProduceAttempt>,
 }
 
 /// An attempt to produce a batch.
 #[derive(Clone, Debug)]
 pub(crate) struct ProduceAttempt {
     producer: usize,
+    id: history::Producer,
+    identity: Option<ProducerIdentity>,
+    expected_next_offset: Option<Offset>,
+    /// Whether the attempt is sent only to see the answer, and is not retried.
+    is_extra: bool,
     pub(super) quorum: QuorumId,
     first_sequence: u64,
     value_bytes: Vec<usize>,
@@ -49,6 +63,8 @@ impl Producer {
             next: BTreeMap::new(),
             outstanding: 0,
             retries: VecDeque::new(),
+            producer_id: None,
+            acknowledged: VecDeque::new(),
         }
     }
 
@@ -72,6 +88,14 @@ impl Producer {
         };
         ProduceAttempt {
             producer: number,
+            id: self.id,
+            identity: self.producer_id.map(|id| ProducerIdentity {
+                id,
+                epoch: self.id.epoch as i16,
+                base_sequence: first_sequence as i32,
+            }),
+            expected_next_offset: None,
+            is_extra: false,
             quorum,
             first_sequence,
             value_bytes,
@@ -95,6 +119,9 @@ impl Clients {
         if producer.outstanding >= load.window || partitions.is_empty() {
             return;
         }
+        if number.is_multiple_of(IDEMPOTENT_EVERY) {
+            return self.produce_idempotently(number, &partitions, io);
+        }
         let retry = match producer.retries.front() {
             Some((due_us, _)) if *due_us <= now_us => producer.retries.pop_front(),
             _ => None,
@@ -115,17 +142,17 @@ impl Clients {
         (attempt.sent_us, attempt.broker) = (io.context.now_us(), broker);
         let producer = &mut self.producers[attempt.producer];
         producer.outstanding += 1;
-        let id = producer.id;
+        let ProduceAttempt { id, identity, expected_next_offset, .. } = attempt;
         let sized = (attempt.first_sequence..).zip(&attempt.value_bytes);
         let values: Vec<Vec<u8>> =
             sized.map(|(sequence, bytes)| payload::value(id, sequence, *bytes)).collect();
         let records: Vec<Identity> = values.iter().map(|value| payload::identity(value)).collect();
-        let batch = payload::batch(&values, EPOCH_WALL_MS + (attempt.sent_us / 1_000) as i64);
+        let batch = payload::batch(&values, EPOCH_WALL_MS + (attempt.sent_us / 1_000) as i64, identity);
         let (quorum, acks, attempts) = (attempt.quorum, attempt.acks, attempt.attempt);
         let stream = StreamId(id.id * self.config.brokers as u32 + broker as u32);
         let call = self.send_request(
             broker,
-            ClientRequest::Produce { quorum, batch, acks },
+            ClientRequest::Produce(api::Produce { quorum, batch, acks, expected_next_offset }),
             Purpose::Produce(attempt),
             io,
         );
@@ -134,7 +161,7 @@ impl Clients {
             client: id.id,
             quorum,
             stream: Some(stream),
-            idempotent: false,
+            idempotent: identity.is_some(),
             attempt: attempts,
             records,
         };
@@ -152,6 +179,9 @@ impl Clients {
         let outcome = match answer {
             ClientResponse::Engine(Ok(Reply::Produced(produced))) => {
                 self.metadata.confirm_leader(attempt.quorum, attempt.broker, produced.term);
+                if produced.is_duplicate && !attempt.is_extra {
+                    sometimes!("a retry was recognised as a duplicate");
+                }
                 match produced.base_offset {
                     None => ProduceOutcome::Info,
                     Some(base_offset) => {
@@ -164,6 +194,12 @@ impl Clients {
                 sometimes!("a produce's outcome was unknown");
                 ProduceOutcome::Info
             }
+            ClientResponse::Engine(Err(Error::DuplicateSequence { .. })) => {
+                sometimes!("a duplicate was too old for its offset to be known");
+                ProduceOutcome::AlreadyStored
+            }
+            ClientResponse::OutOfOrder(term) => ProduceOutcome::OutOfOrder(*term),
+            ClientResponse::ConditionFailed(term) => ProduceOutcome::ConditionFailed(*term),
             ClientResponse::Engine(Err(error)) => {
                 if matches!(error, Error::NotLeader { .. }) {
                     sometimes!("a produce met a broker that did not lead");
@@ -198,16 +234,21 @@ impl Clients {
         let producer = &mut self.producers[attempt.producer];
         producer.outstanding -= 1;
         let is_acknowledged = matches!(outcome, ProduceOutcome::Ok { durability: Durability::Majority, .. });
-        if is_acknowledged {
+        if is_acknowledged && !attempt.is_extra {
             context.stats.acknowledged += 1;
             if attempt.attempt > 1 {
                 sometimes!("a retry was acknowledged");
             }
-            if self.healed_at_us.is_some_and(|healed_at_us| attempt.sent_us >= healed_at_us) {
+            // A duplicate is acknowledged without an append.
+            let is_new = attempt.identity.is_none() || attempt.attempt == 1;
+            if self.healed_at_us.is_some_and(|healed_at_us| attempt.sent_us >= healed_at_us) && is_new {
                 self.alive.insert(attempt.quorum);
             }
         }
         context.history.fact(now_us, Fact::ProduceEnded { call: history_id(call), outcome });
+        if attempt.identity.is_some() {
+            return producer.idempotent_attempt_ended(attempt, outcome, now_us);
+        }
         let is_stored = matches!(outcome, ProduceOutcome::Ok { .. }) || attempt.acks == Acks::None;
         if !is_stored && attempt.attempt < self.config.load.attempts_max {
             let attempt = ProduceAttempt { attempt: attempt.attempt + 1, ..attempt };
