@@ -247,13 +247,14 @@ impl StateMachine for ControllerDriver {
             turn.reply(id, outcome);
         }
         if status.leadership.role == Role::Leader
-            && let Ok(Command::JoinBroker { broker, seed, info }) = Command::decode(bytes)
+            && let Ok(Command::JoinBroker { broker, seed, info, .. }) = Command::decode(bytes)
             && let Some(own) = self.controller.image().controller_assignment.on(broker)
-            // The join may have been refused. Then the replica belongs to another directory, or is lost.
-            && own.accepted_directory == Some(info.directory)
-            && own.health != controller::ReportedHealth::Lost
         {
-            let message = PeerMessage::Joined { replica: own.replica, seed };
+            let message = match own.accepted_directory == Some(info.directory) {
+                false => PeerMessage::IdTaken { replica: own.replica },
+                true if own.health == controller::ReportedHealth::Lost => return, // the join was refused
+                true => PeerMessage::Joined { replica: own.replica, seed },
+            };
             turn.push_last(Effect::Send { to: Recipient::Broker(broker), message });
         }
     }

@@ -120,6 +120,8 @@ pub struct Engine {
     /// The newest replica of quorum 0 that this broker has had in this run. A late reply to a join may name it or an
     /// older one, and is ignored.
     pub(crate) newest_controller_replica: Option<ReplicaId>,
+    /// The replica of quorum 0 that an earlier data directory of this broker had, as far as the controller has said.
+    pub(crate) predecessor: Option<ReplicaId>,
     next_retention_ms: u64,
     next_repeat_ms: u64,
 }
@@ -163,6 +165,7 @@ impl Engine {
             tick_count: 0,
             last_tick_ms: 0,
             newest_controller_replica,
+            predecessor: None,
             next_retention_ms: 0,
             next_repeat_ms: 0,
         })
@@ -311,6 +314,7 @@ impl Engine {
                 self.handle(crate::next_level::greeted(broker), turn);
             }
             Input::Peer(PeerMessage::Joined { replica, seed }) => self.joined(replica, seed, turn),
+            Input::Peer(PeerMessage::IdTaken { replica }) => self.id_taken(replica, turn),
             Input::Image(image) => {
                 assert_ne!(self.options.shard, ShardId(0), "shard 0 makes the image, it is not given it");
                 turn.image = Arc::clone(&image);

@@ -32,6 +32,12 @@ pub enum PeerMessage {
         /// The seed that the command carried.
         seed: u64,
     },
+    /// The reply to a [`Command::JoinBroker`] if another data directory has the receiver's id. The receiver takes that
+    /// one's place by asking again.
+    IdTaken {
+        /// The other directory's replica of quorum 0.
+        replica: ReplicaId,
+    },
 }
 
 impl PeerMessage {
@@ -41,7 +47,9 @@ impl PeerMessage {
             PeerMessage::Raft(message) => message.quorum,
             #[cfg(mq_next_level)]
             PeerMessage::Greeting(_) => QuorumId::CONTROLLER,
-            PeerMessage::Command(_) | PeerMessage::Joined { .. } => QuorumId::CONTROLLER,
+            PeerMessage::Command(_) | PeerMessage::Joined { .. } | PeerMessage::IdTaken { .. } => {
+                QuorumId::CONTROLLER
+            }
         }
     }
 }

@@ -69,6 +69,15 @@ impl Engine {
         self.create_replica(QuorumId::CONTROLLER, replica, create, machine);
     }
 
+    /// Asks to join in the place of another data directory. Only news is answered at once: a broker that is refused for
+    /// another reason too would ask without a pause.
+    pub(crate) fn id_taken(&mut self, replica: ReplicaId, turn: &mut Turn) {
+        if Some(replica) > self.predecessor {
+            self.predecessor = Some(replica);
+            self.ask_to_join(turn);
+        }
+    }
+
     /// Creates, accepts and deletes replicas of this shard, as a new image demands.
     pub(crate) fn adopt_image(&mut self, image: &Arc<Image>, turn: &mut Turn) {
         let old = std::mem::replace(&mut self.image, Arc::clone(image));
@@ -277,7 +286,7 @@ impl Engine {
             controller_replica.is_none_or(|replica| replica.is_lost() && !replica.status().is_sole_voter);
         if self.options.shard == ShardId(0) && is_stranded {
             let (broker, info, seed) = (self.options.broker, self.options.info.clone(), self.options.seed);
-            turn.command(Command::JoinBroker { broker, info, seed });
+            turn.command(Command::JoinBroker { broker, info, seed, replaces: self.predecessor });
         }
     }
 

@@ -44,6 +44,7 @@ impl Packet {
             #[cfg(mq_next_level)]
             PeerMessage::Greeting(broker) => Kind::Greeting(broker.0),
             PeerMessage::Joined { replica, seed } => Kind::Joined(wire::Joined { replica: replica.0, seed }),
+            PeerMessage::IdTaken { replica } => Kind::IdTaken(replica.0),
         });
         let messages = messages.map(|kind| wire::Message { kind: Some(kind) }).collect();
         Frame { head: wire::Packet { messages, ping: self.ping }, batches }
@@ -70,6 +71,7 @@ impl Packet {
                 Kind::Greeting(broker) => PeerMessage::Greeting(BrokerId(broker)),
                 #[cfg(not(mq_next_level))]
                 Kind::Greeting(_) => return Err(DecodeError::Invalid("the kind of a message")),
+                Kind::IdTaken(replica) => PeerMessage::IdTaken { replica: ReplicaId(replica) },
                 Kind::Joined(wire::Joined { replica, seed }) => {
                     PeerMessage::Joined { replica: ReplicaId(replica), seed }
                 }
@@ -93,7 +95,7 @@ fn is_between(message: &PeerMessage, from: (BrokerId, DirectoryId), to: BrokerId
         PeerMessage::Raft(message) => (message.from.broker(), message.to.broker()) == (from.0, to),
         #[cfg(mq_next_level)]
         PeerMessage::Greeting(broker) => *broker == from.0,
-        PeerMessage::Joined { replica, .. } => replica.broker() == to,
+        PeerMessage::Joined { replica, .. } | PeerMessage::IdTaken { replica } => replica.broker() == to,
         PeerMessage::Command(command) => match command {
             Command::JoinBroker { broker, info, .. } | Command::RegisterBroker { broker, info } => {
                 (*broker, info.directory) == from

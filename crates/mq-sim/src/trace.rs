@@ -17,7 +17,10 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
         }
         Effect::Send { message: PeerMessage::Raft(message), .. } => message_numbers(broker, message),
         Effect::Send { message: PeerMessage::Command(_), .. } => [broker, 0, 0, 0, 0, 7],
-        Effect::Send { message: PeerMessage::Joined { replica, .. }, .. } => [broker, replica.0, 0, 0, 0, 10],
+        Effect::Send {
+            message: PeerMessage::Joined { replica, .. } | PeerMessage::IdTaken { replica },
+            ..
+        } => [broker, replica.0, 0, 0, 0, 10],
         Effect::ReadLog { quorum, read, from, until, .. } => [broker, quorum.0, read.0, from.0, until.0, 3],
         Effect::Publish { quorum, view } => {
             [broker, quorum.0, view.term.0, view.log_start.0, view.high_watermark.0, 4]

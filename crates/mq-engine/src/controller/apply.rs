@@ -25,7 +25,7 @@ impl Image {
             Command::CreateCluster { cluster_id, first_replica, level } => {
                 self.create_cluster(cluster_id, *first_replica, *level)
             }
-            Command::JoinBroker { broker, info, .. } => self.join_broker(*broker, info),
+            Command::JoinBroker { broker, info, replaces, .. } => self.join_broker(*broker, info, *replaces),
             Command::RegisterBroker { broker, info } => self.register_broker(*broker, info),
             Command::CreateTopic { topic_id, name, configs, replication_factor, placement } => {
                 self.create_topic(*topic_id, name, configs, *replication_factor, placement)

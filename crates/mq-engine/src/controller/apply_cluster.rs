@@ -68,10 +68,19 @@ impl Image {
 
     /// A broker that asks again keeps its replica, since the first reply may have been lost. A broker with another
     /// data directory gets a new replica: it no longer has what the old one acknowledged.
-    pub(super) fn join_broker(&mut self, broker: BrokerId, info: &BrokerInfo) -> Result<Reply, Rejection> {
-        self.register_broker(broker, info)?;
+    pub(super) fn join_broker(
+        &mut self,
+        broker: BrokerId,
+        info: &BrokerInfo,
+        replaces: Option<ReplicaId>,
+    ) -> Result<Reply, Rejection> {
         let here = Some(info.directory);
         let own = self.controller_assignment.on(broker).copied();
+        self.check_admitted(broker, info)?;
+        if own.is_some_and(|own| own.accepted_directory != here && replaces != Some(own.replica)) {
+            return Err(Rejection::IdTaken { broker });
+        }
+        self.register_broker(broker, info)?;
         if own.is_some_and(|own| own.accepted_directory == here && own.health != ReportedHealth::Lost) {
             return Ok(Reply::Done);
         }
@@ -91,6 +100,14 @@ impl Image {
         broker: BrokerId,
         info: &BrokerInfo,
     ) -> Result<Reply, Rejection> {
+        self.check_admitted(broker, info)?;
+        if self.brokers.insert(broker, info.clone()).is_none() && self.partitions().next().is_some() {
+            self.unbalanced.insert(broker);
+        }
+        Ok(Reply::Done)
+    }
+
+    fn check_admitted(&self, broker: BrokerId, info: &BrokerInfo) -> Result<(), Rejection> {
         if broker.0 == 0 {
             return Err(Rejection::BrokerIdZero);
         }
@@ -103,11 +120,7 @@ impl Image {
         if is_successor || self.is_leaving_quorum_0(broker) {
             return Err(Rejection::BrokerLeaving { broker });
         }
-        check_level(broker, info, self.level)?;
-        if self.brokers.insert(broker, info.clone()).is_none() && self.partitions().next().is_some() {
-            self.unbalanced.insert(broker);
-        }
-        Ok(Reply::Done)
+        check_level(broker, info, self.level)
     }
 
     pub(super) fn check_registered(&self, broker: BrokerId) -> Result<(), Rejection> {

@@ -34,6 +34,9 @@ pub enum Command {
         info: BrokerInfo,
         /// The seed of the broker's present run ([`crate::Options::seed`]), which the reply repeats.
         seed: u64,
+        /// The replica that [`crate::PeerMessage::IdTaken`] has named. The replica of another directory is replaced
+        /// only if it is this one. Otherwise a late request from a disk that is gone would throw its successor out.
+        replaces: Option<ReplicaId>,
     },
     /// Create a topic.
     CreateTopic {

@@ -116,6 +116,8 @@ struct JoinBroker {
     broker: Option<BrokerWire>,
     #[prost(uint64, tag = "2")]
     seed: u64,
+    #[prost(uint64, optional, tag = "3")]
+    replaces: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -246,8 +248,13 @@ impl From<&Command> for Change {
                 Change::CreateCluster(CreateCluster::new(&cluster_id, first_replica, level))
             }
             Command::Cluster(command) => Change::Cluster((&command).into()),
-            Command::JoinBroker { broker, info, seed } => {
-                Change::JoinBroker(JoinBroker { broker: Some(BrokerWire::new(broker, &info)), seed })
+            Command::JoinBroker { broker, info, seed, replaces } => {
+                let replaces = replaces.map(|replica| replica.0);
+                Change::JoinBroker(JoinBroker {
+                    broker: Some(BrokerWire::new(broker, &info)),
+                    seed,
+                    replaces,
+                })
             }
             Command::RegisterBroker { broker, info } => {
                 Change::RegisterBroker(BrokerWire::new(broker, &info))
@@ -313,7 +320,7 @@ impl TryFrom<Change> for Command {
             Change::Cluster(wire) => Command::Cluster(wire.try_into()?),
             Change::JoinBroker(wire) => {
                 let (broker, info) = wire.broker.unwrap_or_default().into_parts()?;
-                Command::JoinBroker { broker, info, seed: wire.seed }
+                Command::JoinBroker { broker, info, seed: wire.seed, replaces: wire.replaces.map(ReplicaId) }
             }
             Change::RegisterBroker(wire) => {
                 let (broker, info) = wire.into_parts()?;

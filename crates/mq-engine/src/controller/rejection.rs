@@ -99,6 +99,12 @@ pub enum Rejection {
         /// The broker.
         broker: BrokerId,
     },
+    /// A request to join does not name the replica that another data directory has under the same broker id.
+    #[error("broker {broker} has joined with another data directory")]
+    IdTaken {
+        /// The broker.
+        broker: BrokerId,
+    },
     /// The data directory belongs to a broker that was removed.
     #[error(
         "the broker with data directory {directory} was removed; it can join with an empty directory only"
@@ -236,6 +242,7 @@ impl From<Rejection> for api::Error {
             | Rejection::NoClusterId
             | Rejection::BrokerIdZero
             | Rejection::StaleReport { .. }
+            | Rejection::IdTaken { .. }
             | Rejection::DirectoryRemoved { .. }
             | Rejection::UnknownReplica { .. }
             | Rejection::UnknownQuorum { .. }

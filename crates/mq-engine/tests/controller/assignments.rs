@@ -19,7 +19,8 @@ fn with_partition(on: &[u32], accepted_count: usize) -> Image {
 
 fn join(image: &mut Image, broker: u32, in_directory: u8) {
     let info = BrokerInfo { directory: directory(in_directory), ..BrokerInfo::default() };
-    apply(image, &Command::JoinBroker { broker: BrokerId(broker), info, seed: 0 }).unwrap();
+    let replaces = image.controller_assignment.on(BrokerId(broker)).map(|info| info.replica);
+    apply(image, &Command::JoinBroker { broker: BrokerId(broker), info, seed: 0, replaces }).unwrap();
 }
 
 fn lose(image: &mut Image, quorum: QuorumId, replica: ReplicaId) {

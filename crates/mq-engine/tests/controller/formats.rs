@@ -38,6 +38,7 @@ fn cluster_commands() -> Vec<Command> {
     let levels = Levels { oldest: Level(1), newest: Level(2) };
     let join = |broker| Command::JoinBroker {
         broker,
+        replaces: None,
         info: BrokerInfo { levels, disk_full: true, ..info() },
         seed: 9,
     };
@@ -81,7 +82,7 @@ fn topic_commands() -> Vec<Command> {
             first_replica: Some((ReplicaId::new(BrokerId(1), 1), DIRECTORY)),
             level: Level(2),
         },
-        Command::JoinBroker { broker: BrokerId(1), info: info(), seed: 9 },
+        Command::JoinBroker { broker: BrokerId(1), info: info(), seed: 9, replaces: None },
         Command::CreateTopic {
             topic_id: TOPIC,
             name: "t".to_owned(),

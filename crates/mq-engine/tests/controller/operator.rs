@@ -18,7 +18,7 @@ pub(crate) fn info(in_directory: u8) -> BrokerInfo {
 }
 
 pub(crate) fn join(broker: u32, info: BrokerInfo) -> Command {
-    Command::JoinBroker { broker: BrokerId(broker), info, seed: 0 }
+    Command::JoinBroker { broker: BrokerId(broker), info, seed: 0, replaces: None }
 }
 
 impl Operator {

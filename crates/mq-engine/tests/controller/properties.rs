@@ -95,8 +95,8 @@ fn command() -> impl Strategy<Value = Command> {
         }),
         12 => (quorum(), replica())
             .prop_map(|(quorum, replica)| Command::ReplicaDeleted { quorum, replica }),
-        6 => (0..=3_u32, info(), any::<u64>())
-            .prop_map(|(broker, info, seed)| Command::JoinBroker { broker: BrokerId(broker), info, seed }),
+        6 => (0..=3_u32, info(), any::<u64>(), proptest::option::of(replica()))
+            .prop_map(|(id, info, seed, replaces)| Command::JoinBroker { broker: BrokerId(id), info, seed, replaces }),
         8 => (quorum(), replica(), health())
             .prop_map(|(quorum, replica, health)| Command::ReplicaHealthChanged { quorum, replica, health }),
         8 => (quorum(), replica()).prop_map(|(quorum, replica)| Command::ReplaceReplica { quorum, replica }),

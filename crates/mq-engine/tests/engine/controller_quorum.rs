@@ -7,7 +7,7 @@ use crate::shell::{Broker, topic_of};
 use mq_engine::api::{Error, Request};
 use mq_engine::controller::{self, Command};
 use mq_engine::{Input, PeerMessage};
-use mq_types::{BrokerId, ErrorReason, Offset, QuorumId, ReplicaId};
+use mq_types::{BrokerId, DirectoryId, ErrorReason, Offset, QuorumId, ReplicaId};
 
 const QUORUM: QuorumId = QuorumId::CONTROLLER;
 
@@ -35,6 +35,28 @@ fn a_broker_joins_again_only_when_its_replica_is_lost_and_never_under_the_old_id
     assert_eq!([2, 3].map(|allocation| admit(&mut broker, allocation)), [Some(2), None]);
     assert_eq!(joins(&broker), 2, "it asks again as soon as the lost replica is deleted");
     assert_eq!([2, 3].map(|allocation| admit(&mut broker, allocation)), [None, Some(3)]);
+}
+
+#[test]
+fn a_late_request_to_join_from_a_lost_disk_does_not_throw_its_successor_out() {
+    let mut cluster = Cluster::of(3);
+    let third = |cluster: &Cluster| *cluster.assignment(QUORUM).on(BrokerId(3)).unwrap();
+    let (first, now, mut options) = (third(&cluster), cluster.brokers[2].now, broker_options(2));
+    (options.directory, options.info.directory) = (DirectoryId([7; 16]), DirectoryId([7; 16]));
+    cluster.brokers[2] = Broker::start_on_log(options, mq_log::MemDisk::new());
+    (cluster.brokers[2].now, cluster.brokers[2].leads_controller) = (now, false);
+    cluster.pass(5_000);
+    let successor = third(&cluster);
+    assert_eq!(successor.accepted_directory, Some(DirectoryId([7; 16])));
+
+    for replaces in [None, Some(first.replica)] {
+        let late =
+            Command::JoinBroker { broker: BrokerId(3), info: broker_options(2).info, seed: 1, replaces };
+        let leader = cluster.leader(QUORUM);
+        cluster.brokers[leader].receive(PeerMessage::Command(late));
+        cluster.settle();
+        assert_eq!(third(&cluster), successor);
+    }
 }
 
 #[test]

@@ -139,7 +139,12 @@ fn a_refused_join_is_not_answered_with_the_replica_of_another_directory() {
     for (info, is_answered) in
         [(BrokerInfo { levels, ..BrokerInfo::default() }, false), (broker_options(1).info, true)]
     {
-        leader.receive(PeerMessage::Command(Command::JoinBroker { broker: BrokerId(2), info, seed: 1 }));
+        leader.receive(PeerMessage::Command(Command::JoinBroker {
+            broker: BrokerId(2),
+            info,
+            seed: 1,
+            replaces: None,
+        }));
         leader.settle();
         assert_eq!(
             leader.sent.iter().any(|(_, sent)| matches!(sent, PeerMessage::Joined { .. })),

@@ -91,6 +91,7 @@ fn every_field_of_every_message_arrives() {
             directory: DIRECTORY,
         }),
         PeerMessage::Joined { replica: on(2), seed: 8 },
+        PeerMessage::IdTaken { replica: on(2) },
     ];
     let received = receive(frame(sent.clone()).encode().concat()).expect("it is sound");
     assert_eq!(format!("{received:?}"), format!("{sent:?}"));
