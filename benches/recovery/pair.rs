@@ -179,8 +179,8 @@ fn produce(server: std::net::SocketAddr, mb: u64) -> Task {
     let load = Load {
         topic: TOPIC.to_owned(),
         partitions: 1,
-        round_robin: true,
-        idempotent: false, // the log may hold something already
+        round_robin: true, // the log may hold something already
+        idempotent: false,
         form: Form::Batch,
         call: Call::Stream,
         clients: 1,

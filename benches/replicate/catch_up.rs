@@ -1,8 +1,8 @@
 //! A broker returns after much was written without it: what that costs a producer, and how much memory it takes.
 
-use crate::cluster::{Cluster, WAIT_LIMIT, retry};
 use anyhow::{Result, ensure};
 use mq_benches::bench::{self, Run};
+use mq_benches::cluster::{Cluster, WAIT_LIMIT, retry};
 use mq_benches::meter;
 use mq_benches::payload::{self, RECORD_BYTES};
 use mq_benches::report::{Entry, Row, Target};

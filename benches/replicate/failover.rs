@@ -1,8 +1,8 @@
 //! How long a producer of the client library gets no acknowledgement when the leader of its partition fails.
 
-use crate::cluster::{Cluster, retry, wait};
 use anyhow::{Context, Result};
 use mq_benches::bench::{self, Run};
+use mq_benches::cluster::{Cluster, retry, wait};
 use mq_benches::payload::RECORD_BYTES;
 use mq_benches::report::{Entry, Row, Target};
 use mq_client::{Producer, ProducerRecord};

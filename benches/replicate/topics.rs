@@ -1,8 +1,8 @@
 //! What replicated topics cost without load: the time to create one, and CPU and memory while many are idle.
 
-use crate::cluster::{Cluster, wait};
 use anyhow::Result;
 use mq_benches::bench::Run;
+use mq_benches::cluster::{Cluster, wait};
 use mq_benches::meter::Meter;
 use mq_benches::report::{Entry, Row, Target};
 use mq_client::ProducerRecord;

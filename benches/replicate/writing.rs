@@ -1,8 +1,8 @@
 //! Throughput and latency of three brokers, beside those of a single broker and of the disk.
 
-use crate::cluster::{BROKERS, Cluster};
 use anyhow::Result;
 use mq_benches::bench::{self, CLIENT, Run};
+use mq_benches::cluster::{BROKERS, Cluster};
 use mq_benches::helper::Helper;
 use mq_benches::meter::{Meter, Usage};
 use mq_benches::payload;

@@ -76,7 +76,7 @@ async fn perform(task: Task) -> Result<Sample> {
 }
 
 /// Opens a new connection with settings for high throughput.
-async fn connect(server: SocketAddr) -> Result<Channel> {
+pub async fn connect(server: SocketAddr) -> Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{server}"))?
         .tcp_nodelay(true)
         .http2_adaptive_window(false)

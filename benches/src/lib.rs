@@ -6,6 +6,7 @@
 pub mod arguments;
 pub mod bench;
 pub mod client;
+pub mod cluster;
 pub mod figures;
 pub mod helper;
 pub mod machine;

@@ -1,33 +1,61 @@
 //! The brokers of a cluster, and a client of the library that is connected to them.
 
+use crate::bench::Run;
+use crate::meter::{self, Memory};
+use crate::mqd::Mqd;
+use crate::report::Entry;
 use anyhow::{Context, Result, ensure};
-use mq_benches::bench::Run;
-use mq_benches::meter::{self, Memory};
-use mq_benches::mqd::Mqd;
 use mq_client::{Client, Producer, ProducerOptions, v1};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-pub(crate) const BROKERS: usize = 3;
+/// The size of a cluster that survives a failure.
+pub const BROKERS: usize = 3;
 /// Ends a measurement that hangs.
-pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(120);
+pub const WAIT_LIMIT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const SHOWN_LINES_MAX: usize = 10;
 const MIB: f64 = 1_048_576.0;
 
+/// Measures something with a new cluster, and adds the figures to the entry.
+pub type Measure = fn(&Run, &mut Cluster, &mut Entry) -> Result<()>;
+
+/// Runs the measurements that the filter selects, each with a new cluster of this many brokers.
+pub fn measure_each(run: &Run, size: usize, measurements: &[(&'static str, Measure)]) -> Result<Vec<Entry>> {
+    let wanted: Vec<_> = measurements.iter().filter(|(name, _)| run.arguments.wants(name)).collect();
+    run.add_steps(wanted.len() as u64);
+    let mut entries = Vec::new();
+    for &(name, measure) in wanted {
+        let Some(program) = run.broker()? else { break };
+        run.progress.set_message(name);
+        let (mut cluster, mut entry) = (Cluster::start(run, &program, size)?, Entry::new(name));
+        measure(run, &mut cluster, &mut entry)
+            .with_context(|| format!("{name}; {}", cluster.last_output()))?;
+        entries.push(entry);
+        run.progress.inc(1);
+    }
+    Ok(entries)
+}
+
 /// Fields are dropped in this order, so that the processes end before their directory is removed.
-pub(crate) struct Cluster {
-    pub(crate) program: PathBuf,
-    pub(crate) client: Client,
-    pub(crate) runtime: Runtime,
-    pub(crate) brokers: Vec<Mqd>,
-    pub(crate) dir: TempDir,
+pub struct Cluster {
+    /// The program of the brokers.
+    pub program: PathBuf,
+    /// A client that knows all brokers.
+    pub client: Client,
+    /// The client's runtime.
+    pub runtime: Runtime,
+    /// The brokers, by id.
+    pub brokers: Vec<Mqd>,
+    /// The directory with the data of all brokers.
+    pub dir: TempDir,
 }
 
 impl Cluster {
-    pub(crate) fn start(run: &Run, program: &Path, size: usize) -> Result<Cluster> {
+    /// Starts this many brokers, and waits until they are ready.
+    pub fn start(run: &Run, program: &Path, size: usize) -> Result<Cluster> {
         let (dir, runtime) = (run.new_dir()?, Runtime::new()?);
         let brokers = Mqd::start_cluster(program, dir.path(), size)?;
         let endpoints = brokers.iter().map(|broker| broker.grpc.to_string());
@@ -38,7 +66,7 @@ impl Cluster {
     }
 
     /// Creates a topic with a replica on each broker, and does not wait for its leaders.
-    pub(crate) fn create_topic(&self, topic: &str, partitions: u32) -> Result<()> {
+    pub fn create_topic(&self, topic: &str, partitions: u32) -> Result<()> {
         let request = v1::CreateTopicRequest {
             topic: topic.to_owned(),
             partition_count: partitions.try_into()?,
@@ -50,20 +78,20 @@ impl Cluster {
     }
 
     /// Deletes the only topic, and waits until only the controller's replicas are left on the disk.
-    pub(crate) fn purge_topic(&self, topic: &str) -> Result<()> {
+    pub fn purge_topic(&self, topic: &str) -> Result<()> {
         let request = v1::DeleteTopicRequest { topic: topic.to_owned(), purge: true, ..Default::default() };
         self.runtime.block_on(self.client.delete_topic(request))?;
         self.brokers.iter().try_for_each(|broker| broker.wait_for_replicas_count(1))
     }
 
     /// A producer that sends each record at once.
-    pub(crate) fn producer(&self, topic: &str) -> Result<Producer> {
+    pub fn producer(&self, topic: &str) -> Result<Producer> {
         let options = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
         Ok(self.runtime.block_on(self.client.producer(topic, options))?)
     }
 
     /// Waits until all replicas of a topic are in sync. Returns each partition's leader, as an index of `brokers`.
-    pub(crate) fn leaders(&self, topic: &str) -> Result<Vec<usize>> {
+    pub fn leaders(&self, topic: &str) -> Result<Vec<usize>> {
         let leader = |partition: &v1::Partition| {
             let in_sync = partition.replicas.iter().filter(|replica| replica.voter && replica.in_sync);
             ensure!(in_sync.count() == self.brokers.len(), "not all replicas are in sync: {partition:?}");
@@ -79,19 +107,20 @@ impl Cluster {
         retry(|| self.brokers.iter().all(Mqd::is_ready).then_some(()).context("a broker is not ready"))
     }
 
-    pub(crate) fn process_ids(&self) -> Vec<u32> {
+    /// The process id of each broker.
+    pub fn process_ids(&self) -> Vec<u32> {
         self.brokers.iter().map(Mqd::id).collect()
     }
 
     /// The memory of the broker that has most, in MiB.
-    pub(crate) fn memory_mib(&self, bytes: fn(Memory) -> u64) -> Result<f64> {
+    pub fn memory_mib(&self, bytes: fn(Memory) -> u64) -> Result<f64> {
         self.brokers
             .iter()
             .try_fold(0.0, |most, broker| Ok((bytes(meter::memory(broker.id())?) as f64 / MIB).max(most)))
     }
 
     /// The end of each broker's log, for the message of a failure.
-    pub(crate) fn last_output(&self) -> String {
+    fn last_output(&self) -> String {
         let last_lines = |broker: &Mqd| {
             let output = broker.output();
             let lines: Vec<_> = output.lines().collect();
@@ -105,7 +134,7 @@ impl Cluster {
 }
 
 /// Repeats `attempt` until it succeeds, or for [`WAIT_LIMIT`].
-pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
         match attempt() {
@@ -115,7 +144,8 @@ pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     }
 }
 
+/// Sleeps.
 #[expect(clippy::disallowed_methods, reason = "other processes work meanwhile")]
-pub(crate) fn wait(time: Duration) {
+pub fn wait(time: Duration) {
     std::thread::sleep(time);
 }
