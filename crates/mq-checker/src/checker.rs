@@ -1,6 +1,7 @@
 //! The checker reads a history event by event and reports what is wrong with it.
 
 use crate::found_records::RecordSource;
+use crate::groups::Groups;
 use crate::history::{CallId, Event, Fact, FetchAnswer, ProduceOutcome};
 use crate::liveness::{Deadlines, Liveness};
 use crate::partition::{Latest, Partition, Produce, acknowledged};
@@ -19,6 +20,7 @@ pub struct Checker {
     partitions: BTreeMap<QuorumId, Partition>,
     quorums: BTreeMap<QuorumId, Quorum>,
     readers: Readers,
+    groups: Groups,
     liveness: Liveness,
     counts: Counts,
 }
@@ -112,6 +114,9 @@ impl Checker {
             }
             Fact::FetchAnswered { call, answer } => self.answer_fetch(*call, answer),
             Fact::Seek { session, quorum, next_offset } => self.readers.seek(*session, *quorum, *next_offset),
+            Fact::Group { group, fact } => self.groups.judge(*group, fact, &mut self.findings),
+            Fact::CoordinatorTicked { quorum, term } => self.groups.tick(*quorum, *term, &self.findings),
+            Fact::TopicDeleted(topic) => _ = self.groups.deleted.insert(*topic),
             _ => self.judge_replica(fact),
         }
     }

@@ -7,9 +7,12 @@
 //! A partition is identified by its quorum, whose id is never reused. A topic that is deleted and created again has
 //! other partitions.
 
+mod groups;
+
+pub use groups::{Assignment, GroupFact, GroupId, GroupPartition, MemberId};
 use mq_types::message::MessageKind;
 use mq_types::persist::{Membership, ReplicaHealth, TrimPoint, Vote};
-use mq_types::{EntryKind, Index, Offset, QuorumId, ReplicaId, Term, TermHistory};
+use mq_types::{EntryKind, Index, Offset, QuorumId, ReplicaId, Term, TermHistory, TopicId};
 use std::ops::Range;
 
 /// One fact, and when it was seen.
@@ -95,6 +98,23 @@ pub enum Fact {
     Deleted {
         /// The partition.
         quorum: QuorumId,
+    },
+
+    /// The deletion of a topic was requested. From now on groups may forget it.
+    TopicDeleted(TopicId),
+    /// Something was seen of a consumer group.
+    Group {
+        /// The group.
+        group: GroupId,
+        /// What was seen.
+        fact: GroupFact,
+    },
+    /// The leader of a coordinator has been given a tick, so it runs and can hear from members.
+    CoordinatorTicked {
+        /// The coordinator.
+        quorum: QuorumId,
+        /// The leader's term.
+        term: Term,
     },
 
     /// A client sends a batch.

@@ -17,6 +17,7 @@
 mod checker;
 mod final_logs;
 mod found_records;
+mod groups;
 pub mod history;
 mod liveness;
 mod log_start;

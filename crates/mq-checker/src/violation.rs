@@ -32,6 +32,9 @@ pub enum Check {
     C9,
     /// The log start only grows, by policy or request. Nothing below it is read.
     C10,
+    /// In a group a partition has one reader, and only its holder commits. A committed offset stays until the next one.
+    /// No member is expelled before its timeout.
+    C11,
     /// After the faults have ended, everything works again within the deadlines.
     C13,
     /// All replicas have the same records.

@@ -62,7 +62,7 @@ impl HistoryBuilder {
         self.at_us += seconds * 1_000_000;
     }
 
-    fn call(&mut self) -> CallId {
+    pub(crate) fn call(&mut self) -> CallId {
         self.calls += 1;
         CallId(self.calls)
     }

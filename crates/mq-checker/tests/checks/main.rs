@@ -2,6 +2,7 @@
 
 mod cluster;
 mod deletion;
+mod groups;
 mod history_builder;
 mod liveness;
 mod marks;
