@@ -240,6 +240,7 @@ impl Broker {
             new_cluster_level: mq_types::Level::FIRST,
             controller: controller::Options {
                 snapshot_interval_entries: self.config.snapshot_interval_entries,
+                coordinators_count: self.config.groups.coordinators,
                 rebalance_on_join: self.config.moves,
                 trash_grace_ms: self.config.trash_grace_ms,
                 ..controller::Options::default()
@@ -248,7 +249,7 @@ impl Broker {
             segment_bytes_default: self.disk.segment_bytes(),
             clock_pause_ms: CLOCK_PAUSE_MS,
             clock: self.clock_note,
-            groups: mq_engine::groups::Options::default(),
+            groups: self.config.groups.of_engine,
             partition_inflight_bytes_max: self.config.inflight_bytes_max,
             catch_up: self.config.catch_up,
         }
@@ -445,6 +446,10 @@ impl Broker {
             }
             ClientRequest::TransferLeader { quorum, to } => {
                 let request = Request::TransferLeader { quorum, to, validate_only: false };
+                self.request_engine(quorum, request, (call, ReplyTo::Client), context);
+            }
+            ClientRequest::Group { quorum, request } => {
+                let request = Request::Group { quorum, request: *request };
                 self.request_engine(quorum, request, (call, ReplyTo::Client), context);
             }
             ClientRequest::Controller(request) => {

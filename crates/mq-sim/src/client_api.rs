@@ -1,7 +1,7 @@
 //! Requests of clients to a broker, and the responses.
 
 use mq_engine::api::{Error, Outcome, Produce};
-use mq_engine::controller;
+use mq_engine::{controller, groups};
 use mq_types::{Batch, BrokerId, Offset, QuorumId, Term};
 
 /// A client's request.
@@ -38,6 +38,13 @@ pub(crate) enum ClientRequest {
         quorum: QuorumId,
         /// The new leader's broker; `None`: the leader chooses.
         to: Option<BrokerId>,
+    },
+    /// Ask the coordinator of a group.
+    Group {
+        /// The coordinator's quorum.
+        quorum: QuorumId,
+        /// The request.
+        request: Box<groups::Request>,
     },
     /// Change the cluster metadata.
     Controller(Box<controller::Request>),

@@ -46,10 +46,16 @@ pub(crate) fn mark(event: &Event, views: &BTreeMap<QuorumId, PartitionView>) {
             sometimes!("a damaged replica led because nobody else could");
         }
         Event::SteppedDown { .. } => sometimes!("a leader stepped down"),
+        Event::SnapshotInstalled { quorum, .. } if quorum.is_coordinator() => {
+            sometimes!("a coordinator installed a snapshot");
+        }
         Event::SnapshotInstalled { .. } => sometimes!("a replica installed an install snapshot"),
         Event::Lost { .. } => sometimes!("a replica was marked as lost"),
         Event::MembersChanged { quorum: QuorumId::CONTROLLER, .. } => {
             sometimes!("the members of the controller changed");
+        }
+        Event::MembersChanged { quorum, .. } if quorum.is_coordinator() => {
+            sometimes!("the members of a coordinator changed");
         }
         Event::MembersChanged { .. } => sometimes!("the members of a partition changed"),
         _ => {}

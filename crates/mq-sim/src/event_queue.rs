@@ -55,6 +55,8 @@ pub(crate) enum Event {
     ProducerTurn { number: usize },
     /// A consumer fetches from its next partition.
     ConsumerTurn { number: usize },
+    /// The members of groups and their operator act.
+    GroupsTurn,
     /// The administrator refreshes the clients' metadata and may change topics.
     AdminTurn,
     /// A fault of this kind begins.

@@ -7,7 +7,7 @@ use crate::history::running_hash;
 use crate::payload;
 use crate::redundancy;
 use crate::world::World;
-use mq_checker::history::{Fact, FinalContent, FinalLog, PlacedRecord, RunningHash};
+use mq_checker::history::{Fact, FinalContent, FinalLog, GroupFact, PlacedRecord, RunningHash};
 use mq_engine::PartitionView;
 use mq_engine::controller::{Assignment, Drain};
 use mq_log::ReadError;
@@ -22,6 +22,7 @@ const ACKNOWLEDGED_US_MAX: u64 = 10_000_000;
 const READ_US_MAX: u64 = 30_000_000;
 const EQUAL_US_MAX: u64 = 30_000_000;
 const MEMBERS_US_MAX: u64 = 30_000_000;
+const GROUPS_US_MAX: u64 = 30_000_000;
 /// How many bytes of a log to read at once.
 const READ_BYTES: usize = 1 << 20;
 
@@ -36,6 +37,11 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     wait(world, until_us, "some partitions do not acknowledge", all_acknowledge)?;
     world.clients.is_draining = true;
     wait(world, healed_at_us + READ_US_MAX, "some consumers do not reach the end", all_is_read)?;
+    if world.config.groups.members > 0 {
+        settle_groups(world, "main")?;
+        // No member comes or goes any more, so only the new topic itself can make patterns match it.
+        settle_groups(world, "side-last")?;
+    }
     let until_us = world.context.now_us() + MEMBERS_US_MAX;
     wait(world, until_us, "membership does not settle", membership_is_settled)?;
     let until_us = world.context.now_us() + EQUAL_US_MAX;
@@ -47,6 +53,25 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         }
     }
     world.context.history.violation().map_or(Ok(()), Err)
+}
+
+/// Waits until this topic exists and the groups have shared out their partitions.
+fn settle_groups(world: &mut World, topic: &str) -> Result<(), String> {
+    let until_us = world.context.now_us() + GROUPS_US_MAX;
+    let mut is_settled = false;
+    while !is_settled && world.context.now_us() < until_us {
+        world.run_until(world.context.now_us() + STEP_US)?;
+        is_settled = world.with_clients(|clients, io| {
+            clients.ensure_topic(topic, io) && clients.are_groups_settled(io.context.now_us())
+        });
+    }
+    for (group, partitions) in world.clients.subscribed() {
+        let fact = Fact::Group { group, fact: GroupFact::Settled { partitions } };
+        world.context.history.fact(world.context.queue.now_us(), fact);
+    }
+    let unsettled =
+        || (!is_settled).then(|| "C13: the groups do not settle although the faults are over".to_owned());
+    world.context.history.violation().or_else(unsettled).map_or(Ok(()), Err)
 }
 
 fn all_acknowledge(world: &World) -> Result<(), String> {

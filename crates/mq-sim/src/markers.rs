@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 56] = [
+pub const ALL: [&str; 65] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",
@@ -17,6 +17,7 @@ pub const ALL: [&str; 56] = [
     "a clock jumped by more than a day",
     "a consumer's position was above a replica's high watermark",
     "a consumer's position was out of range",
+    "a coordinator installed a snapshot",
     "a damaged leader transferred its leadership",
     "a damaged replica led because nobody else could",
     "a deleted topic was restored",
@@ -30,8 +31,13 @@ pub const ALL: [&str; 56] = [
     "a flipped bit was found by a scrub",
     "a flipped bit was found by recovery",
     "a frame was damaged on its way",
+    "a group's offset was set by a seek",
     "a leader stepped down",
     "a log read for a peer was refused",
+    "a member came back with a new session",
+    "a member was expelled",
+    "a member's commit was accepted",
+    "a member's commit was fenced",
     "a message arrived at a later process than the one it was sent to",
     "a message arrived twice",
     "a partition was reassigned",
@@ -47,8 +53,10 @@ pub const ALL: [&str; 56] = [
     "a replica was removed",
     "a retry was acknowledged",
     "a retry was recognised as a duplicate",
+    "a revoked partition was given back",
     "a round merged several writes",
     "a segment was rolled",
+    "a static member waited for its predecessor",
     "a thread was held up between two effects",
     "a topic was created while faults were on",
     "a write waited for room on a full disk",
@@ -59,6 +67,7 @@ pub const ALL: [&str; 56] = [
     "the cluster was rebalanced",
     "the controller's image was stored",
     "the log start moved",
+    "the members of a coordinator changed",
     "the members of a partition changed",
     "the members of the controller changed",
     "the number of shards changed at a restart",

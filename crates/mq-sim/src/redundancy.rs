@@ -84,7 +84,7 @@ pub(crate) fn has_flipped_bits(brokers: &[Broker], quorum: QuorumId, replica: Re
 
 /// All quorums, with the assignment of each and the voters among the assigned replicas.
 pub(crate) fn quorums(image: &Image) -> impl Iterator<Item = (QuorumId, &Assignment, BTreeSet<ReplicaId>)> {
-    let partitions = image.topics.values().flat_map(|topic| &topic.partitions).map(|partition| {
+    let partitions = image.partitions().map(|(_, partition)| {
         let assignment = &partition.assignment;
         (partition.quorum, assignment, assignment.replicas.iter().map(|info| info.replica).collect())
     });

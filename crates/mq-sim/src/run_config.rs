@@ -3,6 +3,7 @@
 //! A fixed mix of faults finds rare bugs about ten times more slowly than a new mix for each seed ("Swarm Testing",
 //! Groce et al., 2012).
 
+use crate::clients::GroupOptions;
 use crate::fault_kind::FaultKind;
 use crate::random::Random;
 use mq_log::ScrubOptions;
@@ -108,6 +109,7 @@ pub struct RunConfig {
     /// The options of the background scrub; `None` switches it off.
     pub(crate) scrub: Option<ScrubOptions>,
     pub(crate) load: LoadOptions,
+    pub(crate) groups: GroupOptions,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
 }
@@ -154,6 +156,7 @@ impl RunConfig {
             disk: draw_disk(random),
             scrub: draw_scrub(&mut Random::new(seed, "scrub")),
             load: draw_load(random),
+            groups: GroupOptions::draw(&mut Random::new(seed, "groups")),
             faults: draw_faults(random, scenario, |kind| !is_of_reads(kind)).into_iter().chain(rot).collect(),
         }
     }

@@ -6,7 +6,9 @@ use crate::context::{Outgoing, SimContext};
 use crate::event_queue::{Event, LogRead};
 use crate::sometimes;
 use crate::trace;
+use mq_checker::history::Fact;
 use mq_engine::{Effect, Input, PeerMessage};
+use mq_types::QuorumId;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -34,7 +36,16 @@ impl Broker {
         if running.suspended_effects.is_some() {
             return Ok(());
         }
-        running.has_tick = false;
+        if std::mem::take(&mut running.has_tick) {
+            for (&quorum, view) in process.views.range(..QuorumId::FIRST_PARTITION) {
+                let is_here = usize::from(quorum.shard(self.shards).0) == shard;
+                if quorum.is_coordinator() && is_here && view.leader == Some(view.replica) {
+                    context
+                        .history
+                        .fact(context.queue.now_us(), Fact::CoordinatorTicked { quorum, term: view.term });
+                }
+            }
+        }
         let mut inputs = std::mem::take(&mut running.writer_inputs);
         inputs.append(&mut running.inputs);
         let effects = running.engine.turn(now, inputs);

@@ -93,6 +93,7 @@ impl World {
         match event {
             Event::ProducerTurn { number } => self.with_clients(|clients, io| clients.produce(number, io)),
             Event::ConsumerTurn { number } => self.with_clients(|clients, io| clients.consume(number, io)),
+            Event::GroupsTurn => self.with_clients(Clients::run_groups),
             Event::AdminTurn => {
                 let broker = self.random.below(self.brokers.len() as u64) as BrokerIndex;
                 if let Some(process) = &self.brokers[broker].process {
@@ -137,8 +138,8 @@ impl World {
         Ok(())
     }
 
-    fn with_clients(&mut self, act: impl FnOnce(&mut Clients, &mut ClientIo<'_>)) {
-        act(&mut self.clients, &mut ClientIo { network: &mut self.network, context: &mut self.context });
+    pub(crate) fn with_clients<T>(&mut self, act: impl FnOnce(&mut Clients, &mut ClientIo<'_>) -> T) -> T {
+        act(&mut self.clients, &mut ClientIo { network: &mut self.network, context: &mut self.context })
     }
 
     /// Handles an event of a broker's process.

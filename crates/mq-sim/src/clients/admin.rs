@@ -18,7 +18,7 @@ const REPLICAS: u32 = 3;
 /// The most partitions of the main topic.
 const PARTITIONS_MAX: u32 = 6;
 /// The topic that exists throughout the run.
-const MAIN: &str = "main";
+pub(super) const MAIN: &str = "main";
 
 /// The kind of a metadata change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,7 +132,10 @@ impl Clients {
         let partitions = self.partitions();
         let quorum = *self.random.pick(&partitions);
         let Some(known) = self.metadata.partitions.get(&quorum) else { return };
-        let (topic, partition) = (known.name.clone(), known.id);
+        self.reassign(known.name.clone(), known.id, io);
+    }
+
+    pub(super) fn reassign(&mut self, topic: String, partition: u32, io: &mut ClientIo<'_>) {
         let mut brokers: Vec<BrokerId> = Vec::new();
         let count = self.random.between(self.config.copies_min..=self.config.brokers.min(4) as u64) as usize;
         while brokers.len() < count {
@@ -153,7 +156,7 @@ impl Clients {
         self.send_request(broker, ClientRequest::TransferLeader { quorum, to }, Purpose::Transfer, io);
     }
 
-    fn send_admin(&mut self, action: AdminAction, request: Request, io: &mut ClientIo<'_>) {
+    pub(super) fn send_admin(&mut self, action: AdminAction, request: Request, io: &mut ClientIo<'_>) {
         let broker = self.metadata.controller.unwrap_or_else(|| self.random_broker());
         self.send_request(
             broker,
@@ -163,7 +166,7 @@ impl Clients {
         );
     }
 
-    fn create(&mut self, name: &str, partitions: u32, io: &mut ClientIo<'_>) {
+    pub(super) fn create(&mut self, name: &str, partitions: u32, io: &mut ClientIo<'_>) {
         self.admin.topics += 1;
         let mut topic_id = [0; 16];
         topic_id[..8].copy_from_slice(&self.random.draw().to_le_bytes());
@@ -211,7 +214,7 @@ impl Clients {
         self.send_admin(AdminAction::Other, request, io);
     }
 
-    fn delete_topic(&mut self, io: &mut ClientIo<'_>) {
+    pub(super) fn delete_topic(&mut self, io: &mut ClientIo<'_>) {
         let side = self.metadata.names.keys().filter(|name| *name != MAIN);
         let names: Vec<String> = side.cloned().collect();
         if names.is_empty() {

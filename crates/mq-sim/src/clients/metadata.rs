@@ -104,6 +104,7 @@ impl Metadata {
 
     /// Tells the history that a client tries to delete a topic.
     pub(crate) fn deleted(&mut self, name: &str, context: &mut SimContext) {
+        context.history.fact(context.queue.now_us(), Fact::TopicDeleted(self.names[name]));
         for (quorum, _) in self.partitions.iter().filter(|(_, known)| known.name == name) {
             if self.deleted.insert(*quorum) {
                 context.history.fact(context.queue.now_us(), Fact::Deleted { quorum: *quorum });

@@ -1,10 +1,11 @@
-//! The simulated users of a cluster: producers, consumers, and an administrator.
+//! The simulated users of a cluster: producers, consumers, groups, and an administrator.
 //!
 //! Clients know only what responses tell them. Responses may be late or lost, and hints about leaders may be
 //! outdated. The history records what clients send and receive.
 
 mod admin;
 mod consumer;
+mod groups;
 mod metadata;
 mod producer;
 
@@ -17,6 +18,8 @@ use crate::random::Random;
 use crate::run_config::RunConfig;
 use admin::{Admin, AdminAction};
 use consumer::{Consumer, PendingFetch};
+pub(crate) use groups::GroupOptions;
+use groups::{GroupCall, Groups};
 use metadata::Metadata;
 use mq_checker::history::{self, Fact};
 use mq_engine::api::{Error, Reply};
@@ -51,6 +54,7 @@ enum Purpose {
         quorum: QuorumId,
     },
     Transfer,
+    Group(GroupCall),
     Controller(AdminAction),
 }
 
@@ -61,6 +65,7 @@ pub(crate) struct Clients {
     metadata: Metadata,
     producers: Vec<Producer>,
     consumers: Vec<Consumer>,
+    groups: Groups,
     admin: Admin,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
@@ -89,6 +94,7 @@ impl Clients {
             metadata: Metadata::default(),
             producers: (0..load.producers).map(|number| Producer::new(run, number)).collect(),
             consumers: (0..load.consumers).map(consumer).collect(),
+            groups: Groups::default(),
             admin: Admin::default(),
             calls: BTreeMap::new(),
             last_call: 0,
@@ -101,6 +107,9 @@ impl Clients {
     /// Schedules the first action of each client.
     pub(crate) fn start(&mut self, context: &mut SimContext) {
         context.schedule_after(0, Event::AdminTurn);
+        if self.config.groups.members > 0 {
+            context.schedule_after(0, Event::GroupsTurn);
+        }
         for number in 0..self.producers.len() {
             context.schedule_after(self.random.below(50_000), Event::ProducerTurn { number });
         }
@@ -110,7 +119,10 @@ impl Clients {
     }
 
     /// Updates the clients' metadata from a broker's image.
-    pub(crate) fn observe_image(&mut self, image: &Image, context: &mut SimContext) {
+    pub(crate) fn observe_image(&mut self, image: &Arc<Image>, context: &mut SimContext) {
+        if image.revision > self.groups.image.revision {
+            self.groups.image = Arc::clone(image);
+        }
         self.metadata.observe_image(image, context);
     }
 
@@ -211,6 +223,12 @@ impl Clients {
                     context.history.fact(context.queue.now_us(), fact);
                 }
             }
+            Purpose::Group(pending) => {
+                if let Some(leader) = hint {
+                    self.redirect_group(&pending, broker, leader);
+                }
+                self.group_answered(call, pending, answer, context);
+            }
             Purpose::Transfer => {
                 if matches!(answer, ClientResponse::Engine(Ok(_))) {
                     crate::sometimes!("an operator chose a leader");
@@ -229,7 +247,7 @@ impl Clients {
 
     /// Gives up waiting for a response.
     pub(crate) fn timeout(&mut self, call: CallId, context: &mut SimContext) {
-        let Some(Call { purpose, .. }) = self.calls.remove(&call) else { return };
+        let Some(Call { broker, purpose }) = self.calls.remove(&call) else { return };
         match purpose {
             Purpose::Produce(attempt) => {
                 self.metadata.hint(attempt.quorum, Some(None));
@@ -243,6 +261,7 @@ impl Clients {
             Purpose::Latest { quorum, is_hinted: true } | Purpose::Delete { quorum } => {
                 self.metadata.hint(quorum, Some(None));
             }
+            Purpose::Group(pending) => self.redirect_group(&pending, broker, None),
             Purpose::Latest { is_hinted: false, .. } | Purpose::Transfer => {}
             Purpose::Controller(order) => {
                 self.metadata.controller = None;

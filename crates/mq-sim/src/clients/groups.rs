@@ -1,0 +1,279 @@
+//! The clients of consumer groups: members, and an operator who seeks, watches offsets and disturbs the coordinators.
+//!
+//! Members only pretend to read: a coordinator knows nothing of records, and the plain consumers check the fetches.
+
+mod member;
+mod operator;
+
+use super::{ClientIo, Clients, Purpose, history_id};
+use crate::client_api::{ClientRequest, ClientResponse};
+use crate::context::SimContext;
+use crate::event_queue::{BrokerIndex, CallId, Event};
+use crate::random::Random;
+use crate::sometimes;
+use member::Member;
+use mq_checker::history::{Fact, GroupFact, GroupId, GroupPartition, MemberId};
+use mq_engine::api::{self, Error};
+use mq_engine::controller::{Image, Topic};
+use mq_engine::groups::{FetchOffsets, Options, PartitionOffset, Reply, Request, TopicPartition};
+use mq_types::{Offset, QuorumId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// How often members and the operator act, in microseconds.
+const TURN_US: u64 = 100_000;
+
+/// The options of the groups of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GroupOptions {
+    /// The number of members in all groups; 0: the run has no groups.
+    pub(crate) members: u32,
+    groups: u32,
+    pub(crate) coordinators: u32,
+    pub(crate) of_engine: Options,
+    /// In one of so many turns a member stalls, leaves, dies or changes.
+    upset_turns: u64,
+}
+
+impl GroupOptions {
+    /// A third of the runs have groups.
+    pub(crate) fn draw(random: &mut Random) -> GroupOptions {
+        GroupOptions {
+            members: if random.one_in(3) { random.between(3..=5) as u32 } else { 0 },
+            groups: random.between(1..=2) as u32,
+            coordinators: random.between(1..=2) as u32,
+            of_engine: Options {
+                snapshot_interval_bytes: random.scaled(200..=5_000) as usize,
+                ..Options::default()
+            },
+            upset_turns: random.scaled(30..=200),
+        }
+    }
+}
+
+/// What the clients of groups know.
+#[derive(Debug, Default)]
+pub(super) struct Groups {
+    pub(super) image: Arc<Image>,
+    members: Vec<Member>,
+    sessions_count: u32,
+    /// The presumed leader of each coordinator.
+    leaders: BTreeMap<QuorumId, BrokerIndex>,
+}
+
+/// A request to a coordinator without a response yet.
+#[derive(Debug)]
+pub(super) struct GroupCall {
+    group: GroupId,
+    kind: CallKind,
+}
+
+#[derive(Debug)]
+enum CallKind {
+    Heartbeat {
+        member: MemberId,
+        sent_us: u64,
+        is_join: bool,
+    },
+    Commit,
+    Seek,
+    /// Without a member, the operator asks.
+    Offsets {
+        member: Option<MemberId>,
+        partitions: Vec<GroupPartition>,
+    },
+    /// Nobody waits for the response.
+    Ignored,
+}
+
+impl Clients {
+    /// Lets the operator and all members act.
+    pub(crate) fn run_groups(&mut self, io: &mut ClientIo<'_>) {
+        io.context.schedule_after(self.random.between(TURN_US / 2..=TURN_US * 3 / 2), Event::GroupsTurn);
+        if self.groups.image.coordinators_topic.is_none() {
+            return self.create_coordinators(io);
+        }
+        for slot in 0..self.config.groups.members as usize {
+            if slot == self.groups.members.len() {
+                let member = self.new_member(slot);
+                self.groups.members.push(member);
+            }
+            self.run_member(slot, io);
+        }
+        self.operate_groups(io);
+    }
+
+    /// Whether all members have joined, and each partition that a group subscribes to has a reader.
+    pub(crate) fn are_groups_settled(&self, now_us: u64) -> bool {
+        let members = &self.groups.members;
+        let is_read =
+            |group, partition| members.iter().any(|member| member.group == group && member.reads(partition));
+        members.len() == self.config.groups.members as usize
+            && self.groups.admitted().all(|member| member.has_lease(now_us))
+            && self
+                .subscribed()
+                .into_iter()
+                .all(|(group, all)| all.into_iter().all(|one| is_read(group, one)))
+    }
+
+    /// The partitions that the members of each group subscribe to.
+    pub(crate) fn subscribed(&self) -> BTreeMap<GroupId, BTreeSet<GroupPartition>> {
+        let mut subscribed: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for member in self.groups.admitted() {
+            subscribed
+                .entry(member.group)
+                .or_default()
+                .extend(self.groups.partitions(|topic| member.wants(topic)));
+        }
+        subscribed
+    }
+
+    fn coordinator_leader(&mut self, quorum: QuorumId) -> BrokerIndex {
+        self.groups.leaders.get(&quorum).copied().unwrap_or_else(|| self.random_broker())
+    }
+
+    fn call_group(
+        &mut self,
+        group: GroupId,
+        kind: CallKind,
+        request: Request,
+        io: &mut ClientIo<'_>,
+    ) -> CallId {
+        let quorum = self.groups.coordinator(group);
+        // The operator asks everywhere, so that it meets leaders which do not know yet that they are deposed.
+        let broker = match kind {
+            CallKind::Offsets { member: None, .. } => self.random_broker(),
+            _ => self.coordinator_leader(quorum),
+        };
+        let request = ClientRequest::Group { quorum, request: Box::new(request) };
+        self.send_request(broker, request, Purpose::Group(GroupCall { group, kind }), io)
+    }
+
+    fn fetch_offsets(
+        &mut self,
+        group: GroupId,
+        member: Option<MemberId>,
+        partitions: Vec<GroupPartition>,
+        io: &mut ClientIo<'_>,
+    ) {
+        let asked = partitions.iter().map(to_engine).collect();
+        let request = FetchOffsets { group: group_name(group), partitions: asked, ..FetchOffsets::default() };
+        let call = self.call_group(
+            group,
+            CallKind::Offsets { member, partitions },
+            Request::FetchOffsets(request),
+            io,
+        );
+        record(group, GroupFact::OffsetsAsked { call: history_id(call) }, io.context);
+    }
+
+    /// Stops asking a broker that has not answered, or that does not lead. It may have named the `leader`.
+    pub(super) fn redirect_group(
+        &mut self,
+        call: &GroupCall,
+        asked: BrokerIndex,
+        leader: Option<BrokerIndex>,
+    ) {
+        let (quorum, leaders) = (self.groups.coordinator(call.group), &mut self.groups.leaders);
+        if let Some(leader) = leader {
+            leaders.insert(quorum, leader);
+        } else if leaders.get(&quorum) == Some(&asked) {
+            leaders.remove(&quorum);
+        }
+    }
+
+    pub(super) fn group_answered(
+        &mut self,
+        call: CallId,
+        GroupCall { group, kind }: GroupCall,
+        answer: ClientResponse,
+        context: &mut SimContext,
+    ) {
+        let outcome = match answer {
+            ClientResponse::Engine(Ok(api::Reply::Group(reply))) => Ok(reply),
+            ClientResponse::Engine(Err(Error::OutcomeUnknown { .. })) => return,
+            ClientResponse::Engine(Err(error)) => Err(error),
+            ClientResponse::BrokerDown => Err(Error::NoLeader { retry_after_ms: 0 }),
+            other => panic!("{other:?} is no response to {kind:?}"),
+        };
+        let call = history_id(call);
+        match (kind, outcome) {
+            (CallKind::Heartbeat { member, sent_us, is_join }, outcome) => {
+                if let Some(slot) = self.groups.slot(member) {
+                    self.groups.members[slot].joins_in_flight -= u32::from(is_join);
+                    self.heartbeat_answered(slot, (call, sent_us), outcome, context);
+                }
+            }
+            (kind @ (CallKind::Commit | CallKind::Seek), outcome) => {
+                match (kind, &outcome) {
+                    (CallKind::Seek, Ok(_)) => sometimes!("a group's offset was set by a seek"),
+                    (_, Ok(_)) => sometimes!("a member's commit was accepted"),
+                    (_, Err(Error::FencedMember { .. })) => sometimes!("a member's commit was fenced"),
+                    _ => {}
+                }
+                record(group, GroupFact::CommitEnded { call, is_accepted: outcome.is_ok() }, context);
+            }
+            (CallKind::Offsets { member, partitions }, Ok(Reply::Offsets(fetched))) => {
+                let mut offsets =
+                    BTreeMap::from_iter(partitions.into_iter().map(|partition| (partition, None)));
+                for found in fetched.offsets {
+                    offsets
+                        .insert(from_engine(found.position.partition), Some(Offset(found.position.offset)));
+                }
+                if let Some(slot) = member.and_then(|member| self.groups.slot(member)) {
+                    self.groups.members[slot].start_at(&offsets);
+                }
+                record(group, GroupFact::OffsetsAnswered { call, offsets }, context);
+            }
+            (CallKind::Offsets { .. } | CallKind::Ignored, _) => {}
+        }
+    }
+}
+
+impl Groups {
+    fn coordinator(&self, group: GroupId) -> QuorumId {
+        self.image.coordinator_of(&group_name(group)).expect("groups wait until the coordinators exist")
+    }
+
+    /// The members that should get into their groups.
+    fn admitted(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| !self.members.iter().any(|other| member.is_kept_out_by(other)))
+    }
+
+    /// Where a member is in `members`; `None`: its session has ended.
+    fn slot(&self, session: MemberId) -> Option<usize> {
+        self.members.iter().position(|member| member.session == session)
+    }
+
+    /// The partitions of some of the live topics.
+    fn partitions(&self, is_wanted: impl Fn(&Topic) -> bool) -> Vec<GroupPartition> {
+        let topics =
+            self.image.topics.values().filter(|topic| topic.deleted_at_ms.is_none() && is_wanted(topic));
+        topics.flat_map(|topic| topic.partitions.iter().map(|partition| (topic.id, partition.id))).collect()
+    }
+}
+
+fn record(group: GroupId, fact: GroupFact, context: &mut SimContext) {
+    context.history.fact(context.queue.now_us(), Fact::Group { group, fact });
+}
+
+fn group_name(group: GroupId) -> String {
+    format!("group-{}", group.0)
+}
+
+fn to_engine(&(topic, partition): &GroupPartition) -> TopicPartition {
+    TopicPartition::new(topic, partition)
+}
+
+fn from_engine(partition: TopicPartition) -> GroupPartition {
+    (partition.topic(), partition.partition())
+}
+
+fn positions(offsets: &BTreeMap<GroupPartition, Offset>) -> Vec<PartitionOffset> {
+    let position = |(partition, offset): (_, &Offset)| PartitionOffset {
+        partition: to_engine(partition),
+        offset: offset.0,
+        ..PartitionOffset::default()
+    };
+    offsets.iter().map(position).collect()
+}
