@@ -136,3 +136,6 @@ fn names<'held>(mut held: impl Iterator<Item = &'held HeldPartition>) -> String 
         more => format!("{named} and {more} more"),
     }
 }
+
+#[cfg(test)]
+mod tests;

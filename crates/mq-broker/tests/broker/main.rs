@@ -5,6 +5,7 @@ mod cluster;
 mod corruption;
 mod data_dir;
 mod forward;
+mod groups;
 mod health;
 mod limits;
 mod lost_majority;

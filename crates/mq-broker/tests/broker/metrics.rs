@@ -1,6 +1,7 @@
 //! The metrics: right numbers, on a page that strict parsers accept.
 
 use crate::cluster::{Cluster, eventually};
+use crate::groups::commit;
 use crate::running::{
     batch, client, create, delete, directory, options, partition, produce, read_all, request, resolved,
     start, stop,
@@ -183,6 +184,42 @@ async fn one_broker_down_shows_as_lag_and_under_replication_and_two_as_no_leader
     cluster.kill(1).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_have_a_limited_number_of_series_and_none_for_an_unknown_lag() {
+    let directory = directory();
+    let mut options = options(directory.path());
+    options.controller.coordinators_count = 1;
+    options.limits.metrics_group_series_max = 2;
+    let broker = Broker::start(options).await.expect("the broker starts");
+    create(&broker, "t", 2).await;
+    produce(&broker, "t", 0, &["a", "b", "c"]).await;
+    produce(&broker, "t", 1, &["a"]).await;
+    for (group, offset) in [("a", 1), ("b\"", 4), ("c", 0)] {
+        commit(&broker, group, "t", offset).await;
+    }
+    let mut found = eventually("all are measured", || {
+        Some(metrics(&broker)).filter(|found| found["mq_groups_omitted"] == "1")
+    })
+    .await;
+    let seconds = found.remove(r#"mq_group_lag_seconds{group="a",topic="t"}"#).unwrap();
+    assert!((0.001..600.0).contains(&seconds.parse::<f64>().unwrap()), "{seconds}");
+    let series =
+        found.iter().filter_map(|(name, value)| Some(format!("{} {value}", name.strip_prefix("mq_group_")?)));
+    assert_eq!(
+        Vec::from_iter(series),
+        [
+            r#"lag_records{group="a",topic="t"} 3.0"#,
+            r#"members{group="a"} 0"#,
+            r#"members{group="b\""} 0"#,
+            r#"partitions_out_of_range{group="a",topic="t"} 0.0"#,
+            r#"partitions_out_of_range{group="b\"",topic="t"} 1.0"#,
+            r#"rebalances_total{group="a"} 0"#,
+            r#"rebalances_total{group="b\""} 0"#,
+        ]
+    );
+    stop(&broker).await;
+}
+
 /// The names of the metrics that this text mentions.
 fn metric_names(text: &str) -> BTreeSet<&str> {
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
@@ -192,6 +229,8 @@ fn metric_names(text: &str) -> BTreeSet<&str> {
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_export_every_metric_that_the_dashboard_and_the_alerts_use() {
     let mut cluster = Cluster::of_three().await;
+    cluster.create("t", None).await;
+    commit(&cluster[1], "g", "t", 0).await;
     // A reason has a series only after its first error.
     let refused =
         client(&cluster[1]).produce(request(partition("none", 0), batch(["a"])), WhenFull::Wait).await;
@@ -199,7 +238,10 @@ async fn brokers_export_every_metric_that_the_dashboard_and_the_alerts_use() {
     let series = eventually("a leader reports its followers, and a peer has told its time", || {
         let series = cluster.brokers.values().flat_map(|broker| metrics(broker).into_keys());
         let series = Vec::from_iter(series).join("\n");
-        (series.contains("mq_follower_") && series.contains("mq_peer_clock_")).then_some(series)
+        ["mq_follower_", "mq_peer_clock_", "mq_group_lag_"]
+            .iter()
+            .all(|name| series.contains(name))
+            .then_some(series)
     })
     .await;
     for text in [

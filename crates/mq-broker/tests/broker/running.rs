@@ -24,6 +24,7 @@ pub(crate) fn directory() -> TempDir {
 pub(crate) fn options(directory: &Path) -> Options {
     Options {
         shards: 2,
+        group_metrics_interval_ms: 200,
         preallocate_step_bytes: 1 << 20,
         fatal: Arc::new(|error| panic!("{error}")),
         ..Options::new(directory, BrokerId(1))

@@ -8,6 +8,7 @@ mod every_call;
 mod fetch;
 mod fetch_stream;
 mod forward;
+mod groups;
 mod idempotence;
 mod large_batch;
 mod limits;

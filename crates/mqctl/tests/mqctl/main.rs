@@ -16,6 +16,7 @@ mod command_line;
 mod consume;
 mod endpoints;
 mod formats;
+mod groups;
 mod json_shapes;
 mod log;
 mod log_repair;

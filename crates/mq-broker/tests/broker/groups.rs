@@ -1,0 +1,108 @@
+//! Calls to coordinators on other brokers.
+
+use crate::cluster::{Cluster, eventually};
+use crate::running::{LONG, client};
+use futures::future::try_join_all;
+use mq_broker::api::Error;
+use mq_broker::groups::{self, Reply, Request};
+use mq_broker::{Broker, BrokerSession};
+use mq_types::{ErrorReason, PartitionId};
+use std::time::Duration;
+
+/// Repeats a request while leaders change, as any client does.
+async fn call(session: &BrokerSession, request: Request) -> Result<Reply, Error> {
+    let retrying = async {
+        loop {
+            match session.call_group(request.clone()).await {
+                Err(error)
+                    if matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::OutcomeUnknown) =>
+                {
+                    tokio::task::yield_now().await;
+                }
+                outcome => return outcome,
+            }
+        }
+    };
+    tokio::time::timeout(LONG, retrying).await.expect("a leader is found")
+}
+
+/// Commits an offset of partition 0 without a member.
+pub(crate) async fn commit(broker: &Broker, group: &str, topic: &str, offset: u64) {
+    let topic = client(broker).image().topic(topic).expect("it exists").id;
+    let partition = groups::TopicPartition::new(topic, PartitionId(0));
+    let offsets = vec![groups::PartitionOffset { partition, offset, ..Default::default() }];
+    let commit = groups::Commit { group: group.into(), offsets, ..Default::default() };
+    call(&client(broker), Request::Commit(commit)).await.expect("it is committed");
+}
+
+fn fetch_offsets() -> Request {
+    Request::FetchOffsets(groups::FetchOffsets { group: "g".into(), ..Default::default() })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn held_heartbeats_take_no_permits_of_the_shards_and_move_on_when_the_coordinator_is_killed() {
+    let mut cluster = Cluster::new();
+    let options = [1, 2, 3].map(|id| {
+        let mut options = cluster.options(id);
+        options.controller.coordinators_count = 1;
+        options.limits.shard_requests_max = 8;
+        options.limits.leaders_wait_ms = LONG.as_millis() as u64;
+        options
+    });
+    cluster.start_with(options.into()).await;
+    cluster.wait_for_voters(mq_types::QuorumId::CONTROLLER, 3).await;
+    cluster.create("t", None).await;
+    commit(&cluster[1], "g", "t", 1).await;
+    let quorum = client(&cluster[1]).image().coordinator_of("g").unwrap();
+    cluster.wait_for_voters(quorum, 3).await;
+    let leader = cluster.leader(quorum).await;
+    let (other, session) = (leader % 3 + 1, client(&cluster[leader % 3 + 1]));
+    let beat = async |heartbeat: groups::Heartbeat| match session
+        .call_group(Request::Heartbeat(heartbeat.clone()))
+        .await?
+    {
+        Reply::Heartbeat(reply) => {
+            Ok::<_, Error>(groups::Heartbeat { epoch: reply.epoch, max_wait_ms: 5_000, ..heartbeat })
+        }
+        other => panic!("{other:?}"),
+    };
+    let joins = (0..1_500).map(|number| groups::Heartbeat {
+        group: "idle".into(),
+        member: number.to_string(),
+        profile: groups::Profile { session_timeout_ms: 600_000, ..Default::default() },
+        subscription: Some(groups::Subscription { topics: vec!["none".into()], ..Default::default() }),
+        ..Default::default()
+    });
+    let members = try_join_all(joins.map(&beat)).await.unwrap();
+    let (held, ()) = tokio::join!(try_join_all(members.iter().cloned().map(&beat)), async {
+        commit(&cluster[other], "g", "t", 2).await;
+        cluster.kill(leader).await;
+        commit(&cluster[other], "g", "t", 3).await;
+    });
+    assert!(held.unwrap() == members, "all members keep their epochs");
+    let Ok(Reply::Offsets(found)) = call(&session, fetch_offsets()).await else { panic!("no offsets") };
+    assert_eq!(found.offsets[0].position.offset, 3);
+    drop(session);
+    cluster.kill(other).await;
+    cluster.kill(other % 3 + 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_is_cut_off_does_not_claim_that_there_are_no_groups_or_offsets() {
+    let mut cluster = Cluster::of_three().await;
+    let leader = cluster.leader(mq_types::QuorumId::CONTROLLER).await;
+    let left = leader % 3 + 1;
+    cluster.kill(left % 3 + 1).await;
+    cluster.kill(leader).await;
+    eventually("it is alone", || cluster[left].peers().iter().all(|peer| !peer.is_connected).then_some(()))
+        .await;
+    for request in [
+        fetch_offsets(),
+        Request::List(groups::List::default()),
+        Request::Describe(groups::Describe { group: "g".into() }),
+    ] {
+        let outcome = client(&cluster[left]).waiting_for_leaders(Duration::ZERO).call_group(request).await;
+        assert_eq!(outcome.unwrap_err().reason(), ErrorReason::NoLeader);
+    }
+    cluster.kill(left).await;
+}

@@ -1,0 +1,206 @@
+//! The unary calls of groups, on one broker and on three.
+
+use crate::running::{
+    Running, at_anchor, at_offset, at_time, partition_of, reason, start, start_three, within,
+};
+use mq_proto::v1;
+use mq_proto::v1::group_service_client::GroupServiceClient;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+fn groups(running: &Running) -> GroupServiceClient<Channel> {
+    GroupServiceClient::new(running.channel())
+}
+
+/// Repeats a call while leaders change, as any client does.
+async fn retried<T>(call: impl AsyncFn() -> Result<tonic::Response<T>, Status>) -> Result<T, Status> {
+    within(async {
+        loop {
+            match call().await {
+                Err(status) if ["NO_LEADER", "OUTCOME_UNKNOWN"].contains(&reason(&status)) => {}
+                outcome => return outcome.map(tonic::Response::into_inner),
+            }
+        }
+    })
+    .await
+}
+
+fn commit_of(group: &str, partition: i32, next_offset: i64) -> v1::CommitOffsetsRequest {
+    let offset = v1::CommittedOffset {
+        topic_partition: Some(partition_of("t", partition)),
+        next_offset,
+        ..Default::default()
+    };
+    v1::CommitOffsetsRequest { group: group.into(), offsets: vec![offset], ..Default::default() }
+}
+
+async fn commit(running: &Running, request: v1::CommitOffsetsRequest) -> Result<(), Status> {
+    retried(async || groups(running).commit_offsets(request.clone()).await).await.map(drop)
+}
+
+async fn committed(running: &Running) -> Vec<i64> {
+    let request = v1::FetchOffsetsRequest { group: "g".into(), ..Default::default() };
+    let found =
+        retried(async || groups(running).fetch_offsets(request.clone()).await).await.expect("answered");
+    found.offsets.iter().map(|offset| offset.next_offset).collect()
+}
+
+async fn describe(running: &Running) -> Result<v1::DescribeGroupResponse, Status> {
+    retried(async || groups(running).describe_group(v1::DescribeGroupRequest { group: "g".into() }).await)
+        .await
+}
+
+async fn explain(running: &Running) -> Vec<String> {
+    let request = v1::ExplainRequest { subject: Some(v1::explain_request::Subject::Group("g".into())) };
+    let findings = running.cluster().explain(request).await.expect("answered").into_inner().findings;
+    findings.iter().map(|finding| format!("{} {}", finding.code, finding.subject)).collect()
+}
+
+fn member(id: &str) -> v1::GroupHeartbeatRequest {
+    v1::GroupHeartbeatRequest {
+        group: "g".into(),
+        member_id: id.into(),
+        subscription: Some(v1::Subscription { topics: vec!["t".into()], ..Default::default() }),
+        session_timeout_ms: 600_000,
+        max_wait_ms: 1_000,
+        ..Default::default()
+    }
+}
+
+/// Sends heartbeats until the member is told to read this many partitions.
+async fn await_share(running: &Running, member: &mut v1::GroupHeartbeatRequest, count: usize) {
+    within(async {
+        while member.owned.as_ref().is_none_or(|owned| owned.partitions.len() != count) {
+            let response = retried(async || groups(running).group_heartbeat(member.clone()).await)
+                .await
+                .expect("a member");
+            member.member_epoch = response.member_epoch;
+            member.owned = response.assignment.or(member.owned.take());
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn looking_at_groups_creates_no_coordinators_and_pages_list_those_of_all_coordinators_once() {
+    let running = start().await;
+    running.create("t", 1).await;
+    let mut page = v1::ListGroupsRequest { page_size: 2, name_pattern: "[^c]".into(), ..Default::default() };
+    assert_eq!(groups(&running).list_groups(page.clone()).await.unwrap().into_inner().groups, []);
+    assert_eq!(reason(&describe(&running).await.unwrap_err()), "UNKNOWN_GROUP");
+    assert_eq!(reason(&commit(&running, commit_of("", 0, 0)).await.unwrap_err()), "INVALID_REQUEST");
+    assert_eq!(running.local().image().coordinators().count(), 0);
+    for name in 'a'..='t' {
+        commit(&running, commit_of(&name.to_string(), 0, 0)).await.unwrap();
+    }
+    let mut pages = Vec::new();
+    while pages.is_empty() || !page.page_token.is_empty() {
+        let listed = groups(&running).list_groups(page.clone()).await.unwrap().into_inner();
+        pages.push(String::from_iter(listed.groups.into_iter().map(|summary| summary.group)));
+        page.page_token = listed.next_page_token;
+    }
+    assert_eq!(pages.join(" "), "ab d ef gh ij kl mn op qr st");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_group_without_members_has_a_lag_and_offsets_outside_the_log_are_shown() {
+    let running = start().await;
+    running.create("t", 5).await;
+    for partition in 0..5 {
+        running.append("t", partition, &["a", "b", "c"]).await;
+    }
+    for (partition, offset) in (0..).zip([1, 2, 3, 4]) {
+        commit(&running, commit_of("g", partition, offset)).await.unwrap();
+    }
+    running.delete_records("t", 2).await;
+    let lags = describe(&running).await.unwrap().partitions;
+    let shown =
+        lags.iter().map(|lag| (lag.committed_offset, lag.lag_records, lag.lag_ms.signum(), lag.out_of_range));
+    assert_eq!(
+        Vec::from_iter(shown),
+        [(1, 2, 1, true), (2, 1, 1, false), (3, 0, 0, false), (4, -1, -1, true), (-1, 3, 1, false)]
+    );
+    assert_eq!(
+        explain(&running).await,
+        ["OFFSET_OUT_OF_RANGE t/0", "OFFSET_OUT_OF_RANGE t/3", "NO_MEMBERS group"]
+    );
+    for (partition, offset, refused) in [(0, -1, "INVALID_REQUEST"), (5, 0, "UNKNOWN_PARTITION")] {
+        assert_eq!(reason(&commit(&running, commit_of("g", partition, offset)).await.unwrap_err()), refused);
+    }
+    assert_eq!(committed(&running).await, [1, 2, 3, 4]);
+    running.delete("t").await;
+    running.create("t", 5).await;
+    assert_eq!(committed(&running).await, [0; 0], "a topic that is created again has no offsets");
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_broker_serves_a_group_and_says_what_is_unknown_when_others_stop() {
+    let mut brokers = start_three().await;
+    let topic = v1::CreateTopicRequest {
+        topic: "t".into(),
+        partition_count: 3,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    brokers[0].admin().create_topic(topic).await.unwrap();
+    assert_eq!(reason(&describe(&brokers[1]).await.unwrap_err()), "UNKNOWN_GROUP");
+    for partition in 0..3 {
+        brokers[0].append("t", partition, &["a", "b"]).await;
+    }
+    let seek = async |last| {
+        let specs = (0..).zip([at_time(1), at_anchor(v1::Anchor::Earliest), at_offset(last)]);
+        let partitions = specs.map(|(number, spec)| v1::PartitionOffsetSpec {
+            topic_partition: Some(partition_of("t", number)),
+            spec: Some(spec),
+        });
+        let mut request = Request::new(v1::SeekGroupRequest {
+            group: "g".into(),
+            partitions: partitions.collect(),
+            validate_only: false,
+        });
+        request.metadata_mut().insert("mq-no-forward", 1.into());
+        groups(&brokers[1]).seek_group(request).await
+    };
+    assert_eq!(reason(&seek(3).await.unwrap_err()), "OFFSET_OUT_OF_RANGE");
+    retried(async || seek(1).await).await.unwrap();
+    assert_eq!(committed(&brokers[2]).await, [0, 0, 1]);
+
+    let (mut first, mut second) = (member("a"), member("b"));
+    await_share(&brokers[0], &mut first, 3).await;
+    assert_eq!(reason(&seek(1).await.unwrap_err()), "GROUP_NOT_EMPTY");
+    for (partition, broker) in (0..).zip(&brokers) {
+        let request = v1::CommitOffsetsRequest {
+            member_id: "a".into(),
+            member_epoch: first.member_epoch,
+            ..commit_of("g", partition, 1)
+        };
+        commit(broker, request).await.unwrap();
+    }
+    second.member_epoch = retried(async || groups(&brokers[1]).group_heartbeat(second.clone()).await)
+        .await
+        .unwrap()
+        .member_epoch;
+    await_share(&brokers[2], &mut first, 2).await;
+    retried(async || groups(&brokers[0]).group_heartbeat(first.clone()).await)
+        .await
+        .expect("it releases one");
+    await_share(&brokers[1], &mut second, 1).await;
+
+    let before = describe(&brokers[0]).await.unwrap();
+    brokers.remove(before.coordinator_id as usize - 1).stop().await;
+    let after = describe(&brokers[0]).await.unwrap();
+    let holders = |group: &v1::DescribeGroupResponse| {
+        Vec::from_iter(group.partitions.iter().map(|lag| lag.member_id.clone()))
+    };
+    assert_eq!(holders(&after), holders(&before));
+    let mut lags = Vec::from_iter(after.partitions.iter().map(|lag| (lag.lag_records, lag.lag_ms.signum())));
+    lags.sort_unstable();
+    assert_eq!(lags, [(-1, -1), (1, 1), (1, 1)]);
+    assert!(explain(&brokers[1]).await[0].starts_with("PARTITION_UNAVAILABLE t/"));
+
+    brokers.remove(0).stop().await;
+    assert_eq!(explain(&brokers[0]).await[0], "COORDINATOR_UNAVAILABLE group");
+    brokers.remove(0).stop().await;
+}
