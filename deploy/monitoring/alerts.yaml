@@ -88,3 +88,19 @@ groups:
         annotations:
           summary: "The clocks of {{ $labels.instance }} and broker {{ $labels.peer }} differ by over 30 s."
           description: Correct the wrong clock. Append times and retention depend on it.
+
+      - alert: MqGroupLags
+        expr: max by (group, topic) (mq_group_lag_seconds) > 900
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} is over 15 minutes behind in {{ $labels.topic }}."
+          description: mqctl explain group says why. Delete the group if it is no longer needed.
+
+      - alert: MqGroupOutOfRange
+        expr: max by (group, topic) (mq_group_partitions_out_of_range) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Offsets of group {{ $labels.group }} lie outside the log of {{ $labels.topic }}."
+          description: These partitions are not read until somebody seeks. mqctl explain group says how.
