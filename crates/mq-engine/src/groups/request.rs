@@ -164,6 +164,7 @@ pub struct Heartbeat {
     #[prost(message, optional, tag = "7")]
     pub owned: Option<Owned>,
     /// Leave the group. The member must have stopped reading. An unknown member leaves without an error.
+    /// If the outcome is unknown, a new join needs another id or session, or a late leave would end it too.
     #[prost(message, optional, tag = "8")]
     pub leave: Option<Leave>,
     /// How long the reply may be held while the member's epoch stays the same; the heartbeat interval at most. The

@@ -12,6 +12,7 @@ mod controller_quorum;
 mod damaged;
 mod disk;
 mod errors;
+mod groups;
 mod install_snapshots;
 mod lifecycle;
 mod lost;
