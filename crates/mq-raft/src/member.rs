@@ -452,7 +452,7 @@ fn raft_config(options: &Options, applied: Index, damaged: bool) -> raft::Config
             true => ReadOnlyOption::LeaseBased,
             false => ReadOnlyOption::Safe,
         },
-        skip_bcast_commit: options.kind == Kind::Records,
+        skip_bcast_commit: options.kind == Kind::Records || options.quorum.is_coordinator(),
         // Batched appends grow without a bound.
         batch_append: false,
         priority: if damaged { Priority::Damaged } else { Priority::Normal } as i64,

@@ -27,7 +27,7 @@ pub enum Kind {
     /// Records. Followers learn of a commit with the next append or heartbeat, which saves a message per commit.
     Records,
     /// Commands, with snapshots of the image that they lead to. Followers are told of a commit at once, because they
-    /// act on it.
+    /// act on it. Those of a coordinator do not, and learn of it as those of records do.
     Commands,
 }
 
