@@ -64,6 +64,7 @@ pub struct HeartbeatReply {
     pub interval_ms: u32,
     /// For how long after *sending* this heartbeat the member may read: two thirds of its session timeout. After that
     /// it must pause until another heartbeat is answered, since its partitions may have a new holder.
+    /// 0 for a member that joins again and has kept a revoked partition for too long: it must release that first.
     #[prost(uint32, tag = "3")]
     pub lease_ms: u32,
     /// How long the member may take to release a revoked partition.

@@ -94,6 +94,10 @@ impl Leader {
         }
         self.end_hold(group, member);
         let reply = self.heartbeat_reply(group, member, session, epoch)?;
+        if self.is_overdue(group, self.member(group, member)?) {
+            // If a join renewed the lease, a member could keep revoked partitions for ever by joining again and again.
+            return Ok(Some(HeartbeatReply { lease_ms: 0, ..reply }));
+        }
         let known = self.sessions.get_mut(group, member);
         // The first reply of a term is not held: the election has used up a part of the member's lease.
         let is_first = known.heard_ms.replace(self.clock_ms).is_none();
@@ -105,13 +109,14 @@ impl Leader {
         Ok(None)
     }
 
-    /// Lets a member join. Returns the partitions that it releases: none unless it was shut out for keeping them, since
-    /// this may be a late copy of the join of a member that is reading.
+    /// Lets a member join. Returns the partitions that it releases: those that an earlier session has kept for too long.
+    /// Within one session a join releases nothing, since it may be a late copy while the member is reading.
     fn first_heartbeat(&mut self, heartbeat: &Heartbeat) -> Result<Vec<TopicPartition>, Error> {
-        self.join(heartbeat)?;
-        let state = self.member(&heartbeat.group, &heartbeat.member)?;
-        let is_overdue = self.is_overdue(&heartbeat.group, state);
-        Ok(if is_overdue { state.revoking.iter().copied().collect() } else { Vec::new() })
+        let Heartbeat { group, member, session, .. } = heartbeat;
+        let old = self.member(group, member).ok();
+        let old = old.filter(|old| old.member.session != *session && self.is_overdue(group, old));
+        let released = old.into_iter().flat_map(|old| &old.revoking).copied().collect();
+        self.join(heartbeat).map(|()| released)
     }
 
     /// Takes the heartbeat of a member that has joined. Returns the partitions that it releases.
@@ -129,7 +134,7 @@ impl Leader {
             }));
         }
         if released.is_empty() && self.is_overdue(group, state) {
-            // The member has a lease, so its partitions cannot move before it joins again or its session expires.
+            // The member has a lease, so its partitions cannot move before it releases them or its session expires.
             return Err(unknown_member(group, member));
         }
         if let Some(subscription) =

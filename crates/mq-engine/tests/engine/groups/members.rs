@@ -82,7 +82,7 @@ fn a_pause_of_the_broker_is_not_the_silence_of_a_member() {
 }
 
 #[test]
-fn a_member_that_keeps_a_revoked_partition_loses_it_when_it_joins_again_or_its_lease_is_over() {
+fn a_member_that_keeps_a_revoked_partition_loses_it_to_a_new_session_or_when_its_lease_is_over() {
     for joins_again in [true, false] {
         let mut groups =
             Groups::start(1, Options { rebalance_timeout_ms: 2_000, ..Options::default() }).with_y_waiting();
@@ -91,11 +91,13 @@ fn a_member_that_keeps_a_revoked_partition_loses_it_when_it_joins_again_or_its_l
             [groups.send(beat("x", 4, &[0, 1])), groups.send(beat("y", 3, &[]))],
             ["UNKNOWN_MEMBER", "3"]
         );
+        let late_join = groups.ok(Request::Heartbeat(join("x")));
+        assert!(matches!(late_join, Reply::Heartbeat(HeartbeatReply { epoch: 4, lease_ms: 0, .. })));
         if joins_again {
-            assert_eq!(groups.send(join("x")), "5: a0");
+            assert_eq!(groups.send(Heartbeat { session: 9, ..join("x") }), "6: a0");
         }
         groups.pass(7_200);
-        assert_eq!(groups.send(beat("y", 3, &[])), if joins_again { "5: a1" } else { "5: a0 a1" });
+        assert_eq!(groups.send(beat("y", 3, &[])), if joins_again { "6: a1" } else { "5: a0 a1" });
     }
 }
 
