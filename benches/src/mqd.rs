@@ -187,6 +187,16 @@ impl Mqd {
         self.child.id()
     }
 
+    /// The value of a metric without labels.
+    ///
+    /// # Errors
+    /// The metrics cannot be read, or do not have this one.
+    pub fn metric(&self, name: &str) -> Result<f64> {
+        let page = self.admin_get("/metrics")?;
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        value.with_context(|| format!("the metrics of mqd have no {name}"))
+    }
+
     /// The rounds of writes so far.
     ///
     /// # Errors

@@ -8,6 +8,7 @@
 
 mod broker;
 mod clock;
+mod compaction;
 mod coordinators;
 mod corrupt_ranges;
 mod data_dir;
@@ -47,6 +48,7 @@ pub use broker::{
     Bounds, Broker, Fetched, FoundOffset, OffsetSpec, Produce, ResolvedPartition, TopicPartition, WhenFull,
 };
 pub use clock::wall_ms;
+pub use compaction::CompactionOptions;
 pub use data_dir::DataDirError;
 pub use group_lag::{GroupStatus, PartitionLag};
 pub use health::{Finding, Severity};

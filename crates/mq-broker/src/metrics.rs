@@ -1,5 +1,6 @@
 //! The broker's metrics, in base units.
 
+mod compaction;
 mod groups;
 mod open_files;
 mod partitions;
@@ -60,6 +61,7 @@ pub struct Metrics {
     disk_ballast_bytes: Gauge,
     errors: Family<ByReason, Counter>,
     corrupt_frames: Counter,
+    pub(crate) compaction: compaction::CompactionMetrics,
     scrub_bytes: Counter,
     scrub_passes: Counter,
     scrub_last_pass_seconds: Gauge<f64, AtomicU64>,
@@ -93,6 +95,7 @@ impl Metrics {
             disk_ballast_bytes: Gauge::default(),
             errors: Family::default(),
             corrupt_frames: Counter::default(),
+            compaction: Default::default(),
             scrub_bytes: Counter::default(),
             scrub_passes: Counter::default(),
             scrub_last_pass_seconds: Gauge::default(),
@@ -101,6 +104,7 @@ impl Metrics {
         registry.register_collector(Box::new(OpenFiles));
         let own = registry.sub_registry_with_prefix("mq");
         metrics.register(own);
+        metrics.compaction.register(own);
         metrics.register_replication(own);
         metrics.register_scrub(own);
         own.register_collector(Box::new(Partitions { views, images, partitions_max }));

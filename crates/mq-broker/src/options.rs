@@ -55,6 +55,8 @@ pub struct Options {
     pub syncfs: bool,
     /// How fast, and how often, all logs are verified in the background. Default: 8 MiB/s, every 7 days.
     pub scrub: mq_log::ScrubOptions,
+    /// What compaction may take of this broker.
+    pub compaction: crate::CompactionOptions,
     /// Limits on what clients make this broker hold.
     pub limits: Limits,
     /// Called when the disk has failed. Default: log the error and abort the process.
@@ -119,6 +121,7 @@ impl Options {
             cached_bytes_max: 64 << 20,
             syncfs: true,
             scrub: mq_log::ScrubOptions::default(),
+            compaction: crate::CompactionOptions::default(),
             limits: Limits::default(),
             fatal: Arc::new(abort),
         }

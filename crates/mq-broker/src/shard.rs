@@ -2,7 +2,6 @@
 
 use crate::clock::{self, Clock};
 use crate::corrupt_ranges::CorruptRanges;
-use crate::events;
 use crate::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, StopMode};
 use crate::metrics::Metrics;
 use crate::options::{FatalError, FatalHook};
@@ -11,12 +10,15 @@ use crate::read_pacer::ReadPacer;
 use crate::routing::Images;
 use crate::views::Views;
 use crate::writer::Writer;
+use crate::{compaction, events};
 use mq_engine::api::{self, Reply};
 use mq_engine::{Effect, Engine, Event, Input, LogReadId, Now, RequestId};
 use mq_log::{OsDisk, PersistError, ReadError, Reader};
+use mq_types::compaction::{CompactionOrder, CompactionReport};
 use mq_types::{Index, QuorumId, ReplicaId, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 use std::time::Instant;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -30,6 +32,7 @@ pub(crate) struct Shard {
     pub(crate) writer: Writer,
     pub(crate) peers: Arc<Peers>,
     pub(crate) read_pacer: Arc<ReadPacer>,
+    pub(crate) compaction_orders: SyncSender<CompactionOrder>,
     /// Called when the disk has failed.
     pub(crate) fatal: FatalHook,
     pub(crate) views: Arc<Views>,
@@ -150,6 +153,11 @@ impl Shard {
                 Effect::Send { to, message } => messages.push((to, message)),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     self.spawn_read((quorum, replica), read, from..until, size_bytes_max);
+                }
+                Effect::Compact(order) => {
+                    if self.compaction_orders.try_send(order).is_err() {
+                        compaction::tell_engine(&self.inboxes, order, CompactionReport::Failed);
+                    }
                 }
                 Effect::Publish { quorum, view } => self.views.publish(quorum, view),
                 Effect::Reply { id, outcome } => self.reply(id, outcome),

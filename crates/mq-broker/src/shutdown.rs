@@ -17,7 +17,8 @@ const CLOSE_WAIT: Duration = Duration::from_secs(5);
 /// The threads of a running broker.
 #[derive(Default)]
 pub(crate) struct Threads {
-    pub(crate) shards: Vec<JoinHandle<Result<(), PersistError>>>,
+    /// The shards, and the compactor, which ends after them.
+    pub(crate) all: Vec<JoinHandle<Result<(), PersistError>>>,
 }
 
 impl Broker {
@@ -64,7 +65,7 @@ impl Broker {
 impl Threads {
     /// Waits for all threads. Returns the first failure.
     pub(crate) fn join(self) -> Result<(), StopError> {
-        let joined = self.shards.into_iter().map(|thread| {
+        let joined = self.all.into_iter().map(|thread| {
             let name = thread.thread().name().unwrap_or_default().to_owned();
             match thread.join() {
                 Ok(closed) => closed.map_err(StopError::from),

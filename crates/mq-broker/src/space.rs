@@ -61,6 +61,11 @@ impl Space {
         }
     }
 
+    /// The free space below which records are refused, in bytes.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.reserve().reserve_bytes()
+    }
+
     /// The present size of the ballast, in bytes.
     pub(crate) fn ballast_bytes(&self) -> u64 {
         self.reserve().ballast_bytes()

@@ -3,6 +3,7 @@
 
 use crate::broker::{Broker, Inner};
 use crate::clock::Clock;
+use crate::compaction::{self, Compaction};
 use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::{DataDir, Meta};
 use crate::forward::Forwarding;
@@ -22,11 +23,14 @@ use crate::writer::{Writer, WriterContext};
 use crate::{deletion, health, readiness, ticker};
 use mq_engine::controller::{BrokerInfo, Image};
 use mq_engine::{ClockNote, Engine};
+use mq_log::compaction::{Compactor, CompactorOptions};
 use mq_log::{OpenError, OpenedShard, OsDisk};
 use mq_peer::{Hello, Roster};
+use mq_types::compaction::CompactionOrder;
 use mq_types::{DirectoryId, Levels, QuorumId, ShardId};
 use std::io;
 use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
@@ -56,6 +60,7 @@ struct ShardContext {
     data_dir: Arc<DataDir>,
     space: Arc<Space>,
     read_pacer: Arc<ReadPacer>,
+    compaction_orders: SyncSender<CompactionOrder>,
     /// Notified when files may have been moved to `deleting/`.
     files_to_delete: Arc<Notify>,
     /// The zero point of the engines' monotonic time.
@@ -244,7 +249,9 @@ async fn assemble(
         ended: ended.disarm(),
         threads: Mutex::new(None),
     };
+    let mut threads = Threads::default();
     let context = ShardContext {
+        compaction_orders: start_compaction(options, &broker, &data_dir, &space, &mut threads)?,
         data_dir,
         space: Arc::new(space),
         read_pacer: Arc::new(ReadPacer::new(options.catch_up_bytes_per_second)),
@@ -252,7 +259,6 @@ async fn assemble(
         started_at: Instant::now(),
         clock: broker.clock.note(),
     };
-    let mut threads = Threads::default();
     for (shard, opened) in (0..).map(ShardId).zip(shards) {
         start_shard(options, &broker, &context, (shard, opened), &mut threads)?;
     }
@@ -278,6 +284,43 @@ fn start_tasks(options: &Options, broker: &Arc<Inner>) {
         broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).update_group_metrics(interval)),
     );
     broker.peers.start(broker);
+}
+
+/// Starts the thread of compaction. It ends when all senders of orders are dropped.
+fn start_compaction(
+    options: &Options,
+    broker: &Inner,
+    data_dir: &Arc<DataDir>,
+    space: &Space,
+    threads: &mut Threads,
+) -> Result<SyncSender<CompactionOrder>, StartError> {
+    let limits = CompactorOptions {
+        key_map_bytes_max: options.compaction.key_map_bytes_max,
+        step_bytes_max: compaction::STEP_BYTES_MAX,
+        decompressed_bytes_max: options.limits.decompressed_bytes_max,
+        // Compaction may use half of the reserve, since it may be the only thing that makes room again.
+        free_bytes_min: space.reserve_bytes() / 2,
+    };
+    let (sender, orders) = sync_channel(compaction::ARRIVING_ORDERS_MAX);
+    let compaction = Compaction {
+        compactor: Compactor::new(limits, rand::random()),
+        busy_percent_max: options.compaction.busy_percent_max,
+        orders,
+        waiting: Default::default(),
+        inboxes: Arc::clone(&broker.inboxes),
+        views: Arc::clone(&broker.views),
+        images: Arc::clone(&broker.images),
+        corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
+        metrics: Arc::clone(&broker.metrics),
+    };
+    // The thread writes files, so the directory stays locked until it has ended.
+    let locked = Arc::clone(data_dir);
+    threads.all.push(spawn("compaction".to_owned(), move || {
+        compaction.run();
+        drop(locked);
+        Ok(())
+    })?);
+    Ok(sender)
 }
 
 /// Starts an engine on a thread of its own. If a later shard fails to start, dropping `broker` ends this thread.
@@ -306,6 +349,7 @@ fn start_shard(
         writer: Writer::new(shard, opened.store, writer_context),
         peers: Arc::clone(&broker.peers),
         read_pacer: Arc::clone(&context.read_pacer),
+        compaction_orders: context.compaction_orders.clone(),
         fatal: Arc::clone(&options.fatal),
         views: Arc::clone(&broker.views),
         images: Arc::clone(&broker.images),
@@ -318,7 +362,7 @@ fn start_shard(
     };
     // The directory stays locked until the last shard has ended, even when all handles are dropped.
     let locked = Arc::clone(&context.data_dir);
-    threads.shards.push(spawn(format!("shard-{shard}"), move || {
+    threads.all.push(spawn(format!("shard-{shard}"), move || {
         let result = shard_thread.run();
         drop(locked);
         result

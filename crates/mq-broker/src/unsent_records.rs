@@ -10,11 +10,14 @@ use mq_types::batch::{Record, Records};
 use mq_types::{Batch, Compression, Offset, QuorumId};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 /// How many readers can have records kept for them at the same time.
 const READERS_MAX_COUNT: usize = 1_024;
 /// The memory for kept records, as a multiple of the largest decompressed batch.
 const KEPT_BATCHES_MAX_COUNT: usize = 2;
+/// Older records are read again. Compaction may have removed them, and later the tombstones that delete them.
+const KEPT_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// Committed records of one partition from one read of the log, decompressed batch by batch.
 pub struct FetchedRecords {
@@ -36,6 +39,7 @@ pub struct FetchedRecords {
     decompressed_bytes: usize,
     /// Some records of the present response are slices of the buffer of stored batches.
     uses_stored: bool,
+    read_at: Instant,
     decompressed_bytes_max: usize,
     metrics: Arc<Metrics>,
 }
@@ -66,6 +70,7 @@ impl FetchedRecords {
             stored: fetched.batches.into_iter(),
             decompressed_bytes: 0,
             uses_stored: false,
+            read_at: Instant::now(),
             decompressed_bytes_max,
             metrics,
         }
@@ -180,7 +185,7 @@ impl UnsentRecords {
         // The next response begins in the middle of a batch, and only that batch's buffer is in memory.
         fetched.decompressed_bytes = fetched.decoded.as_ref().map_or(0, |batch| batch.decompressed_bytes);
         fetched.uses_stored = fetched.decompressed_bytes == 0;
-        Some(fetched)
+        (fetched.read_at.elapsed() < KEPT_AGE_MAX).then_some(fetched)
     }
 }
 

@@ -105,6 +105,10 @@ impl Checker {
             | Fact::DeleteDone { .. }
             | Fact::Healed { .. }
             | Fact::FinalLog(_) => self.judge_partition(fact),
+            Fact::Compaction(quorum, fact) => {
+                let (partition, findings) = self.partition_and_findings(*quorum);
+                partition.keys.judge(fact, findings);
+            }
             Fact::FetchAsked { call, session, quorum, replica, next_offset } => {
                 let partition = self.partition(*quorum);
                 let done = (partition.acknowledged, partition.log_start.last_deletion);
@@ -249,13 +253,14 @@ impl Checker {
         };
         let Some(bounds) = Bounds::of(answer) else { return };
         let (partition, findings) = self.partition_and_findings(fetch.quorum);
+        let has_gaps = partition.keys.is_compacted();
         partition.log_start.check(bounds.log_start, "an answer to a fetch", findings);
         if let FetchAnswer::Records { records, .. } = answer {
             partition.find(records, RecordSource::Read, findings);
             self.counts.read += records.len() as u64;
         }
         self.check_high_watermark(fetch.quorum, bounds.high_watermark, "an answer to a fetch");
-        if let Some(next_offset) = self.readers.answer(call, &fetch, answer, &mut self.findings) {
+        if let Some(next_offset) = self.readers.answer(call, &fetch, answer, has_gaps, &mut self.findings) {
             self.liveness.at_end(fetch.session, fetch.quorum, next_offset);
         }
     }

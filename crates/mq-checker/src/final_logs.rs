@@ -45,6 +45,8 @@ impl HashedLog {
 #[derive(Debug, Default)]
 pub(crate) struct FinalLogs {
     logs: Vec<HashedLog>,
+    /// Whether the partition is compacted. C16 then says which records each log must have.
+    pub(crate) has_gaps: bool,
 }
 
 impl FinalLogs {
@@ -57,6 +59,7 @@ impl FinalLogs {
             return;
         }
         let content = match &log.content {
+            _ if self.has_gaps => Content::Prefixes(Vec::new()),
             FinalContent::Records(records) => {
                 check_dense(log, records, findings);
                 let mut hash = RunningHash::default();
@@ -101,7 +104,7 @@ impl FinalLogs {
             );
             findings.add(Check::C10, text);
         }
-        check_kept(found_records, reference, findings);
+        check_kept(found_records, reference, self.has_gaps, findings);
     }
 }
 
@@ -179,10 +182,10 @@ fn first_difference(log: &HashedLog, reference: &HashedLog, from: Offset, to: Of
 }
 
 /// C3 and C9: every record that was acknowledged or read is in the final log, unless it was deleted.
-fn check_kept(found_records: &FoundRecords, reference: &HashedLog, findings: &mut Findings) {
+fn check_kept(found_records: &FoundRecords, reference: &HashedLog, has_gaps: bool, findings: &mut Findings) {
     let HashedLog { replica, log_start, high_watermark, .. } = reference;
     for (offset, found) in found_records.iter() {
-        if offset < *log_start || (offset < *high_watermark && found.on_disk) {
+        if offset < *log_start || (offset < *high_watermark && (found.on_disk || has_gaps)) {
             continue;
         }
         let log = format_args!("the final log (replica {replica}, [{log_start}, {high_watermark}))");

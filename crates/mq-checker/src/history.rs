@@ -9,6 +9,7 @@
 
 mod groups;
 
+pub use crate::compaction::{CompactionFact, KeyedRecord};
 pub use groups::{Assignment, GroupFact, GroupId, GroupPartition, MemberId};
 use mq_types::message::MessageKind;
 use mq_types::persist::{Membership, ReplicaHealth, TrimPoint, Vote};
@@ -116,6 +117,8 @@ pub enum Fact {
         /// The leader's term.
         term: Term,
     },
+    /// A fact about this compacted partition.
+    Compaction(QuorumId, CompactionFact),
 
     /// A client sends a batch.
     ProduceSent(ProduceSent),

@@ -15,6 +15,7 @@
 //! ```
 
 mod checker;
+mod compaction;
 mod final_logs;
 mod found_records;
 mod groups;

@@ -1,5 +1,6 @@
 //! One partition as its clients see it: what was sent, acknowledged, read and deleted, and what is left at the end.
 
+use crate::compaction::Keys;
 use crate::final_logs::FinalLogs;
 use crate::found_records::{FoundRecords, RecordSource};
 use crate::history::{FinalContent, FinalLog, PlacedRecord, ProduceOutcome, ProduceSent, StreamId};
@@ -19,6 +20,7 @@ pub(crate) struct Partition {
     retries: Retries,
     pub(crate) log_start: LogStart,
     finals: FinalLogs,
+    pub(crate) keys: Keys,
     pub(crate) acknowledged: Acknowledged,
     /// Whether the deletion of the topic was requested. Its records may then be gone.
     is_deleted: bool,
@@ -157,6 +159,7 @@ impl Partition {
             return;
         }
         self.log_start.check(log.log_start, "a final log", findings);
+        self.finals.has_gaps = self.keys.is_compacted();
         self.finals.add(log, findings);
         if let FinalContent::Records(records) = &log.content {
             self.find(records, RecordSource::OnDisk, findings);

@@ -41,7 +41,9 @@ pub fn records(batch: &Batch) -> Result<Vec<(Offset, Identity)>, BatchError> {
     records
         .map(|record| {
             let record = record?;
-            Ok((record.offset, identity(record.value.as_deref().unwrap_or_default())))
+            // A tombstone has its identity in a header.
+            let value = record.value.or_else(|| record.headers.into_iter().next()?.value);
+            Ok((record.offset, identity(&value.unwrap_or_default())))
         })
         .collect()
 }

@@ -107,6 +107,7 @@ impl Readers {
         call: CallId,
         fetch: &Fetch,
         answer: &FetchAnswer,
+        has_gaps: bool,
         findings: &mut Findings,
     ) -> Option<Offset> {
         let bounds = Bounds::of(answer)?;
@@ -127,7 +128,7 @@ impl Readers {
             fetch.check_refusal(name, bounds, findings);
             return None;
         };
-        fetch.check_records(name, bounds, records, findings);
+        fetch.check_records(name, bounds, records, has_gaps, findings);
         // An answer that arrives after the reader has moved elsewhere does not change its next offset.
         if reader.next_offset == Some(fetch.next_offset) {
             if let Some(last) = records.last() {
@@ -204,6 +205,7 @@ impl Fetch {
         name: FetchName<'_>,
         bounds: Bounds,
         records: &[PlacedRecord],
+        has_gaps: bool,
         findings: &mut Findings,
     ) {
         let Bounds { high_watermark, log_start, .. } = bounds;
@@ -217,7 +219,7 @@ impl Fetch {
         }
         let mut expected = self.next_offset;
         for placed in records {
-            if placed.offset != expected {
+            if placed.offset < expected || (placed.offset > expected && !has_gaps) {
                 let text = format!("{name}: offset {expected} was due, {} came", placed.offset);
                 findings.add(Check::C6, text);
             }

@@ -41,6 +41,8 @@ pub enum Check {
     C14,
     /// Raft's own guarantees: leaders, logs, terms, votes, members.
     C15,
+    /// Compaction removes no key's last value, and no tombstone while a voter has a value that it deletes.
+    C16,
 }
 
 impl fmt::Display for Check {

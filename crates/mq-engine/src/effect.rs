@@ -5,6 +5,7 @@
 
 use crate::controller::Image;
 use crate::{ClockNote, Event, PartitionView, PeerMessage, Recipient, RequestId, api};
+use mq_types::compaction::CompactionOrder;
 use mq_types::persist::ReplicaWrite;
 use mq_types::{Index, QuorumId, ReplicaId};
 use std::sync::Arc;
@@ -51,6 +52,9 @@ pub enum Effect {
         /// Stop after about this many bytes of payload, but return at least one entry.
         size_bytes_max: usize,
     },
+    /// Compact a log, away from the shard's thread, and report [`crate::Input::Compaction`]. A replica orders no other
+    /// pass before this one has ended.
+    Compact(CompactionOrder),
     /// Serve reads of the quorum by this view from now on. Precedes all replies that depend on the view.
     Publish {
         /// The quorum.

@@ -289,6 +289,11 @@ impl Engine {
                     replica.log_read(read, entries);
                 }
             }
+            Input::Compaction { quorum, replica, report } => {
+                if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
+                    replica.compaction_reported(report, turn);
+                }
+            }
             Input::Damaged { quorum, replica } => {
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
                     replica.mark_damaged();
@@ -324,10 +329,7 @@ impl Engine {
                 self.admission.disk_full = !available;
                 turn.admission = self.admission;
             }
-            Input::PeerDown { broker } => {
-                self.replicas.values_mut().for_each(|replica| replica.peer_down(broker));
-                self.touched.extend(self.replicas.keys());
-            }
+            Input::PeerDown { broker } => self.peer_down(broker),
             Input::ClockSkew { is_skewed } => self.is_clock_skewed = is_skewed,
             Input::HandOver => {
                 self.is_handing_over = true;
@@ -338,6 +340,11 @@ impl Engine {
                 turn.admission = self.admission;
             }
         }
+    }
+
+    fn peer_down(&mut self, broker: BrokerId) {
+        self.replicas.values_mut().for_each(|replica| replica.peer_down(broker));
+        self.touched.extend(self.replicas.keys());
     }
 
     fn request(&mut self, id: RequestId, request: api::Request, turn: &mut Turn) {
@@ -369,6 +376,7 @@ impl Engine {
             replica.give_way_to_preferred(&mut returns_left, now_ms);
             if is_retention_due {
                 replica.apply_retention(wall_ms);
+                replica.plan_compaction(wall_ms, turn);
             }
             if !is_fit_to_lead || !replica.is_idle() {
                 self.touched.insert(*quorum);

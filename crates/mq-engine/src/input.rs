@@ -2,6 +2,7 @@
 
 use crate::effect::{LogReadId, WriteNumber};
 use crate::{PeerMessage, api, controller::Image};
+use mq_types::compaction::CompactionReport;
 use mq_types::persist::LogStatus;
 use mq_types::{BrokerId, Entry, QuorumId, ReplicaId};
 use std::sync::Arc;
@@ -51,6 +52,15 @@ pub enum Input {
         /// The entries from the first index on, in order; at least one, possibly fewer than asked for. `None`: they
         /// could not be read, because they were trimmed or are corrupt.
         entries: Option<Vec<Entry>>,
+    },
+    /// The progress of a [`crate::Effect::Compact`].
+    Compaction {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica. Ignored if it has been replaced since.
+        replica: ReplicaId,
+        /// What has happened.
+        report: CompactionReport,
     },
     /// A read or a scrub has found a corrupt frame in a replica's log, below an intact end. The same frame may be
     /// reported any number of times.

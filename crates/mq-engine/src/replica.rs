@@ -38,6 +38,7 @@
 //! The replica acts on a new state only once the state is durable. Otherwise a restart would forget a promise made to
 //! peers. `durable.rs` has all transitions that follow a durable write.
 
+mod compaction;
 mod durable;
 mod entry_builder;
 mod lag;
@@ -147,6 +148,7 @@ pub(crate) struct Replica {
     /// Notices that the followers make no progress because the leader cannot read entries that they lack.
     stall_detector: StallDetector,
     lag: lag::Lag,
+    compaction: compaction::Compaction,
     machine: Machine,
     /// The view that was published last.
     published: Option<PartitionView>,
@@ -178,6 +180,7 @@ impl Replica {
         let commit = found.commit.max(found.start.prev_index);
         let mut replica = Replica::bare(found.quorum, found.replica, seed, segments, commit, machine);
         replica.health = found.health;
+        replica.compaction.state = found.compaction;
         replica.recovered_end = (found.vote.term, found.last_index);
         replica.is_sole_voter = is_sole_voter(&found.membership, found.replica);
         replica.lifecycle = match found.health {
@@ -241,6 +244,7 @@ impl Replica {
             succession: leadership::Succession::default(),
             stall_detector: StallDetector::default(),
             lag: lag::Lag::default(),
+            compaction: Default::default(),
             machine,
             published: None,
             needs_publish: true,
@@ -445,6 +449,7 @@ impl Replica {
         if let Some(commit) = message.leader_commit().filter(|_| message.term >= member.term()) {
             self.lag.leader_committed(commit);
         }
+        self.compaction.heard(&message, member);
         let offered_log_start = message.snapshot.as_ref().map(|offered| offered.start.log_start);
         if let Err(error) = member.step(message) {
             if let StepError::ShorterThanAcknowledged { .. } = error {

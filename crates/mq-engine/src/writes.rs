@@ -43,6 +43,7 @@ pub(crate) struct Writes {
 struct InFlight {
     number: WriteNumber,
     changes: DurableChanges,
+    has_swap: bool,
 }
 
 /// What one or several writes have made durable.
@@ -153,6 +154,11 @@ impl Writes {
         self.commit.max(durable_to)
     }
 
+    /// Whether a write that swaps segments is due or in flight.
+    pub(crate) fn is_swapping(&self) -> bool {
+        self.next.swap.is_some() || self.in_flight.iter().any(|flight| flight.has_swap)
+    }
+
     /// Whether a write that seals the active segment is due or in flight.
     pub(crate) fn is_rolling(&self) -> bool {
         self.next.roll || self.in_flight.iter().any(|flight| flight.changes.rolled)
@@ -234,7 +240,7 @@ impl Writes {
             snapshot: write.snapshot.clone(),
             installed,
         };
-        self.in_flight.push_back(InFlight { number: self.last, changes });
+        self.in_flight.push_back(InFlight { number: self.last, changes, has_swap: write.swap.is_some() });
         Effect::Persist { number: self.last, write: Box::new(write) }
     }
 

@@ -7,9 +7,9 @@
 //!                      (the rest is covered by the batch's own CRC-32C); otherwise the whole payload
 //!  4 len          u32  payload bytes, header not counted
 //!  8 magic        u16  "mq"
-//! 10 kind         u8   0 segment header · 1 data · 2 no-op · 3 membership · 4 control · 5 command
+//! 10 kind         u8   0 segment header · 1 data · 2 no-op · 3 membership · 4 control · 5 command · 6 gap (see `gap`)
 //! 11 flags        u8   0
-//! 12 span         u32  offsets consumed; 0 for anything but data
+//! 12 span         u32  offsets consumed; 0 for anything but data and gaps
 //! 16 index        u64
 //! 24 term         u64
 //! 32 commit       u64  commit index known when the frame was written
@@ -34,6 +34,9 @@ pub(crate) const DATA_COVERED_BYTES: usize = batch::HEADER_BYTES;
 pub(crate) const MAGIC_AT: usize = 8;
 /// The magic: "mq".
 pub(crate) const MAGIC: [u8; 2] = *b"mq";
+
+/// The kind of a gap's frame. No [`EntryKind`] may have this number.
+const GAP_KIND: u8 = 6;
 
 /// The state of a segment's checksums before the first byte is added.
 #[derive(Clone, Debug)]
@@ -66,6 +69,8 @@ impl ChecksumSeed {
 pub(crate) enum FrameKind {
     SegmentHeader,
     Entry(EntryKind),
+    /// Successive data entries without records.
+    Gap,
 }
 
 /// A frame header.
@@ -107,6 +112,11 @@ impl FrameHeader {
         }
     }
 
+    /// The index of the frame's first entry. Only a gap has more than one.
+    pub(crate) fn first_index(&self) -> Index {
+        if self.kind == FrameKind::Gap { self.synced.next() } else { self.index }
+    }
+
     /// The first offset after this frame.
     pub(crate) fn end_offset(&self) -> Offset {
         self.base_offset.plus(self.span)
@@ -130,11 +140,16 @@ impl FrameHeader {
         }
     }
 
+    /// Whether compaction has removed all records of this frame's entries, and with them the producers' identities.
+    pub(crate) fn is_emptied(&self) -> bool {
+        self.kind == FrameKind::Gap || (self.span > 0 && self.len as usize == batch::HEADER_BYTES)
+    }
+
     /// Whether this can be the frame after `previous`. Append times never decrease within a segment, so that its
     /// index can be searched by time: where a clock was set back, the log begins a new segment.
     pub(crate) fn follows(&self, previous: &FrameHeader) -> bool {
         self.kind != FrameKind::SegmentHeader
-            && self.index == previous.index.next()
+            && self.first_index() == previous.index.next()
             && self.term >= previous.term
             && self.base_offset == previous.end_offset()
             && (previous.kind == FrameKind::SegmentHeader || self.appended_at_ms >= previous.appended_at_ms)
@@ -152,6 +167,7 @@ impl FrameHeader {
         bytes[10] = match self.kind {
             FrameKind::SegmentHeader => 0,
             FrameKind::Entry(kind) => kind as u8,
+            FrameKind::Gap => GAP_KIND,
         };
         bytes[12..16].copy_from_slice(&self.span.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.index.0.to_le_bytes());
@@ -169,6 +185,7 @@ impl FrameHeader {
     pub(crate) fn decode(bytes: &[u8; HEADER_BYTES]) -> Option<FrameHeader> {
         let kind = match bytes[10] {
             0 => FrameKind::SegmentHeader,
+            GAP_KIND => FrameKind::Gap,
             number => FrameKind::Entry(EntryKind::from_u8(number)?),
         };
         let header = FrameHeader {
@@ -185,7 +202,7 @@ impl FrameHeader {
         let is_data = kind == FrameKind::Entry(EntryKind::Data);
         let plausible = bytes[8..10] == MAGIC
             && bytes[11] == 0
-            && (is_data || header.span == 0)
+            && (is_data || kind == FrameKind::Gap || header.span == 0)
             && (!is_data || header.len as usize >= batch::HEADER_BYTES)
             && header.base_offset.0 <= i64::MAX as u64 - u64::from(u32::MAX)
             && header.index.0 < u64::MAX;

@@ -4,7 +4,8 @@
 //! vote and membership are values that the crate only stores and returns.
 //!
 //! Reading order: [`ShardStore`] (the interface for a shard's writer), `round` (the order in which a round becomes
-//! durable), `log` and `segment`, `frame` (the bytes), `recovery`, [`repair`], [`Reader`], `scrub`, [`deletion`].
+//! durable), `log` and `segment`, `frame` (the bytes), `recovery`, [`repair`], [`Reader`], `scrub`, [`deletion`],
+//! [`compaction`].
 
 #[cfg(mq_planted)]
 #[macro_use]
@@ -14,9 +15,11 @@ mod no_asserts;
 mod active_segment;
 mod allocate;
 mod cached_tail;
+pub mod compaction;
 pub mod deletion;
 pub mod disk;
 mod frame;
+mod gap;
 pub mod inspect;
 mod log;
 mod log_recovery;

@@ -4,6 +4,7 @@
 //! files are synced, and when old ones are deleted.
 
 use crate::active_segment::ActiveSegment;
+use crate::frame::ChecksumSeed;
 use crate::paths;
 use crate::segment::{self, Segment, SegmentEnd, Target};
 use crate::segment_header::SegmentHeader;
@@ -12,6 +13,7 @@ use crate::state_record::SegmentState;
 use crate::walk::Step;
 use crate::write_plan::{NewSegment, Planner, PrevEntry, SegmentWrite, frame_bytes};
 use crate::{Disk, DiskFile, Options};
+use mq_types::compaction::SegmentSwap;
 use mq_types::persist::{LogStatus, ReplicaWrite, SegmentInfo, Trim, TrimPoint};
 use mq_types::{Entry, Index, Offset, QuorumId, ReplicaId, TermHistory};
 use std::io;
@@ -28,6 +30,8 @@ pub(crate) struct DurableLog<F: DiskFile> {
     pub(crate) segments: Vec<Arc<Segment<F>>>,
     /// Whether the replica is deleted.
     pub(crate) is_deleted: bool,
+    /// See [`Log::swaps_count`].
+    pub(crate) swaps_count: u64,
 }
 
 /// The log of one replica.
@@ -46,6 +50,8 @@ pub(crate) struct Log<D: Disk> {
     /// The last index that is known to be durable.
     pub(crate) synced: Index,
     pub(crate) next_number: u64,
+    /// How often compaction has replaced segments since the log was opened.
+    pub(crate) swaps_count: u64,
     pub(crate) segment_size_bytes_max: u64,
     pub(crate) index_interval_bytes: u64,
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
@@ -106,9 +112,15 @@ impl<D: Disk> Log<D> {
             commit: header.commit,
             synced: header.synced,
             next_number: header.number.0 + 1,
+            swaps_count: 0,
             segment_size_bytes_max: options.segment_size_bytes_max,
             index_interval_bytes: options.index_interval_bytes,
-            durable_log: Arc::new(RwLock::new(DurableLog { start, segments: Vec::new(), is_deleted: false })),
+            durable_log: Arc::new(RwLock::new(DurableLog {
+                start,
+                segments: Vec::new(),
+                is_deleted: false,
+                swaps_count: 0,
+            })),
         }
     }
 
@@ -341,6 +353,27 @@ impl<D: Disk> Log<D> {
         dropped
     }
 
+    /// Puts a compacted segment in the place of those that it was made of, and returns them. Changes nothing if one of
+    /// them has left the log.
+    pub(crate) fn swap(&mut self, swap: &SegmentSwap) -> Vec<Arc<Segment<D::File>>> {
+        let is_replaced =
+            |old: &[Arc<Segment<_>>]| old.iter().map(|segment| &segment.number).eq(&swap.replaced);
+        let Some(at) = self.sealed.windows(swap.replaced.len()).position(is_replaced) else {
+            return Vec::new();
+        };
+        let old: Vec<_> = self.sealed.drain(at..at + swap.replaced.len()).collect();
+        let end = SegmentEnd {
+            position: swap.size_bytes,
+            first_appended_at_ms: old.iter().find_map(|segment| segment.end.first_appended_at_ms),
+            ..old[old.len() - 1].end
+        };
+        assert!(end.last_index <= self.commit, "entry {} is compacted and not committed", end.last_index);
+        let (number, seed) = (old[0].number.rewritten(), ChecksumSeed::of_salt(&swap.salt));
+        self.sealed.insert(at, Arc::new(Segment { number, salt: swap.salt, seed, ..old[0].sealed(end) }));
+        self.swaps_count += 1;
+        old
+    }
+
     /// The segments as the state record lists them.
     pub(crate) fn segment_states(&self) -> Vec<SegmentState> {
         let sealed = self.sealed.iter().map(|segment| SegmentState {
@@ -378,6 +411,7 @@ impl<D: Disk> Log<D> {
             Some(last) if !is_changed && last.number == active.number => *last = active,
             _ => {
                 durable_log.start = self.start;
+                durable_log.swaps_count = self.swaps_count;
                 durable_log.segments = self.sealed.iter().cloned().chain(std::iter::once(active)).collect();
             }
         }

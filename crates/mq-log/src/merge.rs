@@ -55,6 +55,9 @@ fn merge(earlier: &mut ReplicaWrite, later: ReplicaWrite) {
     earlier.accept |= later.accept;
     earlier.health = later.health.or(earlier.health);
     earlier.snapshot = later.snapshot.or(earlier.snapshot.take());
+    assert!(earlier.swap.is_none() || later.swap.is_none(), "a pass waits for each of its swaps");
+    earlier.swap = later.swap.or(earlier.swap.take());
+    earlier.compaction = later.compaction.or(earlier.compaction);
     earlier.roll |= later.roll;
     earlier.trim = Trim::merge(earlier.trim, later.trim);
     earlier.plausible_time_ms_max = later.plausible_time_ms_max;

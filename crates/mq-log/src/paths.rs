@@ -3,6 +3,7 @@
 //! ```text
 //! state/<shard>/<generation>.a  .b                 the state records of a shard's replicas, in two copies
 //! quorums/<quorum>-<replica>/<first_index>-<number>.seg  .idx
+//! quorums/<quorum>-<replica>/<first_index>-<number>.<generation>.seg  .idx      written by compaction
 //! quorums/<quorum>-<replica>/<index>.snap
 //! deleting/<quorum>-<replica>/                     deleted replicas, until their files are deleted
 //! deleting/<quorum>-<replica>-<name of a file>     files that a log no longer needs, until they are deleted
@@ -80,9 +81,13 @@ pub(crate) enum ReplicaFile {
 
 impl ReplicaFile {
     pub(crate) fn name(self) -> String {
+        let stem = |first_index: Index, number: SegmentNumber| match number.generation() {
+            0 => format!("{:020}-{number}", first_index.0),
+            generation => format!("{:020}-{}.{generation}", first_index.0, number.sequence()),
+        };
         match self {
-            ReplicaFile::Segment { first_index, number } => format!("{:020}-{number}.seg", first_index.0),
-            ReplicaFile::Index { first_index, number } => format!("{:020}-{number}.idx", first_index.0),
+            ReplicaFile::Segment { first_index, number } => stem(first_index, number) + ".seg",
+            ReplicaFile::Index { first_index, number } => stem(first_index, number) + ".idx",
             ReplicaFile::Snapshot { index } => format!("{:020}.snap", index.0),
         }
     }
@@ -94,7 +99,8 @@ impl ReplicaFile {
         } else {
             let (first_index, number) = stem.split_once('-')?;
             let first_index = Index(first_index.parse().ok()?);
-            let number = SegmentNumber(number.parse().ok()?);
+            let (sequence, generation) = number.split_once('.').unwrap_or((number, "0"));
+            let number = SegmentNumber::new(sequence.parse().ok()?, generation.parse().ok()?);
             match ending {
                 "seg" => ReplicaFile::Segment { first_index, number },
                 "idx" => ReplicaFile::Index { first_index, number },

@@ -1,7 +1,7 @@
 //! Reads the headers of a partition's committed entries, from which the engine rebuilds its producer table.
 //!
 //! Raft does not need these entries to go on. So a corrupt frame among them leaves a gap, and never makes the replica
-//! lost.
+//! lost. Entries that compaction has emptied are left out too, since they do not name their producers.
 
 use crate::disk::Disk;
 use crate::recovery::{OpenError, io_failed};
@@ -48,7 +48,7 @@ fn read_segment<F: crate::DiskFile>(
     walker.set_depth(Depth::Headers, READ_AHEAD_BYTES);
     loop {
         match walker.step()? {
-            Step::Frame(frame) if frame.header.index < first => {}
+            Step::Frame(frame) if frame.header.index < first || frame.header.is_emptied() => {}
             Step::Frame(frame) if frame.header.index <= last => replay.entries.push(frame.meta()),
             Step::Frame(_) | Step::End => return Ok(()),
             Step::Bad => {

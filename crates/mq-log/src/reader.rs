@@ -3,29 +3,30 @@
 //!
 //! A reader sees what was durable after the last round, uncommitted entries included: the caller must not return
 //! records at or above the high watermark. A trim does not wait for readers. A read whose segment is deleted
-//! meanwhile reports that the segment was trimmed.
+//! meanwhile reports that the segment was trimmed. If compaction has replaced the segment, the read begins again.
+
+mod cursor;
+
+pub(crate) use cursor::Cursor;
 
 use crate::frame::FrameHeader;
 use crate::log::DurableLog;
 use crate::paths;
 use crate::segment::{Segment, SegmentEnd, Target};
-use crate::sparse_index::Point;
-use crate::walk::{Depth, Frame, Step, Walker};
-use crate::{Disk, DiskFile, replay};
+use crate::walk::{Depth, Frame};
+use crate::{Disk, replay};
 use mq_types::append_times::CLOCK_SKEW_MS_MAX;
 use mq_types::{
-    AppendTimes, Batch, Body, Entry, EntryMeta, Index, Offset, Position, QuorumId, ReplicaId, Term,
+    AppendTimes, Batch, Body, Entry, EntryMeta, Index, Offset, Position, QuorumId, ReplicaId, SegmentNumber,
+    Term,
 };
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// How far a read searches for the next valid frame after a corrupt one, in bytes. This is more than the distance
-/// between two index points, so a search for anything further on begins after the corrupt frame.
-const SKIP_BYTES_MAX: u64 = 1 << 20;
-/// From this size on, copying a frame takes much longer than a system call, in bytes.
-const LARGE_FRAME_BYTES_MIN: u64 = 128 << 10;
+/// How often one read goes on after it has found only entries without records. Bounds the time that it takes.
+const EMPTY_SCANS_MAX: usize = 16;
 
 /// Reads one replica's log. Clones are cheap and see the same log.
 #[derive(Clone, Debug)]
@@ -43,7 +44,8 @@ pub struct Reader<D: Disk> {
 pub struct ReadBatches {
     /// Whole batches in order. The first one may begin before the requested offset.
     pub batches: Vec<Batch>,
-    /// The offset at which the next read continues. The requested offset if there are no batches.
+    /// The offset at which the next read continues. Compaction leaves gaps, so this may lie beyond the last batch,
+    /// and beyond the requested offset even if there are no batches.
     pub next_offset: Offset,
     /// When the first batch was appended, in ms since the Unix epoch.
     pub appended_at_ms: Option<i64>,
@@ -99,95 +101,6 @@ impl fmt::Display for CorruptRange {
     }
 }
 
-/// A walk over one segment for a read, and what its errors must name.
-struct Cursor<F: DiskFile> {
-    walker: Walker<F>,
-    file: PathBuf,
-    /// The end of the segment when the read began.
-    end: SegmentEnd,
-}
-
-impl<F: DiskFile> Cursor<F> {
-    /// The next frame; `None` at the segment's end.
-    fn next(&mut self) -> Result<Option<Frame>, ReadError> {
-        match self.walker.step().map_err(|source| self.failed(source))? {
-            Step::Frame(frame) => Ok(Some(frame)),
-            Step::End => self.at_end(),
-            Step::Bad => {
-                let next = self.after_bad_frame()?;
-                Err(self.corrupt(next.as_ref()))
-            }
-        }
-    }
-
-    /// Whether the next frame's payload is at most this large. True if there is no valid header: [`Cursor::next`] then
-    /// tells why.
-    fn has_room_for_next(&mut self, left_bytes: usize) -> bool {
-        left_bytes > 0
-            && self.walker.next_header().ok().flatten().is_none_or(|header| header.len as usize <= left_bytes)
-    }
-
-    /// Sets how much is read at once, expecting more frames like this one. Large frames are read one by one, since a
-    /// read of all `left_bytes` would end in a large part of a frame, which is of no use.
-    fn read_ahead(&mut self, frame: &Frame, left_bytes: usize) {
-        let is_large = frame.header.frame_bytes() >= LARGE_FRAME_BYTES_MIN;
-        self.walker.set_depth(Depth::Whole, if is_large { 0 } else { left_bytes });
-    }
-
-    /// Returns `None` if the frame before is the last one of the segment. Otherwise entries are missing here, which
-    /// is an error.
-    fn at_end(&self) -> Result<Option<Frame>, ReadError> {
-        let is_last = |header: FrameHeader| header.index == self.end.last_index;
-        if self.walker.previous().is_some_and(is_last) { Ok(None) } else { Err(self.corrupt(None)) }
-    }
-
-    /// The first valid frame after a corrupt one, if it is at most [`SKIP_BYTES_MAX`] away.
-    fn after_bad_frame(&self) -> Result<Option<Frame>, ReadError> {
-        let found =
-            self.walker.after_bad_frame().and_then(|from| self.walker.scan(from, from + SKIP_BYTES_MAX));
-        found.map_err(|source| self.failed(source))
-    }
-
-    fn corrupt(&self, next: Option<&Frame>) -> ReadError {
-        let offset = self.walker.offset();
-        let end_offset = next.map_or(self.end.end_offset, |frame| frame.header.base_offset).max(offset);
-        let position = Position(self.walker.position());
-        ReadError::Corrupt(CorruptRange { file: self.file.clone(), position, offset, end_offset })
-    }
-
-    fn failed(&self, source: io::Error) -> ReadError {
-        ReadError::Io { file: self.file.clone(), source }
-    }
-
-    /// Walks to the first frame that `is_wanted` accepts, and stops before it. Corrupt frames on the way are skipped
-    /// if the target comes after them.
-    fn seek(
-        &mut self,
-        target: Target,
-        is_wanted: impl Fn(&FrameHeader) -> bool,
-    ) -> Result<Option<Frame>, ReadError> {
-        loop {
-            match self.walker.step().map_err(|source| self.failed(source))? {
-                Step::Frame(frame) if is_wanted(&frame.header) => {
-                    self.walker.rewind_to(&frame);
-                    return Ok(Some(frame));
-                }
-                Step::Frame(_) => {}
-                Step::End => return self.at_end(),
-                Step::Bad => {
-                    let next = self.after_bad_frame()?;
-                    let passes =
-                        |frame: &&Frame| target.is_at_or_after(&Point::of(&frame.header, frame.position));
-                    match next.as_ref().filter(passes) {
-                        Some(next) => self.walker.skip_to(next.position),
-                        None => return Err(self.corrupt(next.as_ref())),
-                    }
-                }
-            }
-        }
-    }
-}
-
 impl<D: Disk> Reader<D> {
     pub(crate) fn new(
         disk: D,
@@ -217,23 +130,33 @@ impl<D: Disk> Reader<D> {
     }
 
     /// Reads whole batches, from the one that holds `from` (or the next one) up to `until`: at most `max_bytes`, but
-    /// at least one batch. All checksums are verified.
+    /// at least one batch. All checksums are verified. Batches that compaction has emptied are left out.
     pub fn read(&self, from: Offset, until: Offset, max_bytes: usize) -> Result<ReadBatches, ReadError> {
         let mut found = ReadBatches { batches: Vec::new(), next_offset: from, appended_at_ms: None };
-        let take = |frame: Frame| {
-            let Some(Body::Data(batch)) = frame.body else { return true };
-            let end = frame.header.end_offset();
-            if end > until {
-                return false;
+        for _ in 0..EMPTY_SCANS_MAX {
+            let from = found.next_offset;
+            if from >= until || !found.batches.is_empty() {
+                break;
             }
-            found.next_offset = end;
-            found.batches.push(batch);
-            found.appended_at_ms.get_or_insert(frame.header.appended_at_ms);
-            true
-        };
-        if from < until {
+            let mut take = |frame: Frame| {
+                let end = frame.header.end_offset();
+                if let Some(Body::Data(batch)) = frame.body
+                    && batch.record_count() > 0
+                {
+                    if end > until {
+                        return false;
+                    }
+                    found.batches.push(batch);
+                    found.appended_at_ms.get_or_insert(frame.header.appended_at_ms);
+                }
+                found.next_offset = end.min(until);
+                end < until
+            };
             let is_wanted = |header: &FrameHeader| header.span > 0 && header.end_offset() > from;
-            self.scan(Target::Offset(from), max_bytes, is_wanted, take)?;
+            self.across_swaps(|| self.scan(Target::Offset(from), max_bytes, is_wanted, &mut take))?;
+            if found.next_offset == from {
+                break;
+            }
         }
         Ok(found)
     }
@@ -242,23 +165,29 @@ impl<D: Disk> Reader<D> {
     /// entry.
     pub fn entries(&self, from: Index, to: Index, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
         let mut entries = Vec::new();
-        let take = |frame: Frame| {
-            let header = frame.header;
-            let Some(body) = frame.body else { return false };
-            if header.index >= to {
+        // A gap takes far more room as entries than on the disk, so the bytes are counted here too.
+        let mut size_bytes = 0;
+        let mut add = |entry: Entry| {
+            size_bytes += entry.body.len_bytes();
+            if size_bytes > max_bytes && !entries.is_empty() {
                 return false;
             }
-            entries.push(Entry {
-                index: header.index,
-                term: header.term,
-                base_offset: header.base_offset,
-                appended_at_ms: header.appended_at_ms,
-                body,
-            });
-            header.index.next() < to
+            let is_last = entry.index.next() >= to;
+            entries.push(entry);
+            !is_last
+        };
+        let mut take = |frame: Frame| {
+            let FrameHeader { index, term, base_offset, appended_at_ms, .. } = frame.header;
+            match frame.gap {
+                Some(gap) => gap.entries(&frame.header, from).all(&mut add),
+                None => frame
+                    .body
+                    .is_some_and(|body| add(Entry { index, term, base_offset, appended_at_ms, body })),
+            }
         };
         if from < to {
-            self.scan(Target::Index(from), max_bytes, |header| header.index >= from, take)?;
+            let is_wanted = |header: &FrameHeader| header.index >= from;
+            self.across_swaps(|| self.scan(Target::Index(from), max_bytes, is_wanted, &mut take))?;
         }
         Ok(entries)
     }
@@ -269,6 +198,15 @@ impl<D: Disk> Reader<D> {
     /// An implausible append time counts as that of the next batch with a plausible one (see [`AppendTimes`]).
     /// `now_ms` is the present wall-clock time.
     pub fn offset_for_time(
+        &self,
+        appended_at_ms: i64,
+        now_ms: i64,
+        until: Offset,
+    ) -> Result<Option<(Offset, i64, Term)>, ReadError> {
+        self.across_swaps(|| self.find_time(appended_at_ms, now_ms, until))
+    }
+
+    fn find_time(
         &self,
         appended_at_ms: i64,
         now_ms: i64,
@@ -327,7 +265,7 @@ impl<D: Disk> Reader<D> {
     /// The entry that holds this offset; `None` at or after the log's end.
     pub fn meta_at(&self, offset: Offset) -> Result<Option<EntryMeta>, ReadError> {
         let is_wanted = |header: &FrameHeader| header.span > 0 && header.end_offset() > offset;
-        self.find(Target::Offset(offset), is_wanted)
+        self.across_swaps(|| self.find(Target::Offset(offset), is_wanted))
     }
 
     /// The first offset that can still be read.
@@ -339,6 +277,19 @@ impl<D: Disk> Reader<D> {
     pub fn size_bytes(&self) -> u64 {
         let durable_log = self.durable_log.read().unwrap_or_else(PoisonError::into_inner);
         durable_log.segments.iter().map(|segment| segment.end.position).sum()
+    }
+
+    /// Repeats a read that has failed while compaction replaced segments: its records are in another file now. Each
+    /// repetition needs another swap, which takes several syncs.
+    fn across_swaps<T>(&self, mut read: impl FnMut() -> Result<T, ReadError>) -> Result<T, ReadError> {
+        let swaps_count = || self.durable_log.read().unwrap_or_else(PoisonError::into_inner).swaps_count;
+        loop {
+            let before = swaps_count();
+            let result = read();
+            if result.is_ok() || swaps_count() == before {
+                return result;
+            }
+        }
     }
 
     /// The segments from the first one that may hold the target.
@@ -404,8 +355,12 @@ impl<D: Disk> Reader<D> {
 
     /// Whether a segment is still part of the log.
     pub(crate) fn lists(&self, segment: &Segment<D::File>) -> bool {
+        self.lists_number(segment.number)
+    }
+
+    pub(crate) fn lists_number(&self, number: SegmentNumber) -> bool {
         let durable_log = self.durable_log.read().unwrap_or_else(PoisonError::into_inner);
-        !durable_log.is_deleted && durable_log.segments.iter().any(|other| other.number == segment.number)
+        !durable_log.is_deleted && durable_log.segments.iter().any(|other| other.number == number)
     }
 
     /// Finds the first frame that `is_wanted` accepts.
@@ -437,6 +392,7 @@ impl<D: Disk> Reader<D> {
 
     /// Passes whole frames to `take`, beginning with the first one that `is_wanted` accepts, until `take` returns
     /// false: at most `max_bytes` of payload, but at least one frame. Frames without room are not read from the disk.
+    /// After an error, no frame was passed.
     fn scan(
         &self,
         target: Target,
@@ -452,9 +408,11 @@ impl<D: Disk> Reader<D> {
         for segment in segments {
             let replay_end = later_bytes.saturating_sub(self.replay_lag_bytes_min);
             later_bytes -= segment.end.position;
-            let cursor = self.cursor(&segment, target)?;
-            let Some(mut cursor) = cursor else {
-                return if taken { Ok(()) } else { Err(self.missing(&segment)) };
+            let mut cursor = match self.cursor(&segment, target) {
+                Ok(Some(cursor)) => cursor,
+                _ if taken => return Ok(()),
+                Ok(None) => return Err(self.missing(&segment)),
+                Err(error) => return Err(error),
             };
             if !begun {
                 let sought = cursor.seek(target, &is_wanted).map_err(|error| self.failed(&segment, error))?;

@@ -40,7 +40,8 @@ pub(crate) struct ReopenedReplica<D: Disk> {
 impl<D: Disk> ReopenedReplica<D> {
     /// A deleted replica, whose directory may still exist.
     pub(crate) fn deleted(state: ReplicaState) -> ReopenedReplica<D> {
-        let durable_log = DurableLog { start: state.start, segments: Vec::new(), is_deleted: true };
+        let durable_log =
+            DurableLog { start: state.start, segments: Vec::new(), is_deleted: true, swaps_count: 0 };
         let durable_log = Arc::new(RwLock::new(durable_log));
         ReopenedReplica { state, for_engine: None, log: None, durable_log, synced_index_found: None }
     }
@@ -190,7 +191,12 @@ pub(crate) fn recover<D: Disk>(
     };
     let durable_log = match &log {
         Some(log) => log.durable_log.clone(),
-        None => Arc::new(RwLock::new(DurableLog { start: state.start, segments, is_deleted: false })),
+        None => Arc::new(RwLock::new(DurableLog {
+            start: state.start,
+            segments,
+            is_deleted: false,
+            swaps_count: 0,
+        })),
     };
     if state != before {
         state.version += 1;
@@ -242,6 +248,7 @@ fn readable_end<D: Disk>(
     let Some(end) = segments.last() else { return Ok(None) };
     let floor =
         state.members_index().max(state.start.prev_index).max(state.snapshot_index.unwrap_or(Index(0)));
+    let floor = floor.max(state.compacted_index());
     if let Some((header, active)) = &found_log.newest {
         let last = active.last;
         let term_history = found_log.term_history.clone().unwrap_or_else(|| header.term_history.clone());
@@ -276,7 +283,7 @@ fn last_good<D: Disk>(
     let mut walker = segment.walk_from_start(disk, dir).map_err(io_failed("read", &path))?;
     while let Step::Frame(frame) = walker.step().map_err(io_failed("read", &path))? {
         last = frame.header;
-        term_history.append(last.index, last.term, last.base_offset);
+        term_history.append(last.first_index(), last.term, last.base_offset);
     }
     Ok((last, term_history))
 }
@@ -406,7 +413,7 @@ fn reopen_log<D: Disk>(
 pub(crate) fn next_number<D: Disk>(disk: &D, dir: &Path, at_least: u64) -> Result<u64, OpenError> {
     let entries = disk.list(dir).map_err(io_failed("list", dir))?;
     let numbers = entries.iter().filter_map(|entry| match ReplicaFile::parse(&entry.name)? {
-        ReplicaFile::Segment { number, .. } | ReplicaFile::Index { number, .. } => Some(number.0),
+        ReplicaFile::Segment { number, .. } | ReplicaFile::Index { number, .. } => Some(number.sequence()),
         ReplicaFile::Snapshot { .. } => None,
     });
     Ok(numbers.max().map_or(at_least, |number| at_least.max(number + 1)))
@@ -455,6 +462,7 @@ fn describe_for_engine<F: crate::DiskFile>(
         snapshot,
         producer_replay,
         tail,
+        compaction: state.compaction,
         segments: durable_log.segments.iter().map(|segment| segment.info()).collect(),
     }
 }

@@ -158,6 +158,11 @@ impl<D: Disk> ShardStore<D> {
             report.written_bytes += log.append(entries).map_err(failed("write to", &path))?;
             pending.to_sync.add_file(path, log.active.file.clone());
         }
+        if let (Some(swap), Some(log)) = (&write.swap, &mut self.replica_mut(&write).log) {
+            pending.drop_segments(&write, &log.swap(swap));
+            pending.changed.insert(write.quorum);
+            pending.to_sync.add_directory(dir.clone()); // the compactor has synced the files, but not their names
+        }
         if let (Some(file), Some(snapshot)) = (snapshot_file, &write.snapshot) {
             let path = dir.join(ReplicaFile::Snapshot { index: snapshot.index }.name());
             snapshot::write(&file, write.quorum, write.replica, snapshot)
@@ -210,6 +215,7 @@ impl<D: Disk> ShardStore<D> {
             members_are_ahead: false,
             segments: Vec::new(),
             snapshot_index: None,
+            compaction: Default::default(),
         };
         let durable_log = log.durable_log.clone();
         let recorded_synced = (log.active.number, log.synced);
@@ -282,6 +288,7 @@ impl<D: Disk> ShardStore<D> {
         }
         change_membership(&mut next, write);
         change_snapshot(&mut next, write, pending);
+        next.compaction = write.compaction.unwrap_or(next.compaction);
         next.accepted |= write.accept;
         if write.delete {
             pending.deleted.push(write.quorum);
@@ -425,10 +432,13 @@ fn has_only_entries(write: &ReplicaWrite) -> bool {
         health,
         snapshot,
         roll,
+        swap,
+        compaction,
         trim,
         delete,
     } = write;
     let has_change = create.is_some() || vote.is_some() || install.is_some() || membership.is_some();
+    let has_change = has_change || swap.is_some() || compaction.is_some();
     !(has_change || *accept || health.is_some() || snapshot.is_some() || *roll || trim.is_some() || *delete)
 }
 

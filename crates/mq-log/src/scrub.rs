@@ -144,7 +144,7 @@ pub struct ScrubCursor {
 /// Where the scrub of a replica's log continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SegmentCursor {
-    /// The segment. If it was trimmed, the scrub continues at the next one that still exists.
+    /// The segment. If it was trimmed or merged, the scrub continues at the next one that still exists.
     segment: SegmentNumber,
     /// The position in the segment's file. 0: at the segment header.
     position: u64,
@@ -162,7 +162,7 @@ impl SegmentCursor {
     }
 
     fn after<F: DiskFile>(segment: &Segment<F>) -> SegmentCursor {
-        SegmentCursor::at_start(SegmentNumber(segment.number.0 + 1))
+        SegmentCursor::at_start(SegmentNumber(segment.number.sequence() + 1))
     }
 }
 
@@ -211,7 +211,7 @@ impl<D: Disk> Reader<D> {
         if bad.is_empty() || self.lists(&segment) {
             return Ok(ScrubReport { next: Some(self.scrub_cursor(cursor)), read_bytes, bad });
         }
-        // The segment was trimmed while it was read, and its file was being deleted. Skip it.
+        // The segment was trimmed or rewritten while it was read, and its file was being deleted. Skip it.
         let next = Some(self.scrub_cursor(SegmentCursor::after(&segment)));
         Ok(ScrubReport { next, read_bytes, bad: Vec::new() })
     }
@@ -226,7 +226,11 @@ impl<D: Disk> Reader<D> {
         if durable_log.is_deleted {
             return Err(ReadError::Deleted);
         }
-        Ok(durable_log.segments.iter().find(|segment| segment.number >= number).cloned())
+        Ok(durable_log
+            .segments
+            .iter()
+            .find(|segment| segment.number.sequence() >= number.sequence())
+            .cloned())
     }
 }
 

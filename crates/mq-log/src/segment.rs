@@ -13,8 +13,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// The distance in bytes between two points of a rebuilt index.
-const REBUILD_INTERVAL_BYTES: u64 = 16 << 10;
+/// The distance in bytes between two points of an index that is rebuilt, or written by compaction.
+pub(crate) const REBUILD_INTERVAL_BYTES: u64 = 16 << 10;
 
 /// A segment as it was after a durable round.
 #[derive(Debug)]

@@ -44,7 +44,7 @@ pub(crate) struct Point {
 impl Point {
     pub(crate) fn of(header: &FrameHeader, position: u64) -> Point {
         Point {
-            index: header.index,
+            index: header.first_index(),
             base_offset: header.base_offset,
             term: header.term,
             appended_at_ms: header.appended_at_ms,

@@ -4,8 +4,12 @@
 //! Both are prost messages in the blocks of `state_log`. Every record holds the whole state, so only the one with
 //! the highest version counts.
 
+mod compaction;
+
 use crate::segment::SegmentEnd;
 use crate::state_log;
+use compaction::CompactionMessage;
+use mq_types::compaction::CompactionState;
 use mq_types::persist::{LostReason, Membership, ReplicaHealth, TrimPoint, Vote};
 use mq_types::{Index, Offset, QuorumId, ReplicaId, SegmentNumber, Term};
 use prost::Message;
@@ -28,6 +32,7 @@ pub(crate) struct ReplicaState {
     /// Oldest first. The last one is the active segment.
     pub(crate) segments: Vec<SegmentState>,
     pub(crate) snapshot_index: Option<Index>,
+    pub(crate) compaction: CompactionState,
 }
 
 impl ReplicaState {
@@ -35,6 +40,12 @@ impl ReplicaState {
     /// was committed, and durable here. 0 if the log had not reached the entry yet, after an install snapshot.
     pub(crate) fn members_index(&self) -> Index {
         if self.members_are_ahead { Index(0) } else { self.membership.conf_index }
+    }
+
+    /// The last index that compaction has rewritten. Recovery must not deliver entries up to here again.
+    pub(crate) fn compacted_index(&self) -> Index {
+        let last = self.segments.iter().rfind(|segment| segment.number.generation() > 0);
+        last.and_then(|segment| segment.end).map_or(Index(0), |end| end.last_index)
     }
 
     /// Whether the fields fit together. A record whose fields do not was never written, even if its checksum matches.
@@ -45,7 +56,7 @@ impl ReplicaState {
                 == (Some(start.prev_index.0), start.prev_term, start.base_offset)
         });
         let joins = self.segments.windows(2).all(|pair| {
-            pair[0].number < pair[1].number
+            pair[0].number.sequence() < pair[1].number.sequence()
                 && pair[0].first_index <= pair[1].first_index
                 && pair[0].prev_term <= pair[1].prev_term
                 && pair[0].end.is_some_and(|end| {
@@ -195,6 +206,8 @@ struct RecordMessage {
     snapshot_index: Option<u64>,
     #[prost(bool, tag = "12")]
     members_are_ahead: bool,
+    #[prost(message, optional, tag = "15")]
+    compaction: Option<CompactionMessage>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -334,6 +347,7 @@ impl From<&ReplicaState> for RecordMessage {
             segments: state.segments.iter().map(SegmentMessage::from).collect(),
             snapshot_index: state.snapshot_index.map(|index| index.0),
             members_are_ahead: state.members_are_ahead,
+            compaction: (state.compaction != CompactionState::default()).then(|| state.compaction.into()),
         }
     }
 }
@@ -368,6 +382,7 @@ impl RecordMessage {
             segments: self.segments.into_iter().map(SegmentMessage::into_state).collect(),
             snapshot_index: self.snapshot_index.map(Index),
             members_are_ahead: self.members_are_ahead,
+            compaction: self.compaction.map(Into::into).unwrap_or_default(),
         };
         state.is_consistent().then_some(state)
     }

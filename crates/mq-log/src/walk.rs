@@ -5,6 +5,7 @@ use crate::DiskFile;
 use crate::frame::{
     ChecksumSeed, DATA_COVERED_BYTES, FrameHeader, FrameKind, HEADER_BYTES, MAGIC, MAGIC_AT, decode_body,
 };
+use crate::gap::Gap;
 use bytes::Bytes;
 use mq_types::batch::ProducerIdentity;
 use mq_types::{Body, EntryKind, EntryMeta, Offset};
@@ -30,15 +31,22 @@ pub(crate) enum Depth {
 pub(crate) struct Frame {
     pub(crate) header: FrameHeader,
     pub(crate) position: u64,
-    /// The payload; `None` for a data entry of which only the headers were read.
+    /// The payload; `None` for a gap, and for a data entry of which only the headers were read.
     pub(crate) body: Option<Body>,
+    /// The entries of a gap.
+    pub(crate) gap: Option<Gap>,
     producer: Option<ProducerIdentity>,
 }
 
 impl Frame {
+    /// The entry's metadata. A gap counts as one entry, with its last index.
     pub(crate) fn meta(&self) -> EntryMeta {
         let FrameHeader { kind, index, term, span, base_offset, appended_at_ms, .. } = self.header;
-        let FrameKind::Entry(kind) = kind else { unreachable!("a walk gives entries") };
+        let kind = match kind {
+            FrameKind::Entry(kind) => kind,
+            FrameKind::Gap => EntryKind::Data,
+            FrameKind::SegmentHeader => unreachable!("a walk gives entries"),
+        };
         EntryMeta { kind, index, term, span, base_offset, appended_at_ms, producer: self.producer }
     }
 
@@ -232,11 +240,15 @@ impl<F: DiskFile> Walker<F> {
             return Ok(None);
         }
         let producer = payload.first_chunk().filter(|_| is_data).and_then(ProducerIdentity::of_header);
+        if header.kind == FrameKind::Gap {
+            let frame = |gap| Frame { header, position: self.position, body: None, gap: Some(gap), producer };
+            return Ok(Gap::decode(&header, &payload).map(frame));
+        }
         let body = if whole { decode_body(&header, payload) } else { None };
         if whole && body.is_none() {
             return Ok(None);
         }
-        Ok(Some(Frame { header, position: self.position, body, producer }))
+        Ok(Some(Frame { header, position: self.position, body, gap: None, producer }))
     }
 
     /// The next `count` bytes; `None` if the walk or the file ends before.

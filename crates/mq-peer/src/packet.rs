@@ -4,6 +4,7 @@ use crate::wire::{self, RaftKind, message::Kind};
 use crate::{DecodeError, Frame};
 use mq_engine::PeerMessage;
 use mq_engine::controller::Command;
+use mq_types::compaction::CompactionBounds;
 use mq_types::message::MessageKind;
 use mq_types::persist::{InstallSnapshot, Membership, TrimPoint};
 use mq_types::{
@@ -126,6 +127,8 @@ fn encode_raft(message: Message, batches: &mut Vec<Batch>) -> wire::Raft {
         reject_hint: message.reject_hint.0,
         context: message.context.into(),
         priority: message.priority,
+        replicated: message.compaction.replicated.0,
+        expired_below: message.compaction.expired_below.0,
         snapshot: message.snapshot.map(|snapshot| Box::new(encode_snapshot(*snapshot))),
     }
 }
@@ -151,6 +154,10 @@ fn decode_raft(
         reject_hint: Index(message.reject_hint),
         context: message.context.into(),
         priority: message.priority,
+        compaction: CompactionBounds {
+            replicated: Index(message.replicated),
+            expired_below: Offset(message.expired_below),
+        },
         snapshot: message.snapshot.map(|snapshot| Box::new(decode_snapshot(*snapshot))),
     })
 }

@@ -280,6 +280,7 @@ pub(crate) fn message_from_raft(
         reject_hint: Index(message.reject_hint),
         context,
         priority: message.priority,
+        compaction: Default::default(),
         snapshot,
     })
 }

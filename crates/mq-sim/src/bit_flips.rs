@@ -70,13 +70,15 @@ impl BitFlips {
         random: &mut Random,
     ) -> usize {
         let dir = Path::new("quorums").join(format!("{quorum}-{replica}"));
-        let mut segments: Vec<(u64, PathBuf)> = disk
+        let mut segments: Vec<((u64, u64), PathBuf)> = disk
             .names(&dir)
             .unwrap_or_default()
             .into_iter()
             .filter_map(|name| Some((number(&name)?, dir.join(name))))
             .collect();
         segments.sort_unstable();
+        // Of two generations of a segment, compaction is still writing the newer one.
+        segments.dedup_by_key(|((sequence, _), _)| *sequence);
         let Some((newest, _)) = segments.last().cloned() else { return 0 };
         let at =
             if random.one_in(2) { segments.len() - 1 } else { random.below(segments.len() as u64) as usize };
@@ -110,9 +112,11 @@ impl BitFlips {
     }
 }
 
-/// The segment number in a file name.
-fn number(name: &str) -> Option<u64> {
-    name.strip_suffix(".seg")?.split_once('-')?.1.parse().ok()
+/// The sequence number and the generation of the segment in a file name.
+fn number(name: &str) -> Option<(u64, u64)> {
+    let number = name.strip_suffix(".seg")?.split_once('-')?.1;
+    let (sequence, generation) = number.split_once('.').unwrap_or((number, "0"));
+    sequence.parse().ok().zip(generation.parse().ok())
 }
 
 /// The frames whose corruption the log must detect.

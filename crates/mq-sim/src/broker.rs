@@ -77,6 +77,7 @@ pub(crate) struct Process {
     pub(crate) pending_replies: BTreeMap<(usize, RequestId), (CallId, ReplyTo)>,
     /// Reads the logs in the background to find corruption, if the run has that switched on.
     pub(crate) scrubber: Option<Scrubber>,
+    pub(crate) compaction: Option<crate::compaction::Compaction>,
     /// `None`: the process was not asked to stop.
     pub(crate) stop: Option<StopPhase>,
     pub(crate) is_clock_skewed: bool,
@@ -146,6 +147,7 @@ impl Broker {
             image: Arc::new(Image::default()),
             pending_replies: BTreeMap::new(),
             scrubber: self.config.scrub.and_then(|options| Scrubber::new(options, 0)),
+            compaction: self.config.compaction.map(|options| options.start(seed)),
             stop: None,
             is_clock_skewed: false,
             last_request: 0,
@@ -388,27 +390,6 @@ impl Broker {
         self.begin_round(shard, context);
         self.schedule_turn(shard, context);
         Ok(())
-    }
-
-    fn schedule_delete_files(&self, context: &mut SimContext) {
-        let event = Event::DeleteFiles { broker: self.index, incarnation: self.incarnation };
-        context.schedule_after(1_000, event);
-    }
-
-    /// Deletes the files that wait to be deleted.
-    pub(crate) fn delete_files(&mut self) -> Result<(), ExitReason> {
-        let disk = self.disk.mem();
-        let deleted = mq_log::deletion::list(disk).and_then(|list| {
-            list.into_iter().try_for_each(|item| {
-                while !mq_log::deletion::delete_step(disk, item)?.is_done {}
-                Ok(())
-            })
-        });
-        match deleted {
-            Err(_) if self.disk.has_stopped() => Err(ExitReason::Stopped),
-            // The next deletion or the next start tries again.
-            _ => Ok(()),
-        }
     }
 }
 

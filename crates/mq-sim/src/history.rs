@@ -2,12 +2,16 @@
 //!
 //! Nothing is judged here.
 
-use mq_checker::history::{EntryFact, Event, Fact, PlacedRecord, RunningHash, StartedReplica};
+use crate::committed_keys::CommittedKeys;
+use mq_checker::history::{
+    CompactionFact, EntryFact, Event, Fact, PlacedRecord, RunningHash, StartedReplica,
+};
 use mq_checker::{Checker, Deadlines, Violation};
 use mq_engine::PartitionView;
 use mq_types::persist::{Membership, NewReplica, RecoveredReplica, ReplicaHealth, ReplicaWrite, Vote};
-use mq_types::{Body, BrokerId, Entry, Index, Message, QuorumId, ReplicaId, TermHistory};
+use mq_types::{Body, BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId, TermHistory};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The history of a run. The checker judges each fact when it is added.
 #[derive(Debug)]
@@ -19,19 +23,22 @@ pub(crate) struct History {
     committed: BTreeMap<(QuorumId, ReplicaId), Index>,
     /// The membership that each replica has on disk.
     memberships: BTreeMap<(QuorumId, ReplicaId), Membership>,
+    /// `None`: the topics of this run are not compacted.
+    keys: Option<CommittedKeys>,
     /// Whether to print every fact.
     is_printed: bool,
 }
 
 impl History {
     /// An empty history.
-    pub(crate) fn new(is_printed: bool) -> History {
+    pub(crate) fn new(is_printed: bool, is_compacted: bool) -> History {
         let checker = Checker::new(Deadlines::default());
         History {
             checker,
             violations: Vec::new(),
             committed: BTreeMap::new(),
             memberships: BTreeMap::new(),
+            keys: is_compacted.then(CommittedKeys::default),
             is_printed,
         }
     }
@@ -53,6 +60,9 @@ impl History {
 
     /// Adds a fact.
     pub(crate) fn fact(&mut self, at_us: u64, fact: Fact) {
+        if let (Some(keys), Fact::Started(started)) = (&mut self.keys, &fact) {
+            keys.started(started.quorum, started.replica, started.term_history.clone());
+        }
         let event = Event { at_us, fact };
         if self.is_printed {
             println!("{:>8} fact #{} {:?}", "", self.count(), event.fact);
@@ -104,7 +114,13 @@ impl History {
         let ReplicaWrite { quorum, replica, .. } = *write;
         let install = write.install.as_ref().map(|(start, _)| *start);
         if install.is_some() || !write.entries.is_empty() {
-            let entries = write.entries.iter().map(entry_fact).collect();
+            let mut entries: Vec<_> = write.entries.iter().map(entry_fact).collect();
+            if let Some(keys) = &mut self.keys {
+                keys.written(write);
+                for (fact, entry) in entries.iter_mut().zip(&write.entries) {
+                    fact.hash = keys.original_checksum(quorum, entry).unwrap_or(fact.hash);
+                }
+            }
             self.fact(at_us, Fact::Written { quorum, replica, install, entries });
         }
     }
@@ -162,6 +178,25 @@ impl History {
             at_us,
             Fact::Published { quorum, replica, term, leader, serving, log_start, high_watermark },
         );
+        let committed = self.keys.as_mut().map(|keys| keys.published(quorum, view)).unwrap_or_default();
+        if !committed.is_empty() {
+            self.fact(at_us, Fact::Compaction(quorum, CompactionFact::Committed(committed)));
+        }
+    }
+
+    /// A range of a compacted partition has records at these offsets: in a replica's log, or in an answer to a client.
+    pub(crate) fn read_compacted(
+        &mut self,
+        at_us: u64,
+        (quorum, replica): (QuorumId, Option<ReplicaId>),
+        range: Range<Offset>,
+        offsets: Vec<Offset>,
+    ) {
+        // A removed replica may keep old values until it is deleted.
+        let stored = self.memberships.range((quorum, ReplicaId(0))..=(quorum, ReplicaId(u64::MAX)));
+        let newest = stored.map(|(_, members)| members).max_by_key(|members| members.conf_index);
+        let voter = replica.filter(|replica| newest.is_some_and(|members| members.voters.contains(replica)));
+        self.fact(at_us, Fact::Compaction(quorum, CompactionFact::Read { voter, range, offsets }));
     }
 
     fn committed(&mut self, at_us: u64, quorum: QuorumId, replica: ReplicaId, through: Index) {

@@ -48,6 +48,11 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     wait(world, until_us, "replicas do not converge", replicas_are_equal)?;
     wait(world, until_us, "producer tables differ", producer_tables_are_equal)?;
     for quorum in world.clients.partitions() {
+        if world.config.compaction.is_some() {
+            for broker in &world.brokers {
+                broker.record_compacted_log(quorum, &mut world.context);
+            }
+        }
         for log in final_logs(world, quorum)? {
             world.context.history.fact(world.context.queue.now_us(), Fact::FinalLog(log));
         }
@@ -211,7 +216,7 @@ fn final_logs(world: &World, quorum: QuorumId) -> Result<Vec<FinalLog>, String> 
         let PartitionView { replica, log_start, high_watermark, .. } = view;
         let mut ranges = read_all(world, broker, quorum, &view)?;
         let content = match ranges.len() {
-            1 if !has_records => {
+            1 if !has_records || world.config.compaction.is_some() => {
                 has_records = true;
                 FinalContent::Records(ranges.remove(0).records)
             }

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 65] = [
+pub const ALL: [&str; 69] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",
@@ -40,7 +40,10 @@ pub const ALL: [&str; 65] = [
     "a member's commit was fenced",
     "a message arrived at a later process than the one it was sent to",
     "a message arrived twice",
+    "a new replica was sent emptied entries",
     "a partition was reassigned",
+    "a pass of compaction failed",
+    "a pass of compaction ran with expired tombstones",
     "a peer was sent entries read from the log",
     "a process ended because a read failed",
     "a produce met a broker that did not lead",
@@ -55,6 +58,7 @@ pub const ALL: [&str; 65] = [
     "a retry was recognised as a duplicate",
     "a revoked partition was given back",
     "a round merged several writes",
+    "a segment was compacted",
     "a segment was rolled",
     "a static member waited for its predecessor",
     "a thread was held up between two effects",

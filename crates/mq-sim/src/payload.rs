@@ -1,6 +1,8 @@
 //! The batches that simulated producers write.
 
+use mq_checker::history::KeyedRecord;
 pub(crate) use mq_checker::payload::{identity, records, value};
+use mq_types::Batch;
 use mq_types::batch::{BatchBuilder, NewRecord, ProducerIdentity, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
 
@@ -14,9 +16,26 @@ pub(crate) fn batch(
 ) -> ValidatedBatch {
     let mut builder = BatchBuilder::new();
     for value in values {
-        let record = NewRecord { timestamp_ms, key: None, value: Some(value), headers: &[] };
+        // Of 512 keys, some are written all the time and most seldom. Every fourth record is a tombstone.
+        let hash = identity(value).hash;
+        let (key, headers) =
+            ((hash as u16 % (1 << ((hash >> 16) % 10))).to_be_bytes(), [("id", Some(&value[..]))]);
+        let record = match hash >> 30 {
+            0 => NewRecord { timestamp_ms, key: Some(&key), value: None, headers: &headers },
+            _ => NewRecord { timestamp_ms, key: Some(&key), value: Some(value), headers: &[] },
+        };
         builder.push(&record).expect("the record is below the size limits");
     }
     validate(&builder.finish_as(producer, Compression::None), &LIMITS)
         .expect("the builder makes valid batches")
+}
+
+/// The keys of a batch's records.
+pub(crate) fn keys(batch: &Batch) -> Vec<KeyedRecord> {
+    let records = batch.records(LIMITS.decompressed_bytes_max).expect("the batch was validated");
+    let keyed = records.flatten().map(|record| {
+        let key = record.key.expect("every simulated record has a key");
+        KeyedRecord { key: u16::from_be_bytes([key[0], key[1]]), is_tombstone: record.value.is_none() }
+    });
+    keyed.collect()
 }

@@ -4,6 +4,7 @@
 //! Groce et al., 2012).
 
 use crate::clients::GroupOptions;
+use crate::compaction::CompactionOptions;
 use crate::fault_kind::FaultKind;
 use crate::random::Random;
 use mq_log::ScrubOptions;
@@ -108,6 +109,8 @@ pub struct RunConfig {
     pub(crate) disk: DiskOptions,
     /// The options of the background scrub; `None` switches it off.
     pub(crate) scrub: Option<ScrubOptions>,
+    /// `None`: no topic is compacted. Otherwise all are.
+    pub(crate) compaction: Option<CompactionOptions>,
     pub(crate) load: LoadOptions,
     pub(crate) groups: GroupOptions,
     /// The mean time between two faults of each kind, in microseconds.
@@ -155,6 +158,7 @@ impl RunConfig {
             network: draw_network(random, &mut members, scenario),
             disk: draw_disk(random),
             scrub: draw_scrub(&mut Random::new(seed, "scrub")),
+            compaction: CompactionOptions::draw(&mut Random::new(seed, "compaction")),
             load: draw_load(random),
             groups: GroupOptions::draw(&mut Random::new(seed, "groups")),
             faults: draw_faults(random, scenario, |kind| !is_of_reads(kind)).into_iter().chain(rot).collect(),

@@ -28,6 +28,7 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
         Effect::Reply { id, outcome } => [broker, id.0, u64::from(outcome.is_ok()), 0, 0, 5],
         Effect::Image(image) => [broker, image.revision.0, image.topics.len() as u64, 0, 0, 6],
         Effect::ReplicaDeleted { quorum } => [broker, quorum.0, 0, 0, 0, 8],
+        Effect::Compact(order) => [broker, order.quorum.0, order.through.0, order.tombstones_below.0, 0, 12],
         Effect::Event(_) => [broker, 0, 0, 0, 0, 9],
         Effect::NoteClock(note) => [broker, note.expected_ms as u64, note.shown_ms as u64, 0, 0, 11],
     }

@@ -8,7 +8,7 @@ use crate::sometimes;
 use crate::trace;
 use mq_checker::history::Fact;
 use mq_engine::{Effect, Input, PeerMessage};
-use mq_types::QuorumId;
+use mq_types::{Body, QuorumId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -113,6 +113,13 @@ impl Broker {
         match effect {
             Effect::Persist { number, mut write } => {
                 context.history.written(context.queue.now_us(), &write);
+                if write
+                    .entries
+                    .iter()
+                    .any(|entry| matches!(&entry.body, Body::Data(batch) if batch.record_count() == 0))
+                {
+                    sometimes!("a new replica was sent emptied entries");
+                }
                 if !write.entries.is_empty() {
                     // Smaller segments than a topic may ask for make the log roll often.
                     write.segment_size_bytes_max = Some(self.disk.segment_bytes());
@@ -130,6 +137,9 @@ impl Broker {
                 let log_read = Box::new(LogRead { quorum, replica, read, from, until, size_bytes_max });
                 let event = Event::PeerLogRead { broker, incarnation: self.incarnation, shard, log_read };
                 context.schedule_after(self.disk.read_us(), event);
+            }
+            Effect::Compact(order) => {
+                process.compaction.as_mut().expect("this run compacts").waiting.push_back(order);
             }
             Effect::Publish { quorum, view } => {
                 context.history.published(context.queue.now_us(), quorum, &view);

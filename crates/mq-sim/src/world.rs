@@ -41,7 +41,7 @@ impl World {
         let context = SimContext {
             queue: EventQueue::default(),
             transcript: Transcript::new(detail),
-            history: History::new(is_printed),
+            history: History::new(is_printed, config.compaction.is_some()),
             disk_loss: DiskLossPolicy::new(config.moves),
             stats: RunStats { seeds: 1, ..RunStats::default() },
             outgoing: Vec::new(),
@@ -163,10 +163,12 @@ impl World {
         let context = &mut self.context;
         let ended = match event {
             Event::ProcessStart { .. } => broker.start(context),
-            Event::Tick { .. } => broker.tick(context),
+            Event::Tick { .. } => broker.tick(context).and_then(|()| broker.compact(context)),
             Event::Turn { shard, .. } => broker.turn(shard, context),
             Event::ResumeTurn { shard, .. } => broker.resume_turn(shard, context),
-            Event::RoundDone { shard, .. } => broker.end_round(shard, context),
+            Event::RoundDone { shard, .. } => {
+                broker.end_round(shard, context).and_then(|()| broker.compact(context))
+            }
             Event::DeleteFiles { .. } => broker.delete_files(),
             Event::PeerLogRead { shard, log_read, .. } => broker.read_for_peer(shard, &log_read, context),
             Event::ClientLogRead { read, .. } => broker.read_for_client(*read, context),

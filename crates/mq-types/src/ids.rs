@@ -173,3 +173,29 @@ impl Offset {
         i64::try_from(self.0).expect("offsets are assigned from 0 and cannot pass 2^63")
     }
 }
+
+/// A segment that compaction rewrites keeps its place among the others, and needs another file name. So the number has
+/// two parts: a sequence number, which grows with each roll, and a generation, which grows with each rewrite.
+impl SegmentNumber {
+    const SEQUENCE_BITS: u32 = 40;
+
+    /// The number with these parts. Excess bits of the generation are dropped.
+    pub fn new(sequence: u64, generation: u64) -> SegmentNumber {
+        SegmentNumber(generation << Self::SEQUENCE_BITS | sequence)
+    }
+
+    /// The part that orders the segments of a log.
+    pub fn sequence(self) -> u64 {
+        self.0 & ((1 << Self::SEQUENCE_BITS) - 1)
+    }
+
+    /// 0 unless compaction has written the segment.
+    pub fn generation(self) -> u64 {
+        self.0 >> Self::SEQUENCE_BITS
+    }
+
+    /// The number of the segment that compaction writes in place of this one. After the last generation comes 1.
+    pub fn rewritten(self) -> SegmentNumber {
+        SegmentNumber::new(self.sequence(), self.generation() % (u64::MAX >> Self::SEQUENCE_BITS) + 1)
+    }
+}

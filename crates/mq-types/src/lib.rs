@@ -26,7 +26,9 @@
 //!   [`persist::TrimPoint`].
 //! - **cut**: to discard the newest entries of a log, mostly because the leader has other entries at their indexes.
 //! - **dead** frame: a frame that was cut. It is still in its file, but no longer part of the log.
-//! - **compaction**: to delete records whose key has a newer value. Not built yet, but the batch format allows for it.
+//! - **compaction**: to delete records whose key has a newer value. A **pass** rewrites the sealed segments of a log;
+//!   the log is then **clean** up to an offset, and **dirty** from there on.
+//! - **gap**: successive entries of which compaction has removed all records. They are stored as one frame.
 //! - **log start**: the first offset that can still be read (Kafka's log start offset).
 //! - **high watermark**: the offset after the last committed record. Consumers read up to it.
 //! - **plausible** append time: neither in the future nor earlier than a plausible time before it. Other times come
@@ -88,6 +90,7 @@
 
 pub mod append_times;
 pub mod batch;
+pub mod compaction;
 pub mod compression;
 pub mod crc32c;
 pub mod entry;

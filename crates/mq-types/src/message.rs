@@ -3,6 +3,7 @@
 //! `mq-raft` converts a message to the type of the `raft` crate. The meaning of the fields is that of the `raft`
 //! crate's `Message`. `mq-peer` has the wire format.
 
+use crate::compaction::CompactionBounds;
 use crate::persist::InstallSnapshot;
 use crate::{Entry, Index, QuorumId, ReplicaId, Term};
 
@@ -67,6 +68,8 @@ pub struct Message {
     pub context: bytes::Bytes,
     /// The sender's Raft priority.
     pub priority: i64,
+    /// In a heartbeat or its response, how far compaction may go. The engine sets and reads this; Raft does not.
+    pub compaction: CompactionBounds,
     /// The install snapshot; `None` for every other kind.
     pub snapshot: Option<Box<InstallSnapshot>>,
 }

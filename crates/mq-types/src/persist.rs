@@ -4,6 +4,7 @@
 //! `mq-log` returns a [`RecoveredReplica`] for every replica that is not deleted. `mq-log` stores terms, votes and
 //! members without interpreting them.
 
+use crate::compaction::{CompactionState, SegmentSwap};
 use crate::{Body, Entry, EntryMeta, Index, Offset, QuorumId, ReplicaId, SegmentNumber, Term, TermHistory};
 use bytes::Bytes;
 
@@ -198,6 +199,10 @@ pub struct ReplicaWrite {
     /// Begins a new segment although the active one is not full. Retention by age needs this, since it deletes whole
     /// segments.
     pub roll: bool,
+    /// Replaces sealed segments by a compacted one. Ignored if one of them has left the log.
+    pub swap: Option<SegmentSwap>,
+    /// How far the log is compacted now.
+    pub compaction: Option<CompactionState>,
     /// Trims the log.
     pub trim: Option<Trim>,
     /// The upper limit of plausible append times, in ms since the Unix epoch. `trim` ignores later times, which come
@@ -226,6 +231,8 @@ impl ReplicaWrite {
             health: None,
             snapshot: None,
             roll: false,
+            swap: None,
+            compaction: None,
             trim: None,
             plausible_time_ms_max: i64::MAX,
             segment_size_bytes_max: None,
@@ -251,7 +258,7 @@ impl ReplicaWrite {
         };
         let ordered = !self.roll && !self.delete; // both are done last, so nothing can be merged after them
         let simple = ordered && next.create.is_none() && next.install.is_none() && !next.roll && !next.delete;
-        if !simple || !continues {
+        if !simple || !continues || next.swap.is_some() {
             return Err(next);
         }
         self.vote = next.vote.or(self.vote);
@@ -259,6 +266,7 @@ impl ReplicaWrite {
         self.commit = self.commit.max(next.commit);
         self.membership = next.membership.or(self.membership.take());
         self.accept |= next.accept;
+        self.compaction = next.compaction.or(self.compaction);
         self.health = next.health.or(self.health);
         self.snapshot = next.snapshot.or(self.snapshot.take());
         self.trim = Trim::merge(self.trim, next.trim);
@@ -341,6 +349,8 @@ pub struct RecoveredReplica {
     pub producer_replay: ProducerReplay,
     /// The entries to apply, in order: in a partition those after `commit`, otherwise those after the snapshot.
     pub tail: Vec<RecoveredEntry>,
+    /// How far the log is compacted.
+    pub compaction: CompactionState,
     /// All segments, oldest first; the last one is the active segment.
     pub segments: Vec<SegmentInfo>,
 }

@@ -32,6 +32,11 @@ impl<D: Disk> DiskReserve<D> {
         Ok(DiskReserve { disk, reserve_bytes: reserve_bytes.min(bytes_max), ballast })
     }
 
+    /// The free space below which records are refused, in bytes.
+    pub fn reserve_bytes(&self) -> u64 {
+        self.reserve_bytes
+    }
+
     /// To be called before the log is opened, which needs some room: releases all ballast if the disk is nearly full.
     /// Returns how many bytes that has freed.
     ///

@@ -207,6 +207,10 @@ fn broker_options(
         preallocate_step_bytes: config.preallocate_bytes,
         cached_bytes_max: config.cached_bytes,
         syncfs: config.syncfs,
+        compaction: mq_broker::CompactionOptions {
+            key_map_bytes_max: to_usize(config.compaction_key_map_bytes),
+            busy_percent_max: config.compaction_busy_percent,
+        },
         scrub: mq_broker::ScrubOptions {
             bytes_per_second: config.scrub_bytes_per_second,
             interval_ms: whole_ms(config.scrub_interval),

@@ -280,6 +280,7 @@ impl Run {
             reject_hint: if flags & 2 != 0 { Index(near(index.0, input)) } else { Index(0) },
             context,
             priority: i64::from(flags as i8 >> 6),
+            compaction: Default::default(),
             snapshot: start,
         }
     }

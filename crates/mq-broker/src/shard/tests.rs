@@ -59,6 +59,7 @@ fn shard() -> (TempDir, Shard) {
         shard: ShardId(0),
         engine: engine(),
         peers: Peers::new(Default::default(), Arc::clone(&inboxes), Arc::clone(&images), &Default::default()),
+        compaction_orders: std::sync::mpsc::sync_channel(1).0,
         read_pacer: Arc::new(ReadPacer::new(1)),
         writer: Writer::new(ShardId(0), store, context),
         fatal: Arc::new(|error| panic!("{error}")),

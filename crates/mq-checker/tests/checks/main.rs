@@ -1,6 +1,7 @@
 //! Tests of the checker. For each check there are histories that violate it, and unusual ones that are legal.
 
 mod cluster;
+mod compaction;
 mod deletion;
 mod groups;
 mod history_builder;

@@ -34,5 +34,5 @@ pub use plan::Plan;
 pub use rejection::Rejection;
 pub use request::{Move, Reply, Request};
 pub(crate) use silence::Silence;
-pub use topic_config::{ConfigEntry, ConfigError, TopicConfig};
+pub use topic_config::{CompactionConfig, ConfigEntry, ConfigError, TopicConfig};
 pub use wire::DecodeError;

@@ -22,24 +22,38 @@ struct ConfigDef {
 enum ValueType {
     /// An integer. The name of the config says its unit, as far as Kafka's name does.
     Number { default: i64, smallest: i64, largest: i64 },
+    /// A decimal number from 0 to 1.
+    Ratio { default: f64 },
     /// One of these words. The first is the default.
     Choice { choices: &'static [&'static str] },
 }
 
 const CLEANUP_POLICY: ConfigDef = ConfigDef {
     name: "cleanup.policy",
-    value_type: ValueType::Choice { choices: &["delete"] },
-    documentation: "How old records are removed. delete: they are deleted as retention.ms and retention.bytes say.",
+    value_type: ValueType::Choice { choices: &["delete", "compact", "compact,delete", "delete,compact"] },
+    documentation: "How old records are removed. delete: they are deleted as retention.ms and retention.bytes say. \
+                    compact: the newest record of each key is kept, and records must have keys. compact,delete: both.",
 };
 const COMPRESSION_TYPE: ConfigDef = ConfigDef {
     name: "compression.type",
     value_type: ValueType::Choice { choices: &["producer", "none", "gzip", "snappy", "lz4", "zstd"] },
     documentation: "How batches are stored. producer: as the producer sent them.",
 };
+const DELETE_RETENTION_MS: ConfigDef = ConfigDef {
+    name: "delete.retention.ms",
+    value_type: ValueType::Number { default: 86_400_000, smallest: 0, largest: i64::MAX },
+    documentation: "How long compaction keeps a tombstone after it has removed the older records of its key, in \
+                    milliseconds. A reader that takes longer to reach the tombstone may miss the deletion.",
+};
 const DURABILITY: ConfigDef = ConfigDef {
     name: "durability",
     value_type: ValueType::Choice { choices: &["majority_fsync"] },
     documentation: "When a record counts as written. majority_fsync: when a majority of the replicas has synced it.",
+};
+const MAX_COMPACTION_LAG_MS: ConfigDef = ConfigDef {
+    name: "max.compaction.lag.ms",
+    value_type: ValueType::Number { default: 604_800_000, smallest: 1, largest: i64::MAX },
+    documentation: "The age at which records are compacted whatever min.cleanable.dirty.ratio says, in milliseconds.",
 };
 const MAX_MESSAGE_BYTES: ConfigDef = ConfigDef {
     name: "max.message.bytes",
@@ -52,6 +66,17 @@ const MESSAGE_TIMESTAMP_TYPE: ConfigDef = ConfigDef {
     value_type: ValueType::Choice { choices: &["CreateTime", "LogAppendTime"] },
     documentation: "The timestamp of a record. CreateTime: the producer's. LogAppendTime: when the broker appended \
                     it.",
+};
+const MIN_CLEANABLE_DIRTY_RATIO: ConfigDef = ConfigDef {
+    name: "min.cleanable.dirty.ratio",
+    value_type: ValueType::Ratio { default: 0.5 },
+    documentation: "A partition is compacted when this share of its bytes is new since the last time. Less saves disk \
+                    space, and costs more reading and writing.",
+};
+const MIN_COMPACTION_LAG_MS: ConfigDef = ConfigDef {
+    name: "min.compaction.lag.ms",
+    value_type: ValueType::Number { default: 0, smallest: 0, largest: i64::MAX },
+    documentation: "How long compaction leaves records alone after they were appended, in milliseconds.",
 };
 const RETENTION_BYTES: ConfigDef = ConfigDef {
     name: "retention.bytes",
@@ -79,12 +104,16 @@ const SEGMENT_MS: ConfigDef = ConfigDef {
 };
 
 /// All configs, sorted by name.
-const CONFIGS: [&ConfigDef; 9] = [
+const CONFIGS: [&ConfigDef; 13] = [
     &CLEANUP_POLICY,
     &COMPRESSION_TYPE,
+    &DELETE_RETENTION_MS,
     &DURABILITY,
+    &MAX_COMPACTION_LAG_MS,
     &MAX_MESSAGE_BYTES,
     &MESSAGE_TIMESTAMP_TYPE,
+    &MIN_CLEANABLE_DIRTY_RATIO,
+    &MIN_COMPACTION_LAG_MS,
     &RETENTION_BYTES,
     &RETENTION_MS,
     &SEGMENT_BYTES,
@@ -126,6 +155,14 @@ pub enum ConfigError {
         /// The largest valid value.
         largest: i64,
     },
+    /// The value is not a number from 0 to 1.
+    #[error("{key}={value:?} is not a number from 0 to 1")]
+    NotARatio {
+        /// The name of the config.
+        key: &'static str,
+        /// The refused value, shortened if it is long.
+        value: String,
+    },
     /// The value is none of the valid words.
     #[error("{key}={value:?} is not possible; choose {}", choices.join(", "))]
     NotAChoice {
@@ -155,6 +192,21 @@ pub struct TopicConfig {
     pub segment_bytes: Option<u64>,
     /// The age at which a segment ends even if it is not full, in ms; at least 1.
     pub segment_ms: i64,
+    /// `None`: the topic is not compacted.
+    pub compaction: Option<CompactionConfig>,
+}
+
+/// The values in force for a compacted topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CompactionConfig {
+    /// How long a tombstone outlives the records that it deletes.
+    pub delete_retention_ms: i64,
+    /// Younger records are not compacted.
+    pub lag_ms_min: i64,
+    /// Older records are compacted whatever the dirty ratio is.
+    pub lag_ms_max: i64,
+    /// The dirty share of a log at which it is compacted.
+    pub dirty_millionths_min: u32,
 }
 
 /// A config of a topic as it is shown to users, like Kafka's `ConfigEntry`.
@@ -231,14 +283,22 @@ impl TopicConfig {
 
     fn read(configs: &BTreeMap<String, String>) -> TopicConfig {
         let unsigned = |key: &ConfigDef| u64::try_from(key.number(configs)).ok();
+        let policy = CLEANUP_POLICY.choice(configs);
+        let deletes = policy.contains("delete");
         TopicConfig {
             max_message_bytes: unsigned(&MAX_MESSAGE_BYTES).expect("its bounds are positive"),
             compression: COMPRESSION_TYPE.choice(configs).parse().ok(), // "producer" is no codec
             log_append_time: MESSAGE_TIMESTAMP_TYPE.choice(configs) == "LogAppendTime",
-            retention_bytes: unsigned(&RETENTION_BYTES),
-            retention_ms: Some(RETENTION_MS.number(configs)).filter(|ms| *ms != UNLIMITED),
+            retention_bytes: unsigned(&RETENTION_BYTES).filter(|_| deletes),
+            retention_ms: Some(RETENTION_MS.number(configs)).filter(|ms| deletes && *ms != UNLIMITED),
             segment_bytes: SEGMENT_BYTES.topic_value(configs).and_then(|value| value.parse().ok()),
             segment_ms: SEGMENT_MS.number(configs),
+            compaction: policy.contains("compact").then(|| CompactionConfig {
+                delete_retention_ms: DELETE_RETENTION_MS.number(configs),
+                lag_ms_min: MIN_COMPACTION_LAG_MS.number(configs),
+                lag_ms_max: MAX_COMPACTION_LAG_MS.number(configs),
+                dirty_millionths_min: (MIN_CLEANABLE_DIRTY_RATIO.ratio(configs) * 1e6) as u32,
+            }),
         }
     }
 }
@@ -266,6 +326,10 @@ impl ConfigDef {
                 };
                 if legal { Ok(()) } else { Err(error()) }
             }
+            ValueType::Ratio { .. } => match value.parse::<f64>() {
+                Ok(0.0..=1.0) if short => Ok(()),
+                _ => Err(ConfigError::NotARatio { key: self.name, value: truncated(value) }),
+            },
             ValueType::Choice { choices } => {
                 let legal = choices.contains(&value);
                 let error = || ConfigError::NotAChoice { key: self.name, value: truncated(value), choices };
@@ -277,6 +341,7 @@ impl ConfigDef {
     fn default_value(&self) -> String {
         match self.value_type {
             ValueType::Number { default, .. } => default.to_string(),
+            ValueType::Ratio { default } => default.to_string(),
             ValueType::Choice { choices } => choices[0].to_owned(),
         }
     }
@@ -291,6 +356,12 @@ impl ConfigDef {
         let ValueType::Number { default, .. } = self.value_type else {
             panic!("{} is not a number", self.name)
         };
+        self.topic_value(configs).and_then(|value| value.parse().ok()).unwrap_or(default)
+    }
+
+    /// The value in force of a config with ratios.
+    fn ratio(&self, configs: &BTreeMap<String, String>) -> f64 {
+        let ValueType::Ratio { default } = self.value_type else { panic!("{} is not a ratio", self.name) };
         self.topic_value(configs).and_then(|value| value.parse().ok()).unwrap_or(default)
     }
 

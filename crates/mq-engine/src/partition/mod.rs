@@ -7,7 +7,7 @@ mod delete;
 mod produce;
 mod producers;
 pub(crate) mod reads;
-mod retention;
+pub(crate) mod retention;
 
 pub use control::{Control, ControlError};
 pub use producers::ProducerTable;
@@ -96,6 +96,11 @@ impl Partition {
             writes.set_segment_size(bytes_max(&topic));
         }
         self.topic = Some(topic);
+    }
+
+    /// The topic, unless it is unknown or in the trash.
+    pub(crate) fn live_topic(&self) -> Option<&TopicState> {
+        self.topic.as_ref().filter(|topic| !topic.in_trash)
     }
 
     /// The metadata no longer lists the topic.

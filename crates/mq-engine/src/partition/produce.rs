@@ -162,6 +162,11 @@ impl Partition {
                 max_bytes: config.max_message_bytes,
             });
         }
+        if config.compaction.is_some() && !produce.batch.has_all_keys() {
+            let problem =
+                "a record has no key, and the topic is compacted (cleanup.policy): give each record a key";
+            return Err(Error::InvalidRequest { field: "key", problem: problem.to_owned() });
+        }
         if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
         }

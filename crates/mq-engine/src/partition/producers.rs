@@ -111,7 +111,7 @@ impl Producers {
     }
 
     /// Makes sure that the next write, or any later one, may remove the committed records below `end`.
-    pub(super) fn ensure_snapshot(&mut self, end: Offset, status: &ReplicaStatus, writes: &mut Writes) {
+    pub(crate) fn ensure_snapshot(&mut self, end: Offset, status: &ReplicaStatus, writes: &mut Writes) {
         if self.snapshot_end < end && !mq_types::planted!("records_removed_without_snapshot") {
             self.take_snapshot(status, writes);
         }

@@ -12,7 +12,7 @@ use mq_types::{AppendTimes, Offset};
 /// than was configured.
 const SEGMENTS_PER_RETENTION: i64 = 8;
 /// A segment is not sealed because of its age before it is this old, in ms, however short the retention is.
-const SEGMENT_AGE_MS_MIN: i64 = 10_000;
+pub(crate) const SEGMENT_AGE_MS_MIN: i64 = 10_000;
 /// A segment is not sealed because of its size before it has this many bytes, however small the retention is.
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 
@@ -69,12 +69,15 @@ pub(crate) fn has_wrong_end(segments: &Segments, wall_ms: i64) -> bool {
 /// Whether the active segment is old enough to be sealed, so that retention can delete it. A segment without records
 /// is never sealed.
 pub(crate) fn should_roll(segments: &Segments, config: &TopicConfig, wall_ms: i64) -> bool {
-    let part_ms = |keep_ms: i64| (keep_ms / SEGMENTS_PER_RETENTION).max(SEGMENT_AGE_MS_MIN);
-    let age_ms_max =
-        config.retention_ms.map_or(config.segment_ms, |keep| config.segment_ms.min(part_ms(keep)));
+    let age_ms_max = config.segment_ms.min(segment_ms_max(config));
     let active = segments.list().last().filter(|active| active.base_offset < active.end_offset);
     let first = active.and_then(|active| active.first_appended_at_ms);
     first.is_some_and(|first| wall_ms.saturating_sub(first) > age_ms_max)
+}
+
+/// The longest time that retention lets one segment cover, in ms.
+pub(crate) fn segment_ms_max(config: &TopicConfig) -> i64 {
+    config.retention_ms.map_or(i64::MAX, |keep_ms| (keep_ms / SEGMENTS_PER_RETENTION).max(SEGMENT_AGE_MS_MIN))
 }
 
 /// The size at which a topic's segments are full, in bytes. `segment_bytes`: the configured size.

@@ -133,6 +133,7 @@ fn as_recovered(
     RecoveredReplica {
         quorum,
         replica,
+        compaction: Default::default(),
         vote: Vote { term: prev_term, voted_for: None },
         accepted: create.accepted,
         health: ReplicaHealth::Sound,

@@ -149,7 +149,10 @@ impl Replica {
     fn carry_out(&mut self, mut work: Work, turn: &mut Turn) {
         if let Some(partition) = self.machine.partition() {
             let held = work.send_after_persist.iter_mut().flat_map(|send| &mut send.messages);
-            held.chain(&mut work.send_now).for_each(|message| partition.producers.attach_table(message));
+            for message in held.chain(&mut work.send_now) {
+                partition.producers.attach_table(message);
+                self.compaction.attach_bounds(message);
+            }
         }
         if let Some(persist) = work.persist {
             if let Some(first) = persist.entries.first() {

@@ -1,7 +1,7 @@
 //! The configs of topics: names, defaults, bounds and errors.
 
 use crate::images::configs;
-use mq_engine::controller::{ConfigError, Topic, TopicConfig};
+use mq_engine::controller::{CompactionConfig, ConfigError, Topic, TopicConfig};
 use mq_types::TopicId;
 use mq_types::compression::Compression;
 
@@ -30,6 +30,7 @@ fn the_defaults_are_those_of_kafka() {
         retention_ms: Some(604_800_000),
         segment_bytes: None,
         segment_ms: 604_800_000,
+        compaction: None,
     };
     assert_eq!(TopicConfig::default(), defaults);
     assert_eq!(TopicConfig::of(&topic(&[])), defaults);
@@ -74,6 +75,11 @@ fn every_config_sets_its_field() {
         ("retention.ms", "-1"),
         ("segment.bytes", "65536"),
         ("segment.ms", "1000"),
+        ("cleanup.policy", "compact,delete"),
+        ("delete.retention.ms", "1"),
+        ("min.compaction.lag.ms", "2"),
+        ("max.compaction.lag.ms", "3"),
+        ("min.cleanable.dirty.ratio", "0.25"),
     ]));
     let expected = TopicConfig {
         max_message_bytes: 2_048,
@@ -83,6 +89,12 @@ fn every_config_sets_its_field() {
         retention_ms: None,
         segment_bytes: Some(65_536),
         segment_ms: 1_000,
+        compaction: Some(CompactionConfig {
+            delete_retention_ms: 1,
+            lag_ms_min: 2,
+            lag_ms_max: 3,
+            dirty_millionths_min: 250_000,
+        }),
     };
     assert_eq!(config, expected);
 }
@@ -101,8 +113,7 @@ fn the_compression_type_is_producer_or_a_codec() {
 
 #[test]
 fn values_that_are_not_supported_are_refused() {
-    for (key, value) in
-        [("cleanup.policy", "compact"), ("durability", "leader"), ("message.timestamp.type", "")]
+    for (key, value) in [("cleanup.policy", "keep"), ("durability", "leader"), ("message.timestamp.type", "")]
     {
         assert!(matches!(parse(key, value), Err(ConfigError::NotAChoice { .. })), "{key}={value}");
     }
@@ -116,8 +127,9 @@ fn the_error_for_an_unknown_config_lists_all_configs() {
     let message = parse("retention.sm", "1").unwrap_err().to_string();
     assert_eq!(
         message,
-        "there is no topic config \"retention.sm\"; there are cleanup.policy, compression.type, durability, \
-         max.message.bytes, message.timestamp.type, retention.bytes, retention.ms, segment.bytes, segment.ms"
+        "there is no topic config \"retention.sm\"; there are cleanup.policy, compression.type, delete.retention.ms, \
+         durability, max.compaction.lag.ms, max.message.bytes, message.timestamp.type, min.cleanable.dirty.ratio, \
+         min.compaction.lag.ms, retention.bytes, retention.ms, segment.bytes, segment.ms"
     );
     assert!(TopicConfig::check_key("retention.sm").is_err());
     assert!(TopicConfig::check_key("retention.ms").is_ok());
@@ -156,7 +168,7 @@ fn the_description_shows_the_value_in_force_and_its_source() {
     let described = TopicConfig::describe(&topic(&[("retention.ms", "1000")]), 1 << 29);
     let keys: Vec<&str> = described.iter().map(|described| described.key).collect();
     assert!(keys.is_sorted(), "{keys:?}");
-    assert_eq!(keys.len(), 9);
+    assert_eq!(keys.len(), 13);
     for config in &described {
         let own = config.key == "retention.ms";
         assert_eq!(config.source_is_topic, own, "{}", config.key);
@@ -167,4 +179,17 @@ fn the_description_shows_the_value_in_force_and_its_source() {
     assert_eq!((retention.value.as_str(), retention.default_value.as_str()), ("1000", "604800000"));
     let segment = described.iter().find(|config| config.key == "segment.bytes").unwrap();
     assert_eq!(segment.value, "536870912", "the broker's own default is in force");
+}
+
+#[test]
+fn a_topic_that_is_only_compacted_has_no_retention() {
+    let config = TopicConfig::of(&topic(&[("cleanup.policy", "compact"), ("retention.bytes", "7")]));
+    assert_eq!((config.retention_bytes, config.retention_ms), (None, None));
+}
+
+#[test]
+fn a_ratio_lies_between_0_and_1() {
+    let valid = ["0", "1.0", "-0.1", "1.01", "NaN", ""]
+        .map(|value| parse("min.cleanable.dirty.ratio", value).is_ok());
+    assert_eq!(valid, [true, true, false, false, false, false]);
 }

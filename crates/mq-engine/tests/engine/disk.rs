@@ -223,6 +223,7 @@ impl Stored {
         RecoveredReplica {
             quorum,
             replica: self.replica,
+            compaction: Default::default(),
             vote: self.vote,
             accepted: self.accepted,
             health: self.health,

@@ -47,6 +47,7 @@ pub(crate) fn heartbeat_beyond(quorum: QuorumId, to: ReplicaId) -> Message {
         reject_hint: Index(0),
         context: bytes::Bytes::new(),
         priority: 0,
+        compaction: Default::default(),
         snapshot: None,
     }
 }

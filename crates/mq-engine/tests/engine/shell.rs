@@ -207,6 +207,7 @@ impl Broker {
                     self.views.remove(&quorum);
                 }
                 Effect::Event(event) => self.events.push(event),
+                Effect::Compact(order) => panic!("these tests have no compacted topics: {order:?}"),
                 Effect::NoteClock(note) => self.options.clock = Some(note),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     let shard = &mut self.shards[shard];

@@ -275,6 +275,8 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
             pass.full = true;
             break;
         }
+        // A read that has found only a gap would find the same one again, so its client must be told to go on.
+        pass.full |= payload_bytes == 0 && fetched.next_offset > from;
         pass.size_bytes += size_bytes;
         pass.payload_bytes += payload_bytes;
         pass.partitions.push(fetched);

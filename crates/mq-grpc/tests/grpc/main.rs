@@ -2,6 +2,7 @@
 
 mod admin;
 mod cluster;
+mod compaction;
 mod consume;
 mod error_counts;
 mod every_call;

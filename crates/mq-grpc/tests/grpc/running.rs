@@ -69,6 +69,7 @@ pub(crate) async fn start_three() -> Vec<Running> {
             grpc_endpoint: format!("broker-{id}:9650"),
             peer_endpoint: address(&listener),
             seeds: seeds.clone(),
+            retention_interval_ms: 100,
             ..mq_broker::Options::new(directory.path(), mq_types::BrokerId(id))
         };
         let broker = Broker::start_listening(options, listener).await.expect("the broker starts");

@@ -16,6 +16,7 @@ use mq_types::persist::{Membership, ReplicaHealth, TrimPoint, Vote};
 use mq_types::{EntryMeta, Index, Offset, Position, QuorumId, ReplicaId, SegmentNumber, Term};
 use segment_check::{Expected, SegmentCheck};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// What an inspection has read, in the order of the files and of the bytes in them.
@@ -71,6 +72,17 @@ pub enum Item {
         commit: Index,
         /// The last index known to be durable when the entry was written.
         synced: Index,
+    },
+    /// Successive entries of which compaction has removed all records.
+    Gap {
+        /// The file.
+        file: PathBuf,
+        /// The position of the gap's frame.
+        position: Position,
+        /// The indexes of the entries.
+        indexes: Range<Index>,
+        /// The offsets that the records had.
+        offsets: Range<Offset>,
     },
     /// A torn end, as a crash may leave it. Nothing in it was acknowledged, and the next start cuts it off.
     Torn {
@@ -334,7 +346,9 @@ impl<D: Disk> Inspection<'_, D> {
                 _ => None,
             })
             .collect();
-        segments.sort_unstable();
+        // Of two generations of a segment, the newer one may not be complete.
+        segments.sort_unstable_by_key(|(number, _)| (number.sequence(), number.generation()));
+        segments.dedup_by_key(|(number, _)| number.sequence());
         let mut chain: Vec<(SegmentNumber, Index)> = Vec::new();
         for segment in segments {
             chain.retain(|(_, first_index)| *first_index < segment.1);

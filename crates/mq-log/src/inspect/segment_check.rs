@@ -155,8 +155,16 @@ impl<'a, 'b, D: Disk> SegmentCheck<'a, 'b, D> {
     fn check_entry(&mut self, frame: &Frame) {
         let header = &frame.header;
         let summary = &mut self.inspection.summary;
-        summary.entries += 1;
+        summary.entries += header.index.next().0 - header.first_index().0;
         summary.bytes += header.frame_bytes();
+        if frame.gap.is_some() {
+            return self.inspection.emit(Item::Gap {
+                file: self.path.clone(),
+                position: Position(frame.position),
+                indexes: header.first_index()..header.index.next(),
+                offsets: header.base_offset..header.end_offset(),
+            });
+        }
         if let Some(Body::Data(batch)) = &frame.body {
             summary.records += u64::from(batch.record_count());
             let records = batch.records(DECOMPRESSED_BYTES_MAX);

@@ -1,7 +1,7 @@
 //! Reads whose segment is deleted meanwhile, and how much a read takes from the disk.
 
 use super::*;
-use crate::{MemDisk, Options, ShardStore};
+use crate::{DiskFile, MemDisk, Options, ShardStore};
 use mq_types::BrokerId;
 use mq_types::persist::{Membership, NewReplica, ReplicaWrite, Trim, TrimPoint};
 
@@ -63,4 +63,44 @@ fn entries_that_have_no_room_in_the_result_are_not_read_from_the_disk() {
         disk.reads() - before
     };
     assert_eq!(reads_for(12), reads_for(5));
+}
+
+#[test]
+fn a_read_whose_segment_is_swapped_meanwhile_begins_again() {
+    use crate::compaction::{Compactor, CompactorOptions};
+    use mq_types::compaction::{CompactionOrder, CompactionReport};
+
+    let (mut store, write) = ten_entries(&MemDisk::new());
+    let mut entry = store.reader(QUORUM).unwrap().entries(Index(11), Index(12), 1).unwrap().remove(0);
+    (entry.index, entry.body) = (Index(12), Body::Data(Batch::emptied(entry.base_offset, 1, entry.term)));
+    let nothing = ReplicaWrite { commit: Index(12), ..ReplicaWrite::new(QUORUM, write.replica) };
+    store.persist_round(vec![ReplicaWrite { entries: vec![entry], roll: true, ..nothing.clone() }]).unwrap();
+    let reader = store.reader(QUORUM).unwrap();
+    let options = CompactorOptions {
+        key_map_bytes_max: 0,
+        step_bytes_max: 1 << 30,
+        decompressed_bytes_max: 0,
+        free_bytes_min: 0,
+    };
+    let order = CompactionOrder {
+        quorum: QUORUM,
+        replica: write.replica,
+        dirty_from: Offset(0),
+        through: Index(12),
+        tombstones_below: Offset(0),
+        merged_bytes_max: 0,
+        merged_ms_max: 0,
+    };
+    let mut compactor = Compactor::new(options, [2; 32]);
+    compactor.begin(reader.clone(), order);
+    let mut generations = Vec::new();
+    let found = reader.across_swaps(|| {
+        let segment = reader.segments(Target::Index(Index(5)))?.remove(0);
+        generations.push(segment.number.generation());
+        if let Some(CompactionReport::Rewritten(swap)) = compactor.step(0).report {
+            store.persist_round(vec![ReplicaWrite { swap: Some(swap), ..nothing.clone() }]).unwrap();
+        }
+        reader.find_in(&segment, Target::Index(Index(5)), |header| header.index == Index(5))
+    });
+    assert_eq!((found.unwrap().unwrap().index, generations), (Index(5), vec![0, 1]));
 }

@@ -65,7 +65,7 @@ impl<F: DiskFile> CutPoint<F> {
         while let Step::Frame(frame) = walker.step().map_err(io_failed("read", &path))? {
             last_frame = frame.header;
             first_appended_at_ms = first_appended_at_ms.or(last_frame.time_ms());
-            term_history.append(last_frame.index, last_frame.term, last_frame.base_offset);
+            term_history.append(last_frame.first_index(), last_frame.term, last_frame.base_offset);
         }
         let previous = PrevEntry {
             index: last_frame.index,
@@ -240,7 +240,7 @@ impl<F: DiskFile> CutPoint<F> {
         make_directory(disk, &quarantine)?;
         sync(disk, Path::new(paths::QUARANTINE))?;
         sync(disk, Path::new(""))?;
-        let newest = state.segments.iter().map(|listed| listed.number.0).max().unwrap_or(0);
+        let newest = state.segments.iter().map(|listed| listed.number.sequence()).max().unwrap_or(0);
         let previous = self.previous;
         let commit = loss.commit.min(previous.index);
         let header = SegmentHeader {
@@ -276,6 +276,8 @@ impl<F: DiskFile> CutPoint<F> {
         log.sealed = self.kept;
         state.segments = log.segment_states();
         state.start = self.start;
+        // New records will get offsets that were cut off, and must not count as compacted.
+        state.compaction = Default::default();
         state.health = ReplicaHealth::Sound;
         state.membership.conf_index = state.membership.conf_index.min(previous.index);
         // The next leader's term must be higher than that of every lost frame.

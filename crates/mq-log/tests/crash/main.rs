@@ -1,6 +1,7 @@
 //! Crashes of a store at any point. After a restart the store holds everything that completed rounds wrote, possibly
 //! all or a prefix of the interrupted round, and nothing else.
 
+mod compaction;
 #[path = "../fixture/mod.rs"]
 mod fixture;
 mod operations;

@@ -5,6 +5,7 @@ use mq_engine::PeerMessage;
 use mq_engine::controller::Command;
 use mq_peer::{DecodeError, Frame, Header, Lane, Outbox, Packet, wire};
 use mq_types::batch::{BatchBuilder, NewRecord};
+use mq_types::compaction::CompactionBounds;
 use mq_types::message::MessageKind;
 use mq_types::persist::{InstallSnapshot, Membership, TrimPoint};
 use mq_types::{
@@ -42,6 +43,7 @@ pub(crate) fn message(kind: MessageKind, bodies: Vec<Body>) -> Message {
         reject_hint: Index(7),
         context: "c".into(),
         priority: -1,
+        compaction: CompactionBounds { replicated: Index(5), expired_below: Offset(3) },
         snapshot: None,
     }
 }

@@ -129,6 +129,7 @@ impl Disk {
             producer_replay: Default::default(),
             quorum: QUORUM,
             replica,
+            compaction: Default::default(),
             vote: self.vote,
             accepted: self.accepted,
             health: self.health,

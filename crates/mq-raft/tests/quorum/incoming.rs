@@ -22,6 +22,7 @@ fn message(kind: MessageKind, from: ReplicaId, to: ReplicaId, term: Term) -> Mes
         reject_hint: Index(0),
         context: Default::default(),
         priority: 0,
+        compaction: Default::default(),
         snapshot: None,
     }
 }

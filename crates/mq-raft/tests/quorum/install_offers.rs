@@ -152,6 +152,7 @@ fn a_removed_replica_is_sent_no_install_snapshot() {
         reject_hint: Index(0),
         context: Default::default(),
         priority: 0,
+        compaction: Default::default(),
         snapshot: None,
     };
     for asks in [true, false] {

@@ -202,6 +202,7 @@ fn answer(term: Term) -> Message {
         reject_hint: Index(0),
         context: Default::default(),
         priority: 0,
+        compaction: Default::default(),
         snapshot: None,
     }
 }

@@ -141,7 +141,7 @@ impl Clients {
         context: &mut SimContext,
     ) {
         let PendingFetch { consumer: number, quorum, next_offset, .. } = fetching;
-        let mut pause_us = IDLE_US;
+        let (mut pause_us, mut after_gap) = (IDLE_US, None);
         let answer = match answer {
             ClientResponse::Fetched(Ok(fetched)) => {
                 let records = placed(&fetched, next_offset);
@@ -149,6 +149,17 @@ impl Clients {
                 if fetched.next_offset > next_offset {
                     pause_us = PAUSE_US;
                     self.consumers[number].next_offsets.insert(quorum, fetched.next_offset);
+                }
+                if self.config.compaction.is_some() && fetched.next_offset > next_offset {
+                    let offsets: Vec<_> = records.iter().map(|placed| placed.offset).collect();
+                    after_gap = Some(fetched.next_offset)
+                        .filter(|next| offsets.last().is_none_or(|last| last.plus(1) < *next));
+                    context.history.read_compacted(
+                        context.queue.now_us(),
+                        (quorum, None),
+                        next_offset..fetched.next_offset,
+                        offsets,
+                    );
                 }
                 if !fetching.from_any {
                     self.metadata.confirm_leader(quorum, fetching.broker, fetched.term);
@@ -172,6 +183,9 @@ impl Clients {
         };
         let fact = Fact::FetchAnswered { call: history_id(call), answer };
         context.history.fact(context.queue.now_us(), fact);
+        if let Some(next_offset) = after_gap {
+            self.consumers[number].seek(quorum, next_offset, context);
+        }
         context.schedule_after(self.random.between(1..=pause_us), Event::ConsumerTurn { number });
     }
 

@@ -17,6 +17,7 @@ mod error;
 mod producer;
 mod record;
 mod records;
+mod retain;
 mod validate;
 mod varint;
 

@@ -127,6 +127,12 @@ impl Records {
         }))
     }
 
+    /// The bytes of the record that was returned last.
+    pub(super) fn last_encoded(&self) -> &[u8] {
+        let start = self.last.expect("a record was returned");
+        &self.reader.data[start.position..self.reader.position]
+    }
+
     /// Reads the next record. After an error, or at bytes after the last record, the iterator ends.
     #[inline(always)]
     fn find_next(&mut self) -> Option<Result<LocatedRecord, BatchError>> {

@@ -33,7 +33,15 @@ pub struct ValidateOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidatedBatch {
     batch: Batch,
-    records_bytes: u64,
+    records: CheckedRecords,
+}
+
+/// What the check of a batch has learned about its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct CheckedRecords {
+    /// The decompressed size.
+    size_bytes: u64,
+    has_all_keys: bool,
 }
 
 impl ValidatedBatch {
@@ -49,7 +57,12 @@ impl ValidatedBatch {
 
     /// The size of the decompressed records in bytes.
     pub fn records_bytes(&self) -> u64 {
-        self.records_bytes
+        self.records.size_bytes
+    }
+
+    /// Whether every record has a key, as compacted topics demand.
+    pub fn has_all_keys(&self) -> bool {
+        self.records.has_all_keys
     }
 }
 
@@ -80,13 +93,16 @@ pub fn validate(batch: &Batch, options: &ValidateOptions) -> Result<ValidatedBat
     if let Some((field, timestamp_ms)) = times.into_iter().find(|(_, time)| !is_timestamp_ms(*time)) {
         return Err(BatchError::Timestamp { field, timestamp_ms });
     }
-    let records_bytes = check_records(batch, compression, options.decompressed_bytes_max as u64)?;
+    let records = check_records(batch, compression, options.decompressed_bytes_max as u64)?;
     assert!(batch.record_count() > 0, "a span is at least 1, and the count equals it");
-    Ok(ValidatedBatch { batch: batch.clone(), records_bytes })
+    Ok(ValidatedBatch { batch: batch.clone(), records })
 }
 
-/// Checks all records and returns their decompressed size in bytes.
-fn check_records(batch: &Batch, compression: Compression, bytes_max: u64) -> Result<u64, BatchError> {
+fn check_records(
+    batch: &Batch,
+    compression: Compression,
+    bytes_max: u64,
+) -> Result<CheckedRecords, BatchError> {
     let data = batch.records_data();
     if compression == Compression::None {
         return slice::check_all(&data, batch); // already limited by the size of the batch
@@ -104,14 +120,14 @@ trait RecordValidator: RecordReader {
     fn headers_bytes(&self) -> u64;
 }
 
-/// Reads and checks the next record. `number` is its number in the batch, from 0.
+/// Reads and checks the next record. `number` is its number in the batch, from 0. Returns whether it has a key.
 ///
 /// Some rules hold only for batches of producers, not for stored ones: e.g. compaction leaves gaps between offsets.
 fn check_record<V: RecordValidator>(
     validator: &mut V,
     number: u32,
     base_timestamp_ms: i64,
-) -> Result<(), V::Error> {
+) -> Result<bool, V::Error> {
     let parsed = record::read_record(validator)?;
     // Reading the headers has taken no memory, so their size can be checked afterwards.
     if validator.headers_bytes() > HEADERS_PER_RECORD_BYTES_MAX {
@@ -124,7 +140,7 @@ fn check_record<V: RecordValidator>(
     if !is_timestamp_ms(timestamp_ms) {
         return Err(RecordError::Timestamp { timestamp_ms }.into());
     }
-    Ok(())
+    Ok(parsed.key.is_some())
 }
 
 /// Counts a header of the present record.
@@ -175,19 +191,21 @@ impl<R: BufRead> StreamValidator<R> {
         StreamValidator { input, compression, read_bytes: 0, end: None, headers_count: 0, headers_begin: 0 }
     }
 
-    fn check_all(mut self, batch: &Batch) -> Result<u64, BatchError> {
+    fn check_all(mut self, batch: &Batch) -> Result<CheckedRecords, BatchError> {
         let record_count = batch.record_count();
+        let mut has_all_keys = true;
         for number in 0..record_count {
-            check_record(&mut self, number, batch.base_timestamp_ms()).map_err(|error| match error {
-                StreamError::Record(error) => BatchError::Record { number, error },
-                StreamError::Decompression(error) => {
-                    decompression_error(&error, self.compression, self.read_bytes)
-                }
-            })?;
+            has_all_keys &=
+                check_record(&mut self, number, batch.base_timestamp_ms()).map_err(|error| match error {
+                    StreamError::Record(error) => BatchError::Record { number, error },
+                    StreamError::Decompression(error) => {
+                        decompression_error(&error, self.compression, self.read_bytes)
+                    }
+                })?;
         }
         // Read to the end of the input: only there do codecs verify their own checksums.
         match self.input.fill_buf() {
-            Ok([]) => Ok(self.read_bytes),
+            Ok([]) => Ok(CheckedRecords { size_bytes: self.read_bytes, has_all_keys }),
             Ok(_) => Err(BatchError::BytesAfterRecords { record_count }),
             Err(error) => Err(decompression_error(&error, self.compression, self.read_bytes)),
         }

@@ -125,7 +125,10 @@ fn is_in_use(dir: &Path) -> bool {
 fn quorum_of(item: &Item) -> Option<u64> {
     match item {
         Item::Replica { quorum, .. } | Item::Segment { quorum, .. } => Some(quorum.0),
-        Item::Entry { file, .. } | Item::Torn { file, .. } | Item::Finding(Finding { file, .. }) => {
+        Item::Entry { file, .. }
+        | Item::Gap { file, .. }
+        | Item::Torn { file, .. }
+        | Item::Finding(Finding { file, .. }) => {
             let directory = file.parent()?.file_name()?.to_str()?;
             directory.split_once('-')?.0.parse().ok()
         }
@@ -171,6 +174,14 @@ fn write_item(out: &mut impl Write, output: Output, dir: &Path, item: Item) -> i
                  bytes, at {appended_at_ms} ms, commit {commit}, synced {synced}{producer}",
             )
         }
+        Item::Gap { position, indexes, offsets, .. } => writeln!(
+            out,
+            "  {position:>10}  indexes {} to {}, offsets {} to {}: removed by compaction",
+            indexes.start,
+            indexes.end.previous(),
+            offsets.start,
+            offsets.end.0 - 1
+        ),
         Item::Torn { file, position, len_bytes } => writeln!(
             out,
             "{}: position {position}: {len_bytes} bytes that a crash left behind; the next start cuts them",
@@ -244,6 +255,15 @@ fn item_json(dir: &Path, item: &Item) -> Value {
             "appended_at_ms": meta.appended_at_ms,
             "commit": commit.0,
             "synced": synced.0,
+        }),
+        Item::Gap { file, position, indexes, offsets } => json!({
+            "item": "gap",
+            "file": dir_file(dir, file),
+            "position": position.0,
+            "first_index": indexes.start.0,
+            "last_index": indexes.end.previous().0,
+            "base_offset": offsets.start.0,
+            "span": offsets.end.0 - offsets.start.0,
         }),
         Item::Torn { file, position, len_bytes } => json!({
             "item": "torn",

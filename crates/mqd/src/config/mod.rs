@@ -84,6 +84,8 @@ pub(crate) struct Config {
     pub(crate) preallocate_bytes: u64,
     pub(crate) syncfs: bool,
     /// 0: never.
+    pub(crate) compaction_key_map_bytes: u64,
+    pub(crate) compaction_busy_percent: u32,
     pub(crate) scrub_bytes_per_second: u64,
     pub(crate) scrub_interval: Duration,
     pub(crate) log_level: LogLevel,
@@ -152,6 +154,8 @@ impl Default for Config {
             cached_bytes: 64 << 20,
             preallocate_bytes: 16 << 20,
             syncfs: true,
+            compaction_key_map_bytes: 48 << 20,
+            compaction_busy_percent: 15,
             scrub_bytes_per_second: 8 << 20,
             scrub_interval: Duration::from_secs(7 * 24 * 3600),
             log_level: LogLevel::info(),

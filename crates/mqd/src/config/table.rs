@@ -273,7 +273,7 @@ pub(super) const KEYS: &[Key] = &[
     Key {
         name: "retention.interval",
         meaning: "How often expired records are deleted. How long records are kept is configured for each topic:\n\
-                  retention.ms and retention.bytes.",
+                  retention.ms and retention.bytes. Compacted topics are checked as often.",
         field: Field::Duration(|config| &mut config.retention_interval, seconds(1)..=seconds(24 * 3600)),
     },
     Key {
@@ -309,6 +309,18 @@ pub(super) const KEYS: &[Key] = &[
                   with many busy partitions. But syncfs waits for the writes of all programs on the file system, and\n\
                   ends mqd if one of them has failed. Set it to false where others write to the same file system.",
         field: Field::Bool(|config| &mut config.syncfs),
+    },
+    Key {
+        name: "compaction.key_map_bytes",
+        meaning: "The memory for the keys of the partition that is being compacted, 32 bytes each. A partition\n\
+                  with more new keys takes several passes.",
+        field: Field::Size(|config| &mut config.compaction_key_map_bytes, MIB..=64 * GIB),
+    },
+    Key {
+        name: "compaction.busy_percent",
+        meaning: "The share of the time in which the one thread of compaction works. Raise it if the metric\n\
+                  mq_compaction_pending_logs never falls to 0.",
+        field: Field::Number(|config| &mut config.compaction_busy_percent, 1..=100),
     },
     Key {
         name: "scrub.bytes_per_second",

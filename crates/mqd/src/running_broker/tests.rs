@@ -53,6 +53,8 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("log.cached_bytes", "1MiB"),
     ("log.preallocate_bytes", "1MiB"),
     ("log.syncfs", "false"),
+    ("compaction.key_map_bytes", "1MiB"),
+    ("compaction.busy_percent", "50"),
     ("scrub.bytes_per_second", "1MiB"),
     ("scrub.interval", "1s"),
 ];
@@ -91,6 +93,7 @@ fn handed_over(config: &Config) -> String {
         preallocate_step_bytes,
         cached_bytes_max,
         syncfs,
+        compaction,
         scrub,
         limits,
         fatal: _,
@@ -98,7 +101,10 @@ fn handed_over(config: &Config) -> String {
     let names = (data_dir, broker_id, shards, grpc_endpoint, peer_endpoint, seeds, rack, version);
     let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms);
-    format!("{:?}", (names, sizes, controller, groups, times, syncfs, scrub, limits, grpc_options(config)))
+    format!(
+        "{:?}",
+        (names, sizes, controller, groups, times, syncfs, compaction, scrub, limits, grpc_options(config))
+    )
 }
 
 #[test]

@@ -29,12 +29,22 @@ impl DesiredMembers {
 }
 
 impl Replica {
+    /// Whether this replica leads, and no replica outside the members can become one with a log that it has now. A
+    /// move that is taken back adds a removed replica again, until the metadata shows its removal.
+    pub(in crate::replica) fn knows_all_logs(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| {
+            self.status().serving
+                && self.desired.is_newer_than_election(self.quorum, member.term())
+                && self.desired.is_reached(member.membership())
+        })
+    }
+
     /// Sends the commands of a leader whose effect the metadata does not show yet.
     pub(crate) fn report_members(&self, turn: &mut Turn) {
         let Some(member) = self.member.as_ref().filter(|_| self.status().serving) else { return };
         let (quorum, term, membership) = (self.quorum, member.term(), member.membership());
         let lacks_voter = self.desired.voters.iter().any(|id| !membership.voters.contains(id));
-        if lacks_voter && !self.desired.is_newer_than_election(quorum, term) {
+        if (lacks_voter || self.compaction.is_enabled) && !self.desired.is_newer_than_election(quorum, term) {
             turn.command(Command::AnnounceLeader { quorum, term });
         }
         // A lost replica leads again only after a repair. It may be the only copy, so it must not be replaced.

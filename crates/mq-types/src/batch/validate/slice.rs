@@ -1,20 +1,21 @@
 //! Validates uncompressed records in place. [`StreamValidator`](super::StreamValidator) returns the same results, but
 //! this is faster, and brokers with many small records spend much of their time here.
 
-use super::{RecordValidator, check_record, count_header};
+use super::{CheckedRecords, RecordValidator, check_record, count_header};
 use crate::batch::record::RecordReader;
 use crate::batch::{Batch, BatchError, RecordError};
 
-/// Checks all records of a batch and returns their size in bytes.
-pub(super) fn check_all(data: &[u8], batch: &Batch) -> Result<u64, BatchError> {
+/// Checks all records of a batch.
+pub(super) fn check_all(data: &[u8], batch: &Batch) -> Result<CheckedRecords, BatchError> {
     let (record_count, base_timestamp_ms) = (batch.record_count(), batch.base_timestamp_ms());
     let mut validator = SliceValidator { left: data, after: None, headers_count: 0, headers_bytes: 0 };
+    let mut has_all_keys = true;
     for number in 0..record_count {
-        check_record(&mut validator, number, base_timestamp_ms)
+        has_all_keys &= check_record(&mut validator, number, base_timestamp_ms)
             .map_err(|error| BatchError::Record { number, error })?;
     }
     if validator.left.is_empty() {
-        Ok(data.len() as u64)
+        Ok(CheckedRecords { size_bytes: data.len() as u64, has_all_keys })
     } else {
         Err(BatchError::BytesAfterRecords { record_count })
     }

@@ -67,7 +67,7 @@ impl Damaged {
 }
 
 /// The results of the slice validator and of the stream validator.
-fn both_results(batch: &Batch) -> [Result<u64, BatchError>; 2] {
+fn both_results(batch: &Batch) -> [Result<super::CheckedRecords, BatchError>; 2] {
     let data: Bytes = batch.records_data();
     [slice::check_all(&data, batch), StreamValidator::new(&data[..], Compression::None).check_all(batch)]
 }

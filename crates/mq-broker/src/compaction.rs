@@ -1,0 +1,116 @@
+//! The thread that compacts logs, one at a time, in the order in which the engines ask for it.
+//!
+//! After each step it rests for a multiple of the time that the step took. So it takes a fixed share of one processor
+//! and of the disk's time, and slows down by itself when these are busy.
+
+use crate::corrupt_ranges::CorruptRanges;
+use crate::events;
+use crate::inbox::Inbox;
+use crate::metrics::Metrics;
+use crate::routing::Images;
+use crate::views::Views;
+use mq_engine::Input;
+use mq_log::compaction::{CompactionError, Compactor};
+use mq_log::{OsDisk, ReadError};
+use mq_types::compaction::{CompactionOrder, CompactionReport};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+/// The orders that can arrive during one step. Further ones fail, and the engines repeat them.
+pub(crate) const ARRIVING_ORDERS_MAX: usize = 1_024;
+/// How much one step reads.
+pub(crate) const STEP_BYTES_MAX: usize = 1 << 20;
+/// How often a pass looks whether its shard has swapped the segments.
+const SWAP_POLL: Duration = Duration::from_millis(2);
+/// The longest rest, for a step during which the process was paused or the disk hung.
+const REST_MAX: Duration = Duration::from_secs(5);
+
+/// What compaction may take of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CompactionOptions {
+    /// The memory for the keys of one pass; a key takes 32 bytes. Default 48 MiB.
+    pub key_map_bytes_max: usize,
+    /// The share of the time in which compaction works, from 1 to 100. Default 15.
+    pub busy_percent_max: u32,
+}
+
+impl Default for CompactionOptions {
+    fn default() -> CompactionOptions {
+        CompactionOptions { key_map_bytes_max: 48 << 20, busy_percent_max: 15 }
+    }
+}
+
+/// The compactor, and everything that its thread needs to run it.
+pub(crate) struct Compaction {
+    pub(crate) compactor: Compactor<OsDisk>,
+    pub(crate) busy_percent_max: u32,
+    pub(crate) orders: Receiver<CompactionOrder>,
+    /// At most one for each replica.
+    pub(crate) waiting: VecDeque<CompactionOrder>,
+    pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) views: Arc<Views>,
+    pub(crate) images: Arc<Images>,
+    pub(crate) corrupt_ranges: Arc<CorruptRanges>,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+impl Compaction {
+    /// Runs until all shards have ended.
+    pub(crate) fn run(mut self) {
+        while let Some(order) = self.waiting.pop_front().or_else(|| self.orders.recv().ok()) {
+            if !self.run_pass(order) {
+                return;
+            }
+            self.metrics.compaction.set_pending(self.waiting.len());
+        }
+    }
+
+    /// Returns false if the shards have ended meanwhile.
+    fn run_pass(&mut self, order: CompactionOrder) -> bool {
+        let CompactionOrder { quorum, replica, .. } = order;
+        let Some(reader) = self.views.reader(quorum).filter(|reader| reader.replica() == replica) else {
+            return true; // the replica is deleted
+        };
+        self.compactor.begin(reader.clone(), order);
+        let (pass_began, busy_percent) = (Instant::now(), self.busy_percent_max.clamp(1, 100));
+        while self.compactor.order().is_some() {
+            self.metrics.compaction.set_pending(self.waiting.len() + 1);
+            let began = Instant::now();
+            let step = self.compactor.step((began - pass_began).as_millis() as u64);
+            let rest = (began.elapsed() * (100 - busy_percent) / busy_percent).min(REST_MAX);
+            self.metrics.compaction.count(&step);
+            if let Some(error) = step.error {
+                let partition = events::partition_name(&self.images.current(), quorum);
+                tracing::warn!(partition, %error, "could not compact a log; nothing is lost, and it is tried again");
+                if let CompactionError::Read(ReadError::Corrupt(range)) = error {
+                    self.corrupt_ranges.record(&reader, &range);
+                }
+            }
+            step.report.into_iter().for_each(|report| tell_engine(&self.inboxes, order, report));
+            if !self.rest(if step.is_waiting { SWAP_POLL } else { rest }) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Takes new orders for this long. Returns false if the shards have ended.
+    fn rest(&mut self, duration: Duration) -> bool {
+        let until = Instant::now() + duration;
+        loop {
+            match self.orders.recv_timeout(until.saturating_duration_since(Instant::now())) {
+                Ok(order) => self.waiting.push_back(order),
+                Err(error) => return error == RecvTimeoutError::Timeout,
+            }
+        }
+    }
+}
+
+/// Reports to the engine that has given this order.
+pub(crate) fn tell_engine(inboxes: &[Arc<Inbox>], order: CompactionOrder, report: CompactionReport) {
+    let CompactionOrder { quorum, replica, .. } = order;
+    let shards = u16::try_from(inboxes.len()).expect("options allow no more shards");
+    inboxes[usize::from(quorum.shard(shards).0)].push([Input::Compaction { quorum, replica, report }]);
+}

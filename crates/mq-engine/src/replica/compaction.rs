@@ -1,0 +1,170 @@
+//! Decides when a replica compacts its log, and how far. Each replica compacts by itself, within two bounds that the
+//! leader collects and sends with its heartbeats. A bound that was true once stays true, so neither is in the log.
+//!
+//! 1. **Only entries that all members have are compacted.** An emptied entry does not name its producer. So it may go
+//!    only to a replica that is added later, whose install snapshot has a newer producer table.
+//! 2. **A tombstone is removed only after all members have removed the values that it deletes**, and each has waited
+//!    for `delete.retention.ms` since. That all members have the tombstone is not enough: a new replica, or a reader,
+//!    could get the value from a leader that has not compacted yet, and then miss the tombstone at one that has.
+
+mod plan;
+
+use super::Replica;
+use crate::Effect;
+use crate::partition::{Partition, retention};
+use crate::turn::Turn;
+use mq_raft::Member;
+use mq_types::compaction::{CompactionBounds, CompactionOrder, CompactionReport, CompactionState};
+use mq_types::message::MessageKind;
+use mq_types::{Message, Offset, ReplicaId, Term};
+use plan::{Plan, Planner};
+use std::collections::BTreeMap;
+
+/// The pause after a failed pass doubles between these times, in ms. A corrupt frame fails every pass.
+const RETRY_MS_MIN: u64 = 1_000;
+const RETRY_MS_MAX: u64 = 3_600_000;
+/// Segments are merged up to this size, unless the topic's segments are smaller. A pass needs as much free space.
+const MERGED_BYTES_MAX: u64 = 128 << 20;
+
+/// The compaction of one replica.
+#[derive(Debug, Default)]
+pub(super) struct Compaction {
+    /// Whether the topic was a compacted one when a pass was last planned.
+    pub(super) is_enabled: bool,
+    pub(super) state: CompactionState,
+    /// The highest bounds that any leader has found.
+    bounds: CompactionBounds,
+    /// Each follower's `expired_below`, and the term in which it has told that.
+    followers: BTreeMap<ReplicaId, (Term, Offset)>,
+    is_running: bool,
+    retry_pause_ms: u64,
+    retry_at_ms: u64,
+}
+
+impl Compaction {
+    /// Takes the bounds in a peer's message.
+    pub(super) fn heard(&mut self, message: &Message, member: &Member) {
+        match message.kind {
+            MessageKind::Heartbeat => self.raise_bounds(message.compaction),
+            MessageKind::HeartbeatResponse if self.is_enabled && member.peer(message.from).is_some() => {
+                self.followers.insert(message.from, (message.term, message.compaction.expired_below));
+            }
+            _ => {}
+        }
+    }
+
+    /// Adds the bounds to the message if that is a heartbeat or its response.
+    pub(super) fn attach_bounds(&self, message: &mut Message) {
+        match message.kind {
+            MessageKind::Heartbeat => message.compaction = self.bounds,
+            MessageKind::HeartbeatResponse => message.compaction.expired_below = self.state.expired_below,
+            _ => {}
+        }
+    }
+
+    fn raise_bounds(&mut self, bounds: CompactionBounds) {
+        self.bounds.replicated = self.bounds.replicated.max(bounds.replicated);
+        self.bounds.expired_below = self.bounds.expired_below.max(bounds.expired_below);
+    }
+
+    /// Raises the bounds to what is true of all members. Only what they have said in this leader's term counts: that
+    /// was true before a later leader could add a member.
+    fn collect_bounds(&mut self, leader: &Member) {
+        let mut bounds =
+            CompactionBounds { replicated: leader.applied_index(), expired_below: self.state.expired_below };
+        self.followers.retain(|replica, (term, _)| *term == leader.term() && leader.peer(*replica).is_some());
+        for peer in leader.peers() {
+            if mq_types::planted!("compaction_ignores_silent_members") && !peer.is_active() {
+                continue;
+            }
+            bounds.replicated = bounds.replicated.min(peer.matched);
+            if !mq_types::planted!("tombstones_expire_by_leader_alone") {
+                let told = self.followers.get(&peer.replica).map_or(Offset(0), |(_, offset)| *offset);
+                bounds.expired_below = bounds.expired_below.min(told);
+            }
+        }
+        self.raise_bounds(bounds);
+    }
+}
+
+impl Replica {
+    /// Seals the active segment or orders a pass, if that is due. `wall_ms`: the time by which age is judged; `None`
+    /// while the clock is not believed.
+    pub(crate) fn plan_compaction(&mut self, wall_ms: Option<i64>, turn: &mut Turn) {
+        let topic = self.machine.partition().and_then(Partition::live_topic);
+        let compacted =
+            topic.and_then(|topic| Some((topic.config.compaction?, topic.config, topic.segment_bytes)));
+        self.compaction.is_enabled = compacted.is_some();
+        let (Some((config, topic, segment_bytes)), Some(member)) = (compacted, &self.member) else { return };
+        if self.knows_all_logs() {
+            self.compaction.collect_bounds(member);
+        }
+        let (status, compaction) = (self.status(), &mut self.compaction);
+        if status.is_installing || self.writes.is_marking_lost() {
+            return;
+        }
+        let state = wall_ms.map_or(compaction.state, |now| plan::expire(compaction.state, &config, now));
+        if std::mem::replace(&mut compaction.state, state) != state {
+            self.writes.next_write().compaction = Some(state);
+        }
+        if compaction.is_running
+            || self.writes.is_swapping()
+            || turn.now.monotonic_ms < compaction.retry_at_ms
+        {
+            return;
+        }
+        // The last record stays even if it is a tombstone, so a reader that goes by the offsets of records reaches the
+        // high watermark.
+        let last_offset = Offset(self.machine.high_watermark().0.saturating_sub(1));
+        let tombstones_below = compaction.bounds.expired_below.min(state.expired_below).min(last_offset);
+        // Recovery does not apply compacted entries again, so their effects must be durable.
+        let index_max =
+            compaction.bounds.replicated.min(self.applied).min(self.writes.next_commit(self.applied));
+        match (Planner { config, clean: state.clean, index_max, tombstones_below, wall_ms })
+            .plan(&self.segments)
+        {
+            Plan::Roll if !self.writes.is_rolling() && !turn.admission.disk_full => {
+                self.writes.next_write().roll = true;
+            }
+            Plan::Roll | Plan::Wait => {}
+            Plan::Pass { through, end_offset } => {
+                let partition = self.machine.partition_mut().expect("only partitions have topics");
+                // Writes become durable in order, so the producer table is stored before the first swap.
+                partition.producers.ensure_snapshot(end_offset, &status, &mut self.writes);
+                compaction.is_running = true;
+                turn.push(Effect::Compact(CompactionOrder {
+                    quorum: self.quorum,
+                    replica: self.replica,
+                    dirty_from: state.clean.end_offset,
+                    through,
+                    tombstones_below,
+                    merged_bytes_max: retention::segment_bytes_max(&topic, segment_bytes)
+                        .min(MERGED_BYTES_MAX),
+                    merged_ms_max: retention::segment_ms_max(&topic),
+                }));
+            }
+        }
+    }
+
+    /// Takes the progress of the pass that this replica has ordered.
+    pub(crate) fn compaction_reported(&mut self, report: CompactionReport, turn: &Turn) {
+        if self.member.is_none() {
+            return; // the replica is lost, or is being deleted
+        }
+        let compaction = &mut self.compaction;
+        match report {
+            // An earlier swap that this overwrites is void: the pass goes on without it only if its segments are gone.
+            CompactionReport::Rewritten(swap) => self.writes.next_write().swap = Some(swap),
+            CompactionReport::Finished(clean) => {
+                (compaction.is_running, compaction.retry_pause_ms) = (false, 0);
+                compaction.state.clean = clean;
+                self.writes.next_write().compaction = Some(compaction.state);
+            }
+            CompactionReport::Failed => {
+                compaction.is_running = false;
+                compaction.retry_pause_ms = (2 * compaction.retry_pause_ms).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
+                compaction.retry_at_ms = turn.now.monotonic_ms + compaction.retry_pause_ms;
+            }
+        }
+    }
+}

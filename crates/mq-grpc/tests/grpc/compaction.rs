@@ -1,0 +1,88 @@
+//! Compacted topics in a cluster: every replica compacts, and readers get across the gaps.
+
+use crate::running::{
+    Running, assert_refused, at_offset, at_time, from, record, start_three, to_partition, within,
+};
+use mq_proto::v1;
+use std::time::Duration;
+
+/// The offsets of all records, as this broker's own replica has them. Each fetch has room for one batch.
+async fn offsets(running: &Running, mut start: v1::OffsetSpec, format: v1::BatchFormat) -> Vec<i64> {
+    let mut offsets = Vec::new();
+    loop {
+        let partitions = vec![v1::FetchPartition { max_bytes: 1, ..from("users", 0, start) }];
+        let request = v1::FetchRequest { partitions, format: format.into(), ..Default::default() };
+        let mut fetched = running
+            .consumer()
+            .fetch(request)
+            .await
+            .expect("it is answered")
+            .into_inner()
+            .partitions
+            .remove(0);
+        if fetched.error.is_some() {
+            return Vec::new();
+        }
+        offsets.extend(fetched.records.iter().map(|record| record.offset));
+        while let Some(batch) = mq_types::batch::next_batch(&mut fetched.kafka_batches).expect("it is whole")
+        {
+            let records = batch.records(1 << 20).expect("it is valid");
+            offsets.extend(records.map(|record| record.expect("it is valid").offset.as_i64()));
+        }
+        if fetched.next_offset == fetched.high_watermark {
+            return offsets;
+        }
+        start = at_offset(fetched.next_offset);
+    }
+}
+
+async fn wait_for_offsets(cluster: &[Running], expected: &[i64]) {
+    let ways = [(at_offset(1), v1::BatchFormat::Records), (at_time(1), v1::BatchFormat::KafkaV2)];
+    for running in cluster {
+        for (start, format) in ways {
+            while offsets(running, start, format).await != expected {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_quiet_topic_keeps_the_newest_records_and_its_tombstones_until_they_expire() {
+    let cluster = start_three().await;
+    cluster[0]
+        .create_with("users", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1")])
+        .await;
+    let refused = cluster[0].producer().produce(to_partition("users", 0, &["no key"])).await.unwrap_err();
+    assert_refused(&refused, tonic::Code::InvalidArgument, "INVALID_REQUEST");
+
+    let value = |key| record(Some(key), "value");
+    let tombstone = |key| v1::Record { value: None, ..value(key) };
+    for records in [
+        vec![value("a"), value("b")],
+        vec![value("a"), value("c"), tombstone("b")],
+        vec![value("d")],
+        vec![value("a")],
+        vec![tombstone("d")],
+    ] {
+        let request = v1::ProduceRequest { records, ..to_partition("users", 0, &[]) };
+        cluster[0].producer().produce(request).await.unwrap();
+    }
+    within(wait_for_offsets(&cluster, &[3, 4, 6, 7])).await;
+
+    let set = [("delete.retention.ms".to_owned(), "0".to_owned())].into();
+    let request = v1::AlterConfigsRequest {
+        scope: v1::ConfigScope::Topic.into(),
+        name: "users".to_owned(),
+        set,
+        ..Default::default()
+    };
+    cluster[0].admin().alter_configs(request).await.unwrap();
+    // The last record stays although it is a tombstone.
+    within(wait_for_offsets(&cluster, &[3, 6, 7])).await;
+    let metrics = cluster[0].broker.metrics().encode();
+    assert!(
+        metrics.contains("mq_compaction_failures_total 0\n")
+            && !metrics.contains("mq_compaction_passes_total 0\n")
+    );
+}
