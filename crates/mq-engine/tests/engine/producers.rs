@@ -181,8 +181,8 @@ fn producers_outlive_their_records_unless_the_snapshot_is_corrupt() {
 fn a_corrupt_committed_frame_damages_the_replica_and_its_retry_is_not_appended() {
     let mut cluster = with_first_record(1, 1);
     assert_eq!(send(&mut cluster, 999, 0), Ok((1, false)));
-    cluster.produce(QUORUM, 100);
-    assert_eq!(send(&mut cluster, 7, 1), Ok((102, false)));
+    cluster.produce(QUORUM, 200);
+    assert_eq!(send(&mut cluster, 7, 1), Ok((202, false)));
     // Without its sparse index, recovery would take the corrupt frame for the end of the log.
     let index = cluster.disks[0].open(&file(&cluster.disks[0], ".idx").expect("there is one"));
     index.and_then(|index| index.sync_data()).expect("nothing fails");
@@ -193,13 +193,13 @@ fn a_corrupt_committed_frame_damages_the_replica_and_its_retry_is_not_appended()
         disk.flip_bit(&segment, (id_at as u64 + 7) * 8).expect("it exists");
     });
     let view = cluster.brokers[0].views[&QUORUM].clone();
-    assert_eq!((view.health, view.high_watermark), (ReplicaHealth::Damaged, Offset(103)));
+    assert_eq!((view.health, view.high_watermark), (ReplicaHealth::Damaged, Offset(203)));
     let forgotten = Event::ProducersForgotten { quorum: QUORUM, replica: view.replica, before: Offset(2) };
     assert!(cluster.brokers[0].events.contains(&forgotten));
     assert_eq!(allocate(&mut cluster), 1_000..2_000);
     cluster.pass(2_000);
     restart(&mut cluster, |_| ());
     assert_eq!(send(&mut cluster, 999, 0), Err(Error::UnknownProducer { producer_id: 999 }));
-    assert_eq!(send(&mut cluster, 7, 1), Ok((102, true)));
-    assert_eq!(send(&mut cluster, 1_000, 0), Ok((103, false)));
+    assert_eq!(send(&mut cluster, 7, 1), Ok((202, true)));
+    assert_eq!(send(&mut cluster, 1_000, 0), Ok((203, false)));
 }
