@@ -18,7 +18,6 @@ the text after it; \\n \\r \\t \\\\ \\0 \\xHH as in C; '%v\\r\\n' for Windows li
 
 pub(crate) const CONSUME: &str = "\
 Examples:
-  mqctl consume orders
   mqctl consume orders -g billing
   mqctl consume orders -o start:end -f '%p/%o %k=%v\\n'
   mqctl consume orders payments -o @-1h -n 10 --output json

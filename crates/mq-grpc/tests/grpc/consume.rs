@@ -209,7 +209,7 @@ async fn a_client_that_does_not_receive_still_commits_and_holds_up_no_rebalance(
 async fn a_client_that_only_sends_commits_is_ended() {
     let options = mq_grpc::Options {
         responses_unread_ms_max: 100,
-        response_bytes_max: 16 << 10,
+        request_bytes_max: 16 << 10,
         responses_bytes_max: 0,
         ..Default::default()
     };
