@@ -172,6 +172,21 @@ async fn a_revoked_partition_can_be_committed_until_it_is_released() {
 }
 
 #[tokio::test]
+async fn a_late_commit_does_not_take_back_what_another_member_has_committed_meanwhile() {
+    let running = with_topic(2).await;
+    let mut first = join(&running, subscribe()).await;
+    first.assigned(2).await;
+    let mut second = join(&running, subscribe()).await;
+    let moved = next!(first, Revoked).partitions.remove(0);
+    running.append("t", moved.partition, &["a", "b"]).await;
+    second.assigned(1).await;
+    second.send(commit(0, moved.clone(), 2)).await;
+    second.leave().await;
+    assert_eq!(first.assigned(1).await, [(moved.partition, 2)]);
+    assert_eq!(first.commit(moved, 1).await, Some(ErrorReason::FencedEpoch));
+}
+
+#[tokio::test]
 async fn a_partition_that_is_given_back_before_its_release_is_assigned_again() {
     let running = with_topic(2).await;
     let mut first = join(&running, Subscribe { explicit_release: true, ..subscribe() }).await;

@@ -37,11 +37,15 @@ pub(super) struct Partitions {
     /// What the readers have yet to be told: where to continue each partition; `None`: nowhere.
     changes: BTreeMap<Key, Option<OffsetSpec>>,
     may_need_starts: bool,
+    /// A partition was released without waiting for the client, which may still commit its records.
+    expects_late_commits: bool,
 }
 
 struct Held {
     topic: String,
     state: State,
+    /// Lower commits are from before another member had the partition, and would take back its progress.
+    commit_offset_min: u64,
     /// From the client's last seek.
     correlation_id: i64,
     bytes_max: usize,
@@ -96,6 +100,7 @@ impl Partitions {
             topic_ids: BTreeMap::new(),
             changes: BTreeMap::new(),
             may_need_starts: false,
+            expects_late_commits: false,
         })
     }
 
@@ -124,6 +129,7 @@ impl Partitions {
             } else {
                 held.state = State::Releasing;
                 releases.push(key);
+                self.expects_late_commits |= client_knows && !self.explicit_release;
             }
         }
         for HeldPartition { partition, topic_name, is_new, .. } in &assignment.partitions {
@@ -133,7 +139,13 @@ impl Partitions {
                     self.topic_ids.entry(topic_name.clone()).or_insert(partition.topic());
                 }
                 let state = State::Starting { is_new: *is_new };
-                Held { topic: topic_name.clone(), state, correlation_id: 0, bytes_max: self.bytes_max }
+                Held {
+                    topic: topic_name.clone(),
+                    state,
+                    commit_offset_min: 0,
+                    correlation_id: 0,
+                    bytes_max: self.bytes_max,
+                }
             });
         }
         events.into_iter().filter(|event| !event.partitions.is_empty()).collect()
@@ -183,6 +195,7 @@ impl Partitions {
                 _ => continue,
             }
             held.state = State::Reading;
+            held.commit_offset_min = if self.expects_late_commits { offset } else { 0 };
             self.changes.insert(key, Some(OffsetSpec::Offset(next_offset)));
         }
         (added, resets)
@@ -197,15 +210,19 @@ impl Partitions {
         let v1::CommittedOffset { topic_partition, next_offset, leader_epoch, metadata } = asked;
         let named = partition(topic_partition)?;
         let may_commit = |key: &Key| self.held.get(key).is_some_and(|held| held.state.may_commit());
-        let partition = self.key(&named).filter(may_commit).ok_or_else(|| Error::FencedMember {
-            member: member.id.clone(),
-            current_epoch: member.epoch,
-            problem: format!(
-                "does not have {}/{}; commit only assigned partitions, with their topic_id",
-                named.topic, named.partition
-            ),
+        let fenced =
+            |problem| Error::FencedMember { member: member.id.clone(), current_epoch: member.epoch, problem };
+        let (topic, number) = (&named.topic, named.partition);
+        let partition = self.key(&named).filter(may_commit).ok_or_else(|| {
+            fenced(format!("does not have {topic}/{number}; commit assigned partitions, with their topic_id"))
         })?;
         let offset = not_negative("next_offset", next_offset)?;
+        let first = self.held[&partition].commit_offset_min;
+        if offset < first {
+            return Err(fenced(format!(
+                "has {topic}/{number} from offset {first} on; seek to go back to {offset}"
+            )));
+        }
         if metadata.len() > METADATA_BYTES_MAX {
             let problem =
                 format!("it has {} bytes; at most {METADATA_BYTES_MAX} are allowed", metadata.len());
@@ -220,6 +237,7 @@ impl Partitions {
         if let Some(held) = self.held.get_mut(&key).filter(|held| held.state.is_read()) {
             (held.state, held.correlation_id, held.bytes_max) =
                 (State::Reading, correlation_id, asked.bytes_max);
+            held.commit_offset_min = 0;
             self.changes.insert(key, Some(asked.start));
         }
     }
