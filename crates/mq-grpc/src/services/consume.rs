@@ -40,6 +40,8 @@ const START_RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The requests of a cancelled call end like those of a half-closed one. Within this time the task of a cancelled call
 /// is dropped, so that its member does not leave.
 const HALF_CLOSE_PAUSE: Duration = Duration::from_millis(20);
+/// The most memory for a `subscribe`, in bytes. It is held, outside all budgets, until the coordinator has answered.
+const SUBSCRIBE_BYTES_MAX: usize = 16 << 10;
 
 struct Stream {
     consumer: Consumer,
@@ -111,6 +113,7 @@ impl Stream {
             return Err(invalid(&broker, "action", "the first message of Consume is `subscribe`"));
         };
         let rejected = |error| rejection_status(&broker, &error);
+        check_size(&subscribe).map_err(rejected)?;
         check_isolation(subscribe.isolation_level).map_err(rejected)?;
         let outbox = Outbox::new(responses, call.budget.clone(), consumer.options.responses_unread_ms_max);
         let readers =
@@ -243,6 +246,7 @@ impl Stream {
             .ok_or_else(|| Error::Unimplemented { what: "this action of Consume".to_owned() })?
         {
             Action::Subscribe(changed) => {
+                check_size(&changed)?;
                 self.membership.subscribe(subscription(changed.topics, changed.topic_pattern));
             }
             Action::Credit(credit) => self.grant(credit_bytes(credit)?),
@@ -324,4 +328,12 @@ impl Stream {
         }
         Ok(())
     }
+}
+
+fn check_size(subscribe: &v1::Subscribe) -> Result<(), Error> {
+    let bytes = prost::Message::encoded_len(subscribe) + size_of_val(subscribe.topics.as_slice());
+    (bytes <= SUBSCRIBE_BYTES_MAX).then_some(()).ok_or_else(|| Error::InvalidRequest {
+        field: "subscribe",
+        problem: format!("it takes {bytes} bytes; the limit is {SUBSCRIBE_BYTES_MAX}: use a topic_pattern"),
+    })
 }

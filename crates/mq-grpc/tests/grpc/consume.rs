@@ -299,7 +299,7 @@ async fn a_commit_for_a_deleted_topic_does_not_land_on_the_next_one_of_its_name(
 }
 
 #[tokio::test]
-async fn a_later_subscribe_changes_the_topics() {
+async fn a_later_subscribe_changes_the_topics_unless_it_is_too_large() {
     let running = with_topic(1).await;
     running.create("u1", 1).await;
     let mut member = join(&running, subscribe()).await;
@@ -307,6 +307,8 @@ async fn a_later_subscribe_changes_the_topics() {
     member.send(Action::Subscribe(Subscribe { topic_pattern: "u.".into(), ..Default::default() })).await;
     assert_eq!(next!(member, Revoked).partitions[0].topic, "t");
     assert_eq!(next!(member, Assigned).added[0].topic_partition.as_ref().unwrap().topic, "u1");
+    member.send(Action::Subscribe(Subscribe { topics: vec!["t".into(); 700], ..subscribe() })).await;
+    assert_eq!(member.failure().await, "INVALID_REQUEST");
 }
 
 #[tokio::test]
