@@ -54,7 +54,7 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> any
     for topic in &args.topics {
         plan.add(&session, topic, &args).await?;
     }
-    tokio::spawn(exit_at_second_ctrl_c());
+    tokio::spawn(exit_at_second_ctrl_c("mqctl: interrupted while nobody read what was printed"));
     // Following ends with ctrl-C, which is a success. A range or a count has an end of its own; ctrl-C before that is a
     // failure.
     let has_end = args.offset.to.is_some() || args.count.is_some();
@@ -75,13 +75,13 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> any
 
 /// Exits at the second ctrl-C. While nobody reads stdout, printing blocks, and so does the task that handles the first
 /// ctrl-C.
-async fn exit_at_second_ctrl_c() {
+async fn exit_at_second_ctrl_c(message: &str) {
     for _ in 0..2 {
         if tokio::signal::ctrl_c().await.is_err() {
             return;
         }
     }
-    print_message("mqctl: interrupted while nobody read what was printed");
+    print_message(message);
     std::process::exit(INTERRUPTED_EXIT_CODE);
 }
 

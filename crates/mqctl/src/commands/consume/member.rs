@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
     pin::pin,
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use anyhow::{Context, anyhow};
@@ -12,7 +12,7 @@ use mq_client::{
     ClientError, Consumer, ConsumerEvent, ConsumerOptions,
     v1::{Anchor, ErrorReason, FetchedPartition, OffsetReset, OffsetSpec, TopicPartition, offset_spec::Spec},
 };
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{
     exit_at_second_ctrl_c,
@@ -26,6 +26,12 @@ use crate::{
     output::{NOT_PRINTED, joined, print_message, stdout_closed},
     session::Session,
 };
+
+/// How long the last commit may take after SIGTERM.
+const TERMINATE_PATIENCE: Duration = Duration::from_secs(5);
+/// 128 + SIGTERM, as shells report it.
+const TERMINATED_EXIT_CODE: i32 = 143;
+const NOT_CLOSED: &str = "mqctl: ended before the last commit; the group may get the last records again";
 
 struct Member<'a> {
     session: &'a Session,
@@ -88,7 +94,8 @@ impl Member<'_> {
     async fn read(&mut self, printer: &mut Printer, has_count: bool) -> anyhow::Result<Exit> {
         let (mut interrupt, mut terminate) =
             (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-        tokio::spawn(exit_at_second_ctrl_c());
+        tokio::spawn(exit_at_second_ctrl_c(NOT_CLOSED));
+        tokio::spawn(exit_if_stuck(signal(SignalKind::terminate())?));
         let (mut closed, mut outages) = (pin!(stdout_closed()), pin!(report_lost_broker(self.session)));
         loop {
             let event = tokio::select! {
@@ -161,6 +168,15 @@ impl Member<'_> {
             true => format!("group {}: waiting for partitions", self.group),
             false => format!("group {}: reading {}", self.group, topics.join(" ")),
         });
+    }
+}
+
+/// Lets SIGTERM end the program even while nobody reads stdout, or no broker answers.
+async fn exit_if_stuck(mut terminate: Signal) {
+    if terminate.recv().await.is_some() {
+        tokio::time::sleep(TERMINATE_PATIENCE).await;
+        print_message(NOT_CLOSED);
+        std::process::exit(TERMINATED_EXIT_CODE);
     }
 }
 
