@@ -4,6 +4,7 @@
 //! must be found by its effects. The sources below `crates` are searched for planted bugs, so no list can omit one.
 //! One thread hunts one bug, seed by seed, which makes the table reproducible.
 
+use crate::run_config::RunConfig;
 use crate::runner::{self, Plan};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -201,6 +202,10 @@ fn hunt_one(
             row.hunt = if row.seeds == 0 { Hunt::NotHunted } else { Hunt::CutShort };
             break;
         }
+        let config = RunConfig::draw(seed, plan.scenario);
+        if bug.is_some() && !planted_in.iter().any(|file| may_run(&config, file)) {
+            continue;
+        }
         row.seeds += 1;
         if let (_, Some(failure)) = runner::run_seed(plan, seed) {
             row.hunt = Hunt::Found;
@@ -214,6 +219,12 @@ fn hunt_one(
     }
     switch_on(None);
     row
+}
+
+/// Whether a run can reach the code in this file. Most runs have no groups and no compaction.
+fn may_run(config: &RunConfig, file: &str) -> bool {
+    (config.groups.members > 0 || !file.contains("/groups/"))
+        && (config.compaction.is_some() || !file.contains("/compaction"))
 }
 
 #[cfg(mq_planted)]
