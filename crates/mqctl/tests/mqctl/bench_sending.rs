@@ -123,11 +123,13 @@ async fn a_rate_that_was_not_reached_is_called_an_overload() {
 
 #[tokio::test]
 async fn a_bench_whose_records_are_not_acknowledged_counts_them_by_reason_and_fails() {
-    let peer = Peer::new().on_produce(|_| Err(tonic::Status::unavailable("gone")));
+    let peer = Peer::new().on_produce(|request| {
+        Ok(v1::ProduceStreamResponse { correlation_id: request.correlation_id, ..Default::default() })
+    });
     let ran = Mqctl::against(peer).await.run("bench produce t --records 10 -o json").await;
     let bench = json_of(&ran);
     assert_fields(&bench, &json!({ "sent": 10, "acknowledged": 0, "ack_latency": null }));
-    assert_fields(&bench["errors"][0], &json!({ "reason": "TRANSPORT", "count": 10 }));
+    assert_fields(&bench["errors"][0], &json!({ "reason": "UNEXPECTED_ANSWER", "count": 10 }));
     assert_eq!(ran.status.code(), Some(1));
 }
 
