@@ -25,6 +25,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (7, "mq-tests", Lower),
     (7, "mq-benches", Lower),
     (7, "mq-fuzz", Lower),
+    (7, "mq-examples", Only(&["mq-client"])),
     (6, "mqd", Lower),
     (5, "mq-grpc", Only(&["mq-broker", "mq-types", "mq-proto"])),
     (4, "mq-broker", Lower),

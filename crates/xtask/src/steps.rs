@@ -96,7 +96,7 @@ const fn cargo(name: &'static str, needs: Needs, arguments: &'static [&'static s
 }
 
 /// All steps in the order in which they run, cheap ones first.
-const STEPS: [Step; 12] = [
+const STEPS: [Step; 13] = [
     cargo("fmt", Needs::Nothing, &["fmt", "--all", "--check"]),
     Step { name: "tidy", work: Work::Tidy, needs: Needs::Nothing },
     cargo(
@@ -114,6 +114,7 @@ const STEPS: [Step; 12] = [
     cargo("build", Needs::Nothing, &["build", "--workspace", "--bins"]),
     // Tests of clusters mostly wait, so four at a time are right even for two processors.
     cargo("test", Needs::Step("build"), &["test", "--workspace", "--no-fail-fast", "--", "--test-threads=4"]),
+    cargo("languages", Needs::Step("build"), &["test", "--workspace", "--test", "languages", "all"]),
     Step { name: "mutants", work: Work::Mutants, needs: Needs::Step("build") },
     Step {
         name: "doc",

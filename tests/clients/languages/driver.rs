@@ -1,0 +1,104 @@
+//! Three brokers, and the test's own client, with which it prepares each step and checks what the step has left.
+
+use crate::language::Language;
+use crate::program::Program;
+use crate::scenario::show;
+use mq_client::{Client, ProducerRecord, v1};
+use mq_tests::cluster::{BROKERS, Cluster};
+use mq_tests::process::scratch;
+use tokio::runtime::Runtime;
+
+pub(crate) struct Driver {
+    pub(crate) language: &'static Language,
+    /// The topic of the present step.
+    pub(crate) topic: &'static str,
+    pub(crate) cluster: Cluster,
+    pub(crate) endpoints: [String; BROKERS],
+    client: Client,
+    runtime: Runtime,
+    _dir: tempfile::TempDir,
+}
+
+impl Driver {
+    pub(crate) fn start(language: &'static Language) -> Driver {
+        let dir = scratch();
+        let mut cluster = Cluster::new(dir.path());
+        (0..BROKERS).for_each(|broker| cluster.start(broker));
+        cluster.wait_until_ready();
+        let endpoints = cluster.hosts.each_ref().map(|host| host.grpc.to_string());
+        let runtime = Runtime::new().expect("a runtime starts");
+        let client =
+            runtime.block_on(Client::connect(&endpoints, Default::default())).expect("they are ready");
+        Driver { language, topic: "", cluster, endpoints, client, runtime, _dir: dir }
+    }
+
+    /// Starts the language's scenario, with `broker` as the first of its brokers.
+    pub(crate) fn spawn(&self, broker: usize, step: &[&str]) -> Program {
+        let mut endpoints = self.endpoints.clone();
+        endpoints.rotate_left(broker);
+        let mut command = self.language.scenario();
+        command.arg(endpoints.join(",")).arg(self.topic).args(step);
+        Program::start(command)
+    }
+
+    /// Creates the topic. Returns the leader of partition 0, when all partitions have their preferred leaders.
+    pub(crate) fn create_topic(&mut self, partition_count: i32) -> usize {
+        let request =
+            v1::CreateTopicRequest { topic: self.topic.into(), partition_count, ..Default::default() };
+        self.runtime.block_on(self.client.create_topic(request)).expect("the topic is new");
+        usize::try_from(self.wait_for_topic().partitions[0].leader_id - 1).expect("ids begin at 1")
+    }
+
+    /// Describes the topic when no change of leaders is due, and each partition can lose a broker.
+    pub(crate) fn wait_for_topic(&mut self) -> v1::Topic {
+        let is_settled = |partition: &v1::Partition| {
+            partition.replicas.iter().filter(|replica| replica.voter && replica.in_sync).count() == BROKERS
+                && partition.leader_id == partition.replicas[0].broker_id
+        };
+        self.cluster.wait_for(|_| match self.runtime.block_on(self.client.describe_topic(self.topic)) {
+            Ok(topic) if topic.partitions.iter().all(is_settled) => Ok(topic),
+            other => Err(format!("the topic is {other:?}")),
+        })
+    }
+
+    /// Describes a group as soon as it meets the condition.
+    #[track_caller]
+    pub(crate) fn wait_for_group(
+        &mut self,
+        name: &str,
+        condition: impl Fn(&v1::DescribeGroupResponse) -> bool,
+    ) -> v1::DescribeGroupResponse {
+        self.cluster.wait_for(|_| match self.runtime.block_on(self.client.describe_group(name)) {
+            Ok(group) if condition(&group) => Ok(group),
+            other => Err(format!("the group is {other:?}")),
+        })
+    }
+
+    pub(crate) fn append(&self, partition: i32, record: ProducerRecord) {
+        self.runtime.block_on(async {
+            let producer = self.client.producer(self.topic, Default::default()).await.expect("it exists");
+            let delivery = producer.send(ProducerRecord { partition: Some(partition), ..record }).await;
+            delivery.await.expect("the record is stored");
+        });
+    }
+
+    /// All records of a partition, as the step `read` prints them.
+    pub(crate) fn stored(&self, partition: i32) -> Vec<String> {
+        let stop =
+            Some(v1::OffsetSpec { spec: Some(v1::offset_spec::Spec::Anchor(v1::Anchor::Latest.into())) });
+        let request = v1::ReadRequest {
+            topic: self.topic.into(),
+            partitions: vec![partition],
+            stop,
+            ..Default::default()
+        };
+        self.runtime.block_on(async {
+            let mut stream = self.client.read(request).await.expect("the topic exists");
+            let mut records = Vec::new();
+            while let Some(response) = stream.message().await.expect("the partition can be read") {
+                records.extend(response.records.iter().map(show));
+            }
+            records
+        })
+    }
+}

@@ -1,0 +1,64 @@
+//! A client program that runs, and the lines that it prints. Its standard error is that of the test.
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::time::Duration;
+
+/// Ends a test that hangs. Whatever a program waits for takes a few seconds.
+const SILENCE_LIMIT: Duration = Duration::from_secs(60);
+
+/// Killed with SIGKILL when dropped.
+pub(crate) struct Program {
+    child: Child,
+    lines: Receiver<String>,
+}
+
+impl Program {
+    pub(crate) fn start(mut command: Command) -> Program {
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut child = child.unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        let output = BufReader::new(child.stdout.take().expect("it is a pipe"));
+        let (sender, lines) = sync_channel(0);
+        std::thread::spawn(move || {
+            output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+        });
+        Program { child, lines }
+    }
+
+    pub(crate) fn write_line(&mut self, line: &str) {
+        writeln!(self.child.stdin.as_mut().expect("it is a pipe"), "{line}").expect("the program reads");
+    }
+
+    /// Waits for the next lines, which must be these.
+    #[track_caller]
+    pub(crate) fn assert_prints(&self, lines: &[&str]) {
+        for &line in lines {
+            assert_eq!(self.lines.recv_timeout(SILENCE_LIMIT).as_deref(), Ok(line));
+        }
+    }
+
+    /// Closes the program's input, waits until it has ended with success, and returns its remaining lines.
+    #[track_caller]
+    pub(crate) fn finish(mut self) -> Vec<String> {
+        self.child.stdin = None;
+        let mut lines = Vec::new();
+        loop {
+            match self.lines.recv_timeout(SILENCE_LIMIT) {
+                Ok(line) => lines.push(line),
+                Err(RecvTimeoutError::Disconnected) => break,
+                Err(RecvTimeoutError::Timeout) => panic!("the program hangs; it has printed {lines:?}"),
+            }
+        }
+        let status = self.child.wait().expect("a child can be waited for");
+        assert!(status.success(), "the program has ended with {status}; it has printed {lines:?}");
+        lines
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
