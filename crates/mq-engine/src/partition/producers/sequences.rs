@@ -76,8 +76,7 @@ impl SequencesInFlight {
             Some(next) if epoch == next.epoch => next.base_sequence,
             Some(_) => 0,
             None => {
-                table.check_not_forgotten(identity)?;
-                table.check_room(self.0.len(), appended_at_ms)?;
+                table.check_not_forgotten(identity, appended_at_ms)?;
                 0
             }
         };

@@ -12,13 +12,13 @@ use mq_types::persist::TrimPoint;
 use mq_types::{EntryMeta, Index, Offset, Term};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// For how long no producer is forgotten after its last batch, in ms. Later, a retry of its first batch would be
-/// appended again.
+/// For how long a producer is remembered after its last batch while the table has room, in ms. Later, a retry of its first
+/// batch would be appended again.
 const REMEMBERED_MS_MIN: u64 = 15 * 60 * 1_000;
 /// The latest producers are remembered longer: this many, for this long in ms.
 const LATEST_PRODUCERS_COUNT: usize = 1_024;
 const REMEMBERED_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
-/// How many producers a table may have. While none of them may be forgotten, new ones are refused.
+/// How many producers a table may have. A new one then evicts the one that has been idle longest.
 const PRODUCERS_COUNT_MAX: usize = 16_384;
 /// How far the table's clock advances from one batch to the next, in ms. Otherwise one leader with a wrong wall clock
 /// would make the table forget all producers.
@@ -98,6 +98,10 @@ pub struct ProducerTable {
     clock_ms: u64,
     appended_at_ms: i64,
     highest_expired_id: Option<i64>,
+    /// Until the table's clock shows this time, an evicted producer may still retry its first batch. So unknown ids up to
+    /// the highest evicted one are refused.
+    evicted_until_ms: u64,
+    highest_evicted_id: i64,
     missed: Missed,
 }
 
@@ -113,6 +117,8 @@ impl Default for ProducerTable {
             clock_ms: 0,
             appended_at_ms: 0,
             highest_expired_id: None,
+            evicted_until_ms: 0,
+            highest_evicted_id: 0,
             missed: Missed::None,
         }
     }
@@ -164,7 +170,7 @@ impl ProducerTable {
         continues
     }
 
-    /// A wall clock that was set back advances the table's clock too, or a full table would stay full.
+    /// A wall clock that was set back advances the table's clock too, or no producer would expire meanwhile.
     fn clock_at(&self, appended_at_ms: i64) -> u64 {
         self.clock_ms.saturating_add(appended_at_ms.abs_diff(self.appended_at_ms).min(CLOCK_STEP_MS_MAX))
     }
@@ -189,8 +195,14 @@ impl ProducerTable {
         while let Some(&(_, id)) = self.by_age.first() {
             let is_among_latest = self.producers.len() <= LATEST_PRODUCERS_COUNT;
             let remembered_ms = if is_among_latest { REMEMBERED_MS_MAX } else { REMEMBERED_MS_MIN };
-            if self.clock_ms - self.producers[&id].seen_at_ms < remembered_ms {
-                return;
+            let expires_at_ms = self.producers[&id].seen_at_ms.saturating_add(remembered_ms);
+            if self.clock_ms < expires_at_ms {
+                if self.producers.len() <= PRODUCERS_COUNT_MAX {
+                    return;
+                }
+                let others_may_retry = self.clock_ms < self.evicted_until_ms;
+                self.highest_evicted_id = if others_may_retry { self.highest_evicted_id.max(id) } else { id };
+                self.evicted_until_ms = expires_at_ms;
             }
             self.by_age.pop_first();
             self.producers.remove(&id);
@@ -199,7 +211,13 @@ impl ProducerTable {
     }
 
     /// Refuses the batch of a producer that is not in the table, if the table may have forgotten the producer.
-    pub(super) fn check_not_forgotten(&self, identity: ProducerIdentity) -> Result<(), Error> {
+    pub(super) fn check_not_forgotten(
+        &self,
+        identity: ProducerIdentity,
+        appended_at_ms: i64,
+    ) -> Result<(), Error> {
+        let may_be_evicted =
+            identity.id <= self.highest_evicted_id && self.clock_at(appended_at_ms) < self.evicted_until_ms;
         let unknown = Err(Error::UnknownProducer { producer_id: identity.id });
         match self.missed {
             Missed::Any => {
@@ -208,25 +226,10 @@ impl ProducerTable {
                 Err(Error::Overloaded { problem, retry_after_ms: ADMISSION_RETRY_MS })
             }
             Missed::IdsBelow(end) if identity.id < end => unknown,
+            _ if may_be_evicted => unknown,
             _ if identity.base_sequence > 0 && Some(identity.id) <= self.highest_expired_id => unknown,
             _ => Ok(()),
         }
-    }
-
-    /// Refuses a new producer if the table has no room for it, after up to `in_flight_count` others.
-    pub(super) fn check_room(&self, in_flight_count: usize, appended_at_ms: i64) -> Result<(), Error> {
-        let Some(excess) = (self.producers.len() + in_flight_count).checked_sub(PRODUCERS_COUNT_MAX) else {
-            return Ok(());
-        };
-        let idle_ms = |id| self.clock_at(appended_at_ms) - self.producers[id].seen_at_ms;
-        if self.by_age.iter().nth(excess).is_some_and(|(_, id)| idle_ms(id) >= REMEMBERED_MS_MIN) {
-            return Ok(());
-        }
-        let problem = format!(
-            "{PRODUCERS_COUNT_MAX} producers have written to the partition within {} minutes; keep producers open",
-            REMEMBERED_MS_MIN / 60_000
-        );
-        Err(Error::Overloaded { problem, retry_after_ms: ADMISSION_RETRY_MS })
     }
 
     /// Whether new producers are refused until [`ProducerTable::trust_ids_from`] is called.

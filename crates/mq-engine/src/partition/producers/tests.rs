@@ -110,17 +110,27 @@ fn sequences_wrap_around() {
 }
 
 #[test]
-fn a_full_table_refuses_new_producers_for_15_minutes_and_then_keeps_the_latest_1024() {
-    let mut log = Log::of((0..16_383).map(|id| (id, 0, 0, 1)));
-    log.assert_answers(&[((16_383, 0, 0, 1), "append")]);
-    log.append((16_383, 0, 0, 1));
-    log.assert_answers(&[((20_000, 0, 0, 1), "OVERLOADED")]);
-    log.producers.apply(&log.last);
+fn a_full_table_takes_new_producers_and_appends_no_retry_of_an_evicted_one() {
+    let mut log = Log::of([9, 5].into_iter().chain(10..16_394).map(|id| (id, 0, 0, 1)));
+    log.restart();
+    log.last.appended_at_ms += 15 * MINUTE_MS - 1;
+    log.assert_answers(&[
+        ((20_000, 0, 0, 1), "append"),
+        ((5, 0, 0, 1), "UNKNOWN_PRODUCER"),
+        ((9, 0, 0, 1), "UNKNOWN_PRODUCER"),
+        ((10, 0, 0, 1), "at 2"),
+    ]);
+    log.last.appended_at_ms += 1;
+    log.assert_answers(&[((7, 0, 0, 1), "append"), ((9, 0, 1, 1), "UNKNOWN_PRODUCER")]);
+}
+
+#[test]
+fn after_15_minutes_a_table_keeps_the_latest_1024_producers() {
+    let mut log = Log::of((0..16_384).map(|id| (id, 0, 0, 1)));
     log.last.appended_at_ms += 15 * MINUTE_MS - 1;
     log.commit((0, 0, 1, 1));
-    log.assert_answers(&[((20_000, 0, 0, 1), "OVERLOADED"), ((1, 0, 1, 1), "append")]);
+    log.assert_answers(&[((1, 0, 1, 1), "append")]);
     log.last.appended_at_ms += 1;
-    log.assert_answers(&[((20_000, 0, 0, 1), "append")]);
     log.commit((20_000, 0, 0, 1));
     log.restart();
     log.assert_answers(&[

@@ -28,6 +28,10 @@ struct TableWire {
     highest_expired_id: Option<i64>,
     #[prost(int64, optional, tag = "9")]
     missed_ids_below: Option<i64>,
+    #[prost(uint64, tag = "10")]
+    evicted_until_ms: u64,
+    #[prost(int64, tag = "11")]
+    highest_evicted_id: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -67,6 +71,8 @@ impl ProducerTable {
             clock_ms: self.clock_ms,
             appended_at_ms: self.appended_at_ms,
             highest_expired_id: self.highest_expired_id,
+            evicted_until_ms: self.evicted_until_ms,
+            highest_evicted_id: self.highest_evicted_id,
             missed_ids_below: match self.missed {
                 Missed::None => None,
                 Missed::Any => Some(i64::MAX),
@@ -86,6 +92,8 @@ impl ProducerTable {
             clock_ms: wire.clock_ms,
             appended_at_ms: wire.appended_at_ms,
             highest_expired_id: wire.highest_expired_id,
+            evicted_until_ms: wire.evicted_until_ms,
+            highest_evicted_id: wire.highest_evicted_id,
             missed: match wire.missed_ids_below {
                 None => Missed::None,
                 Some(i64::MAX) => Missed::Any,
