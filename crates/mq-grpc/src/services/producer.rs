@@ -129,6 +129,7 @@ impl Producer {
                 let partition = resolve(i64::from(number))?;
                 let batch = Batch::decode(request.kafka_batch)
                     .map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
+                check_own_producer(&batch)?;
                 Ok(vec![PartitionBatch { partition, batch, record_indexes: Vec::new() }])
             }
             (false, true) => self.batches_of_records(&request, producer, resolve),
@@ -358,6 +359,20 @@ fn identity(request: &v1::ProduceRequest) -> Result<Option<ProducerIdentity>, Er
             ),
         }),
     }
+}
+
+/// Refuses a batch whose producer fields the sender has evidently not set. It could be taken for a retry of other records,
+/// acknowledged, and not stored.
+fn check_own_producer(batch: &Batch) -> Result<(), Error> {
+    let problem = match batch.producer() {
+        Some(ProducerIdentity { id: 0, .. }) => "its producerId is 0; give an id from InitProducer, or -1",
+        Some(_) if batch.leader_epoch() > 0 => {
+            "it was fetched, and names the producer that first sent it; set its partitionLeaderEpoch to -1, and \
+             its producerId to -1 or to your own"
+        }
+        _ => return Ok(()),
+    };
+    Err(field("kafka_batch", problem))
 }
 
 fn produced_partition(

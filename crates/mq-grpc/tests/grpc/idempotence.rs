@@ -2,6 +2,8 @@
 
 use crate::running::{Running, reason, start, start_three, to_partition};
 use mq_proto::v1;
+use mq_types::Compression;
+use mq_types::batch::{BatchBuilder, NewRecord, ProducerIdentity};
 use std::collections::BTreeSet;
 
 async fn init(running: &Running) -> i64 {
@@ -59,6 +61,25 @@ async fn sequences_and_epochs_hold_also_for_batches_that_the_broker_compresses_a
         let request =
             v1::ProduceRequest { compression: v1::Compression::None.into(), ..request(id, epoch, sequence) };
         assert_eq!(outcome(&running, request).await, expected, "epoch {epoch}, sequence {sequence}");
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_kafka_batch_with_a_zeroed_or_fetched_producer_is_refused() {
+    let running = start().await;
+    running.create("t", 1).await;
+    for (id, leader_epoch, expected) in
+        [(1, 0_i32, "at 0"), (1, 2, "INVALID_REQUEST"), (0, 0, "INVALID_REQUEST"), (-1, 2, "at 1")]
+    {
+        let mut builder = BatchBuilder::new();
+        builder.push(&NewRecord::default()).unwrap();
+        let batch =
+            builder.finish_as(Some(ProducerIdentity { id, epoch: 0, base_sequence: 0 }), Compression::None);
+        let mut bytes = [&batch.prefix()[..], batch.rest()].concat();
+        bytes[12..16].copy_from_slice(&leader_epoch.to_be_bytes());
+        let request = v1::ProduceRequest { kafka_batch: bytes.into(), ..to_partition("t", 0, &[]) };
+        assert_eq!(outcome(&running, request).await, expected, "id {id}, leader epoch {leader_epoch}");
     }
     running.stop().await;
 }
