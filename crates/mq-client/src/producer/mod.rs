@@ -68,9 +68,9 @@ pub struct ProducerOptions {
     /// How long the producer tries to deliver a record, from `send` on. An attempt that is in flight then is still
     /// awaited. A record that may have been appended is tried for 10 minutes at most.
     pub delivery_timeout: Duration,
-    /// Whether batches carry sequences, by which partitions recognise retries. A partition has room for a limited number
-    /// of recent producers, so turn this off for thousands a minute that each send little. Then a partition has one batch
-    /// in flight instead of 16, and a batch whose outcome is unknown fails at once, and may be appended after later ones.
+    /// Whether batches carry sequences, by which partitions recognise retries. That takes a producer id, for which a
+    /// broker may need the controller. Without sequences a partition has one batch in flight instead of 16, and a batch
+    /// whose outcome is unknown fails at once, and may be appended after later ones.
     pub idempotent: bool,
 }
 

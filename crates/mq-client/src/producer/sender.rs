@@ -5,11 +5,13 @@
 
 use std::{
     future::poll_fn,
+    pin::pin,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
+use futures::future::{Fuse, FusedFuture, FutureExt};
 use mq_proto::v1::{self, ErrorReason, ProduceRequest, ProduceStreamResponse, Topic};
 use mq_types::Compression;
 use tokio::time::Instant;
@@ -90,12 +92,17 @@ impl Sender {
 
     /// Runs until the producer was dropped and every batch has its outcome.
     pub(super) async fn run(mut self) {
+        let client = self.client.clone();
+        // Without a controller this takes long, and the partitions that need no new id must go on.
+        let mut new_id = pin!(Fuse::terminated());
         loop {
             let now = Instant::now();
             if now >= self.next_timeout_check {
                 self.give_up_stalled(now);
                 self.give_up_expired(now);
-                self.renew_id().await;
+                if self.sequences.needs_new_id() && new_id.is_terminated() {
+                    new_id.set(client.new_producer_id().fuse());
+                }
                 self.next_timeout_check = Instant::now() + TIMEOUT_CHECK_INTERVAL;
             }
             let topic = self.topic.latest();
@@ -115,6 +122,7 @@ impl Sender {
                     }
                     Err(error) => self.close_stream(index, error),
                 },
+                Ok(id) = &mut new_id => self.sequences.set_id(id),
                 () = self.shared.wake.notified() => {}
                 () = tokio::time::sleep_until(wake_at) => {}
             }
@@ -127,17 +135,6 @@ impl Sender {
         let holds_any = !self.in_flight.is_empty() || !accumulator.is_empty();
         let check_at = if holds_any { self.next_timeout_check } else { now + IDLE_PAUSE };
         accumulator.next_ready_at(now).map_or(check_at, |ready_at| ready_at.min(check_at))
-    }
-
-    /// Gets a new producer id if a partition needs one. That is so rare that the other partitions may wait meanwhile.
-    async fn renew_id(&mut self) {
-        if self.sequences.needs_new_id()
-            && let Ok(Ok(id)) =
-                tokio::time::timeout(self.client.options().silence_timeout, self.client.new_producer_id())
-                    .await
-        {
-            self.sequences.set_id(id);
-        }
     }
 
     fn fill_window(&mut self, now: Instant) {

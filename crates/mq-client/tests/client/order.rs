@@ -2,10 +2,13 @@
 //! they were sent, a record that may have been stored keeps its sequence, and the caller gets an error for every record
 //! that was not acknowledged.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::{Duration, Instant},
+};
 
 use mq_client::{
-    Delivery, Producer, ProducerOptions, ProducerRecord,
+    Delivery, Options, Producer, ProducerOptions, ProducerRecord,
     v1::{
         Acks, ErrorReason, ItemError, ProduceResponse, ProduceStreamRequest, ProduceStreamResponse,
         ProducedPartition,
@@ -356,6 +359,27 @@ fn a_forgotten_or_fenced_producer_goes_on_under_a_new_id() {
         let refused = format!("a 1/0/1 {reason}, b 1/0/2 {reason}");
         exchange(Acks::Majority, &[&refused, "a 2/0/0 ok", "b 2/0/1 ok, c 2/0/2 ok"], ["ok", "ok", "ok"]);
     }
+}
+
+#[test]
+fn a_partition_that_waits_for_a_new_id_does_not_delay_the_others() {
+    run(async {
+        let (peer, mut calls) = Peer::with_produce_calls();
+        let (next_id, hour) = (Arc::clone(&peer.next_producer_id), Duration::from_secs(3600));
+        let options = Options { request_timeout: hour, silence_timeout: hour, ..Options::default() };
+        let client = Peer { producer_id_max: 1, ..peer }.connect_with(options).await;
+        let producer = client.producer("t", one_by_one()).await.expect("the topic is there");
+        let mut call = confirmed(&producer, &mut calls).await;
+        let _a = send(&producer, 0, "a").await;
+        let correlation_id = expect(&mut call, "a").await;
+        let error = Some(ItemError { reason: ErrorReason::UnknownProducer.into(), ..Default::default() });
+        call.respond(ProduceStreamResponse { correlation_id, error, ..Default::default() }).await;
+        while next_id.load(Ordering::SeqCst) == 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let _other = send(&producer, 1, "other").await;
+        expect(&mut call, "other").await;
+    });
 }
 
 #[test]

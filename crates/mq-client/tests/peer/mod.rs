@@ -109,6 +109,8 @@ pub(crate) struct Peer {
     /// If set, the test serves fetch streams itself, and `on_fetch` is not used.
     pub(crate) fetch_calls: Option<mpsc::Sender<FetchCall>>,
     pub(crate) next_producer_id: Arc<AtomicI64>,
+    /// InitProducer does not answer when it would give out a higher id.
+    pub(crate) producer_id_max: i64,
     /// The `max.message.bytes` of every topic; `None`: DescribeConfigs is not supported.
     pub(crate) message_bytes_max: Option<usize>,
     /// The next fetch streams are refused, each with one of these.
@@ -136,6 +138,7 @@ impl Peer {
             produce_calls: None,
             fetch_calls: None,
             next_producer_id: Arc::new(AtomicI64::new(1)),
+            producer_id_max: i64::MAX,
             message_bytes_max: None,
             fetch_refusals: Arc::default(),
             listed_topics: &[],
@@ -235,6 +238,9 @@ impl ProducerService for Peer {
         _: Request<v1::InitProducerRequest>,
     ) -> Result<Response<v1::InitProducerResponse>, Status> {
         let producer_id = self.next_producer_id.fetch_add(1, Ordering::SeqCst);
+        if producer_id > self.producer_id_max {
+            return std::future::pending().await;
+        }
         Ok(Response::new(v1::InitProducerResponse { producer_id, producer_epoch: 0 }))
     }
 }
