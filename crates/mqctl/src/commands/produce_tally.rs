@@ -19,6 +19,8 @@ pub(super) const DELIVERIES_MAX: usize = 65_536;
 
 /// The most failures printed for people; JSON output has all of them.
 const REASONS_SHOWN_MAX: usize = 10;
+/// The most partitions that the summary names; JSON output has all of them.
+const PARTITIONS_SHOWN_MAX: usize = 8;
 
 /// A record that was sent and not yet acknowledged.
 pub(super) struct SentRecord {
@@ -219,7 +221,9 @@ impl Tally {
         let ranges: Vec<String> = ranges.collect();
         let (records, bytes) = (counted(self.acknowledged, "record"), counted(self.bytes, "byte"));
         let mut summary = format!("{records}, {bytes} to {}", self.topic);
-        if !ranges.is_empty() {
+        if ranges.len() > PARTITIONS_SHOWN_MAX {
+            summary += &format!(" ({} partitions; -o json has their offsets)", ranges.len());
+        } else if !ranges.is_empty() {
             summary += &format!(" ({})", ranges.join("; "));
         }
         if self.failed() > 0 {

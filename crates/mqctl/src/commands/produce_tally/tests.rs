@@ -43,6 +43,22 @@ fn records_that_may_be_stored_are_told_from_those_that_are_not() {
 }
 
 #[test]
+fn more_than_eight_partitions_are_counted_and_not_named() {
+    let tally = SharedTally::new("t", false);
+    let summaries: [String; 9] = std::array::from_fn(|partition| {
+        tally.count_sent();
+        let mut tally = tally.lock();
+        tally.acknowledge(
+            Ack { partition: partition as i32, offset: 0, durability: Durability::Unspecified },
+            1,
+        );
+        tally.summary()
+    });
+    assert!(summaries[7].ends_with("; partition 7: offset 0)"), "{summaries:?}");
+    assert_eq!(summaries[8], "9 records, 9 bytes to t (9 partitions; -o json has their offsets)");
+}
+
+#[test]
 fn failed_records_are_no_longer_waited_for() {
     let progress = mixed().progress();
     assert_eq!((progress.completed, progress.pending), (10, 2));
