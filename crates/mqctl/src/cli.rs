@@ -313,6 +313,9 @@ pub struct Produce {
     /// When the broker acknowledges a record
     #[arg(long, value_enum, default_value_t = Acks::Majority, allow_negative_numbers = true)]
     pub acks: Acks,
+    /// Do not retry records that may be stored; needs no producer id, and so no controller
+    #[arg(long)]
+    pub no_idempotence: bool,
     /// How the input is split into records; json reads what consume -f json prints
     #[arg(short = 'f', long = "format", value_name = "FORMAT", default_value = "%v\\n", id = "input_format")]
     pub format: String,

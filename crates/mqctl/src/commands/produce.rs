@@ -19,7 +19,7 @@ use crate::{
     exit::{Exit, usage},
     input_format::{InputError, InputFormat},
     output::Output,
-    session::{REMINDER_INTERVAL, Session},
+    session::{ErrorWithHint, REMINDER_INTERVAL, Session},
 };
 
 /// Records read from the input ahead of sending.
@@ -42,10 +42,16 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Produce) -> any
         acks: acks(args.acks),
         compression: args.compression.map_or(v1::Compression::Unspecified, codec),
         delivery_timeout: DELIVERY_TIMEOUT,
+        idempotent: !args.no_idempotence,
         ..ProducerOptions::default()
     };
     let producer = match session.wait_for(session.client.producer(&args.topic, options)).await {
         Ok(producer) => producer,
+        Err(error) if error.reason() == v1::ErrorReason::NoLeader && !args.no_idempotence => {
+            let hint =
+                "a new producer needs an id from the controller; --no-idempotence does without".to_owned();
+            return Err(ErrorWithHint { error, hint }.into());
+        }
         Err(error) => return Err(session.explain(error, &args.topic).await),
     };
     if matches!(input.from, InputSource::Stdin) && io::stdin().is_terminal() {

@@ -77,6 +77,13 @@ async fn lines_of_stdin_are_produced_in_order_and_accounted_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn produce_without_idempotence_needs_no_producer_id() {
+    let peer = Peer { producer_id_max: 0, ..keeping(&Arc::default()) };
+    let ran = mqctl(peer, &["produce", "t", "--no-idempotence"], b"a").await;
+    assert_eq!(ran.status.code(), Some(0), "{ran:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn arguments_are_produced_and_verbose_tells_each_ack() {
     let kept = Arc::default();
     let ran = mqctl(keeping(&kept), &["-v", "produce", "t", "a", "b"], b"").await;
