@@ -115,6 +115,9 @@ fn open_listed<D: Disk>(
                 known: segment_header::VERSION,
             });
         }
+        Err(BadSegmentHeader::Older(version)) => {
+            return Err(OpenError::OlderFormat { file: path.to_owned(), version });
+        }
         Err(BadSegmentHeader::Corrupt) => return Ok(None),
     };
     let is_listed = (header.quorum, header.replica, header.number)

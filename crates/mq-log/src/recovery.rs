@@ -105,6 +105,18 @@ pub enum OpenError {
         /// The newest version that this code reads.
         known: u16,
     },
+    /// An older version of mq wrote a segment, in a format for which there is no reader.
+    #[error(
+        "{} has format version {version}, and this mq reads only version {}. No log was changed. Start the older mq \
+         that wrote it, or move the data directory away and start with an empty one",
+        .file.display(), crate::segment_header::VERSION
+    )]
+    OlderFormat {
+        /// The file.
+        file: PathBuf,
+        /// The file's format version.
+        version: u16,
+    },
     /// The disk reported an error.
     #[error("could not {action} {}: {source}", .path.display())]
     Io {

@@ -4,7 +4,7 @@
 //! The frame has the usual frame header (see `frame`). Its payload, little endian:
 //!
 //! ```text
-//!  0 version      u16  1
+//!  0 version      u16  2
 //!  2 zero         u16
 //!  4 term runs    u32  the number of term runs below
 //!  8 quorum       u64
@@ -22,8 +22,9 @@ use mq_types::term_history::TermRun;
 use mq_types::{Index, Offset, QuorumId, ReplicaId, SegmentNumber, Term, TermHistory};
 use std::io;
 
-/// The segment format that this code writes, and the newest one that it reads.
-pub(crate) const VERSION: u16 = 1;
+/// The segment format that this code writes, and the only one that it reads. In version 1, which was never released,
+/// checksums covered less of a batch, so all its records would look corrupt.
+pub(crate) const VERSION: u16 = 2;
 
 const FIXED_BYTES: usize = 48;
 const RUN_BYTES: usize = 24;
@@ -52,6 +53,8 @@ pub(crate) enum BadSegmentHeader {
     Corrupt,
     /// The checksum matches, but a newer mq wrote the header, in this version of the format.
     Newer(u16),
+    /// The checksum matches, but an older mq wrote the header, in this version of the format.
+    Older(u16),
 }
 
 /// The size in bytes of a segment header's frame that lists this many term runs.
@@ -152,6 +155,7 @@ impl SegmentHeader {
         match version {
             Some(VERSION) => {}
             Some(newer) if newer > VERSION => return Err(BadSegmentHeader::Newer(newer)),
+            Some(older @ 1..) => return Err(BadSegmentHeader::Older(older)),
             _ => return Err(BadSegmentHeader::Corrupt),
         }
         if payload.len() < FIXED_BYTES

@@ -69,7 +69,10 @@ pub fn check(data: &[u8]) {
             }
         }
         Err(error) => {
-            assert!(matches!(error, OpenError::NewerFormat { .. }) && !is_random, "{error}");
+            assert!(
+                matches!(error, OpenError::NewerFormat { .. } | OpenError::OlderFormat { .. }) && !is_random,
+                "{error}"
+            );
         }
     }
 }

@@ -130,6 +130,9 @@ pub enum Problem {
     /// A file was written by a newer version of mq.
     #[error("it was written by a newer mq")]
     NewerFormat,
+    /// A file was written by an older version of mq.
+    #[error("it was written by an older mq, in a format that this one does not read")]
+    OlderFormat,
     /// The segment header does not verify.
     #[error("the segment's header does not verify")]
     BadSegmentHeader,
@@ -292,6 +295,7 @@ impl<D: Disk> Inspection<'_, D> {
                 self.report_file(Path::new(paths::STATE), 0, Problem::TwoReplicas { quorum });
             }
             OpenError::NewerFormat { file, .. } => self.report_file(&file, 0, Problem::NewerFormat),
+            OpenError::OlderFormat { file, .. } => self.report_file(&file, 0, Problem::OlderFormat),
             OpenError::Io { source, .. } => return Err(source),
         }
         Ok(())

@@ -75,12 +75,13 @@ impl<'a, 'b, D: Disk> SegmentCheck<'a, 'b, D> {
         let file = self.inspection.disk.open(&self.path)?;
         let header = match SegmentHeader::read(&file)? {
             Ok(header) => header,
-            Err(BadSegmentHeader::Newer(_)) => {
-                self.report(0, None, Problem::NewerFormat);
-                return Ok(None);
-            }
-            Err(BadSegmentHeader::Corrupt) => {
-                self.report(0, self.expected.previous.as_ref().copied().as_ref(), Problem::BadSegmentHeader);
+            Err(bad) => {
+                let (previous, problem) = match bad {
+                    BadSegmentHeader::Newer(_) => (None, Problem::NewerFormat),
+                    BadSegmentHeader::Older(_) => (None, Problem::OlderFormat),
+                    BadSegmentHeader::Corrupt => (self.expected.previous, Problem::BadSegmentHeader),
+                };
+                self.report(0, previous.as_ref(), problem);
                 return Ok(None);
             }
         };

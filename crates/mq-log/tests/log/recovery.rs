@@ -382,21 +382,43 @@ fn terms_are_known_without_a_scan() {
     assert_eq!(recover(&disk, &model).term_history, found.term_history);
 }
 
-#[test]
-fn a_newer_format_is_refused_by_name() {
+/// A disk with one segment, whose header has this format version.
+fn segment_of_version(version: u8) -> (MemDisk, PathBuf) {
     let disk = MemDisk::new();
     one_segment(&disk, &[]);
     let disk = crash_process(&disk);
     let path = active(&disk);
     disk.damage(&path, |bytes| {
-        bytes[64] = 9;
+        bytes[64] = version;
         let head = 64 + u32::from_le_bytes(bytes[4..8].try_into().expect("4 bytes")) as usize;
         let crc = crc32fast::hash(&bytes[4..head]);
         bytes[..4].copy_from_slice(&crc.to_le_bytes());
     })
     .expect("it exists");
-    let refused = mq_log::open(disk.clone(), small_options(1, 9));
-    assert!(matches!(&refused, Err(OpenError::NewerFormat { file, version: 9, known: 1 }) if *file == path));
+    (disk, path)
+}
+
+#[test]
+fn a_newer_format_is_refused_by_name() {
+    let (disk, path) = segment_of_version(9);
+    let refused = mq_log::open(disk, small_options(1, 9));
+    assert!(matches!(&refused, Err(OpenError::NewerFormat { file, version: 9, known: 2 }) if *file == path));
+}
+
+#[test]
+fn an_older_format_is_neither_opened_nor_repaired_and_no_file_changes() {
+    let (disk, path) = segment_of_version(1);
+    let files = || {
+        [partition_dir(), "state/0".into()].map(|dir| {
+            let names = disk.names(&dir).unwrap().into_iter();
+            Vec::from_iter(names.map(|name| (bytes_of(&disk, &dir.join(&name)), name)))
+        })
+    };
+    let before = files();
+    let why = format!("{} has format version 1, and this mq reads only version 2", path.display());
+    assert!(mq_log::open(disk.clone(), small_options(1, 9)).unwrap_err().to_string().contains(&why));
+    assert!(mq_log::repair::plan(&disk).unwrap_err().to_string().contains(&why));
+    assert_eq!(files(), before);
 }
 
 #[test]
