@@ -10,6 +10,7 @@ use crate::metrics::Metrics;
 use crate::routing::Images;
 use crate::views::Views;
 use mq_engine::Input;
+use mq_engine::controller::TopicConfig;
 use mq_log::compaction::{CompactionError, Compactor};
 use mq_log::{OsDisk, ReadError};
 use mq_types::compaction::{CompactionOrder, CompactionReport};
@@ -76,6 +77,11 @@ impl Compaction {
         self.compactor.begin(reader.clone(), order);
         let (pass_began, busy_percent) = (Instant::now(), self.busy_percent_max.clamp(1, 100));
         while self.compactor.order().is_some() {
+            if !self.is_wanted(order) {
+                self.compactor.cancel();
+                tell_engine(&self.inboxes, order, CompactionReport::Failed);
+                break;
+            }
             self.metrics.compaction.set_pending(self.waiting.len() + 1);
             let began = Instant::now();
             let step = self.compactor.step((began - pass_began).as_millis() as u64);
@@ -94,6 +100,14 @@ impl Compaction {
             }
         }
         true
+    }
+
+    /// Whether the topic is still a compacted one, and not in the trash. A pass may wait and run for hours, and must not
+    /// go on removing records after an operator has taken a wrong `cleanup.policy` back.
+    fn is_wanted(&self, order: CompactionOrder) -> bool {
+        self.images.current().partition(order.quorum).is_some_and(|(topic, _)| {
+            topic.deleted_at_ms.is_none() && TopicConfig::of(topic).compaction.is_some()
+        })
     }
 
     /// Takes new orders for this long. Returns false if the shards have ended.

@@ -1,7 +1,7 @@
 //! Compacted topics in a cluster: every replica compacts, and readers get across the gaps.
 
 use crate::running::{
-    Running, assert_refused, at_offset, at_time, from, record, start_three, to_partition, within,
+    Running, assert_refused, at_offset, at_time, from, record, serve, start_three, to_partition, within,
 };
 use mq_proto::v1;
 use std::time::Duration;
@@ -47,6 +47,43 @@ async fn wait_for_offsets(cluster: &[Running], expected: &[i64]) {
     }
 }
 
+async fn set_config(running: &Running, key: &str, value: &str) {
+    let request = v1::AlterConfigsRequest {
+        scope: v1::ConfigScope::Topic.into(),
+        name: "users".to_owned(),
+        set: [(key.to_owned(), value.to_owned())].into(),
+        ..Default::default()
+    };
+    running.admin().alter_configs(request).await.expect("the value is valid");
+}
+
+#[tokio::test]
+async fn a_pass_ends_when_the_cleanup_policy_is_taken_back() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let mut options = mq_broker::Options::new(directory.path(), mq_types::BrokerId(1));
+    // The pass rests 99 times as long as it works, so it is slow on a slow machine too.
+    (options.retention_interval_ms, options.compaction.busy_percent_max) = (100, 1);
+    let running =
+        serve(mq_broker::Broker::start(options).await.unwrap(), Default::default(), directory).await;
+    running.create_with("users", 1, &[("max.compaction.lag.ms", "1")]).await;
+    for _ in 0..16 {
+        let records = vec![record(Some("key"), &"v".repeat(600)); 1_000];
+        let request = v1::ProduceRequest { records, ..to_partition("users", 0, &[]) };
+        running.producer().produce(request).await.unwrap();
+    }
+    for (policy, pending) in [("compact", 1), ("delete", 0)] {
+        set_config(&running, "cleanup.policy", policy).await;
+        let line = format!("mq_compaction_pending_logs {pending}\n");
+        within(async {
+            while !running.broker.metrics().encode().contains(&line) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        })
+        .await;
+    }
+    assert_eq!(offsets(&running, at_offset(0), v1::BatchFormat::KafkaV2).await.len(), 16_000);
+}
+
 #[tokio::test]
 async fn a_quiet_topic_keeps_the_newest_records_and_its_tombstones_until_they_expire() {
     let cluster = start_three().await;
@@ -70,14 +107,7 @@ async fn a_quiet_topic_keeps_the_newest_records_and_its_tombstones_until_they_ex
     }
     within(wait_for_offsets(&cluster, &[3, 4, 6, 7])).await;
 
-    let set = [("delete.retention.ms".to_owned(), "0".to_owned())].into();
-    let request = v1::AlterConfigsRequest {
-        scope: v1::ConfigScope::Topic.into(),
-        name: "users".to_owned(),
-        set,
-        ..Default::default()
-    };
-    cluster[0].admin().alter_configs(request).await.unwrap();
+    set_config(&cluster[0], "delete.retention.ms", "0").await;
     // The last record stays although it is a tombstone.
     within(wait_for_offsets(&cluster, &[3, 6, 7])).await;
     let metrics = cluster[0].broker.metrics().encode();

@@ -85,7 +85,7 @@ pub(crate) async fn start_three() -> Vec<Running> {
     within(join_all(started)).await
 }
 
-async fn serve(broker: Broker, options: mq_grpc::Options, directory: TempDir) -> Running {
+pub(crate) async fn serve(broker: Broker, options: mq_grpc::Options, directory: TempDir) -> Running {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
     let address = format!("http://{}", listener.local_addr().expect("it is bound"));
     let (stop, stopped) = oneshot::channel();

@@ -114,6 +114,13 @@ impl<D: Disk> Compactor<D> {
         self.pass = Some(Pass::new(reader, order, self.options, &mut self.salts));
     }
 
+    /// Ends the pass without a report. The swaps that it has reported stay in force.
+    pub fn cancel(&mut self) {
+        if let Some(mut pass) = self.pass.take() {
+            pass.discard_unreported();
+        }
+    }
+
     /// Does a bounded part of the pass. `now_ms` is a monotonic time.
     pub fn step(&mut self, now_ms: u64) -> CompactionStep {
         let mut step = CompactionStep::default();

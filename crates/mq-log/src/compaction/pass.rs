@@ -91,15 +91,20 @@ impl<D: Disk> Pass<D> {
             let Err(error) = result else { continue };
             let source = self.source.take().map(|source| source.segment);
             let first = self.output.as_ref().and_then(|output| output.sources.first().cloned());
-            if let Some(output) = self.output.take() {
-                self.discard(output);
-            }
+            self.discard_unreported();
             // A segment that has left the log is being deleted, which explains any error.
             if source.iter().chain(&first).all(|segment| self.reader.lists(segment)) {
                 return Err(error);
             }
         }
         Ok(())
+    }
+
+    /// Gives up the segment that is being written, if there is one.
+    pub(super) fn discard_unreported(&mut self) {
+        if let Some(output) = self.output.take() {
+            self.discard(output);
+        }
     }
 
     /// Gives up a new segment. Those of its sources that are still in the log have to be copied again.
