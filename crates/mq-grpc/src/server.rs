@@ -125,7 +125,7 @@ impl Server {
             .add_service(ConsumerServiceServer::new(consumer()))
             .add_service(AdminServiceServer::new(Admin { options: options.clone() }))
             .add_service(ClusterServiceServer::new(Cluster { options: options.clone() }))
-            .add_service(GroupServiceServer::new(Group { consumer: consumer() }))
+            .add_service(GroupServiceServer::new(Group { consumer: consumer(), waiting: Default::default() }))
             .prepare();
         let response_budget = Arc::new(ResponseBudget::new(
             options.responses_bytes_max,

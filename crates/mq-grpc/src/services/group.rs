@@ -1,5 +1,6 @@
 //! GroupService: members, committed offsets, and what operators do with groups.
 
+mod budget;
 pub(super) mod messages;
 
 use super::admin::{page_size, pattern};
@@ -9,7 +10,8 @@ use super::deadline::time_left;
 use super::describe::broker_id;
 use crate::status::{invalid, rejection_status, status, stopping};
 use crate::transport::calls::Call;
-use crate::transport::response_budget::{COPIES, CallBudget, ResponsePermit};
+use crate::transport::response_budget::COPIES;
+use budget::{RESPONSE_ESTIMATE_BYTES, WaitingRequests, once_within_budget, within_budget};
 use futures::{StreamExt, TryStreamExt, stream};
 use mq_broker::api::Error;
 use mq_broker::groups::{self, Reply, Request as GroupRequest};
@@ -21,14 +23,13 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// How many offsets of a seek are looked up at the same time.
 const LOOKUPS_CONCURRENT_MAX_COUNT: usize = 32;
-/// The memory that is reserved for a response before its size is known, in bytes.
-const RESPONSE_ESTIMATE_BYTES: usize = 1 << 20;
 /// The size of a committed offset with the longest name and metadata, in bytes.
 const OFFSET_BYTES_MAX: usize = 4_500;
 
 /// Serves GroupService.
 pub(crate) struct Group {
     pub(crate) consumer: Consumer,
+    pub(crate) waiting: WaitingRequests,
 }
 
 #[tonic::async_trait]
@@ -47,24 +48,36 @@ impl GroupService for Group {
         &self,
         request: Request<v1::GroupHeartbeatRequest>,
     ) -> Result<Response<v1::GroupHeartbeatResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
+        let v1::GroupHeartbeatRequest { subscription, owned, .. } = request.get_ref();
+        let item_count = subscription.as_ref().map_or(0, |given| given.topics.len())
+            + owned.as_ref().map_or(0, |given| given.partitions.len());
+        let _admitted = self.waiting.admit(&request, item_count)?;
+        let Call { broker, budget } = &Call::of(request.extensions());
         let time_left = time_left(request.metadata().as_ref());
         let mut heartbeat =
-            messages::heartbeat(&broker, request).map_err(|error| rejection_status(&broker, &error))?;
+            messages::heartbeat(broker, request).map_err(|error| rejection_status(broker, &error))?;
         // The coordinator ends a wait at its next tick, and the response must still come before the deadline.
         let wait_ms_max = time_left.and_then(|left| u32::try_from(left.as_millis() / 2).ok());
         heartbeat.max_wait_ms = heartbeat.max_wait_ms.min(wait_ms_max.unwrap_or(u32::MAX));
-        let answered = call(&broker, GroupRequest::Heartbeat(heartbeat));
-        match self.consumer.stopping.run_until_cancelled(answered).await.ok_or_else(stopping)?? {
-            Reply::Heartbeat(reply) => Ok(Response::new(messages::heartbeat_response(&reply))),
-            _ => Err(wrong_reply(&broker)),
-        }
+        // Nothing is reserved while a heartbeat is held. One that is repeated for its large assignment is not held.
+        let answered = within_budget(broker, budget, 0, || {
+            let request = GroupRequest::Heartbeat(heartbeat.clone());
+            heartbeat.max_wait_ms = 0;
+            async move {
+                let Reply::Heartbeat(reply) = call(broker, request).await? else {
+                    return Err(wrong_reply(broker));
+                };
+                Ok(messages::heartbeat_response(&reply))
+            }
+        });
+        self.consumer.stopping.run_until_cancelled(answered).await.ok_or_else(stopping)?
     }
 
     async fn commit_offsets(
         &self,
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
+        let _admitted = self.waiting.admit(&request, request.get_ref().offsets.len())?;
         let broker = Call::of(request.extensions()).broker;
         let v1::CommitOffsetsRequest { group, member_id: member, member_epoch: epoch, offsets } =
             request.into_inner();
@@ -78,6 +91,7 @@ impl GroupService for Group {
         &self,
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
+        let _admitted = self.waiting.admit(&request, request.get_ref().partitions.len())?;
         let Call { broker, budget } = &Call::of(request.extensions());
         let v1::FetchOffsetsRequest { group, partitions, member_id: member, member_epoch: epoch } =
             request.into_inner();
@@ -110,16 +124,19 @@ impl GroupService for Group {
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
+        let _admitted = self.waiting.admit(&request, 0)?;
         let Call { broker, budget } = &Call::of(request.extensions());
         let request = request.into_inner();
-        let pattern = pattern(broker, &request.name_pattern)?;
-        let is_wanted = |name: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
+        let name_pattern = &request.name_pattern;
         let page_size = page_size(broker, request.page_size)? as u32;
         let list = &groups::List { after: request.page_token, page_size, with_details: false };
         within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
             let Reply::Groups(page) = call(broker, GroupRequest::List(list.clone())).await? else {
                 return Err(wrong_reply(broker));
             };
+            // A compiled pattern may take megabytes, so none is kept while the call waits.
+            let pattern = pattern(broker, name_pattern)?;
+            let is_wanted = |name: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
             let last = page.groups.last().filter(|_| page.has_more);
             Ok(v1::ListGroupsResponse {
                 groups: page
@@ -138,6 +155,7 @@ impl GroupService for Group {
         &self,
         request: Request<v1::DescribeGroupRequest>,
     ) -> Result<Response<v1::DescribeGroupResponse>, Status> {
+        let _admitted = self.waiting.admit(&request, 0)?;
         let Call { broker, budget } = &Call::of(request.extensions());
         let group = &request.into_inner().group;
         within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
@@ -156,44 +174,51 @@ impl GroupService for Group {
         &self,
         request: Request<v1::SeekGroupRequest>,
     ) -> Result<Response<v1::SeekGroupResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
+        let _admitted = self.waiting.admit(&request, request.get_ref().partitions.len())?;
+        let Call { broker, budget } = &Call::of(request.extensions());
         let v1::SeekGroupRequest { group, partitions, validate_only } = request.into_inner();
         if partitions.is_empty() {
             return Err(invalid(
-                &broker,
+                broker,
                 "partitions",
                 "none is named; DescribeGroup lists those of the group",
             ));
         }
-        let targets = self.parse_all(&broker, "partitions", partitions, |target| {
+        let targets = self.parse_all(broker, "partitions", partitions, |target| {
             Ok((
                 broker.resolve_without_metrics(&partition(target.topic_partition)?)?,
                 offset_spec(target.spec)?,
             ))
         })?;
-        let lookups = stream::iter(targets).map(|(partition, spec)| find_offset(&broker, partition, spec));
+        let lookups = stream::iter(targets).map(|(partition, spec)| find_offset(broker, partition, spec));
         let offsets = lookups.buffered(LOOKUPS_CONCURRENT_MAX_COUNT).try_collect().await?;
-        let (changes, _) =
-            changes(&broker, GroupRequest::Seek(groups::Seek { group, offsets, validate_only })).await?;
-        Ok(Response::new(v1::SeekGroupResponse { changes }))
+        let seek = &groups::Seek { group, offsets, validate_only };
+        once_within_budget(broker, budget, validate_only, |validate_only| async move {
+            let seek = GroupRequest::Seek(groups::Seek { validate_only, ..seek.clone() });
+            Ok(v1::SeekGroupResponse { changes: changes(broker, seek).await?.0 })
+        })
+        .await
     }
 
     async fn undo_seek(
         &self,
         request: Request<v1::UndoSeekRequest>,
     ) -> Result<Response<v1::UndoSeekResponse>, Status> {
+        let _admitted = self.waiting.admit(&request, 0)?;
         let Call { broker, budget } = &Call::of(request.extensions());
-        let v1::UndoSeekRequest { group, validate_only } = request.into_inner();
-        let permit = reserve(broker, budget, RESPONSE_ESTIMATE_BYTES).await?;
-        let (changes, _) = changes(broker, GroupRequest::Undo(groups::Undo { group, validate_only })).await?;
-        budget.hand_over(permit);
-        Ok(Response::new(v1::UndoSeekResponse { changes }))
+        let v1::UndoSeekRequest { ref group, validate_only } = request.into_inner();
+        once_within_budget(broker, budget, validate_only, |validate_only| async move {
+            let undo = GroupRequest::Undo(groups::Undo { group: group.clone(), validate_only });
+            Ok(v1::UndoSeekResponse { changes: changes(broker, undo).await?.0 })
+        })
+        .await
     }
 
     async fn list_group_history(
         &self,
         request: Request<v1::ListGroupHistoryRequest>,
     ) -> Result<Response<v1::ListGroupHistoryResponse>, Status> {
+        let _admitted = self.waiting.admit(&request, 0)?;
         let Call { broker, budget } = &Call::of(request.extensions());
         let request = request.into_inner();
         let partition = request.topic_partition.map(|named| messages::group_partition(broker, Some(named)));
@@ -217,36 +242,38 @@ impl GroupService for Group {
         &self,
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
+        let _admitted = self.waiting.admit(&request, 0)?;
         let Call { broker, budget } = &Call::of(request.extensions());
-        let v1::RemoveMemberRequest { group, member_id, validate_only } = request.into_inner();
-        let remove = groups::RemoveMember { group, member: member_id.clone(), validate_only };
-        let permit = reserve(broker, budget, RESPONSE_ESTIMATE_BYTES).await?;
-        let Reply::Group(before) = call(broker, GroupRequest::RemoveMember(remove)).await? else {
-            return Err(wrong_reply(broker));
-        };
-        let by_id = before.members.iter().find(|member| member.id == member_id);
-        let removed =
-            by_id.or_else(|| before.members.iter().find(|member| member.profile.instance == member_id));
-        budget.hand_over(permit);
-        Ok(Response::new(v1::RemoveMemberResponse { member: removed.cloned().map(messages::member) }))
+        let v1::RemoveMemberRequest { ref group, ref member_id, validate_only } = request.into_inner();
+        once_within_budget(broker, budget, validate_only, |validate_only| async move {
+            let remove =
+                groups::RemoveMember { group: group.clone(), member: member_id.clone(), validate_only };
+            let Reply::Group(before) = call(broker, GroupRequest::RemoveMember(remove)).await? else {
+                return Err(wrong_reply(broker));
+            };
+            let by_id = before.members.iter().find(|member| member.id == *member_id);
+            let removed =
+                by_id.or_else(|| before.members.iter().find(|member| member.profile.instance == *member_id));
+            Ok(v1::RemoveMemberResponse { member: removed.cloned().map(messages::member) })
+        })
+        .await
     }
 
     async fn delete_group(
         &self,
         request: Request<v1::DeleteGroupRequest>,
     ) -> Result<Response<v1::DeleteGroupResponse>, Status> {
+        let _admitted = self.waiting.admit(&request, 0)?;
         let Call { broker, budget } = &Call::of(request.extensions());
-        let v1::DeleteGroupRequest { group, validate_only } = request.into_inner();
-        let permit = reserve(broker, budget, RESPONSE_ESTIMATE_BYTES).await?;
-        let Reply::Group(before) =
-            call(broker, GroupRequest::Delete(groups::Delete { group, validate_only })).await?
-        else {
-            return Err(wrong_reply(broker));
-        };
-        budget.hand_over(permit);
-        Ok(Response::new(v1::DeleteGroupResponse {
-            offsets: messages::committed_offsets(&broker.image(), before.offsets),
-        }))
+        let v1::DeleteGroupRequest { ref group, validate_only } = request.into_inner();
+        once_within_budget(broker, budget, validate_only, |validate_only| async move {
+            let delete = GroupRequest::Delete(groups::Delete { group: group.clone(), validate_only });
+            let Reply::Group(before) = call(broker, delete).await? else { return Err(wrong_reply(broker)) };
+            Ok(v1::DeleteGroupResponse {
+                offsets: messages::committed_offsets(&broker.image(), before.offsets),
+            })
+        })
+        .await
     }
 }
 
@@ -293,35 +320,6 @@ async fn find_offset(
     let found = broker.with_forwarding().find_offset(&to, spec).await.map_err(|error| status(&error))?;
     let partition = groups::TopicPartition::new(to.topic.id, PartitionId(to.partition));
     Ok(groups::PartitionOffset { partition, offset: found.offset.0, ..Default::default() })
-}
-
-async fn reserve(
-    broker: &BrokerSession,
-    budget: &CallBudget,
-    bytes: usize,
-) -> Result<ResponsePermit, Status> {
-    budget.acquire_in_time(bytes).await.map_err(|error| rejection_status(broker, &error))
-}
-
-/// Answers a call that changes nothing within the memory for responses: a small request can ask for megabytes. A
-/// response that is larger than expected is dropped, and made again when there is room for it.
-async fn within_budget<Message: prost::Message, Answer: Future<Output = Result<Message, Status>>>(
-    broker: &BrokerSession,
-    budget: &CallBudget,
-    mut reserved_bytes: usize,
-    answer: impl Fn() -> Answer,
-) -> Result<Response<Message>, Status> {
-    loop {
-        let mut permit = reserve(broker, budget, reserved_bytes).await?;
-        let response = answer().await?;
-        let bytes = response.encoded_len() * COPIES;
-        if permit.fits(bytes, budget) {
-            permit.shrink(bytes);
-            budget.hand_over(permit);
-            return Ok(Response::new(response));
-        }
-        reserved_bytes = 2 * bytes;
-    }
 }
 
 fn wrong_reply(broker: &BrokerSession) -> Status {

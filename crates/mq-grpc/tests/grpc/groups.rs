@@ -1,11 +1,13 @@
 //! The unary calls of groups, on one broker and on three.
 
 use crate::running::{
-    Running, at_anchor, at_offset, at_time, partition_of, reason, start, start_three, within,
+    Running, at_anchor, at_offset, at_time, partition_of, reason, start, start_three, start_with, within,
 };
+use futures::future::{select, select_all};
 use mq_proto::v1;
 use mq_proto::v1::group_service_client::GroupServiceClient;
-use tonic::transport::Channel;
+use std::time::Duration;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 fn groups(running: &Running) -> GroupServiceClient<Channel> {
@@ -203,4 +205,86 @@ async fn every_broker_serves_a_group_and_says_what_is_unknown_when_others_stop()
     brokers.remove(0).stop().await;
     assert_eq!(explain(&brokers[0]).await[0], "COORDINATOR_UNAVAILABLE group");
     brokers.remove(0).stop().await;
+}
+
+/// The outcome of a heartbeat that the coordinator holds when the front end or the broker stops.
+async fn held_at_a_stop(of_front_end: bool) -> Result<(), Status> {
+    let (running, mut member) = (start().await, member("a"));
+    await_share(&running, &mut member, 0).await;
+    let beat = || {
+        let (mut client, member) = (groups(&running), member.clone());
+        tokio::spawn(async move { client.group_heartbeat(member).await.map(drop) })
+    };
+    // The later of two heartbeats ends the earlier one, and is held in its place.
+    let (_, held) = within(select(beat(), beat())).await.factor_first();
+    if of_front_end {
+        running.stop().await;
+    } else {
+        within(running.broker.stop(crate::running::LONG)).await.expect("the broker stops");
+    }
+    within(held).await.expect("no panic")
+}
+
+#[tokio::test]
+async fn a_held_heartbeat_ends_at_a_stop_with_an_error_that_says_to_retry() {
+    for of_front_end in [true, false] {
+        let mut outcome = Ok(());
+        // On a slow machine the hold may be over before the stop.
+        for _ in 0..10 {
+            if outcome.is_ok() {
+                outcome = held_at_a_stop(of_front_end).await;
+            }
+        }
+        assert_eq!(reason(&outcome.unwrap_err()), "NO_LEADER");
+    }
+}
+
+/// Makes a call, and does not receive its response.
+async fn unread(
+    channel: &Channel,
+    method: &str,
+    message: impl prost::Message + 'static,
+) -> tonic::Streaming<()> {
+    let mut client = tonic::client::Grpc::new(channel.clone());
+    client.ready().await.expect("the server accepts");
+    let path = format!("/mq.v1.GroupService/{method}").parse().expect("a path");
+    let begun = client.server_streaming(Request::new(message), path, tonic_prost::ProstCodec::default());
+    within(begun).await.expect("it is answered").into_inner()
+}
+
+#[tokio::test]
+async fn large_requests_and_responses_take_memory_and_small_heartbeats_wait_for_none() {
+    // A list needs all of this budget, so it waits while any response is charged.
+    let options =
+        mq_grpc::Options { request_bytes_max: 256 << 10, responses_bytes_max: 0, ..Default::default() };
+    let (running, topic) = (start_with(options).await, "t".repeat(240));
+    running.create(&topic, 40).await;
+    let subscription = Some(v1::Subscription { topics: vec![topic], ..Default::default() });
+    let join = v1::GroupHeartbeatRequest { subscription, max_wait_ms: 0, ..member("a") };
+    let mut joined = join.clone();
+    await_share(&running, &mut joined, 40).await;
+    let partitions = joined.owned.take().unwrap().partitions.into_iter();
+    let partitions = partitions
+        .map(|named| v1::PartitionOffsetSpec { topic_partition: Some(named), spec: Some(at_offset(0)) });
+    let seek =
+        v1::SeekGroupRequest { group: "h".into(), partitions: partitions.collect(), validate_only: false };
+    let endpoint = Endpoint::from_shared(running.address.clone()).unwrap().initial_stream_window_size(1_024);
+    let channel = endpoint.connect().await.unwrap();
+    let client = || GroupServiceClient::new(channel.clone());
+    let list = async |bytes| {
+        client()
+            .list_groups(v1::ListGroupsRequest { page_token: "g".repeat(bytes), ..Default::default() })
+            .await
+    };
+
+    let response = unread(&channel, "SeekGroup", seek).await;
+    assert!(tokio::time::timeout(Duration::from_millis(300), list(0)).await.is_err());
+    drop(response);
+    within(list(0)).await.unwrap();
+
+    let _response = unread(&channel, "GroupHeartbeat", join).await;
+    let (first, _, _waiting) = within(select_all((0..160).map(|_| Box::pin(list(300 << 10))))).await;
+    let refusal = first.unwrap_err();
+    assert!(refusal.message().contains("134217728 bytes of requests of groups"), "{refusal}");
+    within(client().group_heartbeat(joined)).await.unwrap();
 }
