@@ -18,7 +18,7 @@ use mq_types::{ErrorReason, Index, QuorumId, Term};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// How many bytes of heartbeats, and of other requests, may wait for the coordinators of one broker.
@@ -31,6 +31,7 @@ pub(crate) const GROUP_REQUEST_BYTES_MIN: u32 = 1 << 10;
 pub(crate) struct Coordinators {
     heartbeat_bytes: Arc<Semaphore>,
     request_bytes: Arc<Semaphore>,
+    description_bytes: Arc<Semaphore>,
     /// Held while the coordinators are created, so that a wave of first joins makes one request to the controller.
     creating: Mutex<()>,
 }
@@ -38,7 +39,21 @@ pub(crate) struct Coordinators {
 impl Default for Coordinators {
     fn default() -> Coordinators {
         let permits = || Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize));
-        Coordinators { heartbeat_bytes: permits(), request_bytes: permits(), creating: Mutex::default() }
+        Coordinators {
+            heartbeat_bytes: permits(),
+            request_bytes: permits(),
+            description_bytes: permits(),
+            creating: Mutex::default(),
+        }
+    }
+}
+
+impl Coordinators {
+    /// Takes the memory for the description of a group, which waits for all brokers while its lag is measured.
+    pub(crate) async fn admit_description(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Error> {
+        let problem = || format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of groups may wait for their lag");
+        let bytes = bytes.min(IN_FLIGHT_BYTES_MAX as usize) as u32;
+        acquire(&self.description_bytes, bytes, WhenFull::Refuse, problem).await
     }
 }
 

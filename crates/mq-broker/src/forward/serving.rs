@@ -17,14 +17,16 @@ use std::sync::{Arc, Weak};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::JoinSet;
 
-/// A response that waits for the socket, and the room that its call has taken.
-type Unwritten = (Frame<wire::Response>, Option<OwnedSemaphorePermit>);
+/// A response that waits for the socket, and the room that its call and its reply have taken.
+type Unwritten = (Frame<wire::Response>, [Option<OwnedSemaphorePermit>; 2]);
 
 /// What is needed to respond to one call.
 struct Responder {
     id: u64,
     session: Session,
     permit: OwnedSemaphorePermit,
+    windows: Arc<Windows>,
+    is_repeatable: bool,
     responses: mpsc::Sender<Unwritten>,
 }
 
@@ -33,11 +35,16 @@ impl Responder {
     fn spawn(self, tasks: &mut JoinSet<()>, outcome: impl Future<Output = Outcome> + Send + 'static) {
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
+            let mut permits = [Some(self.permit), None];
+            let outcome = outcome.await.and_then(|reply| {
+                permits[1] = self.windows.admit_reply(&reply, self.is_repeatable)?;
+                Ok(reply)
+            });
             // Errors are counted only by the broker that tells the client.
-            let outcome = outcome.await.inspect_err(|error| {
+            let outcome = outcome.inspect_err(|error| {
                 tracing::debug!(client = %self.session, error = error.to_string(), "a forwarded call failed");
             });
-            let _ = self.responses.send((encode_response(self.id, outcome), Some(self.permit))).await;
+            let _ = self.responses.send((encode_response(self.id, outcome), permits)).await;
         });
     }
 }
@@ -65,7 +72,7 @@ async fn receive_calls(
     responses: &mpsc::Sender<Unwritten>,
 ) -> Result<Infallible, PeerError> {
     let unfinished = inner.forwarding.unfinished.subscribe();
-    let (windows, mut tasks) = (Windows::new(), JoinSet::new());
+    let (windows, mut tasks) = (Arc::new(Windows::new()), JoinSet::new());
     loop {
         let frame: Frame<wire::Call> = reader.read(FRAME_BYTES_MAX).await?;
         if frame.head.finished {
@@ -77,7 +84,7 @@ async fn receive_calls(
             Ok(call) => call,
             Err(error) => {
                 responses
-                    .send((encode_response(id, Err(error)), None))
+                    .send((encode_response(id, Err(error)), [None, None]))
                     .await
                     .map_err(|_| PeerError::Closed)?;
                 continue;
@@ -85,7 +92,9 @@ async fn receive_calls(
         };
         // Only a caller that ignores its own windows has to wait here.
         let permit = windows.acquire(&request).await;
-        let responder = Responder { id, session, permit, responses: responses.clone() };
+        let (windows, is_repeatable) = (Arc::clone(&windows), request.is_repeatable());
+        let responder =
+            Responder { id, session, permit, windows, is_repeatable, responses: responses.clone() };
         match request {
             Request::Produce(append) if append.when_full == WhenFull::Wait => {
                 pipeline.send((append, term, responder)).await.map_err(|_| PeerError::Closed)?;
@@ -122,7 +131,7 @@ async fn send_responses(
             _ = unwritten.recv_many(&mut responses, FRAMES_PER_WRITE_MAX_COUNT) => {}
             () = inner.stopping.cancelled(), if !has_said_stopping => {
                 has_said_stopping = true;
-                responses.push((Frame::new(wire::Response { stopping: true, ..wire::Response::default() }), None));
+                responses.push((Frame::new(wire::Response { stopping: true, ..wire::Response::default() }), [None, None]));
             }
         }
         let parts: Vec<_> = responses.iter().flat_map(|(frame, _)| frame.encode()).collect();

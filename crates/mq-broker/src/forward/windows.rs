@@ -3,7 +3,9 @@
 //! The caller waits for room before it sends, so the serving broker can always read on. Each kind of call has a window
 //! of its own: batches that wait for the leader's memory, or long polls, hold up nothing else.
 
-use super::request::Request;
+use super::request::{Reply, Request};
+use crate::api::Error;
+use crate::broker::RETRY_SOON_MS;
 use crate::coordinators::{GROUP_REQUEST_BYTES_MIN, group_request_bytes};
 use mq_engine::groups;
 use std::sync::Arc;
@@ -27,6 +29,8 @@ const HEARTBEAT_BYTES_MAX: u32 = 16 << 20;
 const GROUP_CHANGE_BYTES_MAX: u32 = 8 << 20;
 /// Reads of groups are few, because each answer may have megabytes.
 const GROUP_READS_MAX_COUNT: u32 = 64;
+/// How many bytes of coordinators' replies may wait for the socket. A small heartbeat may be answered with megabytes.
+const GROUP_REPLY_BYTES_MAX: usize = 32 << 20;
 
 /// How many calls fit into all windows together.
 pub(super) const CALLS_MAX_COUNT: usize = (PRODUCE_BYTES_MAX / PRODUCE_BYTES_MIN
@@ -47,6 +51,7 @@ pub(super) struct Windows {
     heartbeat_bytes: Arc<Semaphore>,
     group_change_bytes: Arc<Semaphore>,
     group_reads: Arc<Semaphore>,
+    group_reply_bytes: Arc<Semaphore>,
 }
 
 impl Windows {
@@ -61,6 +66,7 @@ impl Windows {
             heartbeat_bytes: window(HEARTBEAT_BYTES_MAX),
             group_change_bytes: window(GROUP_CHANGE_BYTES_MAX),
             group_reads: window(GROUP_READS_MAX_COUNT),
+            group_reply_bytes: window(GROUP_REPLY_BYTES_MAX as u32),
         }
     }
 
@@ -93,6 +99,28 @@ impl Windows {
         Arc::clone(window).acquire_many_owned(size).await.expect("the semaphore is never closed")
     }
 
+    /// Takes room for a coordinator's reply, beyond what its request has taken.
+    ///
+    /// # Errors
+    /// There is none. The error is sent instead of the reply, and is no refusal if the request must not be repeated.
+    pub(super) fn admit_reply(
+        &self,
+        reply: &Reply,
+        is_repeatable: bool,
+    ) -> Result<Option<OwnedSemaphorePermit>, Error> {
+        let Reply::Group(reply) = reply else { return Ok(None) };
+        let bytes =
+            reply.encoded_len().saturating_sub(GROUP_REQUEST_BYTES_MIN as usize).min(GROUP_REPLY_BYTES_MAX);
+        let why = "too many replies of the coordinator wait to be sent to this broker";
+        match Arc::clone(&self.group_reply_bytes).try_acquire_many_owned(bytes as u32) {
+            Ok(permit) => Ok(Some(permit)),
+            Err(_) if is_repeatable => {
+                Err(Error::Overloaded { problem: why.to_owned(), retry_after_ms: RETRY_SOON_MS })
+            }
+            Err(_) => Err(Error::OutcomeUnknown { why }),
+        }
+    }
+
     /// Waits until all calls that may change something are answered.
     pub(super) async fn changes_answered(&self) {
         drop(self.produce_bytes.acquire_many(PRODUCE_BYTES_MAX).await);
@@ -100,3 +128,6 @@ impl Windows {
         drop(self.slow_calls.acquire_many(SLOW_CALLS_MAX_COUNT).await);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -107,7 +107,9 @@ impl Inner {
             {
                 next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
                 for group in page.groups {
-                    let status = GroupStatus::new(&image, group);
+                    let mut status = GroupStatus::new(&image, group);
+                    // Otherwise a measurement would keep a copy of all that the coordinators hold.
+                    (status.group.members, status.group.offsets) = Default::default();
                     let series_count = by_topic(&status).count().max(1);
                     if series_count > series_left || status.partitions.len() > partitions_left {
                         found.omitted_count += 1;

@@ -28,14 +28,14 @@ impl BrokerSession {
     /// A group with its members, offsets and lag. A broker that hangs delays this by a second and a half.
     ///
     /// # Errors
-    /// There is no such group, or its coordinator has no leader.
+    /// There is no such group, its coordinator has no leader, or too many descriptions are being made.
     pub async fn describe_group(&self, group: &str) -> Result<GroupStatus, Error> {
-        let Reply::Group(group) =
-            self.call_group(Request::Describe(Describe { group: group.to_owned() })).await?
-        else {
-            return Err(WRONG_REPLY);
-        };
+        let reply = self.call_group(Request::Describe(Describe { group: group.to_owned() })).await?;
+        let reply_bytes = reply.encoded_len();
+        let Reply::Group(group) = reply else { return Err(WRONG_REPLY) };
         let mut status = GroupStatus::new(&self.image(), group);
+        let bytes = reply_bytes + size_of_val(status.partitions.as_slice());
+        let _permit = self.count_if_error(self.inner.coordinators.admit_description(bytes).await)?;
         self.inner.measure_lag(self.session(), std::slice::from_mut(&mut status)).await;
         Ok(status)
     }
