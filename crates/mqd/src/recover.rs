@@ -65,6 +65,10 @@ fn account(plan: &RecoveryPlan) -> String {
         );
     }
     let losses = plan.losses.iter().filter(|loss| !loss.quorum.is_coordinator()).count();
+    if losses > 0 && plan.image.coordinators_topic.is_some() {
+        text += "Groups that have committed lost records would skip the new records that get those offsets. Before \
+                 producers write again, seek all offsets that `mqctl explain group` shows as out of range.\n";
+    }
     let all = plan.image.partition_count();
     text + &format!(
         "{losses} of {all} partitions may lack records, and the last changes of topics may be undone.\n"
