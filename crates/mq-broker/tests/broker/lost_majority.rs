@@ -1,10 +1,11 @@
 //! A new cluster from the brokers that are left.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, eventually};
 use crate::peers::{append, refusal, values, with_a_record};
 use crate::running::client;
 use mq_broker::SurvivingBroker;
-use mq_types::Offset;
+use mq_broker::groups::{Commit, FetchOffsets, PartitionOffset, Reply, Request, TopicPartition};
+use mq_types::{Offset, PartitionId, QuorumId};
 use std::fs;
 
 fn losses(survivor: &SurvivingBroker) -> Vec<(String, Option<Offset>)> {
@@ -51,7 +52,7 @@ async fn one_survivor_of_three_goes_on_and_the_others_are_refused_until_they_are
 async fn two_survivors_of_five_keep_the_longer_log_and_the_newer_metadata() {
     let mut cluster = Cluster::new();
     cluster.start(&[1, 2, 3, 4, 5]).await;
-    cluster.wait_for_voters(mq_types::QuorumId::CONTROLLER, 5).await;
+    cluster.wait_for_voters(QuorumId::CONTROLLER, 5).await;
     let quorum = cluster.create("orders", Some(5)).await.partitions[0].quorum;
     append(&cluster, quorum, "a").await;
     cluster.stop(2).await;
@@ -77,4 +78,46 @@ async fn two_survivors_of_five_keep_the_longer_log_and_the_newer_metadata() {
     append(&cluster, quorum, "c").await;
     assert_eq!(values(&cluster, quorum).await, "abc");
     assert!(client(&cluster[2]).image().topic("later").is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_keeps_the_offsets_of_groups_and_begins_a_coordinator_without_a_snapshot_again() {
+    let mut cluster = Cluster::of_three().await;
+    let partition = TopicPartition::new(cluster.create("orders", None).await.id, PartitionId(0));
+    // These groups belong to the quorums 4 and 7.
+    let groups = ["abc", "foobar"].map(str::to_owned);
+    for group in groups.clone() {
+        let offsets = vec![PartitionOffset { partition, offset: 7, ..PartitionOffset::default() }];
+        let commit = Request::Commit(Commit { group, offsets, ..Commit::default() });
+        client(&cluster[1]).call_group(commit).await.expect("it is committed");
+    }
+    cluster.wait_for_voters(QuorumId(7), 3).await;
+    let kept = cluster.leader(QuorumId(4)).await;
+    cluster.kill(kept % 3 + 1).await;
+    cluster.kill((kept + 1) % 3 + 1).await;
+    let session = client(&cluster[kept]);
+    let view = eventually("the coordinator has no leader", || {
+        session.view(QuorumId(7)).filter(|view| view.leader.is_none())
+    })
+    .await;
+    let findings = session.cluster_health().await;
+    assert!(
+        findings.iter().any(|found| found.message.contains("cannot be joined, and cannot commit")),
+        "{findings:?}"
+    );
+    drop(session);
+    cluster.kill(kept).await;
+    let snapshot = format!("quorums/7-{}/00000000000000000001.snap", view.replica);
+    fs::remove_file(cluster.data_dir(kept).join(snapshot)).expect("it exists");
+
+    let survivor = SurvivingBroker::open(&cluster.data_dir(kept), &[]).expect("it is stopped");
+    assert_eq!(losses(&survivor)[6], ("@groups/6".to_owned(), None));
+    survivor.recover().expect("the disk works");
+    cluster.start(&[kept]).await;
+    for (group, expected) in groups.into_iter().zip([Some(7), None]) {
+        let fetch = Request::FetchOffsets(FetchOffsets { group, ..FetchOffsets::default() });
+        let fetched = client(&cluster[kept]).call_group(fetch).await;
+        let Ok(Reply::Offsets(found)) = fetched else { panic!("{fetched:?}") };
+        assert_eq!(found.offsets.first().map(|found| found.position.offset), expected);
+    }
 }
