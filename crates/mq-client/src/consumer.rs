@@ -30,7 +30,8 @@ pub struct ConsumerOptions {
     pub topic_pattern: String,
     /// The name of a static member, which keeps its partitions if it restarts within the session timeout; empty: none.
     pub instance_id: String,
-    /// Where to begin in partitions without a committed offset. Default: at the log start.
+    /// Where to begin in partitions without a committed offset. Default: at the log start. The latest offset is that at
+    /// the time of the assignment, which may come after [`Client::consumer`] has returned.
     pub start: OffsetSpec,
     /// Where to continue if an offset is out of range; `None`: the partition fails until [`Consumer::seek`].
     pub out_of_range: Option<Anchor>,
@@ -176,9 +177,9 @@ impl Consumer {
                 None => Some(self.receive().await),
             };
             if received.transpose()?.is_none()
-                && let Some(fetched) = self.partitions.next_records()
+                && let Some(event) = self.partitions.next_records()
             {
-                return fetched.map(ConsumerEvent::Records);
+                return event;
             }
         }
     }
@@ -195,7 +196,7 @@ impl Consumer {
     }
 
     /// Commits all records returned so far, and waits until that is durable. After an error, the group may get them
-    /// again.
+    /// again. Partitions that were released or lost before this call are left out.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         self.mark_processed();
         self.partitions.commit_error = None;

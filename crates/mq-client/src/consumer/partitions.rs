@@ -21,10 +21,11 @@ type Key = (Bytes, i32);
 #[derive(Debug, Default)]
 pub(super) struct Partitions {
     progress: BTreeMap<Key, Progress>,
-    /// Events other than records. The application gets them first.
+    /// Events other than records and resets. The application gets them first.
     notices: VecDeque<ConsumerEvent>,
-    /// Responses that the application has not taken yet. The credit limits them.
-    records: VecDeque<FetchedPartition>,
+    /// Responses that the application has not taken yet. The credit limits them. A reset waits here as a response
+    /// without records, so that the position moves exactly when the application is told.
+    records: VecDeque<(FetchedPartition, Option<OffsetReset>)>,
     /// The partition whose records the application is working on, and its position before them.
     unprocessed: Option<(Key, CommittedOffset)>,
     revoked: BTreeSet<Key>,
@@ -113,11 +114,15 @@ impl Partitions {
     }
 
     pub(super) fn fetched(&mut self, fetched: FetchedPartition) {
+        self.enqueue(fetched, None);
+    }
+
+    fn enqueue(&mut self, fetched: FetchedPartition, reset: Option<OffsetReset>) {
         let key = key(fetched.topic_partition.as_ref());
         let is_current =
             self.progress.get(&key).is_some_and(|progress| progress.seek == fetched.correlation_id);
         match is_current && !self.sought.contains(&key) {
-            true => self.records.push_back(fetched),
+            true => self.records.push_back((fetched, reset)),
             false => self.credit_to_return_bytes += i64::from(fetched.credit_bytes),
         }
     }
@@ -127,14 +132,13 @@ impl Partitions {
         if let Some(progress) = self.progress.get_mut(&key(topic_partition.as_ref())) {
             progress.committed_offset = to_offset;
         }
-        // The position moves only after the records that came before the reset.
-        self.fetched(FetchedPartition {
+        let moved = FetchedPartition {
             topic_partition,
             next_offset: to_offset,
             correlation_id,
             ..Default::default()
-        });
-        self.notices.push_back(ConsumerEvent::Reset(reset));
+        };
+        self.enqueue(moved, Some(reset));
     }
 
     pub(super) fn committed(&mut self, CommitResult { correlation_id, error }: CommitResult) {
@@ -162,8 +166,8 @@ impl Partitions {
     }
 
     /// Takes the next response for the application, and moves its partition's position past it.
-    pub(super) fn next_records(&mut self) -> Option<Result<FetchedPartition, ClientError>> {
-        let fetched = self.records.pop_front()?;
+    pub(super) fn next_records(&mut self) -> Option<Result<ConsumerEvent, ClientError>> {
+        let (fetched, reset) = self.records.pop_front()?;
         self.credit_to_return_bytes += i64::from(fetched.credit_bytes);
         if let Some(error) = fetched.error {
             let named = fetched.topic_partition.unwrap_or_default();
@@ -171,9 +175,9 @@ impl Partitions {
         }
         let key = key(fetched.topic_partition.as_ref());
         let position = &mut self.progress.get_mut(&key)?.position;
-        self.unprocessed = Some((key, position.clone()));
+        self.unprocessed = reset.is_none().then(|| (key, position.clone()));
         (position.next_offset, position.leader_epoch) = (fetched.next_offset, fetched.leader_epoch);
-        Some(Ok(fetched))
+        Some(Ok(reset.map_or(ConsumerEvent::Records(fetched), ConsumerEvent::Reset)))
     }
 
     pub(super) fn mark_processed(&mut self) {
@@ -268,7 +272,7 @@ impl Partitions {
     }
 
     fn drop_records(&mut self, keys: &BTreeSet<Key>) {
-        self.records.retain(|fetched| {
+        self.records.retain(|(fetched, _)| {
             let is_dropped = keys.contains(&key(fetched.topic_partition.as_ref()));
             self.credit_to_return_bytes += if is_dropped { i64::from(fetched.credit_bytes) } else { 0 };
             !is_dropped

@@ -125,3 +125,19 @@ async fn a_removed_member_cannot_commit_and_joins_again_at_the_offset_of_the_gro
     assert_eq!(consumer.commit().await.unwrap_err().name(), "UNKNOWN_MEMBER");
     assert_eq!(within(consumer.next()).await.unwrap().records[0].offset, 1);
 }
+
+#[tokio::test]
+async fn closing_does_not_take_back_a_reset_that_the_application_was_told_of() {
+    let running = start().await;
+    running.create(1).await;
+    let mut first = join(&running.client, None).await;
+    pass(&running, &mut first, 0).await;
+    first.close().await.unwrap();
+    let trim = v1::DeleteRecordsRequest { partitions: vec![crate::messages::at(0, 1)], validate_only: false };
+    running.client.delete_records(trim).await.unwrap();
+    let options = ConsumerOptions { out_of_range: Some(v1::Anchor::Latest), ..Default::default() };
+    let mut second = running.client.consumer("g", ["t"], options).await.unwrap();
+    while !matches!(within(second.next_event()).await.unwrap(), ConsumerEvent::Reset(_)) {}
+    second.close().await.unwrap();
+    assert_eq!(committed(&running).await, [1]);
+}

@@ -48,6 +48,8 @@ struct Held {
     commit_offset_min: u64,
     /// From the client's last seek.
     correlation_id: i64,
+    /// The offset and the correlation id of the last reset that a seek has overtaken. Its commit may be on its way.
+    overtaken_reset: Option<(i64, i64)>,
     bytes_max: usize,
 }
 
@@ -144,6 +146,7 @@ impl Partitions {
                     state,
                     commit_offset_min: 0,
                     correlation_id: 0,
+                    overtaken_reset: None,
                     bytes_max: self.bytes_max,
                 }
             });
@@ -192,7 +195,19 @@ impl Partitions {
                     to_offset: next_offset,
                     correlation_id,
                 }),
-                _ => continue,
+                // The client must hear of this commit to take it back, or the next member skips what was sought.
+                State::Reading => {
+                    resets.extend(held.overtaken_reset.take().map(|(from_offset, correlation_id)| {
+                        v1::OffsetReset {
+                            topic_partition,
+                            from_offset,
+                            to_offset: next_offset,
+                            correlation_id,
+                        }
+                    }));
+                    continue;
+                }
+                State::Revoked | State::Releasing => continue,
             }
             held.state = State::Reading;
             held.commit_offset_min = if self.expects_late_commits { offset } else { 0 };
@@ -235,6 +250,9 @@ impl Partitions {
     pub(super) fn seek(&mut self, asked: &PartitionRequest, correlation_id: i64) {
         let Some(key) = self.key(&asked.to) else { return };
         if let Some(held) = self.held.get_mut(&key).filter(|held| held.state.is_read()) {
+            if let State::Resetting { from_offset } = held.state {
+                held.overtaken_reset = Some((from_offset, held.correlation_id));
+            }
             (held.state, held.correlation_id, held.bytes_max) =
                 (State::Reading, correlation_id, asked.bytes_max);
             held.commit_offset_min = 0;
@@ -307,3 +325,6 @@ fn key_of(fetched: &v1::FetchedPartition) -> Option<Key> {
     let named = fetched.topic_partition.as_ref()?;
     Some(Key::new(TopicId::from_slice(&named.topic_id)?, PartitionId(named.partition.try_into().ok()?)))
 }
+
+#[cfg(test)]
+mod tests;
