@@ -385,13 +385,15 @@ pub struct Consume {
 /// The options of `consume` for a member of a group.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Consumer group")]
+#[group(conflicts_with = "partitions")]
 pub struct Member {
     /// Share the partitions with the other members of this group, and continue at its committed offsets; -o applies
-    /// only where it has none. Records are committed after they were written to stdout
-    #[arg(short, long, conflicts_with = "partitions")]
+    /// only where it has none. Records are committed after they were written to stdout, even if nobody reads them
+    /// there: to take only a few, use -n, not `| head`
+    #[arg(short, long)]
     pub group: Option<String>,
     /// Also read all topics whose whole name matches, now or later
-    #[arg(long, value_name = "REGEX", requires = "group")]
+    #[arg(long, value_name = "REGEX", requires = "group", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub pattern: Option<String>,
     /// For how long the member keeps its partitions without a connection [default: the broker's]
     #[arg(long, value_name = "DURATION", requires = "group", value_parser = humantime::parse_duration)]

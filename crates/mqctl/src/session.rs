@@ -46,7 +46,7 @@ pub struct ErrorWithHint {
 }
 
 /// How long a command waits for a broker before it says so.
-const WAIT_REPORT_DELAY: Duration = Duration::from_secs(2);
+pub(crate) const WAIT_REPORT_DELAY: Duration = Duration::from_secs(2);
 /// How often a command repeats that it is still waiting.
 pub(crate) const REMINDER_INTERVAL: Duration = Duration::from_secs(10);
 /// How long to wait for the health of the cluster.

@@ -103,11 +103,11 @@ fn partition_finding(lag: &PartitionLag, now_ms: i64) -> Option<Finding> {
         let message = match lag.committed < Some(bounds.log_start) {
             true => {
                 "records were deleted before the group committed them; to go on without them, stop the members \
-                     and run `mqctl group seek --to earliest --out-of-range`"
+                     and run `mqctl group seek GROUP --to earliest --out-of-range`"
             }
             false => {
                 "the committed offset lies beyond the end of the log; stop the members, and choose another \
-                      with `mqctl group seek --out-of-range`"
+                      with `mqctl group seek GROUP --to OFFSET --out-of-range`"
             }
         };
         return Some(Finding::new(Severity::Error, "OFFSET_OUT_OF_RANGE", subject, message));

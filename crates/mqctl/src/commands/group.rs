@@ -39,7 +39,8 @@ pub(super) async fn call<T>(
             "mqctl group describe lists the members".to_owned()
         }
         ErrorReason::OffsetOutOfRange => {
-            "nothing was changed: choose partitions with --topic and --partition".to_owned()
+            "nothing was changed: see the ranges in mqctl group describe, and choose with -t and -p"
+                .to_owned()
         }
         ErrorReason::OutcomeUnknown => "see mqctl group history before you try again".to_owned(),
         _ => return Err(error.into()),

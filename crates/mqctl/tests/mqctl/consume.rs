@@ -127,8 +127,10 @@ async fn a_member_passes_over_deleted_records_only_if_it_is_told_to_and_says_so(
         broker_after(&["topic create t", "produce t a b c", "consume t -g g -n 1", "topic trim t --to 2 -y"])
             .await;
     assert!(
-        mqctl.fails(1, "consume t -g g").await.contains("(OFFSET_OUT_OF_RANGE)\nchoose where to continue")
+        mqctl.fails(1, "consume t -g g").await.contains("(OFFSET_OUT_OF_RANGE); choose where to continue")
     );
+    let failed = mqctl.run("-o json consume t -g g").await;
+    assert!(text(&[failed.stdout, failed.stderr].concat()).contains("\"OFFSET_OUT_OF_RANGE\""));
     let ran = mqctl.run("consume t -g g -n 1 --out-of-range start").await;
     assert_eq!(text(&ran.stdout), "c\n");
     assert!(text(&ran.stderr).ends_with("t/0: offset 1 is out of range; continuing at 2\n"), "{ran:?}");
@@ -142,4 +144,15 @@ async fn a_static_member_that_was_killed_has_its_partitions_again_at_once() {
     assert!(
         !mqctl.start(line).said_until("group g: reading t/0,1\n").await.contains("waiting for partitions")
     );
+}
+
+#[tokio::test]
+async fn a_member_says_why_it_can_get_no_records() {
+    let (mqctl, _data) = broker_after(&["topic create orders"]).await;
+    assert!(mqctl.fails(2, "consume --pattern o.* -p 0").await.contains("cannot be used with"));
+    mqctl.fails(2, "consume --pattern= -g g").await;
+    let mut first = mqctl.start("consume --pattern o* -g g --instance-id one --session-timeout 10m");
+    let said = first.said_until("waiting for partitions\n").await;
+    assert!(said.contains("no topic's whole name matches the regular expression o* yet"), "{said}");
+    mqctl.start("consume orders -g g --instance-id one").said_until("each member needs its own\n").await;
 }

@@ -26,7 +26,7 @@ async fn seeks_are_shown_first_made_listed_and_taken_back() {
     assert_eq!(
         mqctl.fails(1, "group seek billing --to 3").await,
         "mqctl: offset 3 is out of range: the log starts at 0 and its high watermark is 2 (OFFSET_OUT_OF_RANGE); \
-         nothing was changed: choose partitions with --topic and --partition"
+         nothing was changed: see the ranges in mqctl group describe, and choose with -t and -p"
     );
     assert_eq!(
         mqctl.fails(1, "group seek biling --to 0").await,

@@ -2,15 +2,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     ops::ControlFlow,
     pin::pin,
     time::{Duration, SystemTime},
 };
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use mq_client::{
     ClientError, Consumer, ConsumerEvent, ConsumerOptions,
-    v1::{Anchor, ErrorReason, FetchedPartition, OffsetReset, OffsetSpec, TopicPartition, offset_spec::Spec},
+    v1::{
+        Anchor, ErrorReason, FetchedPartition, ListTopicsRequest, OffsetReset, OffsetSpec, TopicPartition,
+        offset_spec::Spec,
+    },
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -24,7 +28,7 @@ use crate::{
     exit::{Exit, usage},
     offset_range::OffsetBound,
     output::{NOT_PRINTED, joined, print_message, stdout_closed},
-    session::Session,
+    session::{ErrorWithHint, Session, WAIT_REPORT_DELAY},
 };
 
 /// How long the last commit may take after SIGTERM.
@@ -78,7 +82,16 @@ pub(super) async fn run(
     for topic in &args.topics {
         session.topic(topic).await?;
     }
-    let consumer = session.call(session.client.consumer(group, &args.topics, options)).await?;
+    if let Some(pattern) = &args.member.pattern {
+        let request = ListTopicsRequest { name_pattern: pattern.clone(), ..Default::default() };
+        if session.wait_for(session.client.list_topics(request)).await.is_ok_and(|topics| topics.is_empty()) {
+            session.say(&format!("no topic's whole name matches the regular expression {pattern} yet"));
+        }
+    }
+    let consumer = tokio::select! {
+        joined = session.call(session.client.consumer(group, &args.topics, options)) => joined?,
+        never = report_instance_in_use(session, group, args.member.instance_id.as_deref()) => match never {},
+    };
     let mut member = Member { session, group, consumer, partitions: BTreeMap::new() };
     let read = member.read(printer, args.count.is_some()).await;
     if let Err(error) = session.wait_for(member.consumer.close()).await {
@@ -113,7 +126,11 @@ impl Member<'_> {
                     }
                 }
                 ConsumerEvent::Assigned(added) => self.report(added, &[]),
-                ConsumerEvent::Revoked(gone) | ConsumerEvent::Lost(gone) => self.report(Vec::new(), &gone),
+                ConsumerEvent::Revoked(gone) => self.report(Vec::new(), &gone),
+                ConsumerEvent::Lost(gone) => {
+                    self.session.say("lost partitions; the group gets their uncommitted records again");
+                    self.report(Vec::new(), &gone);
+                }
                 ConsumerEvent::Reset(OffsetReset { topic_partition, from_offset, to_offset, .. }) => {
                     let TopicPartition { topic, partition, .. } = topic_partition.unwrap_or_default();
                     self.session.say(&format!(
@@ -171,6 +188,21 @@ impl Member<'_> {
     }
 }
 
+/// Says which member has the instance id, if joining takes long. The client silently waits for it to go.
+async fn report_instance_in_use(session: &Session, group: &str, instance: Option<&str>) -> Infallible {
+    tokio::time::sleep(WAIT_REPORT_DELAY).await;
+    if let Some(instance) = instance
+        && let Ok(described) = session.client.describe_group(group).await
+        && let Some(other) = described.members.iter().find(|member| member.instance_id == instance)
+    {
+        session.say(&format!(
+            "still waiting: the client at {} has the instance id {instance:?}; each member needs its own",
+            other.address
+        ));
+    }
+    std::future::pending().await
+}
+
 /// Lets SIGTERM end the program even while nobody reads stdout, or no broker answers.
 async fn exit_if_stuck(mut terminate: Signal) {
     if terminate.recv().await.is_some() {
@@ -182,9 +214,10 @@ async fn exit_if_stuck(mut terminate: Signal) {
 
 fn with_hint(error: ClientError) -> anyhow::Error {
     match error.reason() {
-        ErrorReason::OffsetOutOfRange => anyhow!(
-            "{error}\nchoose where to continue with --out-of-range start|end, or with `mqctl group seek`"
-        ),
+        ErrorReason::OffsetOutOfRange => {
+            let hint = "choose where to continue with --out-of-range start|end, or with `mqctl group seek`";
+            ErrorWithHint { error, hint: hint.to_owned() }.into()
+        }
         _ => error.into(),
     }
 }
