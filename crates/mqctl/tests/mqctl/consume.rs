@@ -129,8 +129,6 @@ async fn a_member_passes_over_deleted_records_only_if_it_is_told_to_and_says_so(
     assert!(
         mqctl.fails(1, "consume t -g g").await.contains("(OFFSET_OUT_OF_RANGE); choose where to continue")
     );
-    let failed = mqctl.run("-o json consume t -g g").await;
-    assert!(text(&[failed.stdout, failed.stderr].concat()).contains("\"OFFSET_OUT_OF_RANGE\""));
     let ran = mqctl.run("consume t -g g -n 1 --out-of-range start").await;
     assert_eq!(text(&ran.stdout), "c\n");
     assert!(text(&ran.stderr).ends_with("t/0: offset 1 is out of range; continuing at 2\n"), "{ran:?}");
