@@ -23,6 +23,8 @@ pub enum FaultKind {
     StopAtEffect,
     /// A shard's thread pauses between two effects of a turn. The other threads of the process run on.
     PauseAtEffect,
+    /// All machines freeze at once, and what clients send meanwhile is lost.
+    FreezeOfAll,
     /// A whole process pauses.
     Pause,
     /// A write or a sync fails.
@@ -45,6 +47,8 @@ pub enum FaultKind {
     CutOneWay,
     /// A broker cannot reach any other broker; clients may reach it.
     Isolate,
+    /// The leader of a coordinator is cut off from the other brokers, which replace it before it notices.
+    DeposeCoordinator,
     /// Two brokers can reach each other only through a third one.
     Bridge,
     /// A link fails and recovers repeatedly.
@@ -61,7 +65,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [FaultKind; 26] = [
+    pub const ALL: [FaultKind; 28] = [
         FaultKind::Crash,
         FaultKind::PowerCut,
         FaultKind::PowerCutOfAll,
@@ -71,6 +75,7 @@ impl FaultKind {
         FaultKind::StopAtRecord,
         FaultKind::StopAtEffect,
         FaultKind::PauseAtEffect,
+        FaultKind::FreezeOfAll,
         FaultKind::Pause,
         FaultKind::DiskError,
         FaultKind::DiskFull,
@@ -82,6 +87,7 @@ impl FaultKind {
         FaultKind::CutPair,
         FaultKind::CutOneWay,
         FaultKind::Isolate,
+        FaultKind::DeposeCoordinator,
         FaultKind::Bridge,
         FaultKind::Flap,
         FaultKind::FalseAlarm,
@@ -111,9 +117,13 @@ impl FaultKind {
     /// The shortest mean time between two faults of this kind, in microseconds.
     pub(crate) fn mean_us(self) -> u64 {
         let seconds = match self {
-            FaultKind::PowerCutOfAll | FaultKind::CrashLoop => 25,
+            FaultKind::PowerCutOfAll | FaultKind::CrashLoop | FaultKind::FreezeOfAll => 25,
             FaultKind::DiskError | FaultKind::DiskFull | FaultKind::DiskHung | FaultKind::DiskLost => 10,
-            FaultKind::Bridge | FaultKind::Isolate | FaultKind::Flap | FaultKind::GracefulStop => 8,
+            FaultKind::Bridge
+            | FaultKind::Isolate
+            | FaultKind::Flap
+            | FaultKind::GracefulStop
+            | FaultKind::DeposeCoordinator => 8,
             FaultKind::Crash
             | FaultKind::PowerCut
             | FaultKind::StopAtOperation

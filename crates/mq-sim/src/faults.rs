@@ -109,6 +109,10 @@ impl FaultInjector {
         if kind == FaultKind::BitFlip {
             broker = broker.filter(|broker| flip_bits(*broker, brokers, &mut random, context));
         }
+        if kind == FaultKind::DeposeCoordinator {
+            broker = brokers.iter().position(leads_coordinator);
+            broker.inspect(|broker| report_down(*broker, brokers.len(), &mut random, context));
+        }
         context.schedule_after(next_us, Event::FaultBegins { kind });
         let Some(broker) = broker else {
             self.random.insert(kind, random);
@@ -161,6 +165,10 @@ impl FaultInjector {
             | FaultKind::DiskHung
             | FaultKind::ReadError => {
                 self.disk(kind, &mut brokers[broker], random, context);
+                Vec::new()
+            }
+            FaultKind::FreezeOfAll => {
+                self.freeze(random.between(1_000_000..=5_000_000), brokers, network, context);
                 Vec::new()
             }
             FaultKind::FalseAlarm => {
@@ -232,6 +240,21 @@ impl FaultInjector {
         }
     }
 
+    fn freeze(
+        &mut self,
+        lasts_us: u64,
+        brokers: &mut [Broker],
+        network: &mut Network,
+        context: &mut SimContext,
+    ) {
+        for broker in brokers.iter_mut().filter(|broker| broker.process.is_some()) {
+            broker.pause_faults += 1;
+            network.cut(network.clients(), broker.index);
+            self.schedule_end(lasts_us, Undo::ResumeProcess(broker.index, broker.incarnation), context);
+            self.schedule_end(lasts_us, Undo::RestoreLinks(vec![(network.clients(), broker.index)]), context);
+        }
+    }
+
     fn disk(&mut self, kind: FaultKind, broker: &mut Broker, random: &mut Random, context: &mut SimContext) {
         let index = broker.index;
         match kind {
@@ -269,14 +292,19 @@ impl FaultInjector {
             FaultKind::CutPair | FaultKind::Flap => both(broker, other).to_vec(),
             FaultKind::CutOneWay if random.one_in(2) => vec![(broker, other)],
             FaultKind::CutOneWay => vec![(other, broker)],
-            FaultKind::Isolate => {
-                let nodes = if random.one_in(2) { brokers } else { brokers + 1 };
+            FaultKind::Isolate | FaultKind::DeposeCoordinator => {
+                let nodes = if kind == FaultKind::DeposeCoordinator || random.one_in(2) {
+                    brokers
+                } else {
+                    brokers + 1
+                };
                 (0..nodes).filter(|node| *node != broker).flat_map(|node| both(broker, node)).collect()
             }
             FaultKind::Bridge => both((broker + 1) % brokers, (broker + 2) % brokers).to_vec(),
             _ => (0..=brokers).filter(|node| *node != broker).flat_map(|node| both(broker, node)).collect(),
         };
-        let lasts_us = random.scaled(50_000..=6_000_000);
+        let shortest_us = if kind == FaultKind::DeposeCoordinator { 2_000_000 } else { 50_000 };
+        let lasts_us = random.scaled(shortest_us..=6_000_000);
         match kind {
             FaultKind::Lossy => {
                 let loss_ppm = random.between(50_000..=600_000) as u32;
@@ -370,6 +398,11 @@ impl FaultInjector {
             broker.clear_effect_faults(context);
         }
     }
+}
+
+fn leads_coordinator(broker: &Broker) -> bool {
+    let mut views = broker.process.iter().flat_map(|process| &process.views);
+    views.any(|(quorum, view)| quorum.is_coordinator() && view.serving)
 }
 
 /// Flips bits of one of the broker's replicas. False: no replica may lose a copy now.

@@ -131,6 +131,11 @@ impl RunConfig {
         let brokers = if has_more { members.between(4..=5) as usize } else { 3 };
         let trims = !random.one_in(4);
         let rot = draw_faults(&mut Random::new(seed, "rot"), scenario, is_of_reads);
+        let groups = GroupOptions::draw(&mut Random::new(seed, "groups"));
+        let of_groups = draw_faults(&mut Random::new(seed, "group faults"), scenario, |kind| {
+            groups.members > 0 && is_of_groups(kind)
+        });
+        let is_common = |kind| !is_of_reads(kind) && !is_of_groups(kind);
         RunConfig {
             seed,
             brokers,
@@ -160,8 +165,12 @@ impl RunConfig {
             scrub: draw_scrub(&mut Random::new(seed, "scrub")),
             compaction: CompactionOptions::draw(&mut Random::new(seed, "compaction")),
             load: draw_load(random),
-            groups: GroupOptions::draw(&mut Random::new(seed, "groups")),
-            faults: draw_faults(random, scenario, |kind| !is_of_reads(kind)).into_iter().chain(rot).collect(),
+            groups,
+            faults: draw_faults(random, scenario, is_common)
+                .into_iter()
+                .chain(rot)
+                .chain(of_groups)
+                .collect(),
         }
     }
 }
@@ -228,6 +237,11 @@ fn draw_load(random: &mut Random) -> LoadOptions {
 /// Kinds that have a stream of their own.
 fn is_of_reads(kind: FaultKind) -> bool {
     matches!(kind, FaultKind::BitFlip | FaultKind::ReadError)
+}
+
+/// Kinds for the runs with groups.
+fn is_of_groups(kind: FaultKind) -> bool {
+    matches!(kind, FaultKind::FreezeOfAll | FaultKind::DeposeCoordinator)
 }
 
 /// Draws a random subset of the kinds of faults, and how often each occurs.

@@ -198,7 +198,10 @@ impl StateMachine for Coordinator {
             }
             let proof = match entry {
                 Some(entry) => Proof::Entry(builder.push(Body::Command(entry))),
-                None if mq_types::planted!("deposed_coordinator_answers") => Proof::ReadIndex(0),
+                None if mq_types::planted!("deposed_coordinator_answers") => {
+                    send(answers, turn);
+                    continue;
+                }
                 None => Proof::ReadIndex(self.asked_context + 1),
             };
             self.pending.push_back(Pending { term: status.leadership.term, proof, answers, size_bytes });
