@@ -248,7 +248,9 @@ impl RaftStorage {
         let start = snapshot.start;
         self.start = start;
         self.membership = snapshot.membership.clone();
-        self.image_snapshot = snapshot.image.clone().map(|image| ImageSnapshot { start, image });
+        // A partition's producer table is no image. Taken for one, it would keep all later entries in memory.
+        let image = snapshot.image.clone().filter(|_| self.kind == Kind::Commands);
+        self.image_snapshot = image.map(|image| ImageSnapshot { start, image });
         self.term_history = TermHistory::starting_at(start.prev_index, start.prev_term, start.base_offset);
         self.last_index = start.prev_index;
         self.base = LogEnd::before(&start);

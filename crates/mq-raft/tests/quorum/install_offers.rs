@@ -79,6 +79,23 @@ fn an_install_snapshot_without_its_image_is_refused() {
 }
 
 #[test]
+fn a_partition_keeps_no_applied_entries_in_memory_after_an_install_snapshot_with_a_producer_table() {
+    let mut world = left_behind(Kind::Records);
+    let mut offer = until_offered(&mut world, 3);
+    offer.snapshot.as_mut().expect("a start").image = Some(crate::disk::image(Index(12)).data);
+    world.give(offer);
+    world.pass(ELECTION_TICKS);
+    world.member(id(3)).shrink_cache(0);
+    world.crash(id(1));
+    world.restart(id(2));
+    world.elect(id(3));
+    world.add(id(4));
+    world.change(id(3), &[1, 2, 3], &[4]);
+    world.pass(ELECTION_TICKS);
+    assert!(world.replica(id(3)).log_reads_served > 0, "the new replica gets the entries from the disk");
+}
+
+#[test]
 fn an_install_snapshot_has_the_present_members() {
     let mut world = left_behind(Kind::Records);
     world.isolate(id(3));
