@@ -104,8 +104,9 @@ fn the_bytes_of_a_frame_do_not_change() {
     let bytes =
         frame(vec![PeerMessage::Raft(message(MessageKind::Append, vec![Body::NoOp]))]).encode().concat();
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    let head = "0a310a2f0801108280808010188280808020200128023003380440054806520a080b100c180d200e2802580160076a01637001";
-    assert_eq!(hex.split_at(32), ("3300000000000000cf5d0026d5e42580", head));
+    let head = "0a370a350801108280808010188280808020200128023003380440054806520a080b100c180d200e2802580160076a01637001\
+                800105880103";
+    assert_eq!(hex.split_at(32), ("39000000000000003d36478fd734cd12", head));
 }
 
 #[test]

@@ -182,20 +182,18 @@ fn only_entries_not_known_to_be_committed_are_delivered_after_a_restart() {
 #[test]
 fn entries_after_a_snapshot_are_delivered_again() {
     let mut world = World::new(1);
+    world.kind = mq_raft::Kind::Commands;
     world.elect(id(1));
     world.propose(id(1), &["a", "b"]);
     world.settle();
-    let mut recovered = {
-        let disk = world.disk(id(1));
-        disk.commit = Index(2);
-        disk.recover(id(1), mq_raft::Kind::Records)
-    };
-    recovered.commit = Index(4);
-    recovered.snapshot = Some(mq_types::persist::Snapshot { index: Index(2), data: Default::default() });
+    let disk = world.disk(id(1));
+    disk.commit = Index(4);
+    disk.snapshot = Some(mq_types::persist::Snapshot { index: Index(2), data: Default::default() });
+    let recovered = disk.recover(id(1), mq_raft::Kind::Commands);
     let options = mq_raft::Options {
         quorum: crate::world::QUORUM,
         replica: id(1),
-        kind: mq_raft::Kind::Records,
+        kind: mq_raft::Kind::Commands,
         seed: 1,
         limits: mq_raft::Limits::PARTITION,
         check_payload: crate::world::check_payload,
