@@ -25,13 +25,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
 /// The name of this listener in the configuration.
 const LISTENER: &str = "grpc";
+/// How long a client may take to close its side of a connection after the broker has closed its own.
+const LINGER_MAX: Duration = Duration::from_millis(500);
 /// The largest frame that clients may send, in bytes. With HTTP/2's default of 16 KiB, throughput is half as high.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// The least frame size that HTTP/2 allows, in bytes.
@@ -229,8 +231,12 @@ async fn run<S>(
         })
         .service(service);
     let handshake_done = CancellationToken::new();
-    let stream =
-        HandshakeStream { stream, left_bytes: PREFACE_BYTES, handshake_done: handshake_done.clone() };
+    let stream = HandshakeStream {
+        stream,
+        left_bytes: PREFACE_BYTES,
+        handshake_done: handshake_done.clone(),
+        linger: None,
+    };
     let mut served = pin!(builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(service)));
     let mut handshake_timeout = pin!(async {
         if tokio::time::timeout(handshake_max, handshake_done.cancelled()).await.is_ok() {
@@ -259,6 +265,8 @@ struct HandshakeStream {
     /// How many of these bytes are still to come.
     left_bytes: usize,
     handshake_done: CancellationToken,
+    /// Ends the wait for the client to close its side. `None`: this side is still open.
+    linger: Option<Pin<Box<Sleep>>>,
 }
 
 impl AsyncRead for HandshakeStream {
@@ -292,8 +300,23 @@ impl AsyncWrite for HandshakeStream {
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+    /// Discards what the client still sends. Closing a socket with unread data resets the connection, and the client
+    /// could miss its last responses.
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let HandshakeStream { stream, linger, .. } = self.get_mut();
+        if linger.is_none() {
+            ready!(Pin::new(&mut *stream).poll_shutdown(context))?;
+        }
+        let linger = linger.get_or_insert_with(|| Box::pin(sleep(LINGER_MAX)));
+        let mut discarded = [0; FRAME_BYTES_MIN as usize];
+        while linger.as_mut().poll(context).is_pending() {
+            let mut buffer = ReadBuf::new(&mut discarded);
+            ready!(Pin::new(&mut *stream).poll_read(context, &mut buffer))?;
+            if buffer.filled().is_empty() {
+                break;
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_write_vectored(

@@ -12,7 +12,15 @@ async fn connected() -> (TcpStream, HandshakeStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
     let client = TcpStream::connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
     let (stream, _) = listener.accept().await.expect("the client has connected");
-    (client, HandshakeStream { stream, left_bytes: PREFACE_BYTES, handshake_done: CancellationToken::new() })
+    (
+        client,
+        HandshakeStream {
+            stream,
+            left_bytes: PREFACE_BYTES,
+            handshake_done: CancellationToken::new(),
+            linger: None,
+        },
+    )
 }
 
 #[tokio::test]
@@ -37,4 +45,14 @@ async fn writes_and_their_end_reach_the_client() {
     let mut received = Vec::new();
     timeout(LONG, client.read_to_end(&mut received)).await.expect("it ends").expect("it ends well");
     assert_eq!(received, b"abc");
+}
+
+#[tokio::test]
+async fn what_a_client_has_sent_in_vain_causes_no_reset() {
+    let (mut client, mut server) = connected().await;
+    client.write_all(b"unread").await.expect("it is open");
+    server.stream.readable().await.expect("it arrives");
+    server.shutdown().await.expect("it is open");
+    drop(server);
+    client.write_all(b"more").await.expect("the first write after an orderly close succeeds");
 }
