@@ -57,8 +57,8 @@ fn measure(run: &Run) -> Result<Vec<Entry>> {
     measurement::run_all(run, measurements, sizes)
 }
 
-/// Bulk goes as records. This client sends one batch again and again, and would have to copy it for each sequence: a cost
-/// that no real producer has.
+/// Bulk goes as records. This client sends one batch again and again, and would have to copy it for each sequence: a
+/// cost that no real producer has.
 fn idempotent() -> [Measurement; 2] {
     let without = [(Contender::WithoutIdempotence, Some(Target::RatioAtLeast(IDEMPOTENT_RATIO_MIN)))];
     let bulk = Work::Produce { form: Form::Records, batch_bytes: USUAL_BYTES, connections: 4 };

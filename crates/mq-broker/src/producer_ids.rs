@@ -10,8 +10,8 @@ use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// An older block is replaced before it is used. A partition that has lost its producers to corruption refuses the ids of
-/// all earlier blocks, and its clients must get a good one before they give up.
+/// An older block is replaced before it is used. A partition that has lost its producers to corruption refuses the ids
+/// of all earlier blocks, and its clients must get a good one before they give up.
 const BLOCK_AGE_MAX: Duration = Duration::from_secs(10);
 /// How long a producer waits for the replacement of a block that still has ids.
 const REPLACEMENT_WAIT: Duration = Duration::from_millis(500);

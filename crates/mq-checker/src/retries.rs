@@ -1,5 +1,5 @@
-//! C3 and C5 for the refusals that idempotent producers get. A producer that is wrongly told "stored" loses records; one
-//! that is wrongly told "not stored" sends them again in a new epoch.
+//! C3 and C5 for the refusals that idempotent producers get. A producer that is wrongly told "stored" loses records;
+//! one that is wrongly told "not stored" sends them again in a new epoch.
 
 use crate::found_records::FoundRecords;
 use crate::history::ProduceOutcome;
@@ -58,7 +58,8 @@ impl Retries {
         findings.add(Check::C5, format!("{} is called {problem} was acknowledged", sent.identity(first)));
     }
 
-    /// Checks that the records which were called stored were found, unless records were deleted unseen where they could be.
+    /// Checks that the records which were called stored were found, unless records were deleted unseen where they could
+    /// be.
     pub(crate) fn finish(
         &self,
         sent: &Sent,

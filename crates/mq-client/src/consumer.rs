@@ -1,7 +1,7 @@
 //! Reads as a member of a consumer group, over one Consume stream.
 //!
-//! The broker sends the heartbeats, so the consumer needs no task of its own. It commits, releases and reconnects within
-//! the application's calls, and so never while the application is in the middle of its records.
+//! The broker sends the heartbeats, so the consumer needs no task of its own. It commits, releases and reconnects
+//! within the application's calls, and so never while the application is in the middle of its records.
 
 mod partitions;
 mod stream;
@@ -90,10 +90,10 @@ pub enum ConsumerEvent {
 
 /// A member of a consumer group, which gets each record at least once. See the [example](crate#consuming-in-a-group).
 ///
-/// Records count as processed when the application asks for more. Processed records are committed at intervals, before a
-/// partition goes to another member, and by [`Consumer::close`]. When its broker fails, the consumer continues on another
-/// one with the same partitions. A consumer that is dropped commits nothing more, and the group may wait for its
-/// session timeout.
+/// Records count as processed when the application asks for more. Processed records are committed at intervals, before
+/// a partition goes to another member, and by [`Consumer::close`]. When its broker fails, the consumer continues on
+/// another one with the same partitions. A consumer that is dropped commits nothing more, and the group may wait for
+/// its session timeout.
 #[derive(Debug)]
 pub struct Consumer {
     client: Client,
@@ -156,8 +156,8 @@ impl Consumer {
 
     /// The next records, or a change of the partitions. All records returned before count as processed now.
     ///
-    /// After an error of one partition, call again to read the others, and use [`Consumer::seek`] to read the failed one
-    /// again. The future can be dropped at any time.
+    /// After an error of one partition, call again to read the others, and use [`Consumer::seek`] to read the failed
+    /// one again. The future can be dropped at any time.
     pub async fn next_event(&mut self) -> Result<ConsumerEvent, ClientError> {
         self.mark_processed();
         loop {
@@ -216,7 +216,8 @@ impl Consumer {
     }
 
     /// Commits the processed records, unless there is no `commit_interval`, and leaves the group. The records returned
-    /// last are not committed without [`Consumer::mark_processed`]: the application may close because it failed on them.
+    /// last are not committed without [`Consumer::mark_processed`]: the application may close because it failed on
+    /// them.
     pub async fn close(mut self) -> Result<(), ClientError> {
         self.partitions.rewind_unprocessed();
         let committed = if self.commit_interval.is_some() { self.commit().await } else { Ok(()) };

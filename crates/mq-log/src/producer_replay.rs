@@ -13,7 +13,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How many entries are read if there is no snapshot. Otherwise a corrupt snapshot would make recovery read a whole log.
+/// How many entries are read if there is no snapshot. Otherwise a corrupt snapshot would make recovery read a whole
+/// log.
 const ENTRIES_WITHOUT_SNAPSHOT_MAX: u64 = 1 << 20;
 /// How many bytes are read at once. The records of large batches are skipped.
 const READ_AHEAD_BYTES: usize = 4 << 10;

@@ -1,4 +1,4 @@
-//! A snapshot file: the image of a state machine at an index, as opaque bytes. Little endian:
+//! A snapshot file: a state machine as of an index, as opaque bytes. Little endian:
 //!
 //! ```text
 //!  0 magic "mqsn" · 4 version u16 = 1 · 6 zero u16 · 8 crc32 u32 of 0..8, 12..48 and the data · 12 zero u32

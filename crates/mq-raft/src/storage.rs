@@ -24,7 +24,7 @@ use std::collections::VecDeque;
 /// For how many entries an empty tail keeps room. Otherwise each partition would keep what its largest burst needed.
 const IDLE_CAPACITY_ENTRIES_MAX: usize = 64;
 
-/// A snapshot of the controller's image, for peers that need trimmed entries.
+/// A snapshot of the controller or a coordinator, for peers that need trimmed entries.
 struct ImageSnapshot {
     /// Where the log of such a peer begins after the snapshot.
     start: TrimPoint,

@@ -34,8 +34,11 @@
 //! - **plausible** append time: neither in the future nor earlier than a plausible time before it. Other times come
 //!   from a wall clock that was wrong (see [`append_times`]).
 //! - **idempotent** producer: it has an id and an epoch, and gives its records in each partition **sequence** numbers.
+//! - **epoch**: a number of a producer or of a group's member that only rises. Outdated requests are **fenced**:
+//!   refused.
+//! - **unknown outcome**: a request may or may not have been carried out. Its batch is then **in doubt**.
 //! - **producer table**: the latest batches of a partition's idempotent producers, by which a retry is recognised as a
-//!   **duplicate**. It is all that a partition's snapshot holds.
+//!   **duplicate**.
 //! - **synced index**: the last index of a log that is known to be durable on this broker.
 //! - **state record**: what must be durable of a replica besides its log: term, vote, members, the list of segments.
 //!
@@ -53,8 +56,9 @@
 //! - **controller**: quorum 0, which keeps the cluster metadata (Kafka's KRaft controller).
 //! - **image**: the cluster metadata as of one index. Its **revision** is the index of the last command in it.
 //! - **assignment**: the replicas that the controller wants a quorum to have. The members follow step by step.
+//! - **snapshot**: a state machine as of one index: the image, a coordinator's groups, or a producer table.
 //! - **install snapshot**: a leader's message to a replica that needs trimmed entries (Raft's InstallSnapshot). It says
-//!   where the replica's log begins now and who the members are, and holds an image in the quorum of the metadata. A
+//!   where the replica's log begins now and who the members are, and holds a snapshot. A
 //!   partition's records are not in it.
 //! - **accepted** replica: the controller has bound its id to one data directory. Before that it neither votes nor
 //!   acknowledges.
@@ -83,7 +87,18 @@
 //! - **reserve**: free disk space that is kept for everything but records. A broker with less refuses records.
 //! - **ballast**: a file that only takes up space, and gives it up when the disk is full.
 //! - **session**: who a client is, its address, and the listener that it has connected to. Every client's call has one.
-//! - **group**: a consumer group, never a Raft group.
+//!
+//! Groups:
+//! - **group**: a consumer group, never a Raft group. Its **members** share the partitions of their **subscriptions**.
+//! - **static** member: it has an instance id, by which it keeps its partitions over a restart.
+//! - **coordinator**: one of the eight quorums that keep groups and their offsets.
+//! - **fact**: a change in a coordinator's log. The leader's **draft** is the committed state plus the proposed facts.
+//! - **rebalance**: the **assignor** divides the partitions anew. A partition that moves is first **revoked** by the
+//!   coordinator, and then **released** by its member.
+//! - **session timeout**: after this long without a heartbeat, a member is removed.
+//! - **lease**: the time after a heartbeat in which a member may read: two thirds of its session timeout.
+//! - **committed offset**: the next offset that a group is to read. Members **commit** it, operators **seek** it.
+//! - **lag**: how far a committed offset is behind the high watermark.
 //!
 //! Index, offset, position and term have a type each, so that they cannot be confused. This crate does no I/O and has
 //! neither clocks nor randomness.

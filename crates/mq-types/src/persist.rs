@@ -128,7 +128,7 @@ pub enum ReplicaHealth {
 pub enum Trim {
     /// A partition's log start. Records below it can no longer be read, even while their segment is kept.
     Offset(Offset),
-    /// Entries up to this index are not needed (the controller's log up to its snapshot).
+    /// Entries up to this index are not needed (the log of the controller or a coordinator, up to its snapshot).
     Index(Index),
 }
 
@@ -163,7 +163,7 @@ pub struct NewReplica {
     /// since it accepts a new broker together with its replica. Replicas of partitions are created first and accepted
     /// later.
     pub accepted: bool,
-    /// The first snapshot of a replica of the controller: an empty image as of `start.prev_index`.
+    /// The first snapshot of a replica of the controller or a coordinator: an empty state as of `start.prev_index`.
     pub snapshot: Option<Snapshot>,
 }
 

@@ -138,8 +138,8 @@ async fn round_trip(cluster: &mut Cluster, name: &str, lines: &[&[u8]]) -> anyho
     Ok(())
 }
 
-/// Produces half of the lines, kills the leader that the next line needs, and produces that line. Returns how many lines
-/// are produced.
+/// Produces half of the lines, kills the leader that the next line needs, and produces that line. Returns how many
+/// lines are produced.
 async fn produce_half_and_kill(
     cluster: &mut Cluster,
     client: &Client,

@@ -1,7 +1,7 @@
 //! The steps of the scenario: what the program of each language must do and print, and what the brokers must hold then.
 //!
-//! A program is started as `scenario BROKER,BROKER,BROKER TOPIC STEP [ARGUMENTS]`, and calls the first broker. Its group
-//! has the name of the topic. It only prints what it is told; all judging is done here.
+//! A program is started as `scenario BROKER,BROKER,BROKER TOPIC STEP [ARGUMENTS]`, and calls the first broker. Its
+//! group has the name of the topic. It only prints what it is told; all judging is done here.
 
 use crate::driver::Driver;
 use crate::program::Program;
@@ -142,8 +142,8 @@ fn committed(group: &v1::DescribeGroupResponse, partition: i32) -> Option<i64> {
     })
 }
 
-/// Prints the gRPC code and the trailers `mq-reason` and `mq-retriable` of two calls and a stream that fail. Then prints
-/// the reason of a partition that fails within a response, and the high watermark from its metadata.
+/// Prints the gRPC code and the trailers `mq-reason` and `mq-retriable` of two calls and a stream that fail. Then
+/// prints the reason of a partition that fails within a response, and the high watermark from its metadata.
 fn errors(driver: &mut Driver) {
     let follower = (driver.create_topic(1) + 1) % BROKERS;
     driver.append(0, ProducerRecord::value("a"));

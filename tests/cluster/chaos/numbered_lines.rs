@@ -33,8 +33,8 @@ fn mqctl_produce_stores_each_line_once_and_in_order_while_leaders_are_killed() {
         input.write(1);
         cluster.wait_for(|_| topic.has_lines(input.line_count));
         let leader = cluster.wait_for(|_| topic.leader_of_replicas_in_sync());
-        // Stopped followers find the leader's last batches in their sockets after its death. So these batches are stored
-        // but never acknowledged, which a kill at a random moment achieves only by luck.
+        // Stopped followers find the leader's last batches in their sockets after its death. So these batches are
+        // stored but never acknowledged, which a kill at a random moment achieves only by luck.
         let stopped = if kill % 2 == 0 { others(leader).to_vec() } else { Vec::new() };
         for &follower in &stopped {
             cluster.process(follower).signal(Signal::STOP);

@@ -1,5 +1,5 @@
-//! The metrics of the groups whose coordinators this broker leads. Lag needs the other brokers, so it is measured in the
-//! background, and a scrape never waits.
+//! The metrics of the groups whose coordinators this broker leads. Lag needs the other brokers, so it is measured in
+//! the background, and a scrape never waits.
 
 use crate::broker::Inner;
 use crate::group_lag::{GroupStatus, PartitionLag};

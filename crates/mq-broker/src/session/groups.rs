@@ -20,7 +20,8 @@ impl BrokerSession {
     /// cluster creates the coordinators. The future may be dropped, which leaves the outcome unknown.
     ///
     /// # Errors
-    /// The coordinator refused the request or has no leader; or, except for reads and heartbeats, the outcome is unknown.
+    /// The coordinator refused the request or has no leader; or, except for reads and heartbeats, the outcome is
+    /// unknown.
     pub async fn call_group(&self, request: Request) -> Result<Reply, Error> {
         self.count_if_error(self.inner.call_group(&self.caller, request).await)
     }

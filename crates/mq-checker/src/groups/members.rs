@@ -107,7 +107,8 @@ impl Members {
         }
     }
 
-    /// Checks that a member whose commit was accepted had not lost the partition between its epoch and the event `sent`.
+    /// Checks that a member whose commit was accepted had not lost the partition between its epoch and the event
+    /// `sent`.
     pub(super) fn check_commit(
         &self,
         (id, epoch): (MemberId, i32),

@@ -290,8 +290,8 @@ impl Accumulator {
         lingering.chain(refused).filter(|&instant| instant > now).min()
     }
 
-    /// Closes the batches that have lingered, unless they would only queue behind another one. Few batches of a partition
-    /// may be in flight, so they must grow when records come faster than responses.
+    /// Closes the batches that have lingered, unless they would only queue behind another one. Few batches of a
+    /// partition may be in flight, so they must grow when records come faster than responses.
     fn close_lingered(&mut self, now: Instant) {
         let close_all = self.closing || self.flushes > 0;
         let lingered = self.open.values().filter(|batch| close_all || batch.since + self.linger <= now);

@@ -32,8 +32,8 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The pause is the time for which a batch has been refused, divided by this. So pauses prolong an outage by an eighth.
 const RETRY_PAUSE_DIVISOR: u32 = 8;
-/// For how long a batch in doubt is sent again at most. After 15 minutes a partition may have forgotten the producer, and
-/// would append its first batch a second time.
+/// For how long a batch in doubt is sent again at most. After 15 minutes a partition may have forgotten the producer,
+/// and would append its first batch a second time.
 const DOUBT_TIMEOUT: Duration = Duration::from_secs(600);
 /// How much later than the request's timeout a response may come. After that, the stream is given up.
 const RESPONSE_GRACE: Duration = Duration::from_secs(5);

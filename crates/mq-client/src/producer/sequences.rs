@@ -4,9 +4,9 @@
 //! much without looking whether they have the batch already. Such a batch keeps its sequence, or it could be stored
 //! twice.
 //!
-//! A batch that is given up may leave a gap, behind which the partition takes nothing. So its epoch ends: when the other
-//! batches of the epoch have their outcomes, the next epoch begins at sequence 0. That also fences attempts which are
-//! still on their way, and would be appended out of order.
+//! A batch that is given up may leave a gap, behind which the partition takes nothing. So its epoch ends: when the
+//! other batches of the epoch have their outcomes, the next epoch begins at sequence 0. That also fences attempts which
+//! are still on their way, and would be appended out of order.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -57,8 +57,8 @@ impl Epoch {
         self.window.iter().position(|sequenced| sequenced.number == batch.number)
     }
 
-    /// Ends the epoch before a batch that was certainly not appended. Then none behind it was either, whatever became of
-    /// their attempts, so they may get new sequences.
+    /// Ends the epoch before a batch that was certainly not appended. Then none behind it was either, whatever became
+    /// of their attempts, so they may get new sequences.
     fn end_before(&mut self, index: usize) {
         self.window.truncate(index);
         self.is_ending = true;
@@ -79,8 +79,8 @@ impl Sequences {
         (self.id, self.needs_new_id) = (Some(id), false);
     }
 
-    /// Gives a batch its sequence, unless it has one. False if the batch must wait. The batches of a partition must come
-    /// in their order.
+    /// Gives a batch its sequence, unless it has one. False if the batch must wait. The batches of a partition must
+    /// come in their order.
     pub(super) fn assign(&mut self, batch: &PendingBatch) -> bool {
         let Some(id) = self.id else { return true };
         let epoch = self.partitions.entry(batch.partition).or_insert_with(|| Epoch::new(id, 0));

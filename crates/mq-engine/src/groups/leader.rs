@@ -1,7 +1,8 @@
 //! The leader of a coordinator in one term: it judges requests, and records what it decides as facts.
 //!
-//! The leader works on a *draft*: the committed state with all facts that it has recorded since. The draft ends with the
-//! term, so nothing is ever rolled back. Its answers are provisional, and `coordinator` sends them once they are true.
+//! The leader works on a *draft*: the committed state with all facts that it has recorded since. The draft ends with
+//! the term, so nothing is ever rolled back. Its answers are provisional, and `coordinator` sends them once they are
+//! true.
 
 mod heartbeats;
 mod members;

@@ -136,8 +136,8 @@ impl fmt::Debug for TopicPartition {
 /// A member's epoch rises whenever it gains, is to give up, or has released a partition. So an epoch names one
 /// assignment, and a heartbeat that is late or repeated releases nothing that the member still reads.
 ///
-/// After UNKNOWN_MEMBER the member must stop reading all partitions, and may join again. FENCED_EPOCH means that another
-/// session has taken its place.
+/// After UNKNOWN_MEMBER the member must stop reading all partitions, and may join again. FENCED_EPOCH means that
+/// another session has taken its place.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Heartbeat {
     /// The group. The first join creates it.

@@ -126,7 +126,8 @@ impl Producers {
         }
     }
 
-    /// Reports that the table has missed batches. A leader also finds out which producers are too new to have sent them.
+    /// Reports that the table has missed batches. A leader also finds out which producers are too new to have sent
+    /// them.
     pub(super) fn handle_missed_batches(&mut self, status: &ReplicaStatus, turn: &mut Turn) {
         let (quorum, term) = (status.quorum, status.leadership.term);
         if let Some(before) = self.missed_before.take() {

@@ -1,7 +1,8 @@
 //! Which partitions of a shard store their producer table to shorten recovery, and when.
 //!
-//! A snapshot costs up to four syncs, and recovery one read for each entry after it. So snapshots go by time and entries,
-//! not by bytes, and are taken in one round, whose syncs they share. Idle partitions take none, not even at a stop.
+//! A snapshot costs up to four syncs, and recovery one read for each entry after it. So snapshots go by time and
+//! entries, not by bytes, and are taken in one round, whose syncs they share. Idle partitions take none, not even at a
+//! stop.
 
 use super::Replica;
 use crate::Engine;

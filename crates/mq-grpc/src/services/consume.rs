@@ -1,8 +1,8 @@
 //! Consume: the broker is a member of a group on behalf of its client, and pushes the records of its partitions.
 //!
-//! Each stream has one task, in which four things go on side by side, so that none can hold up another: a heartbeat that
-//! the coordinator holds (`membership`), a round of commits (`round`), a read ([`Readers`]), and sending (`outbox`).
-//! Their results and the client's requests change the states of the `partitions`.
+//! Each stream has one task, in which four things go on side by side, so that none can hold up another: a heartbeat
+//! that the coordinator holds (`membership`), a round of commits (`round`), a read ([`Readers`]), and sending
+//! (`outbox`). Their results and the client's requests change the states of the `partitions`.
 
 mod membership;
 mod outbox;

@@ -361,8 +361,8 @@ fn identity(request: &v1::ProduceRequest) -> Result<Option<ProducerIdentity>, Er
     }
 }
 
-/// Refuses a batch whose producer fields the sender has evidently not set. It could be taken for a retry of other records,
-/// acknowledged, and not stored.
+/// Refuses a batch whose producer fields the sender has evidently not set. It could be taken for a retry of other
+/// records, acknowledged, and not stored.
 fn check_own_producer(batch: &Batch) -> Result<(), Error> {
     let problem = match batch.producer() {
         Some(ProducerIdentity { id: 0, .. }) => "its producerId is 0; give an id from InitProducer, or -1",

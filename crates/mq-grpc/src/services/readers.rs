@@ -1,8 +1,8 @@
 //! Reads the partitions of a stream in turn, as far as the client's credit goes. FetchStream and Consume are built on
 //! this.
 //!
-//! Records cost credit, and wait while there is none. Errors cost nothing and do not wait. After an error, the partition
-//! is not read until the client seeks it, except as [`ChosenBy::Group`] says. The other partitions continue.
+//! Records cost credit, and wait while there is none. Errors cost nothing and do not wait. After an error, the
+//! partition is not read until the client seeks it, except as [`ChosenBy::Group`] says. The other partitions continue.
 
 use super::consumer::{Consumer, PartitionRequest, format};
 use super::cursor::{self, Cursor, RETRY_PAUSE, Stall, wait_for_any};

@@ -109,8 +109,8 @@ impl Leader {
         Ok(None)
     }
 
-    /// Lets a member join. Returns the partitions that it releases: those that an earlier session has kept for too long.
-    /// Within one session a join releases nothing, since it may be a late copy while the member is reading.
+    /// Lets a member join. Returns the partitions that it releases: those that an earlier session has kept for too
+    /// long. Within one session a join releases nothing, since it may be a late copy while the member is reading.
     fn first_heartbeat(&mut self, heartbeat: &Heartbeat) -> Result<Vec<TopicPartition>, Error> {
         let Heartbeat { group, member, session, .. } = heartbeat;
         let old = self.member(group, member).ok();

@@ -118,8 +118,8 @@ impl Leader {
         Ok(state)
     }
 
-    /// Checks that the member has held the partitions without a break since this epoch. To demand its newest epoch would
-    /// refuse every commit that crosses a change of its other partitions.
+    /// Checks that the member has held the partitions without a break since this epoch. To demand its newest epoch
+    /// would refuse every commit that crosses a change of its other partitions.
     fn check_holder(
         &self,
         group: &str,

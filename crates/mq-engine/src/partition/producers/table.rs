@@ -12,8 +12,8 @@ use mq_types::persist::TrimPoint;
 use mq_types::{EntryMeta, Index, Offset, Term};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// For how long a producer is remembered after its last batch while the table has room, in ms. Later, a retry of its first
-/// batch would be appended again.
+/// For how long a producer is remembered after its last batch while the table has room, in ms. Later, a retry of its
+/// first batch would be appended again.
 const REMEMBERED_MS_MIN: u64 = 15 * 60 * 1_000;
 /// The latest producers are remembered longer: this many, for this long in ms.
 const LATEST_PRODUCERS_COUNT: usize = 1_024;
@@ -98,8 +98,8 @@ pub struct ProducerTable {
     clock_ms: u64,
     appended_at_ms: i64,
     highest_expired_id: Option<i64>,
-    /// Until the table's clock shows this time, an evicted producer may still retry its first batch. So unknown ids up to
-    /// the highest evicted one are refused.
+    /// Until the table's clock shows this time, an evicted producer may still retry its first batch. So unknown ids up
+    /// to the highest evicted one are refused.
     evicted_until_ms: u64,
     highest_evicted_id: i64,
     missed: Missed,

@@ -1,7 +1,7 @@
 //! All that a Consume stream does with its group's offsets, one round at a time.
 //!
-//! What comes in during a round waits for the next one. So many commits become one request, no commit overtakes another,
-//! and a partition is released only after its commits are stored.
+//! What comes in during a round waits for the next one. So many commits become one request, no commit overtakes
+//! another, and a partition is released only after its commits are stored.
 
 use super::membership::{Member, WRONG_REPLY};
 use super::outbox::CommitResult;

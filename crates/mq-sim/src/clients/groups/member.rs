@@ -278,7 +278,8 @@ impl Clients {
             }
             Err(Error::UnknownMember { .. } | Error::FencedMember { .. }) => {
                 sometimes!("a member was expelled");
-                // A broker's clock may be a tenth too fast. A rival may replace a static member when its lease has ended.
+                // A broker's clock may be a tenth too fast. A rival may replace a static member when its lease has
+                // ended.
                 let percent = if member.instance.is_empty() { 90 } else { 66 };
                 let timeout_us = member.timeout_us * percent / 100;
                 record(
