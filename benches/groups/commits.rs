@@ -1,7 +1,8 @@
 //! How many commits a broker takes, and how long one takes beside the append of one record.
 
+use crate::member::Member;
 use crate::{TOPIC, first_partition};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use mq_benches::bench::Run;
 use mq_benches::client::connect;
 use mq_benches::cluster::Cluster;
@@ -9,6 +10,7 @@ use mq_benches::payload;
 use mq_benches::report::{Entry, Row, Target};
 use mq_benches::task::{Form, Latencies};
 use mq_proto::v1;
+use mq_proto::v1::consume_response::Event;
 use mq_proto::v1::group_service_client::GroupServiceClient;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use std::net::SocketAddr;
@@ -22,9 +24,14 @@ const COMMITS_PER_SECOND_MIN: f64 = 20_000.0;
 const LATENCY_RATIO_MAX: f64 = 1.5;
 
 pub(crate) fn throughput(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
-    let rates = rounds(run, cluster, 200, commits_per_second)?;
-    entry.rows =
-        vec![Row::new("mq", "commits/s", rates).with_target(Target::ValueAtLeast(COMMITS_PER_SECOND_MIN))];
+    let both = async |server, offsets: Range<u32>| {
+        Ok((on_streams(server, offsets.clone()).await?, by_calls(server, offsets).await?))
+    };
+    let (streams, calls) = rounds(run, cluster, 200, both)?.into_iter().unzip();
+    let row = |what, rates| {
+        Row::new(what, "commits/s", rates).with_target(Target::ValueAtLeast(COMMITS_PER_SECOND_MIN))
+    };
+    entry.rows = vec![row("on Consume streams", streams), row("by unary calls", calls)];
     Ok(())
 }
 
@@ -52,7 +59,41 @@ fn rounds<T>(
     (1..=run.arguments.rounds()).map(round).collect()
 }
 
-async fn commits_per_second(server: SocketAddr, offsets: Range<u32>) -> Result<f64> {
+/// The commits a second of members. Each waits for the result of a commit, so the broker cannot merge it with the next.
+async fn on_streams(server: SocketAddr, offsets: Range<u32>) -> Result<f64> {
+    let mut members = Vec::new();
+    for _ in 0..CONNECTIONS {
+        let channel = connect(server).await?;
+        for _ in 0..CLIENTS_PER_CONNECTION {
+            let (group, topics) =
+                (format!("stream-{}-{}", offsets.start, members.len()), vec![TOPIC.to_owned()]);
+            members.push(
+                Member::join(channel.clone(), v1::Subscribe { group, topics, ..Default::default() }).await?,
+            );
+        }
+    }
+    for member in &mut members {
+        while !matches!(member.next().await?, Event::Assigned(assigned) if !assigned.added.is_empty()) {}
+    }
+    let (began, mut clients) = (Instant::now(), JoinSet::new());
+    for mut member in members {
+        let offsets = offsets.clone();
+        clients.spawn(async move {
+            for offset in offsets {
+                member.commit(first_partition(), offset.into()).await?;
+                let result = member.next().await?;
+                ensure!(
+                    matches!(result, Event::Committed(v1::CommitResult { error: None, .. })),
+                    "{result:?}"
+                );
+            }
+            Ok(())
+        });
+    }
+    rate(clients, offsets.len(), began).await
+}
+
+async fn by_calls(server: SocketAddr, offsets: Range<u32>) -> Result<f64> {
     let (began, mut clients) = (Instant::now(), JoinSet::new());
     for _ in 0..CONNECTIONS {
         let connection = GroupServiceClient::new(connect(server).await?);
@@ -67,7 +108,11 @@ async fn commits_per_second(server: SocketAddr, offsets: Range<u32>) -> Result<f
             });
         }
     }
-    let commits = clients.len() * offsets.len();
+    rate(clients, offsets.len(), began).await
+}
+
+async fn rate(clients: JoinSet<Result<()>>, commits_each: usize, began: Instant) -> Result<f64> {
+    let commits = clients.len() * commits_each;
     clients.join_all().await.into_iter().collect::<Result<()>>()?;
     Ok(commits as f64 / began.elapsed().as_secs_f64())
 }

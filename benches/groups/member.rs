@@ -35,10 +35,17 @@ impl Member {
         let event = response.event.context("a response has no known event")?;
         if let Event::Fetched(v1::FetchedPartition { error: None, topic_partition, next_offset, .. }) = &event
         {
-            let (topic_partition, next_offset) = (topic_partition.clone(), *next_offset);
-            let offsets = vec![v1::CommittedOffset { topic_partition, next_offset, ..Default::default() }];
-            self.requests.send(Action::Commit(v1::CommitOffsets { offsets, correlation_id: 0 })).await?;
+            self.commit(topic_partition.clone(), *next_offset).await?;
         }
         Ok(event)
+    }
+
+    pub(crate) async fn commit(
+        &mut self,
+        topic_partition: Option<v1::TopicPartition>,
+        next_offset: i64,
+    ) -> Result<()> {
+        let offsets = vec![v1::CommittedOffset { topic_partition, next_offset, ..Default::default() }];
+        Ok(self.requests.send(Action::Commit(v1::CommitOffsets { offsets, correlation_id: 0 })).await?)
     }
 }
