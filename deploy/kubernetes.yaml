@@ -121,7 +121,7 @@ spec:
             httpGet: {path: /livez, port: admin}
             timeoutSeconds: 10
           resources:
-            requests: {cpu: "1", memory: 3Gi}
+            requests: {cpu: "1", memory: 4Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
