@@ -71,11 +71,14 @@ fn main() -> Result<ExitCode> {
                 None if quick => steps::Selection::Quick,
                 None => steps::Selection::All,
             };
+            let is_all = matches!(selection, steps::Selection::All);
+            let build = is_all.then(|| steps::build_simulator_meanwhile(&metadata)).flatten();
             let outcomes = steps::run(selection, |step| match step.work {
                 steps::Work::Tidy => report_tidy(&metadata),
                 steps::Work::Mutants => mutants::run(&metadata),
                 steps::Work::Cargo { .. } => step.run_cargo(&metadata),
             });
+            build.map(|mut build| build.wait()).transpose()?;
             print!("{}", steps::summary(&outcomes));
             outcomes.iter().all(|(_, outcome)| !outcome.is_failure())
         }

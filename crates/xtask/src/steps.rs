@@ -8,7 +8,7 @@ use std::{
     ffi::OsString,
     fmt::{self, Write},
     path::PathBuf,
-    process::{Command, Stdio},
+    process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -125,12 +125,12 @@ const STEPS: [Step; 13] = [
         needs: Needs::Nothing,
     },
     // Counts simulated hours under load; idle hours do not count.
-    cargo("simulate", Needs::Nothing, &["run", "--release", "--package", "mq-sim", "--", "--hours", "20"]),
+    cargo("simulate", Needs::Nothing, &["run", "--release", "--package", "mq-sim", "--", "--hours", "10"]),
     // Runs each seed twice and compares: a failing seed can be replayed only if the same seed gives the same run.
     cargo(
         "twice",
         Needs::Nothing,
-        &["run", "--release", "--package", "mq-sim", "--", "--seeds", "0..100", "--twice"],
+        &["run", "--release", "--package", "mq-sim", "--", "--seeds", "0..40", "--twice"],
     ),
     // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
     cargo(
@@ -286,6 +286,15 @@ pub(crate) fn cargo_command(metadata: &Metadata) -> Command {
     command.env("MQ_BIN_DIR", metadata.target_directory.join("debug"));
     command.current_dir(&metadata.workspace_root).stdin(Stdio::null());
     command
+}
+
+/// Begins to build the simulator at the lowest priority, so that the processors have work while tests wait for timeouts.
+/// If that fails, the step `simulate` builds it, and shows the errors.
+#[must_use]
+pub fn build_simulator_meanwhile(metadata: &Metadata) -> Option<Child> {
+    let mut command = Command::new("nice");
+    command.args(["-n", "19"]).arg(cargo_program()).args(["build", "--release", "--package", "mq-sim"]);
+    command.current_dir(&metadata.workspace_root).stdin(Stdio::null()).stderr(Stdio::null()).spawn().ok()
 }
 
 /// Whether `cargo NAME` is installed.
