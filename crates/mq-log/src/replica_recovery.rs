@@ -84,7 +84,7 @@ pub(crate) struct FoundReplica<F: crate::DiskFile> {
     /// The readable segments, which join without a gap from the log's start.
     pub(crate) segments: Vec<Arc<Segment<F>>>,
     readable_end: Option<ReadableEnd>,
-    tail: Vec<RecoveredEntry>,
+    pub(crate) tail: Vec<RecoveredEntry>,
     high_watermark: Offset,
 }
 

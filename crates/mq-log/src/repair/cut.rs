@@ -52,7 +52,13 @@ impl<F: DiskFile> CutPoint<F> {
         examined: &FoundReplica<F>,
     ) -> Result<CutPoint<F>, OpenError> {
         let state = &examined.state;
-        let Some((last, before)) = examined.segments.split_last() else {
+        let mut segments = examined.segments.as_slice();
+        if let Some(snapshot) = examined.snapshot.as_ref().filter(|_| state.quorum.is_coordinator()) {
+            // A coordinator needs every entry after its snapshot, so the first corrupt one ends its log.
+            let unreadable = examined.tail.last().map_or(snapshot.index, |entry| entry.meta.index).next();
+            segments = &segments[..segments.partition_point(|segment| segment.first_index() <= unreadable)];
+        }
+        let Some((last, before)) = segments.split_last() else {
             return Ok(CutPoint::keep_nothing(dir, state));
         };
         let path = last.path(dir);

@@ -319,6 +319,21 @@ fn the_log_of_a_coordinator_is_cut_only_if_it_keeps_its_snapshot() {
     assert_eq!(refusal_of(&plan(&disk)), Refusal::GroupsWithoutSnapshot);
 }
 
+#[test]
+fn the_log_of_a_coordinator_is_cut_at_a_corrupt_entry_of_an_older_segment() {
+    let disk = MemDisk::new();
+    let mut store = fresh(&disk);
+    let mut model = create_with_snapshot(&mut store, QuorumId(1));
+    change(&mut store, &mut model, |write| write.roll = true);
+    append(&mut store, &mut model, 2, &[0, 0]);
+    store.close().expect("nothing fails");
+    let file = PathBuf::from(format!("quorums/1-{}/00000000000000000002-1.seg", replica(1)));
+    disk.flip_bit(&file, 8 * (frames_end(&disk, &file) - 1)).expect("it exists");
+    let plan = plan(&disk);
+    assert_eq!(cut_of(&plan).last_index, Index(2));
+    assert_eq!(apply(&disk, &plan), [ReplicaHealth::Sound]);
+}
+
 /// Creates the only replica of a quorum of commands, with a few entries.
 fn create_with_snapshot(store: &mut ShardStore<MemDisk>, quorum: QuorumId) -> Model {
     let snapshot = Some(Snapshot { index: Index(1), data: "image".into() });
