@@ -224,7 +224,10 @@ impl Clients {
                 }
             }
             Purpose::Group(pending) => {
-                if let Some(leader) = hint {
+                // Nobody names the leader of a coordinator with one replica. Members that guess it anew for each call
+                // expire again and again, which is one more fault and must end with the others.
+                let stays = self.healed_at_us.is_some() && matches!(answer, ClientResponse::Engine(Ok(_)));
+                if let Some(leader) = hint.or(stays.then_some(Some(broker))) {
                     self.redirect_group(&pending, broker, leader);
                 }
                 self.group_answered(call, pending, answer, context);
