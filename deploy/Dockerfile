@@ -20,5 +20,5 @@ ENV MQ__BROKER__DATA_DIR=/data \
 VOLUME /data
 EXPOSE 9650 9651 9652
 
-HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["mqctl", "healthcheck"]
+HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["mqctl", "healthcheck", "--local", "/data"]
 ENTRYPOINT ["mqd"]

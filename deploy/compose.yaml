@@ -2,7 +2,7 @@
 #
 #   deploy/build.sh && docker compose -f deploy/compose.yaml up -d --build
 #
-# There is no TLS and no authentication, so ports are published on the host's loopback address only.
+# These are open to everybody, so ports are published on the host's loopback address only. See compose.secure.yaml.
 
 # Brokers must not wait for each other by depends_on: none is healthy before all three have founded the cluster.
 x-broker: &broker

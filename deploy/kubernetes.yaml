@@ -1,4 +1,5 @@
-# Three brokers on three nodes, for Kubernetes 1.28 or newer. Set the image and the size of the volumes first.
+# Three brokers on three nodes, for Kubernetes 1.28 or newer. Set the image and the size of the volumes first, and
+# create the secrets as README.md says. All ports have TLS, and rules are enforced from the first moment.
 
 # The address for clients: any broker that is ready.
 apiVersion: v1
@@ -24,8 +25,7 @@ spec:
     - {name: peer, port: 9651}
     - {name: admin, port: 9652}
 ---
-# There is no TLS and no authentication, so only brokers and pods with the label mq-client=true may connect. Give that
-# label to Prometheus too.
+# Only brokers and pods with the label mq-client=true may connect. Give that label to Prometheus too.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -92,8 +92,12 @@ spec:
             - name: NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            - {name: MQ__SECURITY__ALLOW_INSECURE_LISTENERS, value: "false"}
+            - {name: MQ__SECURITY__ADMIN_PASSWORD_FILE, value: /secrets/admin.password}
+            - {name: MQ__SECURITY__PUBLIC_HEALTH_CHECKS, value: "true"} # the kubelet has no login
           args:
             - --broker-id=$(ID)
+            - --tls-dir=/secrets/$(ID)
             - --grpc-advertise=mq-$(ID).mq-brokers.$(NAMESPACE).svc:9650
             - --peer-listen=0.0.0.0:9651
             - --peer-advertise=mq-$(ID).mq-brokers:9651
@@ -105,20 +109,20 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [mqctl, cluster, drain, --self, --leaders-only, --timeout=20s]
+                command: [mqctl, --local=/data, cluster, drain, --self, --leaders-only, --timeout=20s]
           # Ends the drain of the last stop. A probe is repeated until it succeeds. A postStart hook would run once,
           # before the broker answers, and its failure would kill the container.
           startupProbe:
             exec:
-              command: [mqctl, cluster, undrain, --self, --leaders-only]
+              command: [mqctl, --local=/data, cluster, undrain, --self, --leaders-only]
             periodSeconds: 5
             timeoutSeconds: 15
             failureThreshold: 17280 # a day: a restart does not help a broker that recovers or waits for the others
           readinessProbe:
-            httpGet: {path: /readyz, port: admin}
+            httpGet: {path: /readyz, port: admin, scheme: HTTPS}
             periodSeconds: 2
           livenessProbe:
-            httpGet: {path: /livez, port: admin}
+            httpGet: {path: /livez, port: admin, scheme: HTTPS}
             timeoutSeconds: 10
           resources:
             requests: {cpu: "1", memory: 4Gi}
@@ -128,6 +132,23 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+      volumes:
+        # All pods of a set mount the same secrets. With a subPath for each, renewed certificates would not arrive.
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: {name: mq-admin}
+              - secret:
+                  name: mq-1
+                  items: [{key: ca.crt, path: 1/ca.crt}, {key: tls.crt, path: 1/tls.crt}, {key: tls.key, path: 1/tls.key}]
+              - secret:
+                  name: mq-2
+                  items: [{key: ca.crt, path: 2/ca.crt}, {key: tls.crt, path: 2/tls.crt}, {key: tls.key, path: 2/tls.key}]
+              - secret:
+                  name: mq-3
+                  items: [{key: ca.crt, path: 3/ca.crt}, {key: tls.crt, path: 3/tls.crt}, {key: tls.key, path: 3/tls.key}]
   volumeClaimTemplates:
     - metadata:
         name: data

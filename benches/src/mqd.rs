@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -165,6 +166,11 @@ impl Mqd {
     /// The process cannot be killed.
     pub fn kill(&mut self) -> Result<()> {
         self.signal(Signal::KILL)
+    }
+
+    /// Sets a variable in the environment of the broker's next start.
+    pub fn set_variable(&mut self, name: &str, value: impl AsRef<OsStr>) {
+        self.command.env(name, value);
     }
 
     /// Starts the broker again after [`Mqd::kill`], with the same data and addresses. Does not wait until it accepts

@@ -7,7 +7,8 @@ use std::{env, error::Error, fs, path::PathBuf};
 use protox::prost::Message;
 
 /// The files with services that brokers serve, and their imports.
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
+    "mq/v1/access_service.proto",
     "mq/v1/admin_service.proto",
     "mq/v1/cluster_service.proto",
     "mq/v1/consumer_service.proto",

@@ -104,3 +104,10 @@ groups:
         annotations:
           summary: "Offsets of group {{ $labels.group }} lie outside the log of {{ $labels.topic }}."
           description: These partitions are not read until somebody seeks. mqctl explain group says how.
+
+      - alert: MqCertificateExpires
+        expr: mq_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within two weeks."
+          description: mqctl cluster health names the file. Replace it; no restart is needed.

@@ -31,6 +31,8 @@ pub struct Host {
     pub peer: SocketAddr,
     /// The address at which the other brokers reach the peer port.
     pub peer_advertise: SocketAddr,
+    /// Further variables of the environment.
+    pub environment: Vec<(&'static str, String)>,
 }
 
 /// A cluster. Its brokers are killed when it is dropped.
@@ -57,7 +59,8 @@ impl Cluster {
         let hosts = std::array::from_fn(|broker| {
             let (launcher, [grpc, peer, admin]) = place(broker);
             let data_dir = dir.join(format!("broker-{}", broker + 1));
-            Host { launcher, program: program("mqd"), data_dir, grpc, admin, peer, peer_advertise: peer }
+            let (program, environment) = (program("mqd"), Vec::new());
+            Host { launcher, program, data_dir, grpc, admin, peer, peer_advertise: peer, environment }
         });
         Cluster { hosts, processes: Default::default() }
     }
@@ -77,6 +80,7 @@ impl Cluster {
             .args(["--peer-listen", &host.peer.to_string()])
             .args(["--peer-advertise", &host.peer_advertise.to_string()])
             .env("MQ__SECURITY__ALLOW_INSECURE_LISTENERS", (!host.grpc.ip().is_loopback()).to_string())
+            .envs(host.environment.clone())
             .stdin(Stdio::null());
         self.processes[broker] = Some(Mqd::spawn(command, &host.data_dir, host.grpc, host.admin));
     }

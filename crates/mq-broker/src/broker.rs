@@ -16,6 +16,7 @@ use crate::metrics::Metrics;
 use crate::options::Limits;
 use crate::peers::{PeerStatus, Peers};
 use crate::routing::Images;
+use crate::security::Security;
 use crate::shutdown::{EndOnDrop, Threads};
 use crate::unsent_records::UnsentRecords;
 use crate::views::Views;
@@ -56,6 +57,13 @@ pub struct ResolvedPartition {
     pub partition: u32,
     /// The partition's quorum.
     pub quorum: QuorumId,
+}
+
+/// As people name it: `orders/3`.
+impl std::fmt::Display for ResolvedPartition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.topic.name, self.partition)
+    }
 }
 
 /// A batch to append, as a front end hands it over: the topic is named, and the batch is not validated yet.
@@ -163,6 +171,7 @@ pub(crate) struct Inner {
     pub(crate) segment_bytes_default: u64,
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) security: Arc<Security>,
     pub(crate) views: Arc<Views>,
     pub(crate) images: Arc<Images>,
     pub(crate) metrics: Arc<Metrics>,
@@ -194,6 +203,16 @@ impl Broker {
     /// The broker's metrics.
     pub fn metrics(&self) -> &Metrics {
         &self.inner.metrics
+    }
+
+    /// The broker's authority, which logs clients in.
+    pub fn authority(&self) -> &mq_auth::Authority {
+        &self.inner.security.authority
+    }
+
+    /// The certificates for the broker's ports; `None`: it does not speak TLS.
+    pub fn tls(&self) -> Option<&Arc<mq_tls::Tls>> {
+        self.inner.security.tls.as_ref()
     }
 
     /// Whether this broker is ready: from when its replicas have caught up after the start until it stops. It

@@ -29,7 +29,8 @@ pub(crate) const RECOVERING: &str = "recovering";
 /// Directories with a broker's data. They must be empty or absent where `broker.meta` is missing.
 const DATA_DIRECTORIES: [&str; 2] = ["state", "quorums"];
 /// Other files and directories that a broker creates in its data directory.
-const OTHER_OWN_FILES: [&str; 5] = [ROSTER, "ballast", "deleting", "quarantine", clock::NAME];
+const OTHER_OWN_FILES: [&str; 6] =
+    [ROSTER, mq_types::SOCKET_FILE, "ballast", "deleting", "quarantine", clock::NAME];
 /// A directory that new file systems have at their root.
 const LOST_AND_FOUND: &str = "lost+found";
 /// Foreign files that an error message names.

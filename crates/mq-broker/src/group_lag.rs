@@ -6,10 +6,10 @@
 use crate::broker::{Bounds, Inner, ResolvedPartition};
 use crate::clock;
 use crate::forward::{Reply, Request};
-use crate::session::Session;
 use crate::survey::REPORT_WAIT;
 use crate::views::Views;
 use futures::StreamExt;
+use mq_auth::Session;
 use mq_engine::controller::Image;
 use mq_engine::groups::{self, GroupDescription};
 use mq_types::{Offset, QuorumId};

@@ -117,7 +117,8 @@ pub(crate) fn own_findings(inner: &Inner) -> Vec<Finding> {
         check_replica(inner, partition.quorum, &partition.assignment, || partition_subject(topic, partition))
     });
     let own = [full, check_open_files(inner), jump, skew, controller].into_iter().flatten();
-    own.chain(peers.filter_map(|peer| check_peer(broker, peer)))
+    own.chain(inner.security.findings(broker))
+        .chain(peers.filter_map(|peer| check_peer(broker, peer)))
         .chain(partitions)
         .take(FINDINGS_MAX)
         .collect()

@@ -3,8 +3,9 @@
 //! Reading order: [`BrokerSession`] (what a client can call), [`Broker`], `start` (recovery, threads, background
 //! tasks), `inbox` (what waits for a shard), `shard` (the thread that runs an engine), `writer` (persists what the
 //! engine wants written), `views` and `fetch` (reads, which bypass the engine), `peers` and `forward` (other brokers),
-//! `coordinators` and `group_lag` (consumer groups), `shutdown`. The shell only carries out
-//! what the engine decides: the rules of the log, of replication and of topics are in `mq-engine`.
+//! `coordinators` and `group_lag` (consumer groups), `security` (certificates, and the authority of
+//! `mq-auth`), `shutdown`. The shell only carries out what
+//! the engine decides: the rules of the log, of replication and of topics are in `mq-engine`.
 
 mod broker;
 mod clock;
@@ -33,6 +34,7 @@ mod reads;
 mod reports;
 mod routing;
 mod scrub;
+mod security;
 mod session;
 mod shard;
 mod shutdown;
@@ -54,13 +56,15 @@ pub use group_lag::{GroupStatus, PartitionLag};
 pub use health::{Finding, Severity};
 pub use lost_majority::{RecoverError, SurvivingBroker};
 pub use metrics::Metrics;
-pub use mq_engine::{PartitionView, api, controller, groups};
+pub use mq_auth::{self as auth, Session};
+pub use mq_engine::{PartitionView, access, api, controller, groups};
 pub use mq_log::ScrubOptions;
 pub use mq_peer::{BROKERS_MAX, RecoveryPlan};
+pub use mq_tls as tls;
 pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError};
 pub use peers::PeerStatus;
 pub use produce::QueuedBatch;
-pub use session::{BrokerSession, Principal, Session};
+pub use session::BrokerSession;
 pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 pub use unsent_records::FetchedRecords;
 

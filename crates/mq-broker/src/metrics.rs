@@ -5,9 +5,11 @@ mod groups;
 mod open_files;
 mod partitions;
 mod peers;
+mod security;
 
 use crate::peers::Peers;
 use crate::routing::Images;
+use crate::security::Security;
 use crate::views::Views;
 use groups::GroupMetrics;
 use mq_types::{ErrorReason, ShardId};
@@ -117,6 +119,13 @@ impl Metrics {
     pub(crate) fn with_peers(mut self, peers: &Arc<Peers>) -> Metrics {
         let own = self.registry.sub_registry_with_prefix("mq");
         own.register_collector(Box::new(PeerMetrics(Arc::downgrade(peers))));
+        self
+    }
+
+    /// Adds the metrics of logins, rules and certificates.
+    pub(crate) fn with_security(mut self, security: &Arc<Security>) -> Metrics {
+        let own = self.registry.sub_registry_with_prefix("mq");
+        own.register_collector(Box::new(security::SecurityMetrics(Arc::downgrade(security))));
         self
     }
 

@@ -59,6 +59,12 @@ pub struct Options {
     pub compaction: crate::CompactionOptions,
     /// Limits on what clients make this broker hold.
     pub limits: Limits,
+    /// How clients log in.
+    pub auth: mq_auth::Options,
+    /// The certificates of all ports. Default: none, so no TLS.
+    pub tls: Option<Arc<mq_tls::Tls>>,
+    /// The file with the password of the user `admin`, who is created if the cluster has no users.
+    pub admin_password_file: Option<PathBuf>,
     /// Called when the disk has failed. Default: log the error and abort the process.
     pub fatal: FatalHook,
 }
@@ -123,6 +129,9 @@ impl Options {
             scrub: mq_log::ScrubOptions::default(),
             compaction: crate::CompactionOptions::default(),
             limits: Limits::default(),
+            auth: mq_auth::Options::default(),
+            tls: None,
+            admin_password_file: None,
             fatal: Arc::new(abort),
         }
     }
@@ -242,6 +251,17 @@ pub enum StartError {
     /// Another broker says that this one must not take part in the cluster.
     #[error("{0}")]
     Refused(String),
+    /// The file with the keys of tokens cannot be used.
+    #[error("could not read the keys of tokens (oidc.keys): {0}; expected a JWK set, {{\"keys\": [...]}}")]
+    TokenKeys(String),
+    /// The cluster has no users, and the first one cannot be created.
+    #[error("could not create the first administrator with the password in {}: {problem}", .path.display())]
+    FirstAdministrator {
+        /// The file with the password.
+        path: PathBuf,
+        /// The reason.
+        problem: String,
+    },
     /// The system refused to start a thread.
     #[error("could not start the thread {name}: {error}; raise the limit on threads")]
     Thread {

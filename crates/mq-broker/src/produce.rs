@@ -10,9 +10,9 @@ use crate::broker::{Inner, NO_LEADER, Produce, RETRY_SOON_MS, ResolvedPartition,
 use crate::forward::{Caller, Outcome, Reply, Request, WRONG_REPLY, is_not_leading};
 use crate::metrics::Metrics;
 use crate::routing;
-use crate::session::Session;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use mq_auth::Session;
 use mq_engine::controller::TopicConfig;
 use mq_types::batch::{
     Batch, BatchBuilder, BatchError, NewRecord, ValidateOptions, ValidatedBatch, validate,
@@ -61,7 +61,7 @@ impl QueuedBatch {
             Reply::Produced(produced) => Ok(produced),
             _ => Err(WRONG_REPLY),
         });
-        produced.inspect_err(|error| self.session.count_error(&self.metrics, error))
+        produced.inspect_err(|error| crate::session::count_error(&self.session, &self.metrics, error))
     }
 }
 

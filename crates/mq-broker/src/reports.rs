@@ -3,8 +3,8 @@
 use crate::broker::Inner;
 use crate::forward::{Reply, Request};
 use crate::health::{self, Finding};
-use crate::session::Session;
 use futures::StreamExt;
+use mq_auth::Session;
 use mq_engine::PartitionView;
 use mq_types::{BrokerId, QuorumId};
 use std::collections::BTreeMap;

@@ -2,8 +2,13 @@
 //!
 //! Front ends only translate their protocol into these calls, so a call means the same in every protocol. Every call
 //! works on every broker: what needs the leader is forwarded to it.
+//!
+//! Each call checks its permission here, before it does anything, so no front end can forget to. Every call that
+//! returns a `Result` can therefore also fail with UNAUTHENTICATED, SESSION_EXPIRED or FORBIDDEN.
 
+mod access;
 mod groups;
+mod permissions;
 
 use crate::api::Error;
 use crate::broker::{Bounds, Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
@@ -17,55 +22,23 @@ use crate::routing;
 use crate::shutdown::EndOnDrop;
 use crate::survey::{BrokerState, Survey};
 use crate::unsent_records::FetchedRecords;
+use mq_auth::{AuditedChange, Permission, Session};
 use mq_engine::PartitionView;
+use mq_engine::access::Mode;
+use mq_engine::access::Operation::{Alter, Delete, Describe, Read, Write};
 use mq_engine::controller::{self, ConfigEntry, Image, Topic, TopicConfig};
 use mq_types::{BrokerId, Index, Offset, QuorumId, TopicId};
-use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt;
-use std::net::SocketAddr;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Who is calling, and from where.
-#[derive(Clone, Debug)]
-pub struct Session {
-    /// Who the client is.
-    pub principal: Principal,
-    /// The client's address.
-    pub address: SocketAddr,
-    /// The listener that accepted the client's connection, as the configuration names it, e.g. `grpc`.
-    pub listener: Cow<'static, str>,
-}
-
-/// Who a client is, and how it was authenticated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Principal {
-    /// The client was not authenticated. There is no authentication yet, so this is every client.
-    Anonymous,
-}
-
-impl Session {
-    /// The session of a client that was not authenticated.
-    pub fn anonymous(address: SocketAddr, listener: &'static str) -> Session {
-        Session { principal: Principal::Anonymous, address, listener: listener.into() }
-    }
-
-    /// Counts a failed call. At level debug, the log says whose call it was and why it failed.
-    pub(crate) fn count_error(&self, metrics: &Metrics, error: &Error) {
-        metrics.count_error(error.reason());
-        // Recorded as a string, which the log escapes: errors quote what clients sent.
-        tracing::debug!(client = %self, error = error.to_string(), "a call failed");
-    }
-}
-
-/// The client as the log names it: `anonymous@127.0.0.1:40312/grpc`.
-impl fmt::Display for Session {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Session { principal: Principal::Anonymous, address, listener } = self;
-        write!(f, "anonymous@{address}/{listener}")
-    }
+/// Counts a failed call. At level debug, the log says whose call it was and why it failed.
+pub(crate) fn count_error(session: &Session, metrics: &Metrics, error: &Error) {
+    metrics.count_error(error.reason());
+    // Recorded as a string, which the log escapes: errors quote what clients sent.
+    tracing::debug!(client = %session, error = error.to_string(), "a call failed");
 }
 
 /// A broker as the client of one session calls it. Clones are handles of the same broker, like those of [`Broker`].
@@ -130,14 +103,30 @@ impl BrokerSession {
         self.inner.is_ready()
     }
 
-    /// The cluster metadata as this broker knows it now.
+    /// The cluster metadata as this broker knows it now, without the topics that the client may not describe. Leaving
+    /// them out takes time in proportion to all topics.
     pub fn image(&self) -> Arc<Image> {
-        self.inner.images.current()
+        self.visible(self.inner.images.current())
+    }
+
+    /// The revision of [`BrokerSession::image`].
+    pub fn revision(&self) -> Index {
+        self.inner.images.current().revision
     }
 
     /// Waits for an image with a revision above `seen`.
-    pub async fn image_after(&self, seen: Index) -> Arc<Image> {
-        self.inner.images.after(seen).await
+    pub async fn revision_after(&self, seen: Index) {
+        self.inner.images.after(seen).await;
+    }
+
+    /// The topic that has this name now. A failure is not counted among the errors in the metrics.
+    ///
+    /// # Errors
+    /// There is no such topic.
+    pub fn topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
+        self.authorize_topic(Describe, name)?;
+        let found = self.inner.images.current().topic(name).cloned();
+        found.ok_or_else(|| Error::UnknownTopic { topic: name.to_owned() })
     }
 
     /// Finds a partition by its topic's name, its topic's id, or both.
@@ -153,7 +142,21 @@ impl BrokerSession {
     /// # Errors
     /// As for [`BrokerSession::resolve`].
     pub fn resolve_without_metrics(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
+        self.authorize_named(Describe, to)?;
         routing::resolve(&self.inner.images.current(), to)
+    }
+
+    /// The same as [`BrokerSession::resolve_without_metrics`], so that no batch is built for a client that may not write.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::resolve`], or the client may not write to the topic.
+    pub fn resolve_for_writing(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
+        let resolved = self.resolve_without_metrics(to)?;
+        // While rules are only observed, the produce itself is audited.
+        if !self.allows(Permission::topic(Write, &resolved.topic.name)) {
+            self.authorize_partition(Write, &resolved)?;
+        }
+        Ok(resolved)
     }
 
     /// The same as [`BrokerSession::resolve`], but also finds the quorums of the coordinators, to explain or move them.
@@ -161,6 +164,7 @@ impl BrokerSession {
     /// # Errors
     /// As for [`BrokerSession::resolve`].
     pub fn resolve_quorum(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
+        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
         self.count_if_error(routing::resolve_quorum(&self.inner.images.current(), to))
     }
 
@@ -174,6 +178,7 @@ impl BrokerSession {
     /// # Errors
     /// Nothing was appended, and nothing will be.
     pub async fn produce(&self, produce: Produce, when_full: WhenFull) -> Result<QueuedBatch, Error> {
+        self.count_if_error(self.authorize_named(Write, &produce.to))?;
         self.count_if_error(self.inner.produce(&self.caller, produce, when_full).await)
     }
 
@@ -182,6 +187,7 @@ impl BrokerSession {
     /// # Errors
     /// This broker has no ids left, and the controller has no leader.
     pub async fn new_producer_id(&self) -> Result<i64, Error> {
+        self.count_if_error(self.authority().authorize_producer(self.session()))?;
         self.count_if_error(self.inner.new_producer_id(&self.caller).await)
     }
 
@@ -196,6 +202,7 @@ impl BrokerSession {
         from: i64,
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
+        self.count_if_error(self.authorize_partition(Read, partition))?;
         self.count_if_error(self.inner.fetch(&self.caller, partition, from, bytes_max).await)
     }
 
@@ -210,6 +217,7 @@ impl BrokerSession {
         from: i64,
         bytes_max: usize,
     ) -> Result<FetchedRecords, Error> {
+        self.count_if_error(self.authorize_partition(Read, partition))?;
         self.count_if_error(self.inner.fetch_records(&self.caller, partition, from, bytes_max).await)
     }
 
@@ -223,13 +231,16 @@ impl BrokerSession {
     /// # Errors
     /// The topic was deleted, or the partition has no leader.
     pub async fn bounds(&self, partition: &ResolvedPartition) -> Result<Bounds, Error> {
+        self.count_if_error(self.authorize_partition(Describe, partition))?;
         self.count_if_error(self.inner.bounds(&self.caller, partition).await)
     }
 
     /// The partition's bounds, if this broker knows them without asking: it leads, or readers wait here for the leader's
-    /// records. They may be a moment old, and then [`BrokerSession::readable_after`] is about to return.
+    /// records. They may be a moment old, and then [`BrokerSession::readable_after`] is about to return. A
+    /// client that may not read gets none, so it fetches and is refused even if there is nothing to read.
     pub fn known_bounds(&self, partition: &ResolvedPartition) -> Option<Bounds> {
-        self.inner.known_bounds(&self.caller, partition)
+        let may_read = self.allows(Permission::topic(Read, &partition.topic.name));
+        self.inner.known_bounds(&self.caller, partition).filter(|_| may_read)
     }
 
     /// Follows the leader's bounds for the next seconds, so that [`BrokerSession::known_bounds`] has them.
@@ -241,7 +252,7 @@ impl BrokerSession {
     /// `wait`. Returns at once when the broker is stopping.
     ///
     /// # Errors
-    /// The topic or its leader has gone. Pause before waiting again.
+    /// The topic or its leader has gone, or the client's permission to read. Pause before waiting again.
     pub async fn readable_after(
         &self,
         partition: &ResolvedPartition,
@@ -249,7 +260,11 @@ impl BrokerSession {
         wait: Duration,
     ) -> Result<(), Error> {
         // A failure is not counted: the read that follows meets it too.
-        self.inner.readable_after(&self.caller, partition, offset, wait).await
+        tokio::select! {
+            biased;
+            error = self.authority().until_refused(|| self.authorize_partition(Read, partition)) => Err(error),
+            waited = self.inner.readable_after(&self.caller, partition, offset, wait) => waited,
+        }
     }
 
     /// Finds an offset, with the term and the append time of the record there.
@@ -261,6 +276,7 @@ impl BrokerSession {
         partition: &ResolvedPartition,
         spec: OffsetSpec,
     ) -> Result<FoundOffset, Error> {
+        self.count_if_error(self.authorize_partition(Describe, partition))?;
         match self.call_leader(Request::FindOffset { partition: partition.clone(), spec }).await? {
             Reply::Found(found) => Ok(found),
             _ => Err(WRONG_REPLY),
@@ -278,8 +294,11 @@ impl BrokerSession {
         before: OffsetSpec,
         validate_only: bool,
     ) -> Result<Offset, Error> {
-        let partition = partition.clone();
-        match self.call_leader(Request::DeleteRecords { partition, before, validate_only }).await? {
+        self.count_if_error(self.authorize_partition(Delete, partition))?;
+        let action = format!("delete the records of {partition} before {before:?}");
+        let deleted =
+            self.call_leader(Request::DeleteRecords { partition: partition.clone(), before, validate_only });
+        match audited(self.audit(action, validate_only), deleted).await? {
             Reply::DeletedBefore(log_start) => Ok(log_start),
             _ => Err(WRONG_REPLY),
         }
@@ -295,8 +314,11 @@ impl BrokerSession {
         to: Option<BrokerId>,
         validate_only: bool,
     ) -> Result<BrokerId, Error> {
-        let partition = partition.clone();
-        match self.call_leader(Request::TransferLeader { partition, to, validate_only }).await? {
+        self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
+        let action = format!("transfer the leadership of {partition}");
+        let moved =
+            self.call_leader(Request::TransferLeader { partition: partition.clone(), to, validate_only });
+        match audited(self.audit(action, validate_only), moved).await? {
             Reply::TransferredTo(leader) => Ok(leader),
             _ => Err(WRONG_REPLY),
         }
@@ -309,7 +331,14 @@ impl BrokerSession {
     /// # Errors
     /// The controller refused the request, or the outcome is unknown.
     pub async fn change_metadata(&self, request: controller::Request) -> Result<controller::Reply, Error> {
-        self.count_if_error(self.inner.change_metadata(&self.caller, request).await)
+        self.count_if_error(self.authorize_change(&request))?;
+        let audit = match &request {
+            controller::Request::ChangeAccess { change, validate_only: false } => {
+                AuditedChange::begin(self.session(), change)
+            }
+            _ => self.audit(&request, request.is_validate_only()),
+        };
+        self.count_if_error(audited(audit, self.inner.change_metadata(&self.caller, request)).await)
     }
 
     /// A new random topic id.
@@ -343,23 +372,39 @@ impl BrokerSession {
     }
 
     /// The problems of the whole cluster, the worst first, and what to do about each.
-    pub async fn cluster_health(&self) -> Vec<Finding> {
-        let image = self.image();
+    ///
+    /// # Errors
+    /// The client may not describe the cluster. If it may, it sees the names of all topics here and in the metrics.
+    pub async fn cluster_health(&self) -> Result<Vec<Finding>, Error> {
+        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
+        let image = self.inner.images.current();
         let quorums =
             image.partitions().map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
-        self.inner.survey(self.session(), image, ReportRequest { quorums, findings: true }).await.health()
+        Ok(self.inner.survey(self.session(), image, ReportRequest { quorums, findings: true }).await.health())
     }
 
     /// Why a partition is stuck or at risk, since when, and what to do. Empty if it is neither.
-    pub async fn explain(&self, partition: &ResolvedPartition) -> Vec<Finding> {
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::cluster_health`].
+    pub async fn explain(&self, partition: &ResolvedPartition) -> Result<Vec<Finding>, Error> {
+        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
         let request = ReportRequest { quorums: vec![partition.quorum, QuorumId::CONTROLLER], findings: true };
-        let survey = self.inner.survey(self.session(), self.image(), request).await;
-        survey.explain(&partition.topic, &partition.topic.partitions[partition.partition as usize])
+        let survey = self.inner.survey(self.session(), self.inner.images.current(), request).await;
+        Ok(survey.explain(&partition.topic, &partition.topic.partitions[partition.partition as usize]))
     }
 
     /// Counts a request that a front end rejected without calling the broker, like any other failure.
     pub fn count_rejection(&self, error: &Error) {
-        self.caller.session.count_error(&self.inner.metrics, error);
+        count_error(self.session(), &self.inner.metrics, error);
+    }
+
+    /// Begins the audit line of a change. An open cluster writes none.
+    fn audit(&self, action: impl Display, validate_only: bool) -> AuditedChange {
+        match validate_only || self.authority().mode() == Mode::Open {
+            true => AuditedChange::NONE,
+            false => AuditedChange::begin(self.session(), &action),
+        }
     }
 
     async fn call_leader(&self, request: Request) -> Result<Reply, Error> {
@@ -369,6 +414,15 @@ impl BrokerSession {
     fn count_if_error<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         result.inspect_err(|error| self.count_rejection(error))
     }
+}
+
+async fn audited<T>(
+    audit: AuditedChange,
+    change: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    let result = change.await;
+    audit.end(&result);
+    result
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use crate::options::{FatalError, FatalHook};
 use crate::peers::Peers;
 use crate::read_pacer::ReadPacer;
 use crate::routing::Images;
+use crate::security::Security;
 use crate::views::Views;
 use crate::writer::Writer;
 use crate::{compaction, events};
@@ -31,6 +32,7 @@ pub(crate) struct Shard {
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
     pub(crate) writer: Writer,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) security: Arc<Security>,
     pub(crate) read_pacer: Arc<ReadPacer>,
     pub(crate) compaction_orders: SyncSender<CompactionOrder>,
     /// Called when the disk has failed.
@@ -162,6 +164,7 @@ impl Shard {
                 Effect::Publish { quorum, view } => self.views.publish(quorum, view),
                 Effect::Reply { id, outcome } => self.reply(id, outcome),
                 Effect::Image(image) => {
+                    self.security.follow(&self.images.current(), &image);
                     self.images.publish(Arc::clone(&image));
                     for (shard, inbox) in self.inboxes.iter().enumerate() {
                         if shard != usize::from(self.shard.0) {

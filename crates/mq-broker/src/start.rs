@@ -14,6 +14,7 @@ use crate::peers::{Identity, Peers};
 use crate::read_pacer::ReadPacer;
 use crate::routing::Images;
 use crate::scrub::Scrub;
+use crate::security::{self, Security};
 use crate::shard::{PendingRequests, Shard};
 use crate::shutdown::{EndOnDrop, Threads};
 use crate::space::Space;
@@ -91,14 +92,20 @@ impl Broker {
 
 async fn start(options: Options, peer_port: Option<TcpListener>) -> Result<Broker, StartError> {
     options.check()?;
+    let security = Security::open(&options).await?;
     let on_disk = options.clone();
     let opened = tokio::task::spawn_blocking(move || open_storage(&on_disk));
     let opened = opened.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?;
     let data_dir = Arc::clone(&opened.data_dir);
-    let broker = assemble(&options, opened, peer_port).await?;
+    let broker = assemble(&options, opened, security, peer_port).await?;
     let inner = &broker.inner;
+    let joined = async {
+        wait_for_cluster(inner, &data_dir, options.seeds.len()).await?;
+        let Some(file) = &options.admin_password_file else { return Ok(()) };
+        security::create_first_administrator(&broker, file).await
+    };
     tokio::select! {
-        waited = wait_for_cluster(inner, &data_dir, options.seeds.len()) => waited?,
+        waited = joined => waited?,
         why = broker.expelled() => return Err(StartError::Refused(why)),
     }
     let image = inner.images.current();
@@ -202,6 +209,7 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
 async fn assemble(
     options: &Options,
     opened: OpenedStorage,
+    security: Arc<Security>,
     peer_port: Option<TcpListener>,
 ) -> Result<Broker, StartError> {
     let identity = identity(options, &opened);
@@ -212,9 +220,12 @@ async fn assemble(
     let inboxes = shards.iter().map(|_| Arc::new(Inbox::new(limits.shard_requests_max)));
     let inboxes: Arc<[_]> = inboxes.collect();
     let ended = CancellationToken::new().drop_guard();
-    let peers = Peers::new(identity, Arc::clone(&inboxes), Arc::clone(&images), ended.token());
+    // From now on, since a broker may wait for its peers just because a certificate has to be replaced.
+    tokio::spawn(ended.token().clone().run_until_cancelled_owned(Arc::clone(&security).run()));
+    let peers =
+        Peers::new(identity, Arc::clone(&security), Arc::clone(&inboxes), Arc::clone(&images), ended.token());
     peer_port.into_iter().for_each(|port| peers.listen(port));
-    let metrics = Arc::new(metrics.with_peers(&peers));
+    let metrics = Arc::new(metrics.with_peers(&peers).with_security(&security));
     let corrupt_ranges = Arc::new(CorruptRanges {
         data_dir: data_dir.path().to_owned(),
         inboxes: Arc::clone(&inboxes),
@@ -226,6 +237,7 @@ async fn assemble(
     let mut broker = Inner {
         meta: peers.find_cluster(&data_dir).await?,
         peers,
+        security,
         limits,
         segment_bytes_default: options.segment_size_bytes_max,
         inboxes,
@@ -249,9 +261,25 @@ async fn assemble(
         ended: ended.disarm(),
         threads: Mutex::new(None),
     };
+    let (threads, files_to_delete) = start_threads(options, &broker, data_dir, space, shards)?;
+    broker.threads = Mutex::new(Some(threads));
+    tokio::spawn(deletion::run(disk, files_to_delete, broker.ended.clone()));
+    let inner = Arc::new(broker);
+    start_tasks(options, &inner);
+    Ok(Broker { end: Arc::new(EndOnDrop(Arc::clone(&inner))), inner })
+}
+
+/// Starts the shards and compaction. Returns their threads, and [`ShardContext::files_to_delete`].
+fn start_threads(
+    options: &Options,
+    broker: &Inner,
+    data_dir: Arc<DataDir>,
+    space: Space,
+    shards: Vec<OpenedShard<OsDisk>>,
+) -> Result<(Threads, Arc<Notify>), StartError> {
     let mut threads = Threads::default();
     let context = ShardContext {
-        compaction_orders: start_compaction(options, &broker, &data_dir, &space, &mut threads)?,
+        compaction_orders: start_compaction(options, broker, &data_dir, &space, &mut threads)?,
         data_dir,
         space: Arc::new(space),
         read_pacer: Arc::new(ReadPacer::new(options.catch_up_bytes_per_second)),
@@ -260,13 +288,9 @@ async fn assemble(
         clock: broker.clock.note(),
     };
     for (shard, opened) in (0..).map(ShardId).zip(shards) {
-        start_shard(options, &broker, &context, (shard, opened), &mut threads)?;
+        start_shard(options, broker, &context, (shard, opened), &mut threads)?;
     }
-    broker.threads = Mutex::new(Some(threads));
-    tokio::spawn(deletion::run(disk, context.files_to_delete, broker.ended.clone()));
-    let inner = Arc::new(broker);
-    start_tasks(options, &inner);
-    Ok(Broker { end: Arc::new(EndOnDrop(Arc::clone(&inner))), inner })
+    Ok((threads, context.files_to_delete))
 }
 
 fn start_tasks(options: &Options, broker: &Arc<Inner>) {
@@ -348,6 +372,7 @@ fn start_shard(
         inboxes: Arc::clone(&broker.inboxes),
         writer: Writer::new(shard, opened.store, writer_context),
         peers: Arc::clone(&broker.peers),
+        security: Arc::clone(&broker.security),
         read_pacer: Arc::clone(&context.read_pacer),
         compaction_orders: context.compaction_orders.clone(),
         fatal: Arc::clone(&options.fatal),

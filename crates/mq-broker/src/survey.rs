@@ -5,7 +5,7 @@
 
 use crate::broker::Inner;
 use crate::reports::{BrokerReport, ReportRequest};
-use crate::session::Session;
+use mq_auth::Session;
 use mq_engine::PartitionView;
 use mq_engine::controller::{Assignment, Drain, Image, PartitionInfo};
 use mq_types::{BrokerId, QuorumId, ReplicaId, Term};

@@ -232,7 +232,11 @@ impl Brokers {
                 return;
             }
             table.entries.sort_by_key(|entry| entry.rank(table.cluster_id.as_deref()));
-            if let Entry { health: Health::Up, described: Some(described), .. } = &table.entries[0] {
+            // The client of a socket has its rights only there.
+            if let Entry { health: Health::Up, described: Some(described), connection, .. } =
+                &table.entries[0]
+                && !connection.is_socket()
+            {
                 table.cluster_id = Some(described.cluster_id.clone());
                 let advertised = described.brokers.iter().map(|broker| broker.grpc_endpoint.clone());
                 let advertised: Vec<_> = advertised.take(ADVERTISED_MAX_COUNT).collect();
@@ -247,6 +251,7 @@ impl Brokers {
         for name in advertised {
             if table.entries.iter().all(|entry| entry.connection.endpoint() != name)
                 && let Ok(connection) = Connection::new(name, &self.options)
+                && !connection.is_socket()
             {
                 self.add(table, connection, false);
             }

@@ -57,7 +57,8 @@ impl Backoff {
 impl Client {
     /// Connects to the first of `endpoints` that answers. One is enough: the client learns the other brokers from it.
     /// Give several if the endpoints that the brokers advertise cannot be reached from here. Endpoints have the form
-    /// `host:port` or `http://host:port`; an empty list means [`crate::DEFAULT_ENDPOINT`].
+    /// `host:port` or `http://host:port`, or `unix:PATH` for the socket in a broker's data directory; an empty list means
+    /// [`crate::DEFAULT_ENDPOINT`].
     pub async fn connect<I>(endpoints: I, options: Options) -> Result<Client, ClientError>
     where
         I: IntoIterator,

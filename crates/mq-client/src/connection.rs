@@ -7,9 +7,9 @@ use std::{
 };
 
 use mq_proto::v1::{
-    admin_service_client::AdminServiceClient, cluster_service_client::ClusterServiceClient,
-    consumer_service_client::ConsumerServiceClient, group_service_client::GroupServiceClient,
-    producer_service_client::ProducerServiceClient,
+    access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
+    cluster_service_client::ClusterServiceClient, consumer_service_client::ConsumerServiceClient,
+    group_service_client::GroupServiceClient, producer_service_client::ProducerServiceClient,
 };
 use tonic::{
     Request, Status,
@@ -23,7 +23,11 @@ use tower::Service;
 use crate::{
     error::{Attempt, ClientError, root_cause},
     options::Options,
+    security::Credentials,
 };
+
+/// What the endpoint of a broker's socket begins with.
+const SOCKET_SCHEME: &str = "unix:";
 
 /// A connection to one endpoint. It is opened by the first call, and again by the next call after it has broken. Clones
 /// share it, and connections to the same endpoint are equal.
@@ -36,7 +40,7 @@ struct Shared {
     name: String,
     endpoint: Endpoint,
     channel: Channel,
-    client_id: ClientId,
+    identity: Identity,
     response_bytes_max: usize,
     request_timeout: Duration,
 }
@@ -47,19 +51,29 @@ impl PartialEq for Connection {
     }
 }
 
-/// Sets the metadata `mq-client-id` on every call.
+/// Sets the metadata `mq-client-id` and `authorization` on every call.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientId(MetadataValue<Ascii>);
+pub(crate) struct Identity {
+    client_id: MetadataValue<Ascii>,
+    credentials: Option<Credentials>,
+}
 
-impl Interceptor for ClientId {
+impl Interceptor for Identity {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        request.metadata_mut().insert("mq-client-id", self.0.clone());
+        request.metadata_mut().insert("mq-client-id", self.client_id.clone());
+        if let Some(credentials) = &self.credentials {
+            // A token that no header can carry is sent as an empty one, so that the broker refuses it with a reason.
+            let value = credentials.authorization().parse();
+            let mut value = value.unwrap_or(MetadataValue::from_static("Bearer"));
+            value.set_sensitive(true);
+            request.metadata_mut().insert("authorization", value);
+        }
         Ok(request)
     }
 }
 
-/// A channel that sets `mq-client-id`.
-type Intercepted = InterceptedService<Channel, ClientId>;
+/// A channel that says who is calling.
+type Intercepted = InterceptedService<Channel, Identity>;
 
 impl Connection {
     pub(crate) fn new(given: &str, options: &Options) -> Result<Connection, ClientError> {
@@ -71,11 +85,16 @@ impl Connection {
             .rsplit_once(':')
             .filter(|(host, _)| !host.is_empty() && !host.contains('/'))
             .map(|(_, port)| port);
-        if port.is_none_or(|port| port.parse::<u16>().is_err()) {
-            return Err(bad());
-        }
-        let endpoint = Endpoint::from_shared(format!("http://{name}"))
-            .map_err(|_| bad())?
+        let endpoint = |uri: String| Endpoint::from_shared(uri).map_err(|_| bad());
+        let endpoint = match &options.tls {
+            _ if name.starts_with(SOCKET_SCHEME) => endpoint(name.to_owned())?,
+            _ if port.is_none_or(|port| port.parse::<u16>().is_err()) => return Err(bad()),
+            None => endpoint(format!("http://{name}"))?,
+            Some(tls) => endpoint(format!("https://{name}"))?
+                .tls_config(tls.config().timeout(options.connect_timeout))
+                .map_err(|error| ClientError::BadTls { cause: root_cause(&error) })?,
+        };
+        let endpoint = endpoint
             .user_agent(concat!("mq-client/", env!("CARGO_PKG_VERSION")))
             .map_err(|_| bad())?
             .connect_timeout(options.connect_timeout)
@@ -90,7 +109,7 @@ impl Connection {
             name: name.to_owned(),
             channel: endpoint.connect_lazy(),
             endpoint,
-            client_id: ClientId(client_id),
+            identity: Identity { client_id, credentials: options.credentials.clone() },
             response_bytes_max: options.response_bytes_max,
             request_timeout: options.request_timeout,
         })))
@@ -99,6 +118,11 @@ impl Connection {
     /// `host:port`.
     pub(crate) fn endpoint(&self) -> &str {
         &self.0.name
+    }
+
+    /// Whether this is the socket in a broker's data directory.
+    pub(crate) fn is_socket(&self) -> bool {
+        self.0.name.starts_with(SOCKET_SCHEME)
     }
 
     /// Opens another connection to the same endpoint. Bulk gets a connection of its own, because all streams of a
@@ -116,7 +140,11 @@ impl Connection {
     }
 
     fn channel(&self) -> Intercepted {
-        InterceptedService::new(self.0.channel.clone(), self.0.client_id.clone())
+        InterceptedService::new(self.0.channel.clone(), self.0.identity.clone())
+    }
+
+    pub(crate) fn access(&self) -> AccessServiceClient<Intercepted> {
+        AccessServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
     }
 
     pub(crate) fn admin(&self) -> AdminServiceClient<Intercepted> {

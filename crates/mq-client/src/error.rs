@@ -25,6 +25,12 @@ pub enum ClientError {
         /// The invalid client id.
         client_id: String,
     },
+    /// The certificates or the key in the options cannot be used. Nothing was sent.
+    #[error("TLS cannot be set up: {cause}")]
+    BadTls {
+        /// What is wrong.
+        cause: String,
+    },
     /// No broker could be reached. Nothing was sent, so it is safe to try again.
     #[error("{}", describe_attempts(.attempts))]
     Unreachable {
@@ -142,6 +148,7 @@ impl ClientError {
         match self {
             ClientError::BadEndpoint { .. } => "BAD_ENDPOINT",
             ClientError::BadClientId { .. } => "BAD_CLIENT_ID",
+            ClientError::BadTls { .. } => "BAD_TLS",
             ClientError::Unreachable { .. } => "UNREACHABLE",
             ClientError::Refused(failure) => failure.name(),
             ClientError::TimedOut { .. } => "TIMED_OUT",
@@ -279,6 +286,8 @@ impl fmt::Display for Failure {
     }
 }
 
+/// What a cause begins with if TLS has refused something.
+const TLS_FAILED: &str = "TLS has failed";
 const REASON_PREFIX: &str = "ERROR_REASON_";
 
 fn parse_reason(word: &str) -> ErrorReason {
@@ -316,6 +325,7 @@ pub(crate) fn root_cause(error: &(dyn Error + 'static)) -> String {
     match root.downcast_ref::<io::Error>().map(io::Error::kind) {
         Some(io::ErrorKind::ConnectionRefused) => "connection refused".to_owned(),
         Some(io::ErrorKind::TimedOut) => "timed out".to_owned(),
+        Some(io::ErrorKind::InvalidData) => format!("{TLS_FAILED}: {root}"),
         _ => root.to_string(),
     }
 }
@@ -331,7 +341,13 @@ fn transport_message(status: &Status) -> String {
 fn describe_attempts(attempts: &[Attempt]) -> String {
     let tried: Vec<String> =
         attempts.iter().map(|a| format!("could not reach {}: {}", a.endpoint, a.cause)).collect();
-    format!("{}; is mqd running?", tried.join("; "))
+    let question = match attempts.iter().any(|attempt| attempt.cause.starts_with(TLS_FAILED)) {
+        true => {
+            "does that broker speak TLS, with a certificate for this name from the CA that is trusted here?"
+        }
+        false => "is mqd running?",
+    };
+    format!("{}; {question}", tried.join("; "))
 }
 
 /// A time for a message, in seconds with at most three decimals.

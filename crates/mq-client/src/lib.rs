@@ -8,6 +8,21 @@
 //! One endpoint of a cluster is enough. The client learns the other brokers, sends records straight to their leaders
 //! where it can reach them, and turns to another broker when one stops, dies or falls silent.
 //!
+//! # Logging in
+//!
+//! ```no_run
+//! use mq_client::{Client, Credentials, Options, Tls};
+//!
+//! # async fn connect(password: &str) -> Result<(), Box<dyn std::error::Error>> {
+//! let options = Options {
+//!     tls: Some(Tls::default().with_ca_file("certs/ca.crt")?),
+//!     credentials: Some(Credentials::password("billing", password)),
+//!     ..Options::default()
+//! };
+//! let client = Client::connect(["mq1:9650"], options).await?;
+//! # Ok(()) }
+//! ```
+//!
 //! # Producing
 //!
 //! ```
@@ -43,6 +58,7 @@
 //! # Ok(()) });
 //! ```
 
+mod access;
 mod admin;
 mod brokers;
 mod client;
@@ -56,6 +72,7 @@ mod options;
 pub mod partitioner;
 mod producer;
 mod reader;
+mod security;
 
 pub use client::Client;
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
@@ -65,3 +82,4 @@ pub use mq_types::batch::{BatchBuilder, NewRecord};
 pub use options::{DEFAULT_ENDPOINT, Options};
 pub use producer::{Ack, BatchAck, BatchDelivery, Delivery, Producer, ProducerOptions, ProducerRecord};
 pub use reader::{Reader, ReaderOptions};
+pub use security::{Credentials, Tls};

@@ -2,15 +2,21 @@
 
 use std::time::Duration;
 
+use crate::security::{Credentials, Tls};
+
 /// The address on which a broker listens by default.
 pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:9650";
 
 /// The options of a client. The defaults are the fastest for bulk on loopback and in a LAN, by measurement.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The client's name in the broker's logs, quotas and group descriptions (request metadata `mq-client-id`). Visible
+    /// The client's name in the broker's logs and group descriptions (request metadata `mq-client-id`). Visible
     /// ASCII characters only.
     pub client_id: String,
+    /// `None`: connections are not encrypted.
+    pub tls: Option<Tls>,
+    /// `None`: the client logs in with the certificate of `tls`, or not at all.
+    pub credentials: Option<Credentials>,
     /// How long one endpoint may take to accept a connection before the next one is tried.
     pub connect_timeout: Duration,
     /// The time limit of a unary call, including retries.
@@ -38,6 +44,8 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             client_id: "mq-client".to_owned(),
+            tls: None,
+            credentials: None,
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(30),
             silence_timeout: Duration::from_secs(2),

@@ -9,6 +9,7 @@
 #[path = "../../mq-types/src/no_asserts.rs"]
 mod no_asserts;
 
+pub mod access;
 pub mod api;
 mod catch_up;
 mod clock;

@@ -5,13 +5,11 @@
 //! requests and responses). `status` is the only place where an error becomes a gRPC status. Between calls, the
 //! services keep nothing but a counter that spreads records without keys over the partitions.
 
-mod permission;
 mod server;
 mod services;
 mod status;
 mod transport;
 
-pub use permission::{Permission, permission};
 pub use server::{Options, Server};
 
 #[cfg(test)]

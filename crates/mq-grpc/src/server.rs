@@ -1,5 +1,6 @@
 //! The gRPC server: all services on one port, within the limits of [`Options`].
 
+use crate::services::access::Access;
 use crate::services::admin::Admin;
 use crate::services::cluster::Cluster;
 use crate::services::consumer::Consumer;
@@ -7,11 +8,14 @@ use crate::services::group::Group;
 use crate::services::producer::Producer;
 use crate::transport::calls::{Call, Calls};
 use crate::transport::connections::{Connections, connection_of};
+use crate::transport::listeners::Listeners;
+use crate::transport::logins::{HEALTH_CHECK, Logins};
 use crate::transport::request_body::{self, ENVELOPE_BYTES};
 use crate::transport::request_budget::RequestBudget;
 use crate::transport::response_budget::ResponseBudget;
 use http::{HeaderName, Method};
 use mq_broker::Broker;
+use mq_proto::v1::access_service_server::AccessServiceServer;
 use mq_proto::v1::admin_service_server::AdminServiceServer;
 use mq_proto::v1::cluster_service_server::ClusterServiceServer;
 use mq_proto::v1::consumer_service_server::ConsumerServiceServer;
@@ -19,14 +23,14 @@ use mq_proto::v1::group_service_server::GroupServiceServer;
 use mq_proto::v1::producer_service_server::ProducerServiceServer;
 use std::future::Future;
 use std::sync::Arc;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tower::ServiceBuilder;
-use tower_http::cors::{Any, CorsLayer};
+use tower_http::cors::{AllowHeaders, Any, CorsLayer};
 
 /// Limits of the front end.
 #[derive(Clone, Debug)]
@@ -63,6 +67,8 @@ pub struct Options {
     pub followed_partitions_max_count: usize,
     /// Bytes of responses that were read from the log and not yet sent.
     pub responses_bytes_max: usize,
+    /// Whether `grpc.health.v1.Health/Check` is answered without a login.
+    pub public_health_checks: bool,
 }
 
 impl Default for Options {
@@ -83,6 +89,7 @@ impl Default for Options {
             windows_bytes_max: 256 << 20,
             followed_partitions_max_count: 50_000,
             responses_bytes_max: 256 << 20,
+            public_health_checks: false,
         }
     }
 }
@@ -94,12 +101,19 @@ const LARGEST_REQUESTS_ARRIVING_MAX_COUNT: usize = 16;
 pub struct Server {
     broker: Broker,
     options: Arc<Options>,
+    socket: Option<UnixListener>,
 }
 
 impl Server {
     /// A front end for this broker.
     pub fn new(broker: Broker, options: Options) -> Server {
-        Server { broker, options: Arc::new(options) }
+        Server { broker, options: Arc::new(options), socket: None }
+    }
+
+    /// Also serves on this socket, where root and the user of this process are administrators without a login.
+    #[must_use]
+    pub fn with_socket(self, socket: Option<UnixListener>) -> Server {
+        Server { socket, ..self }
     }
 
     /// Serves on this listener until `stopped` is ready. Then no new connections are accepted, health becomes
@@ -107,7 +121,7 @@ impl Server {
     /// ended. A client that does not receive can delay that, so callers should not wait for ever. Dropping the future
     /// ends all streams.
     pub async fn serve(self, listener: TcpListener, stopped: impl Future<Output = ()> + Send) {
-        let (broker, options) = (self.broker, self.options);
+        let Server { broker, options, socket } = self;
         let stopping = CancellationToken::new();
         let _end_streams = stopping.clone().drop_guard();
         let decode_bytes_max = options.request_bytes_max + ENVELOPE_BYTES;
@@ -118,10 +132,11 @@ impl Server {
         report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
             .await;
         let caught_up = (!broker.is_ready()).then(|| broker.caught_up());
-        let routes = Routes::new(health_service)
+        let routes = Routes::new(health_service.max_decoding_message_size(HEALTH_REQUEST_BYTES_MAX))
             .add_service(reflection().build_v1().expect("our own descriptors are well formed"))
             .add_service(reflection().build_v1alpha().expect("our own descriptors are well formed"))
             .add_service(producer)
+            .add_service(AccessServiceServer::new(Access))
             .add_service(ConsumerServiceServer::new(consumer()))
             .add_service(AdminServiceServer::new(Admin { options: options.clone() }))
             .add_service(ClusterServiceServer::new(Cluster { options: options.clone() }))
@@ -135,10 +150,13 @@ impl Server {
         let request_budget = RequestBudget::new(decode_bytes_max, LARGEST_REQUESTS_ARRIVING_MAX_COUNT);
         let request_share_bytes = request_budget.share_bytes();
         let (calls_max, budget_of_calls) = (options.calls_max_count, Arc::clone(&response_budget));
+        let connections = Connections::new(broker.clone(), &options, response_budget, request_share_bytes);
+        let public_health_checks = options.public_health_checks;
         let calls = ServiceBuilder::new()
             .layer_fn(move |inner| Calls::new(inner, calls_max, Arc::clone(&budget_of_calls), broker.clone()))
             .layer(cors())
             .layer(tonic_web::GrpcWebLayer::new())
+            .layer_fn(move |inner| Logins { inner, public_health_checks })
             .map_request(move |request: http::Request<tonic::body::Body>| meter(&request_budget, request))
             .service(routes);
         let stopped = async move {
@@ -156,8 +174,7 @@ impl Server {
             stop_serving(reporter).await;
             stopping.cancel();
         };
-        let connections = Connections::new(&options, response_budget, request_share_bytes);
-        connections.serve(listener, calls, stopped).await;
+        connections.serve(Listeners { port: listener, socket }, calls, stopped).await;
     }
 }
 
@@ -166,15 +183,22 @@ fn meter(
     budget: &RequestBudget,
     request: http::Request<tonic::body::Body>,
 ) -> http::Request<tonic::body::Body> {
+    if request.uri().path() == HEALTH_CHECK {
+        return request;
+    }
     let connection = Arc::clone(connection_of(&request));
     let broker = Call::of(request.extensions()).broker;
     let holds_permits = request.uri().path().ends_with("/ProduceStream");
     request.map(|body| request_body::meter(body, budget.clone(), connection, holds_permits, broker))
 }
 
+/// A health check may come from a stranger, so it must need none of the memory that requests share.
+const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
+
 /// The names whose health grpc.health.v1 reports: the whole server, and every service.
-const HEALTH_NAMES: [&str; 6] = [
+const HEALTH_NAMES: [&str; 7] = [
     "",
+    AccessServiceServer::<Access>::NAME,
     ProducerServiceServer::<Producer>::NAME,
     ConsumerServiceServer::<Consumer>::NAME,
     AdminServiceServer::<Admin>::NAME,
@@ -216,6 +240,6 @@ fn cors() -> CorsLayer {
     CorsLayer::new()
         .allow_origin(Any)
         .allow_methods([Method::POST, Method::OPTIONS])
-        .allow_headers(Any)
+        .allow_headers(AllowHeaders::mirror_request()) // to browsers, "*" does not include `authorization`
         .expose_headers(exposed.map(HeaderName::from_static))
 }

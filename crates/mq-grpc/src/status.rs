@@ -174,7 +174,7 @@ fn grpc_code(reason: ErrorReason) -> Code {
         ErrorReason::InvalidRequest | ErrorReason::BatchTooLarge | ErrorReason::CorruptBatch => {
             Code::InvalidArgument
         }
-        ErrorReason::Unauthenticated => Code::Unauthenticated,
+        ErrorReason::Unauthenticated | ErrorReason::SessionExpired => Code::Unauthenticated,
         ErrorReason::Forbidden => Code::PermissionDenied,
         ErrorReason::Unimplemented => Code::Unimplemented,
         ErrorReason::Internal => Code::Internal,
@@ -189,8 +189,13 @@ fn grpc_code(reason: ErrorReason) -> Code {
         | ErrorReason::UnknownPartition
         | ErrorReason::UnknownBroker
         | ErrorReason::UnknownGroup
-        | ErrorReason::UnknownMember => Code::NotFound,
-        ErrorReason::TopicExists | ErrorReason::DuplicateSequence => Code::AlreadyExists,
+        | ErrorReason::UnknownMember
+        | ErrorReason::UnknownUser
+        | ErrorReason::UnknownRole => Code::NotFound,
+        ErrorReason::TopicExists
+        | ErrorReason::UserExists
+        | ErrorReason::RoleExists
+        | ErrorReason::DuplicateSequence => Code::AlreadyExists,
         ErrorReason::TopicIdMismatch
         | ErrorReason::OutOfOrderSequence
         | ErrorReason::UnknownProducer

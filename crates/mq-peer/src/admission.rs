@@ -90,7 +90,7 @@ impl Admission<'_> {
     pub fn check(self, other: &Hello) -> Result<(), Refusal> {
         let (own, broker) = (self.own, other.broker);
         // A broker finds itself among its seeds. And a new broker is no judge of one that belongs to a cluster.
-        if other.run == own.run || (other.has_cluster() && !own.has_cluster()) {
+        if (broker, other.run) == (own.broker, own.run) || (other.has_cluster() && !own.has_cluster()) {
             return Ok(());
         }
         if other.has_cluster() { self.check_member(other) } else { self.check_seeds(other) }?;

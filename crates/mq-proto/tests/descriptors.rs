@@ -19,6 +19,7 @@ fn the_descriptors_have_all_services_except_the_draft_for_queues() {
     assert_eq!(
         services,
         [
+            "mq.v1.AccessService",
             "mq.v1.AdminService",
             "mq.v1.ClusterService",
             "mq.v1.ConsumerService",

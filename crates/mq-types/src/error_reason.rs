@@ -47,6 +47,8 @@ reasons! {
     QuotaExceeded = 7, "QUOTA_EXCEEDED";
     /// The client sends requests on a stream but does not receive the responses.
     ResponsesNotRead = 8, "RESPONSES_NOT_READ";
+    /// The login with which a call began is not valid any more. A new call with the present credentials may succeed.
+    SessionExpired = 9, "SESSION_EXPIRED";
     /// Another broker leads the partition.
     NotLeader = 10, "NOT_LEADER";
     /// The partition has no leader: an election is going on, or a majority of the replicas cannot be reached.
@@ -99,6 +101,14 @@ reasons! {
     InstanceInUse = 54, "INSTANCE_IN_USE";
     /// The lock on the record has expired, or the record was acknowledged.
     LockLost = 60, "LOCK_LOST";
+    /// The user does not exist.
+    UnknownUser = 70, "UNKNOWN_USER";
+    /// A user with this name exists already.
+    UserExists = 71, "USER_EXISTS";
+    /// The role does not exist.
+    UnknownRole = 72, "UNKNOWN_ROLE";
+    /// A role with this name exists already.
+    RoleExists = 73, "ROLE_EXISTS";
 }
 
 impl ErrorReason {
@@ -114,6 +124,7 @@ impl ErrorReason {
             self,
             ErrorReason::Overloaded
                 | ErrorReason::QuotaExceeded
+                | ErrorReason::SessionExpired
                 | ErrorReason::NotLeader
                 | ErrorReason::NoLeader
                 | ErrorReason::DiskFull

@@ -88,6 +88,13 @@
 //! - **ballast**: a file that only takes up space, and gives it up when the disk is full.
 //! - **session**: who a client is, its address, and the listener that it has connected to. Every client's call has one.
 //!
+//! Access:
+//! - **user**: who a client is once it has **logged in**, by password, token or certificate (Kafka's principal).
+//! - **rule**: allows or denies a user, a **role** or everybody an **operation** on a **resource** (Kafka's ACL).
+//! - **administrator**: a user with the role `admin`. Only administrators change users, roles, rules and quotas.
+//! - **mode**: a cluster is **open**, **observes** who would be refused, or **enforces** its rules.
+//! - **authority**: the part of a broker that logs clients in and judges their calls. A **CA** signs certificates.
+//!
 //! Groups:
 //! - **group**: a consumer group, never a Raft group. Its **members** share the partitions of their **subscriptions**.
 //! - **static** member: it has an instance id, by which it keeps its partitions over a restart.
@@ -132,3 +139,6 @@ pub use ids::{
 pub use level::{Level, Levels};
 pub use message::Message;
 pub use term_history::TermHistory;
+
+/// The socket in a data directory on which its broker serves the gRPC API to an administrator, without a login.
+pub const SOCKET_FILE: &str = "admin.sock";

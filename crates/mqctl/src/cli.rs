@@ -1,6 +1,7 @@
 //! The whole command tree. Doc comments are the help texts. The commands are implemented in `commands`; the examples
 //! below each help text are in `examples`.
 
+pub mod access;
 pub mod bench;
 pub mod cluster;
 pub mod group;
@@ -15,6 +16,7 @@ use crate::{
     examples,
     offset_range::{OffsetBound, OffsetRange},
     output::{Output, OutputFormat},
+    profile::Connection,
 };
 
 /// Command line client of mq: topics, records, the cluster, and logs on disk.
@@ -33,13 +35,17 @@ pub struct Cli {
 }
 
 /// Options of every command.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Options of every command")]
 pub struct Globals {
-    /// Brokers as host:port, separated by commas; the first that answers is used [default: MQ_BROKERS in the
-    /// environment, else 127.0.0.1:9650]
-    #[arg(long, global = true, value_name = "A,B", value_delimiter = ',')]
-    pub brokers: Vec<String>,
+    #[command(flatten)]
+    pub connection: Connection,
+    /// Take brokers, certificates and login from this profile [default: MQ_PROFILE, else the one in use]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub profile: Option<String>,
+    /// On a broker's machine: be an administrator without a login, through the socket in this data directory
+    #[arg(long, global = true, value_name = "DATA_DIR", value_hint = ValueHint::DirPath)]
+    pub local: Option<PathBuf>,
     /// A connection setting: client.id, connect.timeout.ms, request.timeout.ms
     #[arg(short = 'X', global = true, value_name = "KEY=VALUE", value_parser = key_value)]
     pub settings: Vec<(String, String)>,
@@ -90,13 +96,31 @@ pub enum Command {
     /// Say why a partition or a group is stuck, since when, and what to do
     #[command(subcommand, after_help = examples::EXPLAIN)]
     Explain(cluster::Explain),
+    /// Show who you are; let the cluster observe or enforce its rules
+    #[command(subcommand, after_help = examples::access::AUTH)]
+    Auth(access::Auth),
+    /// Create, list, change and delete users
+    #[command(subcommand, after_help = examples::access::USER)]
+    User(access::User),
+    /// Create, list and delete roles
+    #[command(subcommand, after_help = examples::access::ROLE)]
+    Role(access::Role),
+    /// Allow and deny; list rules, and ask which one decides
+    #[command(subcommand, after_help = examples::access::ACL)]
+    Acl(access::Acl),
+    /// Limit what a user may use of each broker
+    #[command(subcommand, after_help = examples::access::QUOTA)]
+    Quota(access::Quota),
+    /// Remember brokers, certificates and a login under a name
+    #[command(subcommand, after_help = examples::access::PROFILE)]
+    Profile(access::Profile),
     /// Read, check and repair the logs of a stopped broker
     #[command(subcommand, after_help = examples::LOG)]
     Log(log::Log),
     /// Measure throughput and latency
     #[command(subcommand, after_help = examples::BENCH)]
     Bench(bench::Bench),
-    /// Generate shell completion scripts
+    /// Generate certificates, or shell completion scripts
     #[command(subcommand, after_help = examples::GENERATE)]
     Generate(Generate),
     /// Check that each broker in --brokers is ready: exit code 0 if so, else 10
@@ -419,8 +443,11 @@ pub enum OutOfRange {
 /// Files for other tools.
 #[derive(Debug, Subcommand)]
 pub enum Generate {
+    /// Make a CA, certificates for the brokers in --brokers and for clients, and a first password
+    #[command(after_help = examples::access::CERTS)]
+    Certs(access::GenerateCerts),
     /// Print a completion script for a shell
-    #[command(after_help = examples::GENERATE)]
+    #[command(after_help = examples::COMPLETION)]
     Completion {
         /// The shell
         shell: Shell,

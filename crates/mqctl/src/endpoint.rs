@@ -32,7 +32,7 @@ fn parse_all<'a>(addresses: impl Iterator<Item = &'a str>) -> Result<Vec<String>
 /// Normalizes an address to `host:port`. The port is optional, and `http://` in front is accepted.
 pub fn endpoint(text: &str) -> Result<String, String> {
     if text.starts_with("https://") {
-        return Err(format!("{text}: TLS is not available yet; write host:port"));
+        return Err(format!("{text}: write host:port, and add --tls or --ca"));
     }
     let address = text.strip_prefix("http://").unwrap_or(text);
     let address = address.strip_suffix('/').unwrap_or(address);

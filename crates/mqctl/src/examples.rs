@@ -1,5 +1,7 @@
 //! The examples below the help texts of [`crate::cli`]: three commands each, which a test parses.
 
+pub(crate) mod access;
+
 pub(crate) const TOPIC: &str = "\
 Examples:
   mqctl topic create orders --partitions 3 --config retention.ms=86400000
@@ -102,6 +104,12 @@ Examples:
   mqctl bench e2e bench --rate 1 --records 100 -o json";
 
 pub(crate) const GENERATE: &str = "\
+Examples:
+  mqctl generate certs certs --brokers mq1,mq2,mq3
+  mqctl generate certs certs --clients billing
+  mqctl generate completion bash > /etc/bash_completion.d/mqctl";
+
+pub(crate) const COMPLETION: &str = "\
 Examples:
   mqctl generate completion bash > /etc/bash_completion.d/mqctl
   mqctl generate completion zsh > \"${fpath[1]}/_mqctl\"

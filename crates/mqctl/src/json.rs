@@ -1,6 +1,7 @@
 //! The JSON that `-o json` prints. Scripts rely on these shapes: fields may be added, but never renamed or removed.
 //! Unknown offsets are null, topic ids are UUIDs, times are ms since the Unix epoch.
 
+pub mod access;
 mod cluster;
 pub mod group;
 

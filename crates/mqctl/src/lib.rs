@@ -14,15 +14,18 @@ pub mod json;
 pub mod json_input;
 pub mod offset_range;
 pub mod output;
+pub mod profile;
 pub mod record_format;
+pub mod rule;
 pub mod session;
 pub mod suggest;
+mod target;
 pub mod time;
 
 use std::{io, process::ExitCode};
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
-use mq_client::ClientError;
+use mq_client::{ClientError, v1::ErrorReason};
 
 use crate::{
     cli::{Cli, Command},
@@ -53,6 +56,7 @@ pub fn main() -> ExitCode {
             return Exit::Error.into();
         }
     };
+    let globals = cli.globals.clone();
     let ended = runtime.block_on(commands::run(cli));
     // A thread may still be blocked reading stdin; do not wait for it.
     runtime.shutdown_background();
@@ -61,7 +65,7 @@ pub fn main() -> ExitCode {
         Err(error) if is_broken_pipe(&error) => Exit::Ok.into(),
         Err(error) => {
             print_message(&format!("mqctl: {error:#}"));
-            if let Some(hint) = hint(&error) {
+            if let Some(hint) = hint(&error, &globals) {
                 print_message(&hint);
             }
             if answers_json {
@@ -91,10 +95,26 @@ fn reason(error: &anyhow::Error) -> &'static str {
     }
 }
 
-/// What to check when the other side does not speak our protocol.
-fn hint(error: &anyhow::Error) -> Option<String> {
-    let ClientError::Transport { endpoint, .. } = error.downcast_ref()? else { return None };
-    Some(format!("is mqd running there, and is {endpoint} its gRPC address, not its admin or peer address?"))
+/// What to check when the other side does not speak our protocol, or does not let us in.
+fn hint(error: &anyhow::Error, globals: &cli::Globals) -> Option<String> {
+    match error.downcast_ref()? {
+        ClientError::Transport { .. } if globals.connection.cert_dir.is_some() => Some(
+            "the broker may have refused the certificate: has it expired, or is it of another CA?".to_owned(),
+        ),
+        ClientError::Unreachable { .. } if globals.local.is_some() => Some(
+            "--local takes the data directory of a broker that runs, and the rights of its user".to_owned(),
+        ),
+        ClientError::Refused(failure) if failure.reason == ErrorReason::Forbidden => {
+            Some("mqctl acl explain shows an administrator which rule decides".to_owned())
+        }
+        ClientError::Transport { endpoint, .. } => Some(format!(
+            "is mqd running there, and is {endpoint} its gRPC address, not its admin or peer address?"
+        )),
+        ClientError::Refused(failure) if failure.reason == ErrorReason::Unauthenticated => {
+            Some(target::login_hint(globals))
+        }
+        _ => None,
+    }
 }
 
 /// Whether the reader of stdout has gone away, as in `mqctl consume … | head`. That is no error.

@@ -140,6 +140,11 @@ pub fn number_or_dash(number: i64) -> String {
     if number < 0 { "-".to_owned() } else { number.to_string() }
 }
 
+/// A cell for a fact that holds or does not.
+pub(crate) fn yes_or_no(holds: bool) -> &'static str {
+    if holds { "yes" } else { "no" }
+}
+
 /// A number with its noun: "1 record", "3 records".
 pub(crate) fn counted(number: impl Into<i128>, word: &str) -> String {
     match number.into() {

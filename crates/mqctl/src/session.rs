@@ -14,10 +14,10 @@ use mq_client::{
 
 use crate::{
     cli::Globals,
-    endpoint::endpoints,
     exit::usage,
     output::{Output, joined, print_message},
     suggest::nearest,
+    target::Target,
 };
 
 /// A connection to the cluster, with the output options of the command.
@@ -58,10 +58,8 @@ const SETTINGS: [&str; 3] = ["client.id", "connect.timeout.ms", "request.timeout
 impl Session {
     /// Connects to the first broker that answers.
     pub async fn open(globals: &Globals, output: Output) -> anyhow::Result<Session> {
-        let options = options(&globals.settings)?;
-        let brokers = endpoints(&globals.brokers).map_err(usage)?;
-        let given_endpoints = brokers.clone();
-        let client = Client::connect(brokers, options).await?;
+        let Target { endpoints: given_endpoints, options } = Target::of(globals)?;
+        let client = Client::connect(&given_endpoints, options).await?;
         if globals.verbose {
             print_message(&format!("mqctl: connected to {}", client.endpoint()));
         }
@@ -141,7 +139,12 @@ impl Session {
         let Ok(topics) = self.client.list_topics(ListTopicsRequest::default()).await else {
             return error.into();
         };
+        let me = self.client.describe_session().await.unwrap_or_default();
+        let may_be_hidden = me.enforced && me.roles.iter().all(|role| role != "admin");
         let hint = match nearest(topic, topics.iter().map(|topic| topic.name.as_str())) {
+            _ if may_be_hidden => {
+                format!("or no rule lets {} see it; mqctl topic list shows those that it may", me.user)
+            }
             Some(name) => format!("did you mean {name:?}?"),
             None if topics.is_empty() => format!("there are no topics yet: mqctl topic create {topic}"),
             None => "mqctl topic list shows those that exist".to_owned(),

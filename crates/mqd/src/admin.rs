@@ -1,21 +1,26 @@
 //! The admin HTTP port: metrics, liveness, readiness and the log level.
 //!
 //! The port is open from before recovery until the broker has stopped. It can change nothing but the log level.
+//! Clients log in as on the gRPC port, and need the permission to describe the cluster, or to alter it.
 
 use crate::config::LogLevel;
 use crate::telemetry::LogLevelHandle;
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::{StatusCode, header};
-use axum::middleware::{Next, from_fn};
+use axum::extract::{DefaultBodyLimit, Extension, Request, State};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use mq_broker::Broker;
+use mq_broker::access::{Mode, Operation};
+use mq_broker::api::Error;
+use mq_broker::auth::{AuditedChange, ConnectionLogins, Permission};
+use mq_broker::tls::{self, Accepted, Port, Stream, Tls};
+use mq_broker::{Broker, Session};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -23,6 +28,8 @@ use tokio_util::sync::CancellationToken;
 const CONNECTIONS_MAX: usize = 32;
 /// How long a connection may take to send the headers of a request.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a connection may take for the handshake of TLS.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the response to a request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest life of a connection, so that a client that reads too slowly does not occupy one for ever.
@@ -43,12 +50,22 @@ pub(crate) struct Admin {
     /// Set once the broker has started.
     broker: OnceLock<Broker>,
     level_handle: LogLevelHandle,
+    tls: Option<Arc<Tls>>,
+    public_health_checks: bool,
 }
+
+/// How the requests of a connection log in. `None`: the client should have used TLS.
+#[derive(Clone)]
+struct Client(Option<Arc<ConnectionLogins>>);
 
 impl Admin {
     /// The state before the broker has started.
-    pub(crate) fn new(level_handle: LogLevelHandle) -> Admin {
-        Admin { broker: OnceLock::new(), level_handle }
+    pub(crate) fn new(
+        level_handle: LogLevelHandle,
+        tls: Option<Arc<Tls>>,
+        public_health_checks: bool,
+    ) -> Admin {
+        Admin { broker: OnceLock::new(), level_handle, tls, public_health_checks }
     }
 
     /// Reports that the broker has started. Call once.
@@ -59,7 +76,7 @@ impl Admin {
 
 /// Serves this listener until `stopped` is cancelled.
 pub(crate) async fn serve(listener: TcpListener, admin: Arc<Admin>, stopped: CancellationToken) {
-    let routes = routes(admin);
+    let routes = routes(Arc::clone(&admin));
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let permit = Arc::clone(&permits).acquire_owned().await.expect("this semaphore is never closed");
@@ -67,30 +84,49 @@ pub(crate) async fn serve(listener: TcpListener, admin: Arc<Admin>, stopped: Can
             accepted = listener.accept() => accepted,
             () = stopped.cancelled() => return,
         };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
+        let (stream, address) = match accepted {
+            Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "the admin port could not accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        let (routes, stopped) = (routes.clone(), stopped.clone());
+        let (admin, routes, stopped) = (Arc::clone(&admin), routes.clone(), stopped.clone());
         tokio::spawn(async move {
-            let connection = hyper::server::conn::http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEADERS_TIMEOUT)
-                .max_buf_size(CONNECTION_BUFFER_BYTES_MAX)
-                .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
-            // Errors of a connection are ignored: hyper has answered invalid requests already, and nothing else depends
-            // on them.
-            tokio::select! {
-                _ = tokio::time::timeout(CONNECTION_LIFE_MAX, connection) => {}
-                () = stopped.cancelled() => {}
-            }
+            let served = serve_connection(&admin, stream, Session::anonymous(address, "admin"), routes);
+            stopped.run_until_cancelled(tokio::time::timeout(CONNECTION_LIFE_MAX, served)).await;
             drop(permit);
         });
     }
+}
+
+/// Errors of a connection are ignored: hyper has answered invalid requests already, and nothing else depends on them.
+async fn serve_connection(admin: &Admin, socket: TcpStream, session: Session, routes: Router) {
+    let accepted = match &admin.tls {
+        None => Accepted::Allowed(Stream::Left(socket)),
+        Some(tls) => match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(Port::Admin, socket)).await {
+            Ok(Ok(accepted)) => accepted,
+            Ok(Err(error)) if error.kind() == std::io::ErrorKind::InvalidData => {
+                let Some(broker) = admin.broker.get() else { return };
+                return broker.authority().audit_refused_connection(&session, &error);
+            }
+            _ => return,
+        },
+    };
+    let (client, stream) = match accepted {
+        Accepted::Allowed(stream) => {
+            (Some(ConnectionLogins::new(session, tls::certificate_of(&stream))), stream)
+        }
+        Accepted::NeedsTls(socket) => (None, Stream::Left(socket)),
+    };
+    let routes = routes.layer(Extension(Client(client.map(Arc::new))));
+    let _ = hyper::server::conn::http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADERS_TIMEOUT)
+        .max_buf_size(CONNECTION_BUFFER_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes))
+        .await;
 }
 
 fn routes(admin: Arc<Admin>) -> Router {
@@ -101,8 +137,46 @@ fn routes(admin: Arc<Admin>) -> Router {
         .route("/log-level", get(level).put(set_level))
         .fallback(async || (StatusCode::NOT_FOUND, "there are /metrics, /livez, /readyz and /log-level\n"))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(from_fn_with_state(Arc::clone(&admin), authorize))
         .layer(from_fn(in_time))
         .with_state(admin)
+}
+
+/// Lets a request through, with its [`Session`], if its client has the permission. A public health check has none.
+async fn authorize(State(admin): State<Arc<Admin>>, mut request: Request, next: Next) -> Response {
+    let refuse =
+        |status, why: &str| (status, [(header::CONNECTION, "close")], format!("{why}\n")).into_response();
+    let Some(Client(Some(logins))) = request.extensions_mut().remove() else {
+        return refuse(StatusCode::BAD_REQUEST, "this port needs TLS: use https://");
+    };
+    let is_check = request.method() == Method::GET && matches!(request.uri().path(), "/livez" | "/readyz");
+    let is_public = is_check && admin.public_health_checks;
+    let Some(broker) = admin.broker.get() else {
+        // Users and rules are not known yet. A broker with TLS is taken to have some.
+        return match is_public || (is_check && admin.tls.is_none()) {
+            true => next.run(request).await,
+            false => refuse(StatusCode::SERVICE_UNAVAILABLE, "the broker is starting"),
+        };
+    };
+    let (authority, authorization) =
+        (broker.authority(), request.headers_mut().remove(header::AUTHORIZATION));
+    let session = logins.session(authority, authorization.as_ref().map(HeaderValue::as_bytes)).await;
+    let operation = if request.method().is_safe() { Operation::Describe } else { Operation::Alter };
+    let permission = Permission::cluster(operation);
+    if is_public && (session.method().is_none() || !authority.allows(&session, permission)) {
+        return next.run(request).await;
+    }
+    match authority.authorize(&session, permission) {
+        Ok(()) => {
+            request.extensions_mut().insert(session);
+            next.run(request).await
+        }
+        Err(error @ Error::Forbidden { .. }) => refuse(StatusCode::FORBIDDEN, &error.to_string()),
+        Err(error) => {
+            let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"mq\"")];
+            (challenge, refuse(StatusCode::UNAUTHORIZED, &error.to_string())).into_response()
+        }
+    }
 }
 
 async fn in_time(request: Request, next: Next) -> Response {
@@ -112,8 +186,8 @@ async fn in_time(request: Request, next: Next) -> Response {
     }
 }
 
-/// Whether the broker is ready; if so, with its problems, which do not make it unready.
-async fn ready(State(admin): State<Arc<Admin>>) -> (StatusCode, String) {
+/// Whether the broker is ready; if so, with its problems, which do not make it unready. A public check gets none.
+async fn ready(State(admin): State<Arc<Admin>>, session: Option<Extension<Session>>) -> (StatusCode, String) {
     let unready = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
     let Some(broker) = admin.broker.get() else {
         return unready("the broker is starting: its log says how far it is\n");
@@ -124,7 +198,7 @@ async fn ready(State(admin): State<Arc<Admin>>) -> (StatusCode, String) {
     if !broker.is_ready() {
         return unready("the broker's replicas are catching up\n");
     }
-    let findings = broker.health().into_iter();
+    let findings = session.into_iter().flat_map(|_| broker.health());
     let findings = findings.map(|found| format!("{} {}: {}", found.code, found.subject, found.message));
     let lines = std::iter::once("ready".to_owned()).chain(at_most(PROBLEMS_MAX, findings.collect()));
     (StatusCode::OK, lines.collect::<Vec<_>>().join("\n") + "\n")
@@ -151,11 +225,19 @@ async fn level(State(admin): State<Arc<Admin>>) -> String {
     format!("{}\n", admin.level_handle.level().as_str())
 }
 
-async fn set_level(State(admin): State<Arc<Admin>>, body: String) -> (StatusCode, String) {
+async fn set_level(
+    State(admin): State<Arc<Admin>>,
+    Extension(session): Extension<Session>,
+    body: String,
+) -> (StatusCode, String) {
     match body.trim().parse::<LogLevel>() {
         Ok(level) => {
             let before = admin.level_handle.level();
             admin.level_handle.set(level.clone());
+            if admin.broker.get().is_some_and(|broker| broker.authority().mode() != Mode::Open) {
+                AuditedChange::begin(&session, &format!("set the log's level to {}", level.as_str()))
+                    .end(&Ok(()));
+            }
             tracing::info!(before = before.as_str(), now = level.as_str(), "the log's level was changed");
             (StatusCode::OK, format!("{}\n", level.as_str()))
         }

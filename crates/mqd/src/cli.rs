@@ -83,6 +83,9 @@ pub(crate) struct Serve {
     /// The broker's number in its cluster, 1 or more [default: 1].
     #[arg(long, value_name = "N")]
     broker_id: Option<String>,
+    /// The directory with this broker's certificates, from mqctl generate certs [default: none, no TLS].
+    #[arg(long, value_name = "DIR")]
+    tls_dir: Option<String>,
     /// Checks the configuration and exits: with 0 if it is valid, with 1 if not.
     #[arg(long, conflicts_with = "print_config")]
     pub(crate) check_config: bool,
@@ -93,7 +96,7 @@ pub(crate) struct Serve {
 
 impl Serve {
     /// Flags that set a configuration key: the flag, the key, and the value if given.
-    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 8] {
+    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 9] {
         [
             ("--data-dir", "broker.data_dir", self.data_dir.as_deref()),
             ("--grpc-listen", "grpc.listen", self.grpc_listen.as_deref()),
@@ -103,6 +106,7 @@ impl Serve {
             ("--seeds", "peer.seeds", self.seeds.as_deref()),
             ("--admin-listen", "admin.listen", self.admin_listen.as_deref()),
             ("--broker-id", "broker.id", self.broker_id.as_deref()),
+            ("--tls-dir", "tls.dir", self.tls_dir.as_deref()),
         ]
     }
 }

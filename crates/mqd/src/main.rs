@@ -9,6 +9,7 @@ mod demo;
 mod open_files;
 mod recover;
 mod running_broker;
+mod security;
 mod serve;
 mod signals;
 mod telemetry;

@@ -4,6 +4,7 @@
 use crate::admin::{self, Admin};
 use crate::config::Config;
 use crate::open_files::OpenFileLimits;
+use crate::security::{Security, SocketFile, path};
 use crate::telemetry::LogLevelHandle;
 use anyhow::{Context, anyhow};
 use mq_broker::Broker;
@@ -29,6 +30,7 @@ pub(crate) struct RunningBroker {
     grpc: JoinHandle<()>,
     /// Stops the admin port.
     admin_stop: CancellationToken,
+    socket_file: Option<SocketFile>,
 }
 
 impl RunningBroker {
@@ -40,6 +42,7 @@ impl RunningBroker {
         config: &Config,
         level_handle: LogLevelHandle,
     ) -> anyhow::Result<RunningBroker> {
+        let security = Security::open(config)?;
         let grpc_options = grpc_options(config);
         let threads = grpc_options.threads_count + usize::from(shards(config));
         let files = OpenFileLimits::raise_and_divide(
@@ -60,15 +63,19 @@ impl RunningBroker {
         // The admin port already answers during recovery: alive, but not ready.
         let admin_stop = CancellationToken::new();
         let stopping_admin = admin_stop.clone().drop_guard();
-        let admin = Arc::new(Admin::new(level_handle));
+        let admin = Arc::new(Admin::new(level_handle, security.tls.clone(), config.public_health_checks));
         tokio::spawn(admin::serve(admin_listener, Arc::clone(&admin), admin_stop.clone()));
 
         let begun = Instant::now();
-        let options = broker_options(config, grpc_address, peer_address, files);
+        let options = broker_options(config, grpc_address, peer_address, files, security);
         let broker = Broker::start_listening(options, peer_listener).await?;
         let start_duration = begun.elapsed();
         admin.started(broker.clone());
-        let server = mq_grpc::Server::new(broker.clone(), grpc_options);
+        let bound = SocketFile::bind(&config.data_dir).inspect_err(|error| {
+            tracing::warn!(%error, "there is no socket in the data directory, so mqctl --local does not work");
+        });
+        let (socket_file, socket) = bound.ok().unzip();
+        let server = mq_grpc::Server::new(broker.clone(), grpc_options).with_socket(socket);
         let served = server.serve(grpc_listener, broker.stopping());
         let grpc = tokio::spawn(served);
         stopping_admin.disarm();
@@ -80,6 +87,7 @@ impl RunningBroker {
             start_duration,
             grpc,
             admin_stop,
+            socket_file,
         })
     }
 
@@ -127,6 +135,7 @@ impl RunningBroker {
     /// The broker did not stop cleanly, or not in time.
     pub(crate) async fn stop(self, within: Duration) -> anyhow::Result<()> {
         let deadline = tokio::time::Instant::now() + within;
+        drop(self.socket_file); // while the directory is locked, or it could be the file of the next broker
         // Half of the time is for requests in flight, the rest for closing the logs and the connections.
         let stopped = tokio::time::timeout_at(deadline, self.broker.stop(within / 2)).await;
         // The broker has answered all waiting calls. Connections that are still open belong to clients that do not
@@ -170,6 +179,7 @@ fn broker_options(
     grpc_address: SocketAddr,
     peer_address: SocketAddr,
     files: OpenFileLimits,
+    Security { tls, auth }: Security,
 ) -> mq_broker::Options {
     let defaults = mq_broker::Options::new(&config.data_dir, BrokerId(config.broker_id));
     let advertised = |endpoint: &str, bound: SocketAddr| match endpoint {
@@ -215,17 +225,24 @@ fn broker_options(
             bytes_per_second: config.scrub_bytes_per_second,
             interval_ms: whole_ms(config.scrub_interval),
         },
-        limits: mq_broker::Limits {
-            produce_inflight_bytes_max: to_usize(config.produce_inflight_bytes_max),
-            partition_inflight_bytes_max: to_usize(config.partition_inflight_bytes_max),
-            decompressed_bytes_max: to_usize(config.decompressed_bytes_max),
-            disk_reserve_bytes: config.disk_reserve_bytes,
-            disk_ballast_bytes: config.disk_ballast_bytes,
-            log_files_open_max: files.logs_max_count,
-            metrics_group_series_max: config.group_metrics_series_max_count as usize,
-            ..defaults.limits
-        },
+        limits: broker_limits(config, files),
+        auth,
+        tls,
+        admin_password_file: path(&config.admin_password_file),
         ..defaults
+    }
+}
+
+fn broker_limits(config: &Config, files: OpenFileLimits) -> mq_broker::Limits {
+    mq_broker::Limits {
+        produce_inflight_bytes_max: to_usize(config.produce_inflight_bytes_max),
+        partition_inflight_bytes_max: to_usize(config.partition_inflight_bytes_max),
+        decompressed_bytes_max: to_usize(config.decompressed_bytes_max),
+        disk_reserve_bytes: config.disk_reserve_bytes,
+        disk_ballast_bytes: config.disk_ballast_bytes,
+        log_files_open_max: files.logs_max_count,
+        metrics_group_series_max: config.group_metrics_series_max_count as usize,
+        ..Default::default()
     }
 }
 
@@ -246,6 +263,7 @@ fn grpc_options(config: &Config) -> mq_grpc::Options {
         windows_bytes_max: to_usize(config.windows_bytes_max),
         followed_partitions_max_count: config.followed_partitions_max_count as usize,
         responses_bytes_max: to_usize(config.responses_bytes_max),
+        public_health_checks: config.public_health_checks,
     }
 }
 

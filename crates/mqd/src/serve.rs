@@ -3,10 +3,13 @@
 use crate::cli::Serve;
 use crate::config::{self, Config, LoadedConfig, LogFormat};
 use crate::running_broker::RunningBroker;
+use crate::security::{Security, path};
 use crate::signals::Signals;
 use crate::telemetry;
 use anyhow::Context;
+use std::fs::File;
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
 
 /// Does what the flags ask for. Serving ends with a signal.
 ///
@@ -17,6 +20,9 @@ pub(crate) async fn run(flags: &Serve) -> anyhow::Result<()> {
     if flags.check_config || flags.print_config {
         for ignored in &loaded.ignored {
             eprintln!("mqd: {ignored}");
+        }
+        if flags.check_config {
+            Security::open(&loaded.config)?;
         }
         let good = "the configuration is good\n".to_owned();
         return print(&if flags.check_config { good } else { config::print(&loaded) });
@@ -35,7 +41,11 @@ pub(crate) fn print(text: &str) -> anyhow::Result<()> {
 async fn serve(LoadedConfig { config, ignored, .. }: &LoadedConfig) -> anyhow::Result<()> {
     // Listen for signals first, so that a stop during recovery is not lost.
     let mut signals = Signals::listen().context("the system gave no signal handlers")?;
-    let level_handle = telemetry::start(&config.log_level, config.log_format);
+    let audit = path(&config.audit_file).map(|path| {
+        let opened = File::options().append(true).create(true).mode(0o600).open(&path);
+        opened.with_context(|| format!("could not open {} (audit.file)", path.display()))
+    });
+    let level_handle = telemetry::start(&config.log_level, config.log_format, audit.transpose()?);
     for ignored in ignored {
         tracing::warn!("{ignored}");
     }
@@ -84,8 +94,10 @@ fn announce(config: &Config, running: &RunningBroker) {
                 1 => format!("1 partition recovered in {ms} ms"),
                 many => format!("{many} partitions recovered in {ms} ms"),
             };
+            let (with_tls, scheme) =
+                if config.tls_dir.is_empty() { ("", "http") } else { (" (TLS)", "https") };
             let line = format!(
-                "mqd {version} is ready: gRPC {grpc}, admin http://{admin}, broker {broker}, data {data}, {recovered}"
+                "mqd {version} is ready: gRPC {grpc}{with_tls}, admin {scheme}://{admin}, broker {broker}, data {data}, {recovered}"
             );
             let _ = writeln!(std::io::stdout(), "{line}");
         }

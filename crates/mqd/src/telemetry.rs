@@ -1,10 +1,13 @@
-//! Sets up the log on stderr, as text or JSON, with a level that can be changed at run time. Also ends the process
-//! after a panic.
+//! Sets up the log on stderr, as text or JSON, with a level that can be changed at run time. The audit log has its own
+//! format and no level. Also ends the process after a panic.
 
 use crate::config::{LogFormat, LogLevel};
+use mq_broker::auth::AUDIT_TARGET;
+use std::fs::File;
 use std::io::IsTerminal;
 use std::sync::{Arc, Mutex, PoisonError};
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{LevelFilter, Targets, filter_fn};
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
@@ -26,23 +29,36 @@ impl LogLevelHandle {
     pub(crate) fn set(&self, level: LogLevel) {
         let mut current = self.level.lock().unwrap_or_else(PoisonError::into_inner);
         // This fails only if the log has ended already, and then the level does not matter.
-        if self.filter.reload(level.targets()).is_ok() {
+        if self.filter.reload(targets(&level)).is_ok() {
             *current = level;
         }
     }
 }
 
-/// Starts the log; call once. From now on a panic in any thread ends the process.
-pub(crate) fn start(level: &LogLevel, format: LogFormat) -> LogLevelHandle {
-    let (filter, handle) = reload::Layer::new(level.targets());
+/// Starts the log; call once. Without a file, the audit log goes to stderr too. From now on a panic in any thread ends
+/// the process.
+pub(crate) fn start(level: &LogLevel, format: LogFormat, audit_file: Option<File>) -> LogLevelHandle {
+    let (filter, handle) = reload::Layer::new(targets(level));
     let lines = fmt::layer().with_writer(std::io::stderr);
     let lines = match format {
         LogFormat::Text => lines.with_ansi(colours(&std::io::stderr())).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
-    tracing_subscriber::registry().with(filter).with(lines).init();
+    let audit = audit_file
+        .map_or_else(|| BoxMakeWriter::new(std::io::stderr), |file| BoxMakeWriter::new(Arc::new(file)));
+    let audit = fmt::layer().json().flatten_event(true).with_level(false).with_writer(audit);
+    tracing_subscriber::registry()
+        .with(filter)
+        .with(lines.with_filter(filter_fn(|event| event.target() != AUDIT_TARGET)))
+        .with(audit.with_filter(filter_fn(|event| event.target() == AUDIT_TARGET)))
+        .init();
     abort_on_panic();
     LogLevelHandle { filter: handle, level: Arc::new(Mutex::new(level.clone())) }
+}
+
+/// No level turns the audit log off.
+fn targets(level: &LogLevel) -> Targets {
+    level.targets().with_target(AUDIT_TARGET, LevelFilter::INFO)
 }
 
 /// Whether to use colours: only on a terminal, and not if NO_COLOR is set (<https://no-color.org>).

@@ -303,7 +303,7 @@ fn a_listener_that_other_machines_can_reach_is_refused_unless_allowed() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqd"));
     let output = command.env_clear().args(["--grpc-listen", "0.0.0.0:0"]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("neither TLS nor authentication"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("TLS is not required"));
 }
 
 #[test]

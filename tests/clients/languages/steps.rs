@@ -8,7 +8,8 @@ use crate::program::Program;
 use crate::scenario::hex;
 use mq_client::{ProducerRecord, v1};
 use mq_tests::cluster::BROKERS;
-use mq_tests::process::pause;
+use mq_tests::process::{pause, scratch};
+use mq_tests::secured::Secured;
 use std::time::UNIX_EPOCH;
 
 pub(crate) struct Step {
@@ -23,7 +24,7 @@ const fn step(name: &'static str, run: fn(&mut Driver)) -> Step {
 }
 
 /// `retry` is last, because it leaves a broker dead.
-pub(crate) const STEPS: [Step; 10] = [
+pub(crate) const STEPS: [Step; 11] = [
     step("create", create),
     step("produce", produce),
     step("stream", stream),
@@ -32,6 +33,7 @@ pub(crate) const STEPS: [Step; 10] = [
     step("group", group),
     step("errors", errors),
     step("examples", examples),
+    step("login", login),
     Step { name: "reflect", run: reflect, only_in: Some("Python") },
     step("retry", retry),
 ];
@@ -170,10 +172,26 @@ fn examples(driver: &mut Driver) {
     driver.wait_for_group("readers", |group| committed(group, 0) == Some(2));
 }
 
+/// The example `login` writes to a broker with TLS as a user with a password, and not with another password.
+fn login(driver: &mut Driver) {
+    let dir = scratch();
+    let broker = Secured::start(dir.path(), &[]);
+    broker.admin("topic create hello");
+    let password = broker.admin("user create shop --role writer --generate-password");
+    let example = |password: &str| {
+        let mut command = driver.language.example("login", &broker.mqd.grpc.to_string());
+        command.env("MQ_CA", broker.certs.join("ca.crt")).env("MQ_USER", "shop").env("MQ_PASSWORD", password);
+        command
+    };
+    let refused = example("a wrong password").output().expect("the example starts");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("wrong user or password"), "{refused:?}");
+    assert_eq!(Program::start(example(password.trim())).finish(), ["stored at offset 0"]);
+}
+
 /// Prints the services that server reflection lists. The draft of `QueueService` is not served.
 fn reflect(driver: &mut Driver) {
-    let expected =
-        ["Admin", "Cluster", "Consumer", "Group", "Producer"].map(|name| format!("mq.v1.{name}Service"));
+    let expected = ["Access", "Admin", "Cluster", "Consumer", "Group", "Producer"]
+        .map(|name| format!("mq.v1.{name}Service"));
     assert_eq!(driver.spawn(0, &["reflect"]).finish(), expected);
 }
 

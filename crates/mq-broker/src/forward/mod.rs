@@ -19,7 +19,7 @@ pub(crate) use serving::serve;
 use crate::api::Error;
 use crate::broker::{WhenFull, acquire};
 use crate::options::Limits;
-use crate::session::Session;
+use mq_auth::Session;
 use mq_types::{BrokerId, Term};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -9,7 +9,7 @@ use super::{Call, FRAMES_PER_WRITE_MAX_COUNT, Outcome, Request, lock};
 use crate::broker::{Inner, WhenFull};
 use crate::peers::{Connection, FrameReader, FrameWriter, PeerError};
 use crate::produce::Append;
-use crate::session::Session;
+use mq_auth::Session;
 use mq_peer::{FRAME_BYTES_MAX, Frame, wire};
 use mq_types::{BrokerId, Term};
 use std::convert::Infallible;

@@ -3,8 +3,8 @@
 
 use crate::broker::Inner;
 use crate::group_lag::{GroupStatus, PartitionLag};
-use crate::session::Session;
 use arc_swap::ArcSwap;
+use mq_auth::Session;
 use mq_engine::groups::{self, GroupPage};
 use mq_types::QuorumId;
 use prometheus_client::collector::Collector;

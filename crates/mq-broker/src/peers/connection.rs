@@ -2,13 +2,14 @@
 
 use bytes::{BufMut, Bytes};
 use mq_peer::{DecodeError, Frame, HEADER_BYTES, Header, wire};
+use mq_tls::Stream;
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio_util::either::Either;
 
 /// How long a peer may take for a handshake or be silent on a control connection.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -33,6 +34,13 @@ pub(crate) enum PeerError {
     Decode(#[from] DecodeError),
     #[error("the other side speaks gRPC or HTTP; clients use grpc.listen, and brokers peer.listen")]
     Http,
+    #[error("the other side speaks TLS, and this broker has no tls.dir")]
+    UnexpectedTls,
+    #[error("TLS has failed: {0}; all brokers need a tls.dir, with certificates of the same CA")]
+    Tls(io::Error),
+    /// The other side has not shown that it is the broker that it claims to be.
+    #[error("{0}")]
+    NotCertified(String),
     /// This broker refuses the other one.
     #[error(transparent)]
     NotAdmitted(#[from] mq_peer::Refusal),
@@ -43,6 +51,14 @@ pub(crate) enum PeerError {
     Unexpected(mq_types::BrokerId),
 }
 
+impl PeerError {
+    /// Whether this broker has turned the other side away, as opposed to a connection that has merely ended.
+    pub(super) fn is_refusal(&self) -> bool {
+        use PeerError::{Decode, Http, NotAdmitted, NotCertified, Tls, UnexpectedTls};
+        matches!(self, Decode(_) | Http | UnexpectedTls | Tls(_) | NotCertified(_) | NotAdmitted(_))
+    }
+}
+
 /// Both halves of a connection.
 pub(crate) struct Connection {
     pub(crate) reader: FrameReader,
@@ -50,19 +66,28 @@ pub(crate) struct Connection {
 }
 
 /// The receiving half. If a read is cancelled, nothing more can be read.
-pub(crate) struct FrameReader(BufReader<OwnedReadHalf>);
+pub(crate) struct FrameReader(BufReader<Either<OwnedReadHalf, ReadHalf<Stream>>>);
 
-/// The sending half. If a write is cancelled, nothing more can be written. Dropping it tells the peer of the end.
-pub(crate) struct FrameWriter(Arc<OwnedWriteHalf>);
+/// The sending half. If a write is cancelled, nothing more can be written.
+pub(crate) enum FrameWriter {
+    Plain(Arc<OwnedWriteHalf>),
+    Tls(WriteHalf<Stream>),
+}
 
 impl Connection {
-    pub(crate) fn new(stream: TcpStream) -> io::Result<Connection> {
-        stream.set_nodelay(true)?;
-        let socket = SockRef::from(&stream);
+    pub(crate) fn new(stream: Stream) -> io::Result<Connection> {
+        let socket = SockRef::from(mq_tls::socket_of(&stream));
+        socket.set_tcp_nodelay(true)?;
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
         socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
-        let (reader, writer) = stream.into_split();
-        Ok(Connection { reader: FrameReader(BufReader::new(reader)), writer: FrameWriter(Arc::new(writer)) })
+        let (reader, writer) = if let Either::Left(plain) = stream {
+            let (reader, writer) = plain.into_split();
+            (Either::Left(reader), FrameWriter::Plain(Arc::new(writer)))
+        } else {
+            let (reader, writer) = tokio::io::split(stream);
+            (Either::Right(reader), FrameWriter::Tls(writer))
+        };
+        Ok(Connection { reader: FrameReader(BufReader::new(reader)), writer })
     }
 }
 
@@ -73,15 +98,15 @@ impl FrameReader {
         bytes_max: usize,
     ) -> Result<Frame<Head>, PeerError> {
         let mut header = [0; HEADER_BYTES];
-        self.0.read_exact(&mut header).await.map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => PeerError::Closed,
+        self.0.read_exact(&mut header).await.map_err(read_error)?;
+        let header = Header::decode(&header, bytes_max).map_err(|error| match header {
+            _ if is_http(&header) => PeerError::Http,
+            _ if mq_tls::begins_like_tls(&header) => PeerError::UnexpectedTls,
             _ => error.into(),
         })?;
-        let header = Header::decode(&header, bytes_max)
-            .map_err(|error| if is_http(&header) { PeerError::Http } else { error.into() })?;
         let mut body = Vec::with_capacity(header.body_bytes().min(ALLOCATED_AHEAD_BYTES_MAX));
         while let missing_bytes @ 1.. = header.body_bytes() - body.len() {
-            if self.0.read_buf(&mut (&mut body).limit(missing_bytes)).await? == 0 {
+            if self.0.read_buf(&mut (&mut body).limit(missing_bytes)).await.map_err(read_error)? == 0 {
                 return Err(PeerError::Closed);
             }
         }
@@ -90,7 +115,7 @@ impl FrameReader {
 
     /// Waits for the end of a connection on which the peer has nothing to send.
     pub(crate) async fn closed(&mut self) -> PeerError {
-        self.0.fill_buf().await.map_or_else(PeerError::Io, |_| PeerError::Closed)
+        self.0.fill_buf().await.map_or_else(read_error, |_| PeerError::Closed)
     }
 }
 
@@ -100,19 +125,38 @@ impl FrameWriter {
         let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         let mut rest = &mut slices[..];
         while !rest.is_empty() {
-            self.0.writable().await?;
-            match self.0.try_write_vectored(rest) {
+            let written_bytes = match self {
+                FrameWriter::Plain(socket) => {
+                    socket.writable().await.and_then(|()| socket.try_write_vectored(rest))
+                }
+                FrameWriter::Tls(stream) => stream.write_vectored(rest).await,
+            };
+            match written_bytes {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 written_bytes => IoSlice::advance_slices(&mut rest, written_bytes?),
             }
+        }
+        if let FrameWriter::Tls(stream) = self {
+            stream.flush().await?;
         }
         tokio::task::consume_budget().await; // a busy lane must not keep its task from the pings
         Ok(())
     }
 
-    /// The socket, for others to write whole frames to while this writer does not.
+    /// The socket, for others to write whole frames to while this writer does not. With TLS there is none.
     pub(super) fn socket(&self) -> Weak<OwnedWriteHalf> {
-        Arc::downgrade(&self.0)
+        match self {
+            FrameWriter::Plain(socket) => Arc::downgrade(socket),
+            FrameWriter::Tls(_) => Weak::new(),
+        }
+    }
+}
+
+fn read_error(error: io::Error) -> PeerError {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof => PeerError::Closed,
+        io::ErrorKind::InvalidData => PeerError::Tls(error),
+        _ => error.into(),
     }
 }
 

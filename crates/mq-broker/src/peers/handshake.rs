@@ -8,7 +8,6 @@ use mq_peer::wire::{self, Consequence, Purpose};
 use mq_peer::{Admission, Frame, HANDSHAKE_BYTES_MAX, Hello, Refusal};
 use mq_types::BrokerId;
 use std::sync::Arc;
-use tokio::net::TcpStream;
 
 impl Peers {
     /// Opens a connection. Returns who is at `endpoint`, if both brokers let each other in.
@@ -23,18 +22,19 @@ impl Peers {
             purpose: purpose.into(),
             to: to.map_or(0, |to| to.0),
         };
-        let (answer, connection): (wire::Answer, _) = in_time(async {
-            let mut connection = Connection::new(TcpStream::connect(endpoint).await?)?;
+        let (answer, connection, certified): (wire::Answer, _, _) = in_time(async {
+            let (mut connection, certified) = self.connect(endpoint).await?;
             connection.writer.write(&Frame::new(greeting).encode()).await?;
-            Ok((connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head, connection))
+            Ok((connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head, connection, certified))
         })
         .await?;
         let peer = Hello::decode(answer.hello)?;
+        certified.check(&peer)?;
         let Some(refusal) = answer.refusal else {
             self.check(&peer)?;
             return Ok((peer, connection));
         };
-        let must_stop = refusal.consequence() == Consequence::Stop;
+        let must_stop = refusal.consequence() == Consequence::Stop && to.is_none_or(|to| to == peer.broker);
         let error = PeerError::Refused(refusal);
         if must_stop && self.expelled.set(format!("refused by broker {}: {error}", peer.broker)).is_ok() {
             self.tasks.cancel();

@@ -1,24 +1,29 @@
 //! The peer port: accepts the connections of other brokers, and hands what they send to the shards.
 
+use super::complaints::Complaints;
 use super::connection::{Connection, PeerError, in_time};
 use super::link::Link;
 use super::tasks::Tasks;
 use super::{Peers, RECEIVED_BYTES_MAX, lock};
 use crate::forward;
+use mq_auth::{Session, choose_eviction};
 use mq_engine::{Input, PeerMessage};
 use mq_peer::wire::{self, Purpose};
 use mq_peer::{FRAME_BYTES_MAX, Frame, HANDSHAKE_BYTES_MAX, Hello, Lane, Packet};
-use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Connections that may be in their handshake. Another one ends the oldest, so silent strangers keep no broker out.
+/// Connections that may be in their handshake. Another one ends the oldest of the address that has most, so a flood
+/// from a few addresses keeps no broker out.
 const HANDSHAKES_MAX: usize = 16;
+/// A longer line about a refusal is cut: errors of TLS quote a stranger's certificate.
+const REFUSAL_BYTES_MAX: usize = 1_024;
 /// The pause after a failed accept, which usually means that no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a peer whose connections have ended may take to show that it still runs. If it is wrongly taken for dead,
@@ -36,7 +41,9 @@ pub(super) struct Inbound {
 
 /// Accepts connections for ever.
 pub(super) async fn run(peers: Arc<Peers>, listener: TcpListener) {
-    let mut handshakes: VecDeque<CancellationToken> = VecDeque::new();
+    let mut handshakes: Vec<(IpAddr, CancellationToken)> = Vec::new();
+    // Apart from the other complaints, which strangers could otherwise crowd out.
+    let refusals = Arc::new(Mutex::new(Complaints::default()));
     loop {
         let (stream, address) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -46,32 +53,36 @@ pub(super) async fn run(peers: Arc<Peers>, listener: TcpListener) {
                 continue;
             }
         };
-        handshakes.retain(|handshake| !handshake.is_cancelled());
-        if handshakes.len() == HANDSHAKES_MAX {
-            handshakes.pop_front().inspect(CancellationToken::cancel);
+        handshakes.retain(|(_, handshake)| !handshake.is_cancelled());
+        if handshakes.len() == HANDSHAKES_MAX
+            && let Some(evicted) = choose_eviction(handshakes.iter().map(|(ip, _)| *ip))
+        {
+            handshakes.remove(evicted).1.cancel();
         }
-        let (handshake, own) = (CancellationToken::new(), Arc::clone(&peers));
-        handshakes.push_back(handshake.clone());
+        let (handshake, own, refusals) =
+            (CancellationToken::new(), Arc::clone(&peers), Arc::clone(&refusals));
+        handshakes.push((address.ip(), handshake.clone()));
         peers.tasks.spawn(async move {
             let served = serve(&own, stream, handshake).await;
-            if let Err(error @ (PeerError::Decode(_) | PeerError::Http | PeerError::NotAdmitted(_))) = served
-            {
+            if let Some(error) = served.err().filter(PeerError::is_refusal) {
+                own.security.authority.audit_refused_connection(&Session::anonymous(address, "peer"), &error);
                 own.refused_count.fetch_add(1, Ordering::Relaxed);
-                own.complain(&format!(
-                    "refused a connection from {} to the peer port: {error}",
-                    address.ip()
-                ));
+                let mut line =
+                    format!("refused a connection from {} to the peer port: {error}", address.ip());
+                line.truncate(line.floor_char_boundary(REFUSAL_BYTES_MAX));
+                if lock(&refusals).is_due(&line, Instant::now()) {
+                    tracing::warn!("{line}");
+                }
             }
         });
-        tokio::task::yield_now().await; // lets the oldest handshake close its socket before another one is opened
+        tokio::task::yield_now().await; // lets the evicted handshake close its socket before another one is opened
     }
 }
 
 async fn serve(peers: &Arc<Peers>, stream: TcpStream, handshake: CancellationToken) -> Result<(), PeerError> {
-    let mut connection = Connection::new(stream)?;
-    let greeted = handshake.run_until_cancelled(in_time(read_greeting(peers, &mut connection))).await;
+    let greeted = handshake.run_until_cancelled(in_time(read_greeting(peers, stream))).await;
     handshake.cancel();
-    let (peer, purpose) = greeted.ok_or(PeerError::Silent)??;
+    let (mut connection, peer, purpose) = greeted.ok_or(PeerError::Silent)??;
     if let Err(refusal) = peers.check(&peer) {
         peers.answer(&mut connection, Some(&refusal)).await?;
         return Err(refusal.into());
@@ -97,14 +108,16 @@ async fn serve(peers: &Arc<Peers>, stream: TcpStream, handshake: CancellationTok
 }
 
 /// Reads a greeting. Unless it is a probe, waits until the engines run.
-async fn read_greeting(peers: &Peers, connection: &mut Connection) -> Result<(Hello, Purpose), PeerError> {
+async fn read_greeting(peers: &Peers, stream: TcpStream) -> Result<(Connection, Hello, Purpose), PeerError> {
+    let (mut connection, certified) = peers.accept(stream).await?;
     let greeting: wire::Greeting = connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head;
     let purpose = if greeting.to == peers.id.0 { greeting.purpose() } else { Purpose::Probe };
     let peer = Hello::decode(greeting.hello)?;
+    certified.check(&peer)?;
     if purpose != Purpose::Probe {
         peers.broker.wait().await;
     }
-    Ok((peer, purpose))
+    Ok((connection, peer, purpose))
 }
 
 /// Adds a connection to those of its process. A control connection comes first, and replaces all earlier connections.

@@ -1,8 +1,8 @@
 //! The network to other brokers: sockets, tasks and timeouts around the rules of `mq-peer`.
 //!
 //! A broker sends only on connections that it has opened itself (`link`), and receives on those that its peers have
-//! opened (`listener`). So two brokers never have to agree on whose connection to keep. `discovery` finds the cluster
-//! at the start, and `upkeep` does what is due every second.
+//! opened (`listener`). So two brokers never have to agree on whose connection to keep. `tls` secures them, `discovery` finds
+//! the cluster at the start, and `upkeep` does what is due every second.
 
 mod complaints;
 mod connection;
@@ -13,6 +13,7 @@ mod link;
 mod listener;
 mod sender;
 mod tasks;
+mod tls;
 mod upkeep;
 
 pub(crate) use connection::{Connection, FrameReader, FrameWriter, PeerError};
@@ -22,6 +23,7 @@ pub use link::PeerStatus;
 use crate::broker::Inner;
 use crate::inbox::Inbox;
 use crate::routing::Images;
+use crate::security::Security;
 use complaints::Complaints;
 use link::Link;
 use mq_engine::{Input, PeerMessage, Recipient};
@@ -43,6 +45,7 @@ const RECEIVED_BYTES_MAX: usize = 32 << 20;
 pub(crate) struct Peers {
     id: BrokerId,
     pub(crate) identity: Identity,
+    security: Arc<Security>,
     links: Mutex<BTreeMap<BrokerId, Arc<Link>>>,
     inboxes: Arc<[Arc<Inbox>]>,
     images: Arc<Images>,
@@ -61,6 +64,7 @@ impl Peers {
     /// No connection is made or accepted yet. All of them end when `ended` is cancelled.
     pub(crate) fn new(
         identity: Identity,
+        security: Arc<Security>,
         inboxes: Arc<[Arc<Inbox>]>,
         images: Arc<Images>,
         ended: &CancellationToken,
@@ -68,6 +72,7 @@ impl Peers {
         Arc::new(Peers {
             id: identity.hello().broker,
             identity,
+            security,
             links: Mutex::default(),
             inboxes,
             images,

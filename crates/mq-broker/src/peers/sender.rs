@@ -1,7 +1,7 @@
 //! Takes the messages for one peer from the shards to the sockets.
 //!
 //! Each lane has a task that writes. While that has nothing to do, a shard writes a small packet itself: waking the task
-//! would take longer than the write, and that twice for every acknowledgement.
+//! would take longer than the write, and that twice for every acknowledgement. With TLS the task writes everything.
 
 use super::connection::{FrameWriter, PeerError};
 use super::lock;
@@ -53,12 +53,13 @@ impl Sender {
         let dropped = messages.into_iter().filter_map(|message| outbox.push(message)).collect();
         for (lane, socket) in Lane::ALL.into_iter().zip(sockets) {
             if let Socket::Idle(idle) = socket
+                && let Some(idle) = idle.upgrade()
                 && outbox.queued_bytes(lane) <= DIRECT_BYTES_MAX
                 && let Some(packet) = outbox.pop(lane)
             {
                 let frame = Bytes::from(packet.into_frame().encode().concat());
                 // After an error the task tries too, and ends the connection.
-                let written_bytes = idle.upgrade().and_then(|idle| idle.try_write(&frame).ok()).unwrap_or(0);
+                let written_bytes = idle.try_write(&frame).unwrap_or(0);
                 if written_bytes < frame.len() {
                     *socket = Socket::Begun(frame.slice(written_bytes..));
                 }

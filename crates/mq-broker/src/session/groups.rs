@@ -1,14 +1,19 @@
 //! The calls of clients that concern consumer groups.
 
-use super::BrokerSession;
+use super::{BrokerSession, audited};
 use crate::api::Error;
 use crate::broker::ResolvedPartition;
 use crate::clock;
 use crate::forward::WRONG_REPLY;
 use crate::group_lag::GroupStatus;
 use crate::health::{Finding, Severity};
-use mq_engine::groups::{Describe, Reply, Request};
+use mq_auth::{AuditedChange, Permission};
+use mq_engine::access::Operation;
+use mq_engine::groups::{
+    Describe, Heartbeat, HeartbeatReply, List, RemoveMember, Reply, Request, Subscription,
+};
 use mq_types::{BrokerId, ErrorReason};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +28,84 @@ impl BrokerSession {
     /// The coordinator refused the request or has no leader; or, except for reads and heartbeats, the outcome is
     /// unknown.
     pub async fn call_group(&self, request: Request) -> Result<Reply, Error> {
-        self.count_if_error(self.inner.call_group(&self.caller, request).await)
+        self.count_if_error(self.authorize_group_request(&request))?;
+        let request = match request {
+            Request::List(list) => return Box::pin(self.list_groups(list)).await,
+            Request::Heartbeat(heartbeat) => {
+                let is_judged_by_reply = heartbeat.session == 0 && self.session().logged_in_user().is_some();
+                let beating = Box::pin(self.clone().heartbeat(heartbeat));
+                // In a task of its own, or a client that cancels each call would escape the check of the reply.
+                return self.count_if_error(match is_judged_by_reply {
+                    true => tokio::spawn(beating).await.unwrap_or(Err(Error::NoLeader { retry_after_ms: 0 })),
+                    false => beating.await,
+                });
+            }
+            other => other,
+        };
+        let audit = self.audit_group_change(&request);
+        let mut reply =
+            self.count_if_error(audited(audit, self.inner.call_group(&self.caller, request)).await)?;
+        self.hide_in(&mut reply);
+        Ok(reply)
+    }
+
+    async fn heartbeat(self, mut heartbeat: Heartbeat) -> Result<Reply, Error> {
+        heartbeat.profile.user = self.session().logged_in_user().unwrap_or_default().to_owned();
+        // With repetitions, the right to read one topic would do to fill the memory of a coordinator.
+        let mut seen = BTreeSet::new();
+        heartbeat.subscription.iter_mut().for_each(|to| to.topics.retain(|topic| seen.insert(topic.clone())));
+        let (group, member) = (heartbeat.group.clone(), heartbeat.member.clone());
+        let mut reply = self.inner.call_group(&self.caller, Request::Heartbeat(heartbeat)).await?;
+        if let Reply::Heartbeat(HeartbeatReply { subscription: Some(subscription), .. }) = &reply
+            && let Err(refusal) = self.authorize_member(&group, Some(subscription))
+        {
+            // A member that may no longer read would keep its partitions from the others for as long as it calls.
+            let remove = RemoveMember { group, member, validate_only: false };
+            let _ = self.inner.call_group(&self.caller, Request::RemoveMember(remove)).await;
+            return Err(refusal);
+        }
+        self.hide_in(&mut reply);
+        Ok(reply)
+    }
+
+    /// Completes when the client may no longer be a member of this group with this subscription.
+    pub async fn until_member_is_refused(&self, group: &str, subscription: &Subscription) -> Error {
+        let refused = self.authority().until_refused(|| self.authorize_member(group, Some(subscription)));
+        tokio::select! {
+            error = self.until_session_ends() => error,
+            error = refused => {
+                self.count_rejection(&error);
+                error
+            }
+        }
+    }
+
+    /// The first page with a group that the client may see. The next page begins after the last name in it.
+    async fn list_groups(&self, mut list: List) -> Result<Reply, Error> {
+        loop {
+            let listed = self.inner.call_group(&self.caller, Request::List(list.clone())).await;
+            let mut reply = self.count_if_error(listed)?;
+            let Reply::Groups(page) = &reply else { return Err(WRONG_REPLY) };
+            let next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
+            self.hide_in(&mut reply);
+            match (&reply, next) {
+                (Reply::Groups(page), Some(next)) if page.groups.is_empty() => list.after = next,
+                _ => return Ok(reply),
+            }
+        }
+    }
+
+    fn audit_group_change(&self, request: &Request) -> AuditedChange {
+        let action = match request {
+            Request::Seek(seek) => format!("seek group {} in {} partitions", seek.group, seek.offsets.len()),
+            Request::Undo(undo) => format!("undo the last seek of group {}", undo.group),
+            Request::RemoveMember(remove) => {
+                format!("remove member {} of group {}", remove.member, remove.group)
+            }
+            Request::Delete(delete) => format!("delete group {}", delete.group),
+            _ => return AuditedChange::NONE,
+        };
+        self.audit(action, request.only_reads())
     }
 
     /// A group with its members, offsets and lag. A broker that hangs delays this by a second and a half.
@@ -43,7 +125,7 @@ impl BrokerSession {
 
     /// The broker that leads a group's coordinator, if one is known.
     pub async fn coordinator_leader(&self, group: &str) -> Option<BrokerId> {
-        let quorum = self.image().coordinator_of(group)?;
+        let quorum = self.inner.images.current().coordinator_of(group)?;
         Some(self.inner.leader_for(&self.with_forwarding().caller, quorum, None).await.ok()?.broker)
     }
 
@@ -57,7 +139,7 @@ impl BrokerSession {
             Err(error) if matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::CorruptLog) => error,
             Err(error) => return Err(error),
         };
-        let image = self.image();
+        let image = self.inner.images.current();
         let (topic, info) =
             image.coordinator_of(group).and_then(|quorum| image.partition(quorum)).ok_or(error)?;
         let message = format!(
@@ -67,7 +149,9 @@ impl BrokerSession {
         let mut findings = vec![Finding::new(Severity::Error, "COORDINATOR_UNAVAILABLE", "group", message)];
         let coordinator =
             ResolvedPartition { topic: Arc::clone(topic), partition: info.id.0, quorum: info.quorum };
-        findings.extend(self.explain(&coordinator).await);
+        if self.allows(Permission::cluster(Operation::Describe)) {
+            findings.extend(self.explain(&coordinator).await?);
+        }
         Ok(findings)
     }
 }

@@ -10,7 +10,7 @@ fn a_failed_call_is_logged_with_its_client_who_cannot_forge_a_line() {
     let metrics = Metrics::new(Arc::new(Views::new()), Arc::new(Images::new()), 0);
     let session = Session::anonymous(([127, 0, 0, 1], 40_312).into(), "grpc");
     let error = Error::UnknownTopic { topic: "a\nERROR forged".to_owned() };
-    let line = logged(|| session.count_error(&metrics, &error));
+    let line = logged(|| count_error(&session, &metrics, &error));
     assert!(line.starts_with("DEBUG a call failed client=anonymous@127.0.0.1:40312/grpc error="), "{line}");
     assert_eq!(line.lines().count(), 1, "{line}");
 }

@@ -55,10 +55,18 @@ fn shard() -> (TempDir, Shard) {
         files_to_delete: Arc::default(),
     };
     let store = mq_log::open(disk, mq_log::Options::new(1, [1; 32])).expect("it is writable").remove(0).store;
+    let security = Security::new(Default::default(), None).expect("the system has a thread");
     let mut shard = Shard {
         shard: ShardId(0),
         engine: engine(),
-        peers: Peers::new(Default::default(), Arc::clone(&inboxes), Arc::clone(&images), &Default::default()),
+        peers: Peers::new(
+            Default::default(),
+            Arc::clone(&security),
+            Arc::clone(&inboxes),
+            Arc::clone(&images),
+            &Default::default(),
+        ),
+        security,
         compaction_orders: std::sync::mpsc::sync_channel(1).0,
         read_pacer: Arc::new(ReadPacer::new(1)),
         writer: Writer::new(ShardId(0), store, context),

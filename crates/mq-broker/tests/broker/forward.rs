@@ -73,7 +73,7 @@ async fn a_topic_created_through_any_broker_takes_records_at_once_through_the_ne
         assert_eq!(create_with(next, topic, 1, &[]).await.unwrap_err().reason(), ErrorReason::TopicExists);
     }
     let all_report = async {
-        while !client(&cluster[1]).cluster_health().await.is_empty() {
+        while !client(&cluster[1]).cluster_health().await.expect("it is open").is_empty() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -175,7 +175,7 @@ async fn producers_on_other_brokers_see_no_error_when_the_leader_stops() {
         is_done.store(true, Ordering::Relaxed);
     };
     let (counts, ()) = tokio::join!(producers, stop);
-    assert_eq!(read_all(&cluster[4], "three", 0, 0).await.len(), counts.iter().sum());
+    assert_eq!(read_all(&cluster[4], "three", 0, 0).await.len(), counts.iter().sum::<usize>());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -100,7 +100,7 @@ async fn a_survivor_keeps_the_offsets_of_groups_and_begins_a_coordinator_without
         session.view(QuorumId(7)).filter(|view| view.leader.is_none())
     })
     .await;
-    let findings = session.cluster_health().await;
+    let findings = session.cluster_health().await.expect("it is open");
     assert!(
         findings.iter().any(|found| found.message.contains("cannot be joined, and cannot commit")),
         "{findings:?}"

@@ -248,6 +248,8 @@ async fn brokers_export_every_metric_that_the_dashboard_and_the_alerts_use() {
         include_str!("../../../../deploy/monitoring/dashboard.json"),
         include_str!("../../../../deploy/monitoring/alerts.yaml"),
     ] {
+        // Only brokers with TLS have this one; the tests of whole processes look for it.
+        let text = &text.replace("mq_certificate_expiry_timestamp_seconds", "");
         let used = metric_names(text);
         assert!(used.contains("mq_round_seconds_bucket"), "names are found in {text}");
         assert_eq!(&used - &metric_names(&series), BTreeSet::new(), "these are used, but not exported");

@@ -16,7 +16,8 @@ async fn a_created_topic_is_served_at_once() {
     let before = client(&broker).image().revision;
     let topic = create(&broker, "orders", 5).await;
     assert_eq!(client(&broker).image().topic("orders").map(|found| found.id), Some(topic.id));
-    assert!(client(&broker).image_after(before).await.revision > before);
+    client(&broker).revision_after(before).await;
+    assert!(client(&broker).revision() > before);
     let mut replicas = topic.partitions.iter().flat_map(|partition| &partition.assignment.replicas);
     assert!(
         replicas.all(|replica| replica.accepted_directory.is_some()),
@@ -97,7 +98,8 @@ async fn a_purged_topic_leaves_no_files() {
     // The image lists the replica as one to delete until this broker has reported that it is deleted.
     let mut image = client(&broker).image();
     while image.replicas_to_delete.contains_key(&quorum) {
-        image = client(&broker).image_after(image.revision).await;
+        client(&broker).revision_after(image.revision).await;
+        image = client(&broker).image();
     }
     assert_eq!(client(&broker).view(quorum), None);
     stop(&broker).await;

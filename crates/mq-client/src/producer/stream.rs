@@ -65,6 +65,7 @@ impl Stream {
 
     /// Closes the stream because of `error`. Returns the outcome of the batches that have no response.
     pub(super) fn close(self, error: ClientError) -> ClientError {
+        use ErrorReason::{NoLeader, SessionExpired, Unauthenticated};
         let unreachable = |endpoint, cause| Attempt { endpoint, cause }.into();
         match (self.state, error) {
             (State::Opening(_), ClientError::Transport { endpoint, message, .. }) => {
@@ -74,8 +75,13 @@ impl Stream {
                 unreachable(endpoint, "timed out".to_owned())
             }
             (State::Opening(_), error) => error,
-            // A broker that stops ends its streams with NO_LEADER, after it has answered all that it has carried out.
-            (State::Open(_), error) if error.reason() == ErrorReason::NoLeader => error,
+            // A broker that stops ends its streams with NO_LEADER, after it has answered all that it has carried out. So
+            // it does with the other two when the login is no longer valid.
+            (State::Open(_), error)
+                if matches!(error.reason(), NoLeader | SessionExpired | Unauthenticated) =>
+            {
+                error
+            }
             (State::Open(_), mut error) => {
                 if let ClientError::Refused(failure) = &mut error {
                     failure.reason = ErrorReason::OutcomeUnknown;

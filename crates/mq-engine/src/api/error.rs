@@ -17,6 +17,50 @@ pub enum Error {
         /// What is wrong and what was expected.
         problem: String,
     },
+    /// The client is not logged in.
+    #[error("{why}")]
+    Unauthenticated {
+        /// What is missing or wrong.
+        why: String,
+    },
+    /// The login with which a call began is not valid any more.
+    #[error("the session has ended: {why}; call again")]
+    SessionExpired {
+        /// What has changed.
+        why: &'static str,
+    },
+    /// No rule allows what the client wants to do, or a rule denies it.
+    #[error("user {user:?} may not {permission}; an administrator can allow it")]
+    Forbidden {
+        /// The user.
+        user: String,
+        /// What is not allowed, e.g. `write topic:orders`.
+        permission: String,
+    },
+    /// The user does not exist.
+    #[error("there is no user {user:?}")]
+    UnknownUser {
+        /// The name in the request.
+        user: String,
+    },
+    /// Another user has the name.
+    #[error("user {user:?} exists already")]
+    UserExists {
+        /// The name.
+        user: String,
+    },
+    /// The role does not exist.
+    #[error("there is no role {role:?}")]
+    UnknownRole {
+        /// The name in the request.
+        role: String,
+    },
+    /// Another role has the name.
+    #[error("role {role:?} exists already")]
+    RoleExists {
+        /// The name.
+        role: String,
+    },
     /// This version cannot do what was asked for.
     #[error("{what} is not available in this version")]
     Unimplemented {
@@ -316,6 +360,13 @@ impl Error {
     pub fn reason(&self) -> ErrorReason {
         match self {
             Error::InvalidRequest { .. } => ErrorReason::InvalidRequest,
+            Error::Unauthenticated { .. } => ErrorReason::Unauthenticated,
+            Error::SessionExpired { .. } => ErrorReason::SessionExpired,
+            Error::Forbidden { .. } => ErrorReason::Forbidden,
+            Error::UnknownUser { .. } => ErrorReason::UnknownUser,
+            Error::UserExists { .. } => ErrorReason::UserExists,
+            Error::UnknownRole { .. } => ErrorReason::UnknownRole,
+            Error::RoleExists { .. } => ErrorReason::RoleExists,
             Error::Unimplemented { .. } => ErrorReason::Unimplemented,
             Error::Overloaded { .. } => ErrorReason::Overloaded,
             Error::ResponsesNotRead { .. } => ErrorReason::ResponsesNotRead,
@@ -366,6 +417,9 @@ impl Error {
     pub fn metadata(&self) -> BTreeMap<&str, String> {
         let pairs: Vec<(&str, String)> = match self {
             Error::InvalidRequest { field, .. } => vec![("field", (*field).to_owned())],
+            Error::Forbidden { permission, .. } => vec![("permission", permission.clone())],
+            Error::UnknownUser { user } => vec![("user", user.clone())],
+            Error::UnknownRole { role } => vec![("role", role.clone())],
             Error::NotLeader { leader, endpoint, term } => vec![
                 ("leader_id", leader.to_string()),
                 ("leader_endpoint", endpoint.clone()),

@@ -2,7 +2,8 @@
 
 use super::command_wire::{Brokers, placement_from_wire, placement_to_wire};
 use super::wire::{
-    DecodeError, brokers_from_wire, brokers_to_wire, drain_from_wire, drain_to_wire, topic_id,
+    AccessChangeWire, DecodeError, brokers_from_wire, brokers_to_wire, drain_from_wire, drain_to_wire,
+    topic_id,
 };
 use super::{ClusterCommand, PlannedMove};
 use mq_types::{BrokerId, Level};
@@ -12,8 +13,8 @@ use prost::Message;
 pub(super) struct ClusterCommandWire {
     #[prost(message, repeated, tag = "1")]
     moves: Vec<PlannedMoveWire>,
-    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9"))]
-    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 100"))]
+    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10"))]
+    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 100"))]
     kind: Option<Kind>,
 }
 
@@ -35,6 +36,8 @@ enum Kind {
     AllocateProducerIds(u32),
     #[prost(message, tag = "9")]
     CreateCoordinators(CreateCoordinators),
+    #[prost(message, tag = "10")]
+    ChangeAccess(AccessChangeWire),
     #[cfg(mq_next_level)]
     #[prost(uint32, tag = "100")]
     Greeting(u32),
@@ -102,6 +105,7 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             ClusterCommand::Greeting(broker) => (Kind::Greeting(broker.0), &[]),
             ClusterCommand::AllocateProducerIds { count } => (Kind::AllocateProducerIds(*count), &[]),
             ClusterCommand::RaiseLevel { level } => (Kind::RaiseLevel(level.0), &[]),
+            ClusterCommand::ChangeAccess(change) => (Kind::ChangeAccess(change.clone().into()), &[]),
         };
         let moves = moves.iter().map(|planned| PlannedMoveWire {
             topic_id: planned.topic_id.0.to_vec(),
@@ -141,6 +145,7 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
             Kind::Greeting(broker) => ClusterCommand::Greeting(BrokerId(broker)),
             Kind::AllocateProducerIds(count) => ClusterCommand::AllocateProducerIds { count },
             Kind::RaiseLevel(level) => ClusterCommand::RaiseLevel { level: Level(level) },
+            Kind::ChangeAccess(wire) => ClusterCommand::ChangeAccess(wire.try_into()?),
         })
     }
 }

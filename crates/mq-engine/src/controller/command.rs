@@ -1,6 +1,7 @@
 //! Commands: the entries in the log of quorum 0 that change the cluster's metadata.
 
 use super::{BrokerInfo, Drain, ReportedHealth};
+use crate::access;
 use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ReplicaId, Term, TopicId};
 use std::collections::BTreeMap;
 
@@ -209,6 +210,8 @@ pub enum ClusterCommand {
         /// How many.
         count: u32,
     },
+    /// Change users, roles, rules or quotas.
+    ChangeAccess(access::Change),
     /// See `next_level`.
     #[cfg(mq_next_level)]
     Greeting(BrokerId),

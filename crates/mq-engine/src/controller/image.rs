@@ -3,6 +3,7 @@
 //! The functions here only read the image. Commands change it, in `apply`.
 
 use super::{Assignment, assignment::ReportedHealth};
+use crate::access::Access;
 use mq_types::{BrokerId, DirectoryId, Index, Level, Levels, PartitionId, QuorumId, ReplicaId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,6 +51,8 @@ pub struct Image {
     pub next_producer_id: i64,
     /// The allocation number of each broker's next new replica. It is the lower half of the replica's id.
     pub next_allocation: BTreeMap<BrokerId, u32>,
+    /// Who may do what. Images share it until it changes.
+    pub access: Arc<Access>,
 }
 
 /// What a broker has registered with the controller.
@@ -146,6 +149,7 @@ impl Default for Image {
             next_quorum: QuorumId::FIRST_PARTITION.0,
             next_producer_id: 0,
             next_allocation: BTreeMap::new(),
+            access: Arc::default(),
         }
     }
 }

@@ -8,6 +8,7 @@ use super::wire::{
     topic_id,
 };
 use super::{Assignment, Image, PartitionInfo, ReplicaInfo, Topic};
+use crate::access::Access;
 use bytes::Bytes;
 use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId, Term};
 use prost::Message;
@@ -67,6 +68,8 @@ struct ImageWire {
     removed_directories: Vec<Vec<u8>>,
     #[prost(int64, tag = "15")]
     next_producer_id: i64,
+    #[prost(message, optional, tag = "16")]
+    access: Option<Access>,
     #[cfg(mq_next_level)]
     #[prost(uint32, repeated, tag = "100")]
     greetings: Vec<u32>,
@@ -145,6 +148,7 @@ impl From<&Image> for ImageWire {
             replicas_to_delete: replicas_to_delete.collect(),
             next_quorum: image.next_quorum,
             next_producer_id: image.next_producer_id,
+            access: (!image.access.users.is_empty()).then(|| Access::clone(&image.access)),
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
             controller_assignment: (image.controller_assignment != Assignment::default())
                 .then(|| PartitionWire::of(QuorumId::CONTROLLER, &image.controller_assignment)),
@@ -179,6 +183,7 @@ impl TryFrom<ImageWire> for Image {
                 .transpose()?
                 .unwrap_or_default(),
             level: level_from_wire(wire.level),
+            access: Arc::new(wire.access.unwrap_or_default()),
             #[cfg(mq_next_level)]
             greetings: brokers_from_wire(wire.greetings),
             leaving: brokers_from_wire(wire.leaving),

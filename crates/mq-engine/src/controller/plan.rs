@@ -74,6 +74,10 @@ pub(super) fn plan(
         Request::UndrainBroker { broker, .. } => propose(ClusterCommand::Undrain { broker }),
         Request::RemoveBroker { broker, .. } => propose(plan_cluster::remove(image, view, broker)?),
         Request::Rebalance { .. } => propose(plan_cluster::rebalance(image, view)),
+        Request::ChangeAccess { change, .. } => {
+            image.access.validate(&change)?;
+            propose(ClusterCommand::ChangeAccess(change))
+        }
         Request::AllocateProducerIds => {
             propose(ClusterCommand::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK_COUNT })
         }

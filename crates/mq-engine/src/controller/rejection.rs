@@ -13,6 +13,9 @@ pub enum Rejection {
         /// The cluster's id.
         cluster_id: String,
     },
+    /// A change of users, roles, rules or quotas is refused.
+    #[error(transparent)]
+    Access(api::Error),
     /// The cluster's new id is empty.
     #[error("a cluster cannot be created without an id")]
     NoClusterId,
@@ -198,6 +201,7 @@ const REASSIGNMENT_RETRY_MS: u32 = 1_000;
 impl From<Rejection> for api::Error {
     fn from(rejection: Rejection) -> api::Error {
         match rejection {
+            Rejection::Access(error) => error,
             Rejection::UnknownTopic { topic_id } => api::Error::UnknownTopic { topic: topic_id.to_string() },
             Rejection::InTrash { name, .. } => api::Error::UnknownTopic { topic: name },
             Rejection::NameTaken { name, topic_id } => api::Error::TopicExists { topic: name, topic_id },

@@ -1,8 +1,10 @@
 //! Requests to the controller, and its replies.
 
 use super::Topic;
+use crate::access;
 use mq_types::{BrokerId, Level, TopicId};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -107,6 +109,13 @@ pub enum Request {
         /// Only check the request.
         validate_only: bool,
     },
+    /// Change users, roles, rules or quotas.
+    ChangeAccess {
+        /// The change.
+        change: access::Change,
+        /// Only check the request.
+        validate_only: bool,
+    },
     /// Get a block of ids for idempotent producers. A repeated request gets another block.
     AllocateProducerIds,
     /// Raise the cluster's level. That cannot be undone.
@@ -131,6 +140,7 @@ impl Request {
             | Request::UndrainBroker { validate_only, .. }
             | Request::RemoveBroker { validate_only, .. }
             | Request::Rebalance { validate_only, .. }
+            | Request::ChangeAccess { validate_only, .. }
             | Request::RaiseLevel { validate_only, .. } => *validate_only,
             Request::RestoreTopic { .. } | Request::AllocateProducerIds | Request::CreateCoordinators => {
                 false
@@ -148,6 +158,40 @@ impl Request {
                 | Request::Rebalance { .. }
                 | Request::RaiseLevel { .. }
         )
+    }
+}
+
+/// The request for the audit log.
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Request::CreateTopic { name, topic_id, configs, .. } => {
+                write!(f, "create topic {name} with id {topic_id} and configs {configs:?}")
+            }
+            Request::AlterTopicConfigs { name, set, unset, .. } => {
+                write!(f, "alter topic {name}: set {set:?}, unset {unset:?}")
+            }
+            Request::AddPartitions { name, partition_count, .. } => {
+                write!(f, "raise topic {name} to {partition_count} partitions")
+            }
+            Request::DeleteTopic { name, topic_id, purge, .. } => {
+                let topic = topic_id.filter(|_| name.is_empty()).map_or(name.clone(), |id| id.to_string());
+                write!(f, "{} topic {topic}", if *purge { "purge" } else { "delete" })
+            }
+            Request::ReassignPartition { topic, partition, brokers, .. } => {
+                let brokers = Vec::from_iter(brokers.iter().map(|broker| broker.0));
+                write!(f, "move {topic}/{partition} to brokers {brokers:?}")
+            }
+            Request::RestoreTopic { topic_id } => write!(f, "restore topic {topic_id}"),
+            Request::CreateCoordinators => f.write_str("create the coordinators"),
+            Request::DrainBroker { broker, .. } => write!(f, "drain broker {broker}"),
+            Request::UndrainBroker { broker, .. } => write!(f, "undrain broker {broker}"),
+            Request::RemoveBroker { broker, .. } => write!(f, "remove broker {broker}"),
+            Request::Rebalance { .. } => f.write_str("rebalance the cluster"),
+            Request::ChangeAccess { change, .. } => change.fmt(f),
+            Request::AllocateProducerIds => f.write_str("allocate producer ids"),
+            Request::RaiseLevel { .. } => f.write_str("raise the cluster's level"),
+        }
     }
 }
 

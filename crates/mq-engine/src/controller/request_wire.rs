@@ -3,7 +3,7 @@
 //! Decoding does not check whether a request makes sense; planning it does.
 
 use super::image_wire::TopicWire;
-use super::wire::{DecodeError, brokers_from_wire, brokers_to_wire, topic_id};
+use super::wire::{AccessChangeWire, DecodeError, brokers_from_wire, brokers_to_wire, topic_id};
 use super::{Move, Reply, Request};
 use bytes::Bytes;
 use mq_types::{BrokerId, Level, TopicId};
@@ -42,6 +42,8 @@ struct RequestWire {
     leaders_only: bool,
     #[prost(uint32, optional, tag = "14")]
     level: Option<u32>,
+    #[prost(message, optional, tag = "15")]
+    access_change: Option<AccessChangeWire>,
 }
 
 #[derive(Clone, Copy, Debug, prost::Enumeration)]
@@ -59,6 +61,7 @@ enum Kind {
     RaiseLevel = 11,
     AllocateProducerIds = 12,
     CreateCoordinators = 13,
+    ChangeAccess = 14,
 }
 
 impl Request {
@@ -106,6 +109,9 @@ impl Request {
                 RequestWire { broker: broker.0, ..of(Kind::RemoveBroker) }
             }
             Request::AllocateProducerIds => of(Kind::AllocateProducerIds),
+            Request::ChangeAccess { change, .. } => {
+                RequestWire { access_change: Some(change.into()), ..of(Kind::ChangeAccess) }
+            }
             Request::Rebalance { .. } => of(Kind::Rebalance),
             Request::RaiseLevel { level, .. } => {
                 RequestWire { level: level.map(|level| level.0), ..of(Kind::RaiseLevel) }
@@ -153,6 +159,10 @@ impl Request {
             Kind::UndrainBroker => Request::UndrainBroker { broker, validate_only },
             Kind::RemoveBroker => Request::RemoveBroker { broker, validate_only },
             Kind::AllocateProducerIds => Request::AllocateProducerIds,
+            Kind::ChangeAccess => Request::ChangeAccess {
+                change: wire.access_change.unwrap_or_default().try_into()?,
+                validate_only,
+            },
             Kind::Rebalance => Request::Rebalance { validate_only },
             Kind::RaiseLevel => Request::RaiseLevel { level: wire.level.map(Level), validate_only },
         })

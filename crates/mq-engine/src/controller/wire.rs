@@ -3,6 +3,7 @@
 //! Both formats are protobuf: tags are never renumbered or reused, and fields with default values take no space.
 
 use super::{BrokerInfo, Drain, ReportedHealth, image::InvalidImage};
+use crate::access::Change;
 use mq_types::{BrokerId, DirectoryId, Level, Levels, TopicId};
 
 /// The version of both formats. Must be raised for a change that code of this version would misread.
@@ -163,5 +164,25 @@ impl BrokerWire {
             disk_full: self.disk_full,
         };
         Ok((BrokerId(self.broker), info))
+    }
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct AccessChangeWire {
+    #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    change: Option<Change>,
+}
+
+impl From<Change> for AccessChangeWire {
+    fn from(change: Change) -> AccessChangeWire {
+        AccessChangeWire { change: Some(change) }
+    }
+}
+
+impl TryFrom<AccessChangeWire> for Change {
+    type Error = DecodeError;
+
+    fn try_from(wire: AccessChangeWire) -> Result<Change, DecodeError> {
+        wire.change.ok_or(DecodeError::Missing { field: "the change of access" })
     }
 }

@@ -73,6 +73,9 @@ pub struct HeartbeatReply {
     /// The member's partitions; `None`: the epoch is that of the request, and nothing waits to be released.
     #[prost(message, optional, tag = "5")]
     pub assignment: Option<Assignment>,
+    /// For a user's member without a stream: its subscription, so that the broker can check the user's rights again.
+    #[prost(message, optional, tag = "6")]
+    pub subscription: Option<Subscription>,
 }
 
 /// The partitions that a member holds.

@@ -11,6 +11,10 @@ use std::fmt;
 
 /// A request to a coordinator. All requests are linearizable, and one that is refused changes nothing.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "heartbeats are the most frequent requests, and each would allocate"
+)]
 pub enum Request {
     /// Joins a group, stays in it or leaves it. Replied to with `Reply::Heartbeat`.
     #[prost(message, tag = "1")]
@@ -153,7 +157,7 @@ pub struct Heartbeat {
     /// commits of the old one.
     #[prost(uint64, tag = "4")]
     pub session: u64,
-    /// Who the member is. Only that of a join counts.
+    /// Who the member is. Except for the user, only that of a join counts.
     #[prost(message, required, tag = "5")]
     pub profile: Profile,
     /// What the member wants to read; `None`: unchanged. A join must have one.
@@ -195,6 +199,15 @@ pub struct Profile {
     /// After how long a member that keeps a revoked partition is fenced; 0: the default.
     #[prost(uint32, tag = "6")]
     pub rebalance_timeout_ms: u32,
+    /// The user who is logged in, which the broker fills in; empty: none. No other user can act as this member.
+    #[prost(string, tag = "7")]
+    pub user: String,
+}
+
+impl Profile {
+    pub(super) fn is_of_another_user(&self, caller: &Profile) -> bool {
+        !self.user.is_empty() && !caller.user.is_empty() && self.user != caller.user
+    }
 }
 
 /// The topics that a member wants to read. They need not exist yet.

@@ -198,8 +198,7 @@ impl AdminService for Admin {
 
 /// The topic that has this name now.
 fn find_topic(broker: &BrokerSession, name: &str) -> Result<Arc<Topic>, Status> {
-    let unknown = || rejection_status(broker, &Error::UnknownTopic { topic: name.to_owned() });
-    broker.image().topic(name).cloned().ok_or_else(unknown)
+    broker.topic(name).map_err(|error| rejection_status(broker, &error))
 }
 
 /// All configs of a topic.

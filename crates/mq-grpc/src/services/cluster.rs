@@ -35,8 +35,11 @@ impl ClusterService for Cluster {
     ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let (request, image) = (request.into_inner(), broker.image());
-        let named: Vec<_> =
-            self.named(&broker, &request.topics)?.into_iter().filter_map(|name| image.topic(name)).collect();
+        let named: Vec<_> = self
+            .named(&broker, &request.topics)?
+            .into_iter()
+            .filter_map(|name| broker.topic(name).ok())
+            .collect();
         let quorums = named.iter().flat_map(|topic| describe::quorums(topic)).collect();
         // Clients and health checks call this without topics. They must not wait for other brokers.
         let survey = match request.omit_replicas || named.is_empty() {
@@ -70,7 +73,7 @@ impl ClusterService for Cluster {
         request: Request<v1::CheckHealthRequest>,
     ) -> Result<Response<v1::CheckHealthResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
-        let findings = broker.cluster_health().await;
+        let findings = broker.cluster_health().await.map_err(|error| status(&error))?;
         let healthy = findings.iter().all(|finding| finding.severity != Severity::Error);
         Ok(Response::new(v1::CheckHealthResponse { healthy, findings: describe::findings(findings) }))
     }
@@ -118,11 +121,10 @@ impl ClusterService for Cluster {
         let broker = Call::of(request.extensions()).broker;
         let findings = match request.into_inner().subject {
             Some(Subject::TopicPartition(named)) => broker.explain(&resolve(&broker, Some(named))?).await,
-            Some(Subject::Group(group)) => {
-                broker.explain_group(&group).await.map_err(|error| status(&error))?
-            }
+            Some(Subject::Group(group)) => broker.explain_group(&group).await,
             None => return Err(invalid(&broker, "subject", "it is missing; name a partition or a group")),
         };
+        let findings = findings.map_err(|error| status(&error))?;
         Ok(Response::new(v1::ExplainResponse { findings: describe::findings(findings) }))
     }
 

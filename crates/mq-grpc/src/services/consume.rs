@@ -15,6 +15,7 @@ use self::partitions::Partitions;
 use self::round::{Outcome, Round};
 use super::consumer::{Consumer, partition_request};
 use super::convert::{check_isolation, partition};
+use super::paced_requests::PacedRequests;
 use super::readers::{ChosenBy, Next, RESPONSES_WAITING_MAX_COUNT, Readers, correlation_id, credit_bytes};
 use super::response_stream;
 use crate::status::{invalid, rejection_status, status, stopping, unreadable};
@@ -46,7 +47,7 @@ const SUBSCRIBE_BYTES_MAX: usize = 16 << 10;
 struct Stream {
     consumer: Consumer,
     broker: BrokerSession,
-    requests: Streaming<v1::ConsumeRequest>,
+    requests: PacedRequests<v1::ConsumeRequest>,
     membership: Membership,
     partitions: Partitions,
     outbox: Outbox,
@@ -124,7 +125,7 @@ impl Stream {
             membership: Membership::new(&broker, subscribe, client_id).map_err(rejected)?,
             consumer,
             broker,
-            requests,
+            requests: PacedRequests::new(requests),
             outbox,
             fetched: None,
             granted_bytes: 0,
@@ -241,6 +242,9 @@ impl Stream {
             self.phase = Phase::HalfClosed;
             return Ok(());
         };
+        if !matches!(request.action, Some(Action::Credit(_))) {
+            self.requests.charge(&self.broker);
+        }
         match request
             .action
             .ok_or_else(|| Error::Unimplemented { what: "this action of Consume".to_owned() })?

@@ -13,6 +13,7 @@ use crate::transport::calls::Call;
 use crate::transport::response_budget::{FollowedPartitions, ResponsePermit};
 use futures::stream::{self, BoxStream, StreamExt};
 use mq_broker::api::Error;
+use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_proto::v1;
 use mq_proto::v1::consumer_service_server::ConsumerService;
@@ -99,6 +100,7 @@ impl ConsumerService for Consumer {
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
         let time_left = time_left(request.metadata().as_ref());
         let call = Call::of(request.extensions()).for_reading();
+        call.broker.wait_for_quota(Meter::BytesOut).await;
         let answered = self.long_poll(request.into_inner(), time_left, &call).await;
         let (response, permit) = answered.map_err(|error| rejection_status(&call.broker, &error))?;
         call.budget.hand_over(permit);
@@ -200,6 +202,7 @@ impl Consumer {
             let left = limits.until.saturating_duration_since(Instant::now());
             let enough = pass.payload_bytes >= limits.bytes_min || pass.full || pass.failed;
             if enough || left.is_zero() || self.stopping.is_cancelled() {
+                call.broker.charge(Meter::BytesOut, pass.payload_bytes);
                 return Ok((v1::FetchResponse { partitions: pass.partitions }, permit));
             }
             drop(permit); // a call that waits for records does not keep memory from others

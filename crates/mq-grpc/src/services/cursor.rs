@@ -8,6 +8,7 @@ use crate::transport::response_budget::{COPIES, ResponsePermit};
 use bytes::BytesMut;
 use futures::future::select_all;
 use mq_broker::api::Error;
+use mq_broker::auth::Meter;
 use mq_broker::controller::TopicConfig;
 use mq_broker::{Bounds, BrokerSession, Fetched, OffsetSpec, ResolvedPartition, TopicPartition};
 use mq_proto::v1;
@@ -87,6 +88,7 @@ impl Cursor {
             if permit.fits(held_bytes, &call.budget) {
                 permit.shrink(held_bytes);
                 *self = ahead;
+                call.broker.charge(Meter::BytesOut, payload_bytes(&fetched));
                 return Ok((fetched, permit));
             }
             // The response is larger than expected: it has a record from before the topic's max.message.bytes was

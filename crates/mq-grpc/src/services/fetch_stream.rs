@@ -4,12 +4,14 @@
 
 use super::consumer::{Consumer, partition_request};
 use super::convert::{check_isolation, partition};
+use super::paced_requests::PacedRequests;
 use super::readers::{ChosenBy, Next, RESPONSES_WAITING_MAX_COUNT, Readers, correlation_id, credit_bytes};
 use super::response_stream::{self, until_stopped};
 use crate::status::{rejection_status, unreadable};
 use crate::transport::calls::Call;
 use crate::transport::response_budget::ResponsePermit;
-use futures::stream::{BoxStream, StreamExt};
+use futures::FutureExt;
+use futures::stream::BoxStream;
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
 use mq_proto::v1;
@@ -31,7 +33,7 @@ pub(crate) fn serve(
 ) -> BoxStream<'static, Result<v1::FetchStreamResponse, Status>> {
     let stopping = consumer.stopping.clone();
     response_stream::stream_with_permits(RESPONSES_WAITING_MAX_COUNT, call.budget.clone(), |responses| {
-        until_stopped(stopping, run(consumer, requests, call, responses))
+        until_stopped(stopping, call.broker.clone(), run(consumer, requests, call, responses))
     })
 }
 
@@ -53,7 +55,7 @@ async fn run(
     };
     let mut stream =
         FetchStream::start(consumer, start, call).map_err(|error| rejection_status(&broker, &error))?;
-    let mut open = true;
+    let (mut requests, mut open) = (PacedRequests::new(requests), true);
     loop {
         let pause = match stream.readers.next_response().await {
             Next::Response(fetched, permit) => {
@@ -74,7 +76,7 @@ async fn run(
             return Ok(()); // the client has half-closed the stream, so it can grant no more credit
         }
         tokio::select! {
-            request = requests.message(), if open => match request.map_err(|broken| unreadable(&broker, broken))? {
+            request = next_request(&broker, &mut requests), if open => match request? {
                 Some(request) => stream.handle(request).map_err(|error| rejection_status(&broker, &error))?,
                 None => open = false,
             },
@@ -86,22 +88,27 @@ async fn run(
 /// The next request, if it has arrived already.
 async fn ready(
     broker: &BrokerSession,
-    requests: &mut Streaming<v1::FetchStreamRequest>,
+    requests: &mut PacedRequests<v1::FetchStreamRequest>,
     open: &mut bool,
 ) -> Result<Option<v1::FetchStreamRequest>, Status> {
     if !*open {
         return Ok(None);
     }
-    match futures::poll!(requests.next()) {
-        std::task::Poll::Pending => Ok(None),
-        std::task::Poll::Ready(Some(request)) => {
-            request.map(Some).map_err(|broken| unreadable(broker, broken))
-        }
-        std::task::Poll::Ready(None) => {
-            *open = false;
-            Ok(None)
-        }
+    let Some(request) = next_request(broker, requests).now_or_never().transpose()? else { return Ok(None) };
+    *open = request.is_some();
+    Ok(request)
+}
+
+/// The next request; `None`: the client has sent its last one. The future can be dropped at any time.
+async fn next_request(
+    broker: &BrokerSession,
+    requests: &mut PacedRequests<v1::FetchStreamRequest>,
+) -> Result<Option<v1::FetchStreamRequest>, Status> {
+    let request = requests.message().await.map_err(|broken| unreadable(broker, broken))?;
+    if let Some(Action::Seek(_)) = request.as_ref().and_then(|request| request.action.as_ref()) {
+        requests.charge(broker);
     }
+    Ok(request)
 }
 
 impl FetchStream {

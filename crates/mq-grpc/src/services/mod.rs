@@ -3,6 +3,7 @@
 //! `read`, `fetch_stream` and `produce_stream` are the streams of their services. Several services use `convert`
 //! (partitions, offsets, timestamps), `describe`, `record`, and `cursor` (reads a partition from an offset on).
 
+pub(crate) mod access;
 pub(crate) mod admin;
 pub(crate) mod cluster;
 mod consume;
@@ -13,6 +14,7 @@ pub(crate) mod deadline;
 mod describe;
 mod fetch_stream;
 pub(crate) mod group;
+mod paced_requests;
 mod produce_stream;
 pub(crate) mod producer;
 mod read;

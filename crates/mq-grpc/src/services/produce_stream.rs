@@ -4,13 +4,15 @@
 //! partition keep their order, and reads no further requests while the window is full. If a client sends but does not
 //! receive, its stream is ended.
 
-use super::producer::{Producer, Submitted};
+use super::paced_requests::PacedRequests;
+use super::producer::{Producer, Submitted, payload_bytes};
 use super::response_stream;
-use crate::status::{item_error, rejection_status, stopping, unreadable};
+use crate::status::{item_error, rejection_status, status, stopping, unreadable};
 use crate::transport::calls::Call;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesOrdered, StreamExt};
 use mq_broker::api::Error;
+use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, WhenFull};
 use mq_proto::v1;
 use mq_types::ErrorReason;
@@ -33,18 +35,21 @@ const STOPPING_PATIENCE: Duration = Duration::from_millis(500);
 type InFlight = BoxFuture<'static, (v1::ProduceStreamResponse, usize)>;
 
 /// Serves one stream until the client half-closes it and all responses are sent, or until the connection breaks. When
-/// the broker stops, the stream accepts no more requests, and ends after the responses to those in flight.
+/// the broker stops or the client is no longer logged in, the stream accepts no more requests, and ends after the
+/// responses to those in flight.
 pub(crate) fn serve(
     producer: Producer,
     requests: Streaming<v1::ProduceStreamRequest>,
     call: Call,
 ) -> BoxStream<'static, Result<v1::ProduceStreamResponse, Status>> {
-    response_stream::stream(RESPONSES_WAITING_MAX_COUNT, |responses| run(producer, requests, call, responses))
+    response_stream::stream(RESPONSES_WAITING_MAX_COUNT, |responses| {
+        run(producer, PacedRequests::new(requests), call, responses)
+    })
 }
 
 async fn run(
     producer: Producer,
-    mut requests: Streaming<v1::ProduceStreamRequest>,
+    mut requests: PacedRequests<v1::ProduceStreamRequest>,
     call: Call,
     responses: mpsc::Sender<v1::ProduceStreamResponse>,
 ) -> Result<(), Status> {
@@ -55,6 +60,7 @@ async fn run(
     let mut first = true;
     // The status with which the stream ends after the last response; `None` while more requests may come.
     let mut ended: Option<Result<(), Status>> = None;
+    let mut session_ends = std::pin::pin!(call.broker.until_session_ends());
     loop {
         if in_flight.is_empty()
             && let Some(ended) = ended
@@ -78,9 +84,10 @@ async fn run(
                 }
                 deliver(&producer, &call.broker, &responses, response).await?;
             }
-            request = requests.message(), if open && has_room => match request {
+            request = next_request(&call.broker, &mut requests), if open && has_room => match request {
                 Ok(Some(request)) => {
-                    let bytes = payload_bytes(&request);
+                    let bytes = request.request.as_ref().map_or(0, payload_bytes);
+                    requests.charge(&call.broker);
                     held_bytes += bytes;
                     in_flight.push_back(submit(&producer, &call.broker, request, bytes).await);
                 }
@@ -89,8 +96,18 @@ async fn run(
                 Err(broken) => ended = Some(Err(unreadable(&call.broker, broken))),
             },
             () = producer.stopping.cancelled(), if open => ended = Some(Err(stopping())),
+            error = &mut session_ends, if open => ended = Some(Err(status(&error))),
         }
     }
+}
+
+/// Reads the next request once its user is within its quota. The future can be dropped at any time.
+async fn next_request(
+    broker: &BrokerSession,
+    requests: &mut PacedRequests<v1::ProduceStreamRequest>,
+) -> Result<Option<v1::ProduceStreamRequest>, Status> {
+    broker.wait_for_quota(Meter::BytesIn).await;
+    requests.message().await
 }
 
 /// Submits one request to the broker. Responses are sent in the order in which requests are submitted.
@@ -156,11 +173,4 @@ async fn deliver(
     };
     tracing::warn!(%error, client = %broker.session(), "a produce stream is ended");
     Err(rejection_status(broker, &error))
-}
-
-/// The bytes of a request that count against the window.
-fn payload_bytes(request: &v1::ProduceStreamRequest) -> usize {
-    request.request.as_ref().map_or(0, |request| {
-        request.kafka_batch.len() + request.records.iter().map(super::record::size_bytes).sum::<usize>()
-    })
 }

@@ -11,6 +11,7 @@ use crate::transport::calls::Call;
 use futures::future::join_all;
 use futures::stream::BoxStream;
 use mq_broker::api::{Acks, Durability, Error, Produced};
+use mq_broker::auth::Meter;
 use mq_broker::controller::TopicConfig;
 use mq_broker::{BrokerSession, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
 use mq_proto::v1;
@@ -70,6 +71,7 @@ impl Producer {
             Ok(leader) => &broker.only_led_by(BrokerId(leader)),
             Err(_) => return Err(field("leader_id", "it is negative; give a broker's id, or 0 for any")),
         };
+        broker.charge(Meter::BytesIn, payload_bytes(&request));
         let acks = acks(request.acks)?;
         let timeout = self.timeout(request.timeout_ms)?;
         let (began, timeout) = (Instant::now(), time_left.map_or(timeout, |left| left.min(timeout)));
@@ -77,7 +79,7 @@ impl Producer {
         let topic_id = topic_id(&request.topic_id)?;
         let topic = topic_name(request.topic.clone())?;
         let to = |partition: i64| TopicPartition { topic: topic.clone(), partition, topic_id };
-        let batches = self.batches(request, &|partition| broker.resolve_without_metrics(&to(partition)))?;
+        let batches = self.batches(request, &|partition| broker.resolve_for_writing(&to(partition)))?;
         let mut submitted = Vec::with_capacity(batches.len());
         for PartitionBatch { partition, batch, record_indexes } in batches {
             let record_count = batch.record_count();
@@ -291,6 +293,11 @@ impl ProducerService for Producer {
         let producer_id = broker.new_producer_id().await.map_err(|error| status(&error))?;
         Ok(Response::new(v1::InitProducerResponse { producer_id, producer_epoch: 0 }))
     }
+}
+
+/// The bytes of a request's records. They count against a stream's window and a user's quota.
+pub(crate) fn payload_bytes(request: &v1::ProduceRequest) -> usize {
+    request.kafka_batch.len() + request.records.iter().map(record::size_bytes).sum::<usize>()
 }
 
 fn field(field: &'static str, problem: &str) -> Error {

@@ -12,6 +12,7 @@ use crate::transport::calls::Call;
 use crate::transport::response_budget::{FollowedPartitions, ResponsePermit};
 use futures::stream::BoxStream;
 use mq_broker::api::Error;
+use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_proto::v1;
 use mq_types::{Index, TopicId};
@@ -68,7 +69,7 @@ pub(crate) async fn serve(
     let (topic, start, stop) = parse(&consumer, &request).map_err(|error| rejected(&call.broker, error))?;
     let chosen: BTreeSet<i64> = request.partitions.into_iter().map(i64::from).collect();
     let first = chosen.first().copied().unwrap_or(0);
-    let seen = call.broker.image().revision;
+    let seen = call.broker.revision();
     let to = TopicPartition { topic: topic.clone(), partition: first, topic_id: None };
     let resolved = call.broker.resolve(&to)?.topic;
     let adds_new_partitions = chosen.is_empty() && stop.is_none();
@@ -100,7 +101,11 @@ pub(crate) async fn serve(
     }
     let stopping = read.consumer.stopping.clone();
     Ok(response_stream::stream_with_permits(RESPONSES_WAITING_MAX_COUNT, budget, |responses| {
-        until_stopped(stopping, async move { read.run(&responses).await.map_err(|error| status(&error)) })
+        until_stopped(
+            stopping,
+            waiting,
+            async move { read.run(&responses).await.map_err(|error| status(&error)) },
+        )
     }))
 }
 
@@ -139,6 +144,7 @@ impl ReadCall {
             let mut sent = false;
             let mut pause = None;
             for reader in self.readers.iter_mut().filter(|reader| !reader.done()) {
+                self.call.broker.wait_for_quota(Meter::BytesOut).await;
                 let read = reader.read(&self.call, self.consumer.stream_bytes_max()).await;
                 let is_hidden = reader.stall.hides(&read, Instant::now());
                 match read {
@@ -171,11 +177,11 @@ impl ReadCall {
     /// beginning.
     fn check_topic(&mut self) -> Result<(), Error> {
         let broker = &self.call.broker;
-        let image = broker.image();
-        if image.revision == self.seen {
+        let revision = broker.revision();
+        if revision == self.seen {
             return Ok(());
         }
-        self.seen = image.revision;
+        self.seen = revision;
         let to = TopicPartition { topic: self.topic.clone(), partition: 0, topic_id: Some(self.topic_id) };
         let count = broker.resolve(&to)?.topic.partitions.len();
         if self.adds_new_partitions {
@@ -195,7 +201,7 @@ impl ReadCall {
             ranges.map(|ReadRange { cursor, .. }| (&cursor.partition, cursor.offset())).collect();
         tokio::select! {
             () = wait_for_any(broker, partitions, WAIT) => {}
-            _ = broker.image_after(self.seen) => {}
+            () = broker.revision_after(self.seen) => {}
         }
     }
 }

@@ -9,6 +9,7 @@ use super::cursor::{self, Cursor, RETRY_PAUSE, Stall, wait_for_any};
 use crate::transport::calls::Call;
 use crate::transport::response_budget::{FollowedPartitions, ResponsePermit};
 use mq_broker::api::Error;
+use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_proto::v1;
 use mq_types::{ErrorReason, Offset, TopicId};
@@ -132,6 +133,7 @@ impl Readers {
 
     /// Reads the partitions in turn, until one has a response that can be sent now.
     pub(crate) async fn next_response(&mut self) -> Next {
+        self.call.broker.wait_for_quota(Meter::BytesOut).await;
         let mut has_transient_error = false;
         let credit = self.has_credit();
         let is_assigned = self.chosen_by == ChosenBy::Group;

@@ -6,6 +6,7 @@
 use crate::status::status;
 use crate::transport::response_budget::{CallBudget, ResponsePermit};
 use futures::stream::{self, BoxStream, StreamExt};
+use mq_broker::BrokerSession;
 use mq_broker::api::Error;
 use std::future::Future;
 use tokio::sync::mpsc;
@@ -63,10 +64,15 @@ where
     stream(waiting_max, run).map(hand_over).boxed()
 }
 
-/// Runs a stream that only reads, and ends it when the broker stops.
+/// Runs a stream that only reads, and ends it when the broker stops or the client is no longer logged in.
 pub(crate) async fn until_stopped(
     stopping: CancellationToken,
+    broker: BrokerSession,
     run: impl Future<Output = Result<(), Status>>,
 ) -> Result<(), Status> {
-    stopping.run_until_cancelled(run).await.unwrap_or_else(|| Err(crate::status::stopping()))
+    tokio::select! {
+        biased;
+        error = broker.until_session_ends() => Err(status(&error)),
+        ended = stopping.run_until_cancelled(run) => ended.unwrap_or_else(|| Err(crate::status::stopping())),
+    }
 }

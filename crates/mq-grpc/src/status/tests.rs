@@ -15,6 +15,13 @@ fn every_error() -> Vec<Error> {
     let topic_id = TopicId([7; 16]);
     let all = vec![
         Error::InvalidRequest { field: "acks", problem: "it is 9".to_owned() },
+        Error::Unauthenticated { why: "no login".to_owned() },
+        Error::SessionExpired { why: "its user was deleted" },
+        Error::Forbidden { user: "u".to_owned(), permission: "read topic:t".to_owned() },
+        Error::UnknownUser { user: "u".to_owned() },
+        Error::UserExists { user: "u".to_owned() },
+        Error::UnknownRole { role: "r".to_owned() },
+        Error::RoleExists { role: "r".to_owned() },
         Error::Unimplemented { what: "this".to_owned() },
         Error::Overloaded { problem: "too many requests".to_owned(), retry_after_ms: 20 },
         Error::ResponsesNotRead { waiting: 256, waited_ms: 30_000 },
@@ -48,6 +55,13 @@ fn every_error() -> Vec<Error> {
     for error in &all {
         match error {
             Error::InvalidRequest { .. }
+            | Error::Unauthenticated { .. }
+            | Error::SessionExpired { .. }
+            | Error::Forbidden { .. }
+            | Error::UnknownUser { .. }
+            | Error::UserExists { .. }
+            | Error::UnknownRole { .. }
+            | Error::RoleExists { .. }
             | Error::Unimplemented { .. }
             | Error::Overloaded { .. }
             | Error::ResponsesNotRead { .. }

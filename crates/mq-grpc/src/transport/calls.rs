@@ -1,5 +1,5 @@
-//! The layer that all calls pass. It limits how many calls are open, and gives each call its session and a budget for
-//! its responses. All calls are treated alike.
+//! The layer that all calls pass. It limits how many calls are open, and gives each call a handle of the broker and a
+//! budget for its responses. All calls are treated alike.
 
 use super::connection::Connection;
 use super::connections::connection_of;
@@ -10,6 +10,7 @@ use crate::status::{add_reason, rejection_status};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{Extensions, Request, Response};
+use mq_broker::access::Mode;
 use mq_broker::api::Error;
 use mq_broker::{Broker, BrokerSession};
 use std::convert::Infallible;
@@ -26,7 +27,7 @@ const NO_FORWARD: &str = "mq-no-forward";
 /// A call, as its request carries it to the services.
 #[derive(Clone)]
 pub(crate) struct Call {
-    /// The broker, as the client of this connection calls it.
+    /// The broker, as this call's client calls it.
     pub(crate) broker: BrokerSession,
     /// The memory that the call's responses may take.
     pub(crate) budget: CallBudget,
@@ -64,10 +65,15 @@ impl<S> Calls<S> {
         Calls { inner, permits: Arc::new(Semaphore::new(open_max_count)), open_max_count, budget, broker }
     }
 
-    /// One of the connection's reserved permits, or one of those that all connections share.
+    /// One of the connection's reserved permits, or one of those that all connections share. Calls that wait to log in
+    /// leave half of those to the clients that are in.
     fn acquire_permit(&self, connection: &Connection) -> Option<OwnedSemaphorePermit> {
         let reserved = Arc::clone(&connection.reserved_calls).try_acquire_owned();
-        let permit = reserved.or_else(|_| Arc::clone(&self.permits).try_acquire_owned()).ok();
+        let permit = reserved.ok().or_else(|| {
+            let is_stranger = !connection.is_admitted() && self.broker.authority().mode() == Mode::Enforce;
+            let is_scarce = self.permits.available_permits() <= self.open_max_count / 2;
+            Arc::clone(&self.permits).try_acquire_owned().ok().filter(|_| !(is_stranger && is_scarce))
+        });
         match permit {
             Some(_) => connection.call_accepted(),
             None => connection.call_rejected(),

@@ -2,7 +2,7 @@
 
 use mq_broker::Session;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ pub(crate) type ResponseId = (Instant, u64);
 /// A client's connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    /// Who the client is, and where it has connected from and to.
+    /// Where the client has connected from and to. Each call logs in by itself.
     pub(crate) session: Session,
     /// The part of the [`ResponseBudget`](super::response_budget::ResponseBudget) that responses on this connection may
     /// take, in bytes.
@@ -36,6 +36,8 @@ pub(crate) struct Connection {
     pub(crate) reserved_partitions: Arc<Semaphore>,
     /// Closes the connection, and ends all calls on it.
     pub(crate) close: CancellationToken,
+    /// Whether a call has got past the login.
+    is_admitted: AtomicBool,
     /// Calls that were rejected since the last one that was accepted.
     rejected_calls: AtomicU64,
     /// Responses that take memory now, the oldest first.
@@ -56,6 +58,7 @@ impl Connection {
             reserved_calls: Arc::new(Semaphore::new(RESERVED_CALLS_COUNT)),
             reserved_partitions: Arc::new(Semaphore::new(RESERVED_PARTITIONS_COUNT)),
             close: CancellationToken::new(),
+            is_admitted: AtomicBool::new(false),
             rejected_calls: AtomicU64::new(0),
             responses: Mutex::default(),
             responses_begun: AtomicU64::new(0),
@@ -78,6 +81,15 @@ impl Connection {
     /// When the oldest response that still takes memory began to.
     pub(crate) fn oldest_response(&self) -> Option<Instant> {
         self.responses().first().map(|(since, _)| *since)
+    }
+
+    /// Notes that a call has got past the login.
+    pub(crate) fn admit(&self) {
+        self.is_admitted.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.is_admitted.load(Ordering::Relaxed)
     }
 
     /// Notes that a call was accepted.

@@ -4,8 +4,13 @@
 //! In HTTP/2 a client may send as many bytes ahead as its flow-control window allows, whether anybody reads them or
 //! not. All windows therefore come out of one budget. A new connection gets a part of what is left: a large window
 //! while few connections are open, a small one when there are many.
+//!
+//! While rules are enforced, a connection on which nobody has logged in is a *stranger*. It is closed after a while, and
+//! at once if a new connection needs its place. So strangers cannot keep users out by taking all connections.
 
 use super::connection::Connection;
+use super::handshake_stream::HandshakeStream;
+use super::listeners::{Incoming, Listeners};
 use super::response_budget::ResponseBudget;
 use super::workers::Workers;
 use crate::server::Options;
@@ -13,27 +18,27 @@ use http::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use mq_broker::Session;
+use mq_broker::Broker;
+use mq_broker::access::Mode;
 use std::convert::Infallible;
 use std::future::Future;
-use std::io;
-use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::pin::pin;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
-/// The name of this listener in the configuration.
-const LISTENER: &str = "grpc";
-/// How long a client may take to close its side of a connection after the broker has closed its own.
-const LINGER_MAX: Duration = Duration::from_millis(500);
+/// Connections on the socket. They do not count among the others, so that an operator gets in when the port is full.
+const SOCKET_CONNECTIONS_MAX_COUNT: usize = 16;
+/// How long a new connection waits for the stranger's connection that is closed for it.
+const EVICTION_WAIT: Duration = Duration::from_millis(100);
+/// How long a stranger's calls may go on after it was asked to leave. They may be waiting to log in.
+const STRANGER_PATIENCE: Duration = Duration::from_secs(30);
 /// The largest frame that clients may send, in bytes. With HTTP/2's default of 16 KiB, throughput is half as high.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// The least frame size that HTTP/2 allows, in bytes.
@@ -60,8 +65,6 @@ const PENDING_ACCEPT_RESETS_MAX_COUNT: usize = 20;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// A connection that does not acknowledge a ping in this time is closed.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The length of the HTTP/2 preface ("PRI * HTTP/2.0" and so on), in bytes. No HTTP/1 request that we serve is shorter.
-const PREFACE_BYTES: usize = 24;
 /// The pause after a connection could not be accepted, for example because no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often the log says that connections are refused.
@@ -74,105 +77,155 @@ pub(crate) fn connection_of<T>(request: &Request<T>) -> &Arc<Connection> {
 
 /// All connections of a server.
 pub(crate) struct Connections {
+    broker: Broker,
     response_budget: Arc<ResponseBudget>,
     request_share_bytes: usize,
     open_max_count: usize,
     permits: Arc<Semaphore>,
+    socket_permits: Arc<Semaphore>,
+    /// Connections that may be strangers, the oldest first.
+    newcomers: Vec<Weak<Connection>>,
     windows: Arc<Semaphore>,
     streams_max_count: u32,
     handshake_max: Duration,
     threads: usize,
+    /// When the log last said that connections are refused.
+    logged_at: Option<Instant>,
 }
 
 impl Connections {
     pub(crate) fn new(
+        broker: Broker,
         options: &Options,
         response_budget: Arc<ResponseBudget>,
         request_share_bytes: usize,
     ) -> Connections {
         let windows = options.windows_bytes_max.min(Semaphore::MAX_PERMITS);
         Connections {
+            broker,
             response_budget,
             request_share_bytes,
             open_max_count: options.connections_max_count,
             permits: Arc::new(Semaphore::new(options.connections_max_count)),
+            socket_permits: Arc::new(Semaphore::new(SOCKET_CONNECTIONS_MAX_COUNT)),
+            newcomers: Vec::new(),
             windows: Arc::new(Semaphore::new(windows)),
             streams_max_count: options.connection_streams_max_count,
             handshake_max: Duration::from_millis(options.handshake_ms_max),
             threads: options.threads_count,
+            logged_at: None,
         }
     }
 
     /// Serves until `stopped` is ready. Then accepts no more connections, and returns when the last one has ended. Each
     /// request carries its [`Connection`] in its extensions. Dropping the future closes all connections.
-    pub(crate) async fn serve<S>(self, listener: TcpListener, service: S, stopped: impl Future<Output = ()>)
-    where
+    pub(crate) async fn serve<S>(
+        mut self,
+        listeners: Listeners,
+        service: S,
+        stopped: impl Future<Output = ()>,
+    ) where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send + 'static,
     {
         let stopping = CancellationToken::new();
-        let workers = Workers::start(self.threads);
+        let workers = Workers::start("grpc", self.threads, || {});
+        // A wave of handshakes must not hold up the connections that are open.
+        let handshakes = Workers::start(
+            "tls",
+            usize::from(self.broker.tls().is_some()),
+            mq_broker::auth::yield_to_clients,
+        );
         let mut open = JoinSet::new();
         let mut stopped = pin!(stopped);
-        let mut logged_at: Option<Instant> = None;
-        // Many connections may be refused in a short time, but only a few of them are logged.
-        let mut should_log = move || {
-            let is_due = logged_at.is_none_or(|logged_at| logged_at.elapsed() >= REFUSAL_LOG_INTERVAL);
-            logged_at = if is_due { Some(Instant::now()) } else { logged_at };
-            is_due
-        };
         loop {
             let accepted = tokio::select! {
                 biased;
                 () = &mut stopped => break,
                 Some(_) = open.join_next() => continue,
-                accepted = listener.accept() => accepted,
+                accepted = listeners.accept() => accepted,
             };
-            let accepted =
-                accepted.and_then(|(stream, address)| stream.into_std().map(|stream| (stream, address)));
-            let (stream, address) = match accepted {
+            let (incoming, session) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    if should_log() {
-                        tracing::warn!(%error, "the gRPC port could not accept a connection");
-                    }
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    self.warn(&format!("could not accept a connection: {error}"));
+                    sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
             };
-            let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
-                if should_log() {
-                    tracing::warn!(
-                        open = self.open_max_count,
-                        "connections are refused: as many are open as may be; raise limits.connections_max, and the limit on \
-                         open files if that is lower"
-                    );
-                }
-                continue; // dropped, which closes it: the client learns at once that it should try another broker
-            };
+            // Dropping a connection closes it: the client learns at once that it should try another broker.
+            let Some(permit) = self.acquire_permit(&incoming).await else { continue };
             let response_share_bytes = self.response_budget.share_bytes();
-            let session = Session::anonymous(address, LISTENER);
             let connection =
                 Arc::new(Connection::new(session, response_share_bytes, self.request_share_bytes));
             self.response_budget.add(&connection);
-            let (service, stopping) = (service.clone(), stopping.clone());
-            let (builder, window) = self.builder();
-            let handshake_max = self.handshake_max;
-            let worker = workers.assign();
+            self.add_newcomer(&connection);
+            let ((builder, window), worker) = (self.builder(), workers.assign());
             let runtime = worker.runtime.clone();
+            let serving = Serving {
+                broker: self.broker.clone(),
+                connection,
+                builder,
+                handshakes: handshakes.assign().runtime,
+                handshake_max: self.handshake_max,
+                stopping: stopping.clone(),
+            };
+            let service = service.clone();
             let serving = async move {
                 let _held = (permit, window, worker);
-                // Made on the worker's thread, because a socket belongs to the runtime that it is made on.
-                match TcpStream::from_std(stream) {
-                    Ok(stream) => run(&builder, stream, &connection, service, stopping, handshake_max).await,
-                    Err(error) => tracing::warn!(%error, "a connection could not be served"),
-                }
+                serving.connection.close.run_until_cancelled(serving.run(incoming, service)).await;
             };
             open.spawn_on(serving, &runtime);
         }
-        drop(listener);
+        drop(listeners);
         stopping.cancel();
         while open.join_next().await.is_some() {}
+    }
+
+    async fn acquire_permit(&mut self, incoming: &Incoming) -> Option<OwnedSemaphorePermit> {
+        if let Incoming::Socket(_) = incoming {
+            return Arc::clone(&self.socket_permits).try_acquire_owned().ok();
+        }
+        if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
+            return Some(permit);
+        }
+        if let Some(stranger) = self.choose_stranger() {
+            stranger.close.cancel();
+            return timeout(EVICTION_WAIT, Arc::clone(&self.permits).acquire_owned()).await.ok()?.ok();
+        }
+        self.warn(&format!(
+            "connections are refused: as many are open as may be ({}); raise limits.connections_max, and the limit on \
+             open files if that is lower",
+            self.open_max_count
+        ));
+        None
+    }
+
+    /// The connection that must give way to a new one.
+    fn choose_stranger(&self) -> Option<Arc<Connection>> {
+        if self.broker.authority().mode() != Mode::Enforce {
+            return None;
+        }
+        let newcomers = self.newcomers.iter().filter_map(Weak::upgrade);
+        let mut strangers =
+            Vec::from_iter(newcomers.filter(|it| !it.is_admitted() && !it.close.is_cancelled()));
+        let chosen = mq_broker::auth::choose_eviction(strangers.iter().map(|it| it.session.address.ip()))?;
+        Some(strangers.swap_remove(chosen))
+    }
+
+    fn add_newcomer(&mut self, connection: &Arc<Connection>) {
+        if self.newcomers.len() >= 2 * (self.open_max_count + SOCKET_CONNECTIONS_MAX_COUNT) {
+            self.newcomers.retain(|weak| weak.upgrade().is_some_and(|it| !it.is_admitted()));
+        }
+        self.newcomers.push(Arc::downgrade(connection));
+    }
+
+    /// Many connections may be refused in a short time, but only a few of them are logged.
+    fn warn(&mut self, line: &str) {
+        if self.logged_at.is_none_or(|logged_at| logged_at.elapsed() >= REFUSAL_LOG_INTERVAL) {
+            self.logged_at = Some(Instant::now());
+            tracing::warn!("{line}");
+        }
     }
 
     /// The HTTP settings of a new connection, with the permit for its flow-control window.
@@ -205,132 +258,69 @@ impl Connections {
     }
 }
 
-/// Serves one connection until it ends.
-async fn run<S>(
-    builder: &Builder<TokioExecutor>,
-    stream: TcpStream,
-    connection: &Arc<Connection>,
-    service: S,
-    stopping: CancellationToken,
+/// What is needed to serve one connection.
+struct Serving {
+    broker: Broker,
+    connection: Arc<Connection>,
+    builder: Builder<TokioExecutor>,
+    /// The runtime for the handshake of TLS.
+    handshakes: Handle,
     handshake_max: Duration,
-) where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
-    S::Future: Send + 'static,
-{
-    // With Nagle's algorithm, a small response would wait until the previous one is acknowledged: tens of milliseconds.
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, client = %connection.session, "the connection ended before it began");
-        return;
-    }
-    let named = Arc::clone(connection);
-    let service = tower::ServiceBuilder::new()
-        .map_request(move |request: Request<hyper::body::Incoming>| {
-            let mut request = request.map(Body::new);
-            request.extensions_mut().insert(Arc::clone(&named));
-            request
-        })
-        .service(service);
-    let handshake_done = CancellationToken::new();
-    let stream = HandshakeStream {
-        stream,
-        left_bytes: PREFACE_BYTES,
-        handshake_done: handshake_done.clone(),
-        linger: None,
-    };
-    let mut served = pin!(builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(service)));
-    let mut handshake_timeout = pin!(async {
-        if tokio::time::timeout(handshake_max, handshake_done.cancelled()).await.is_ok() {
-            std::future::pending::<()>().await;
-        }
-    });
-    let mut is_stopping = false;
-    loop {
+    stopping: CancellationToken,
+}
+
+impl Serving {
+    /// Serves the connection until it ends. Errors are the client's mistakes, and nothing here depends on them.
+    async fn run<S>(&self, incoming: Incoming, service: S)
+    where
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+        S::Future: Send + 'static,
+    {
+        let deadline = Instant::now() + self.handshake_max;
+        let opened =
+            timeout_at(deadline, incoming.open(&self.broker, &self.connection.session, &self.handshakes));
+        let Some(Ok(Ok((stream, client)))) = self.stopping.run_until_cancelled(opened).await else { return };
+        let connection = Arc::clone(&self.connection);
+        let service = tower::ServiceBuilder::new()
+            .map_request(move |request: Request<hyper::body::Incoming>| {
+                let mut request = request.map(Body::new);
+                request.extensions_mut().insert(Arc::clone(&connection));
+                request.extensions_mut().insert(client.clone());
+                request
+            })
+            .service(service);
+        let handshake_done = CancellationToken::new();
+        let stream = TokioIo::new(HandshakeStream::new(stream, handshake_done.clone()));
+        let mut served = pin!(self.builder.serve_connection(stream, TowerToHyperService::new(service)));
+        let handshake_is_late = async {
+            if timeout_at(deadline, handshake_done.cancelled()).await.is_ok() {
+                std::future::pending::<()>().await;
+            }
+        };
         tokio::select! {
-            // Errors are the client's mistakes. hyper has answered them, and nothing here depends on them.
             _ = &mut served => return,
-            () = connection.close.cancelled() => return,
-            () = &mut handshake_timeout => return,
-            () = stopping.cancelled(), if !is_stopping => {
-                is_stopping = true;
-                served.as_mut().graceful_shutdown();
+            () = handshake_is_late => return,
+            () = self.stopping.cancelled() => {}
+            () = self.until_overstayed() => {}
+        }
+        served.as_mut().graceful_shutdown();
+        if timeout(STRANGER_PATIENCE, &mut served).await.is_err() && !self.is_stranger() {
+            let _ = served.await;
+        }
+    }
+
+    /// Completes when the connection has been open for a while, and is a stranger.
+    async fn until_overstayed(&self) {
+        while !self.connection.is_admitted() {
+            sleep(self.handshake_max).await;
+            if self.is_stranger() {
+                return;
             }
         }
+        std::future::pending::<()>().await;
+    }
+
+    fn is_stranger(&self) -> bool {
+        !self.connection.is_admitted() && self.broker.authority().mode() == Mode::Enforce
     }
 }
-
-/// A socket that notices when its client has sent the first bytes of a protocol. If they do not come in time, the
-/// connection is closed.
-struct HandshakeStream {
-    stream: TcpStream,
-    /// How many of these bytes are still to come.
-    left_bytes: usize,
-    handshake_done: CancellationToken,
-    /// Ends the wait for the client to close its side. `None`: this side is still open.
-    linger: Option<Pin<Box<Sleep>>>,
-}
-
-impl AsyncRead for HandshakeStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        if self.left_bytes > 0 {
-            self.left_bytes = self.left_bytes.saturating_sub(buffer.filled().len() - before);
-            if self.left_bytes == 0 {
-                self.handshake_done.cancel();
-            }
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for HandshakeStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    /// Discards what the client still sends. Closing a socket with unread data resets the connection, and the client
-    /// could miss its last responses.
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let HandshakeStream { stream, linger, .. } = self.get_mut();
-        if linger.is_none() {
-            ready!(Pin::new(&mut *stream).poll_shutdown(context))?;
-        }
-        let linger = linger.get_or_insert_with(|| Box::pin(sleep(LINGER_MAX)));
-        let mut discarded = [0; FRAME_BYTES_MIN as usize];
-        while linger.as_mut().poll(context).is_pending() {
-            let mut buffer = ReadBuf::new(&mut discarded);
-            ready!(Pin::new(&mut *stream).poll_read(context, &mut buffer))?;
-            if buffer.filled().is_empty() {
-                break;
-            }
-        }
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, bytes)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-}
-
-#[cfg(test)]
-mod tests;

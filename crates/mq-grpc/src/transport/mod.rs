@@ -7,6 +7,9 @@
 pub(crate) mod calls;
 pub(crate) mod connection;
 pub(crate) mod connections;
+mod handshake_stream;
+pub(crate) mod listeners;
+pub(crate) mod logins;
 pub(crate) mod request_body;
 pub(crate) mod request_budget;
 pub(crate) mod response_body;

@@ -115,7 +115,7 @@ fn a_response_keeps_its_memory_until_its_bytes_are_sent_and_its_call_until_it_en
 
 #[test]
 fn a_connection_goes_to_the_thread_with_the_fewest() {
-    let workers = Workers::start(2);
+    let workers = Workers::start("test", 2, || {});
     let (first, second) = (workers.assign(), workers.assign());
     let freed = second.runtime.id();
     assert_ne!(first.runtime.id(), freed);

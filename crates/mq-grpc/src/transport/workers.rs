@@ -27,15 +27,18 @@ pub(crate) struct WorkerSlot {
 }
 
 impl Workers {
-    /// Starts this many threads. If the system refuses all of them, connections are served on the caller's runtime.
-    pub(crate) fn start(threads: usize) -> Workers {
+    /// Starts this many threads, each of which first calls `prepare`. Without any, or if the system refuses all of them,
+    /// connections are served on the caller's runtime.
+    pub(crate) fn start(name: &str, threads: usize, prepare: fn()) -> Workers {
         let ended = CancellationToken::new();
         let start = |number: usize| {
             let runtime = Builder::new_current_thread().enable_all().build()?;
             let handle = runtime.handle().clone();
             let ended = ended.clone();
-            let name = format!("grpc-{number}");
-            std::thread::Builder::new().name(name).spawn(move || runtime.block_on(ended.cancelled()))?;
+            std::thread::Builder::new().name(format!("{name}-{number}")).spawn(move || {
+                prepare();
+                runtime.block_on(ended.cancelled());
+            })?;
             Ok::<_, std::io::Error>(handle)
         };
         let mut workers = Vec::with_capacity(threads);

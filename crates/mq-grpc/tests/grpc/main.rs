@@ -1,5 +1,6 @@
 //! The whole front end on a real broker, called over a real connection.
 
+mod access;
 mod admin;
 mod cluster;
 mod compaction;
@@ -14,9 +15,11 @@ mod idempotence;
 mod large_batch;
 mod limits;
 mod list_offsets;
+mod permissions;
 mod produce;
 mod produce_stream;
 mod read;
 mod running;
 mod stop;
 mod timestamps;
+mod users;

@@ -5,17 +5,16 @@ use mq_client::Client;
 
 use crate::{
     cli::{Globals, Healthcheck},
-    endpoint::endpoints,
-    exit::{Exit, usage},
+    exit::Exit,
     json,
     output::{Output, print_message},
-    session::options,
+    target::Target,
 };
 
 /// Exits with 0 if every broker that is named says within the timeout that it is ready, else with 10.
 pub(super) async fn run(globals: &Globals, output: Output, args: Healthcheck) -> anyhow::Result<Exit> {
-    let options = options(&globals.settings)?;
-    for endpoint in endpoints(&globals.brokers).map_err(usage)? {
+    let Target { endpoints, options } = Target::of(globals)?;
+    for endpoint in endpoints {
         let error =
             match tokio::time::timeout(args.timeout, Client::describe_broker(&endpoint, &options)).await {
                 Ok(Ok(described)) if described.ready => {

@@ -1,6 +1,9 @@
 //! One file per command. This one only dispatches to them.
 
+mod acl;
+mod auth;
 pub mod bench;
+mod certs;
 mod change;
 mod cluster;
 mod cluster_change;
@@ -15,16 +18,22 @@ mod log_repair;
 mod partition;
 mod produce;
 mod produce_tally;
+mod profile;
+mod quota;
 mod topic;
 mod topic_alter;
 mod topic_delete;
 mod topic_trash;
 mod topic_trim;
+mod user;
 mod version;
+
+use mq_client::v1::Mode;
 
 use crate::{
     cli::{
         Cli, Command, Generate, Globals, OutputArgs, Topic, Trash,
+        access::{Acl, Auth, Effect, Profile, Quota, Role, User},
         cluster::{Cluster, Explain, Partition},
         group::Group,
         log::Log,
@@ -54,6 +63,16 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
         Command::Explain(Explain::Group(args)) => {
             explain::group(&Session::open(&globals, output(args.output)).await?, &args.group).await
         }
+        Command::Auth(command) => auth(&globals, format, command).await,
+        Command::User(command) => user(&globals, format, command).await,
+        Command::Role(command) => role(&globals, format, command).await,
+        Command::Acl(command) => acl(&globals, format, command).await,
+        Command::Quota(command) => quota(&globals, format, command).await,
+        Command::Profile(Profile::Create(args)) => profile::create(&globals, args.name),
+        Command::Profile(Profile::Use(args)) => profile::use_from_now_on(&globals, args.name),
+        Command::Profile(Profile::List(args)) => profile::list(output(args)),
+        Command::Profile(Profile::Delete(args)) => profile::delete(&globals, &args.name),
+        Command::Generate(Generate::Certs(args)) => certs::run(&globals, &args),
         Command::Log(Log::Dump(args)) => log::dump(output(args.output), &args, globals.quiet),
         Command::Log(Log::Verify(args)) => log::verify(output(args.output), &args, globals.quiet),
         Command::Log(Log::Repair(args)) => log_repair::run(output(args.output), &args, globals.quiet),
@@ -120,5 +139,54 @@ async fn partition(
         Partition::List(args) => partition::list(&open(args.output).await?, args).await,
         Partition::Move(args) => partition::move_replicas(&open(args.change.output).await?, args).await,
         Partition::Transfer(args) => partition::transfer(&open(args.output).await?, args).await,
+    }
+}
+
+async fn auth(globals: &Globals, before: Option<OutputFormat>, command: Auth) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        Auth::Status(output) => auth::status(&open(output).await?).await,
+        Auth::Enforce(change) => auth::set_mode(&open(change.output).await?, Mode::Enforce, change).await,
+        Auth::Observe(change) => auth::set_mode(&open(change.output).await?, Mode::Observe, change).await,
+        Auth::Open(change) => auth::set_mode(&open(change.output).await?, Mode::Open, change).await,
+    }
+}
+
+async fn user(globals: &Globals, before: Option<OutputFormat>, command: User) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        User::Create(args) => user::create(&open(args.user.change.output).await?, args).await,
+        User::List(output) => user::list(&open(output).await?).await,
+        User::Alter(args) => user::alter(&open(args.user.change.output).await?, args).await,
+        User::Delete(args) => user::delete(&open(args.of.change.output).await?, &args).await,
+    }
+}
+
+async fn role(globals: &Globals, before: Option<OutputFormat>, command: Role) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        Role::Create(args) => user::create_role(&open(args.change.output).await?, args).await,
+        Role::List(output) => user::list_roles(&open(output).await?).await,
+        Role::Delete(args) => user::delete_role(&open(args.of.change.output).await?, &args).await,
+    }
+}
+
+async fn acl(globals: &Globals, before: Option<OutputFormat>, command: Acl) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        Acl::Allow(rules) => acl::add(&open(rules.change.output).await?, Effect::Allow, &rules).await,
+        Acl::Deny(rules) => acl::add(&open(rules.change.output).await?, Effect::Deny, &rules).await,
+        Acl::Remove { effect, rules } => acl::remove(&open(rules.change.output).await?, effect, &rules).await,
+        Acl::List { subject, output } => acl::list(&open(output).await?, subject).await,
+        Acl::Explain(args) => acl::explain(&open(args.output).await?, args).await,
+    }
+}
+
+async fn quota(globals: &Globals, before: Option<OutputFormat>, command: Quota) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        Quota::Set(args) => quota::set(&open(args.change.output).await?, args).await,
+        Quota::List(output) => quota::list(&open(output).await?).await,
+        Quota::Remove(args) => quota::remove(&open(args.change.output).await?, args).await,
     }
 }

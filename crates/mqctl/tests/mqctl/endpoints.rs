@@ -43,5 +43,5 @@ fn an_invalid_address_is_refused_with_the_valid_forms() {
             "{refused}"
         );
     }
-    assert!(endpoint("https://a:1").expect_err("no TLS yet").contains("TLS"));
+    assert!(endpoint("https://a:1").expect_err("TLS has options of its own").contains("--tls"));
 }

@@ -91,6 +91,26 @@ pub(crate) struct Config {
     pub(crate) log_level: LogLevel,
     pub(crate) log_format: LogFormat,
     pub(crate) allow_insecure_listeners: bool,
+    pub(crate) public_health_checks: bool,
+    pub(crate) tls_allow_plaintext: bool,
+    pub(crate) tls_dir: String,
+    pub(crate) tls_peer_dir: String,
+    pub(crate) tls_user_rules: String,
+    pub(crate) oidc: Oidc,
+    pub(crate) admin_password_file: String,
+    pub(crate) audit_file: String,
+}
+
+/// The keys under `oidc`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Oidc {
+    pub(crate) issuer: String,
+    pub(crate) audience: String,
+    pub(crate) keys: String,
+    pub(crate) ca_file: String,
+    pub(crate) user_claim: String,
+    pub(crate) user_prefix: String,
+    pub(crate) roles_claim: String,
 }
 
 /// The format of the log.
@@ -161,6 +181,14 @@ impl Default for Config {
             log_level: LogLevel::info(),
             log_format: LogFormat::Text,
             allow_insecure_listeners: false,
+            public_health_checks: false,
+            tls_allow_plaintext: false,
+            tls_dir: String::new(),
+            tls_peer_dir: String::new(),
+            tls_user_rules: String::new(),
+            oidc: Oidc { user_claim: "sub".to_owned(), user_prefix: "oidc:".to_owned(), ..Oidc::default() },
+            admin_password_file: String::new(),
+            audit_file: String::new(),
         }
     }
 }
@@ -262,6 +290,7 @@ pub(crate) fn load(
     }
     if problems.is_empty() {
         loaded.check(&mut problems);
+        loaded.check_needs(&mut problems);
     }
     if problems.is_empty() { Ok(loaded) } else { Err(InvalidConfig(problems)) }
 }
@@ -323,6 +352,8 @@ impl LoadedConfig {
     /// Checks rules that involve several keys.
     fn check(&self, problems: &mut Vec<Problem>) {
         let config = &self.config;
+        let requires_tls = !config.tls_dir.is_empty() && !config.tls_allow_plaintext;
+        let may_be_exposed = requires_tls || config.allow_insecure_listeners;
         let listeners = [
             ("grpc.listen", config.grpc_listen),
             ("peer.listen", config.peer_listen),
@@ -330,7 +361,7 @@ impl LoadedConfig {
         ];
         for (number, &(key, address)) in listeners.iter().enumerate() {
             let source = self.source(key);
-            if !address.ip().is_loopback() && !config.allow_insecure_listeners {
+            if !address.ip().is_loopback() && !may_be_exposed {
                 problems.push(Problem::Insecure { at: source.clone(), key, address });
             }
             for &(other, its) in &listeners[..number] {
@@ -350,7 +381,7 @@ impl LoadedConfig {
             ),
         ];
         for (section, callers, address, is_missing) in unadvertised {
-            if is_missing && address.ip().is_unspecified() && config.allow_insecure_listeners {
+            if is_missing && address.ip().is_unspecified() && may_be_exposed {
                 let at = self.source(&format!("{section}.listen"));
                 problems.push(Problem::NothingToAdvertise { at, section, callers, address });
             }
@@ -362,6 +393,25 @@ impl LoadedConfig {
                 preallocate_bytes: config.preallocate_bytes,
                 segment_bytes: config.segment_bytes,
             });
+        }
+    }
+
+    /// Finds keys that need another one. An operator who has set such a key believes in a protection that is not there.
+    fn check_needs(&self, problems: &mut Vec<Problem>) {
+        let config = &self.config;
+        let (tls_dir, issuer) = (("tls.dir", &config.tls_dir), ("oidc.issuer", &config.oidc.issuer));
+        let audience = ("oidc.audience", &config.oidc.audience);
+        let needs = [
+            (("tls.peer_dir", &config.tls_peer_dir), tls_dir),
+            (("tls.user_rules", &config.tls_user_rules), tls_dir),
+            (("oidc.keys", &config.oidc.keys), issuer),
+            (audience, issuer),
+            (issuer, audience),
+        ];
+        for ((key, value), (needed, its_value)) in needs {
+            if !value.is_empty() && its_value.is_empty() {
+                problems.push(Problem::Needs { at: self.source(key), key, needed });
+            }
         }
     }
 }

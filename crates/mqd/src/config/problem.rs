@@ -74,11 +74,11 @@ pub(crate) enum Problem {
         /// A description of valid values.
         expected: String,
     },
-    /// Other machines could reach a listener that has neither TLS nor authentication.
+    /// Other machines could reach a listener without TLS.
     #[error(
-        "{at}: {key} is {address}, which other machines may reach, and this version has neither TLS nor \
-         authentication: whoever reaches it can read, write and delete everything. Listen on 127.0.0.1, or, where \
-         the network itself keeps strangers out, set security.allow_insecure_listeners = true in the file or \
+        "{at}: {key} is {address}, which other machines may reach, and TLS is not required. Listen on 127.0.0.1; or \
+         set tls.dir (mqctl generate certs makes one), and clients must log in; or, where the network itself keeps \
+         strangers out, set security.allow_insecure_listeners = true in the file or \
          MQ__SECURITY__ALLOW_INSECURE_LISTENERS=true in the environment"
     )]
     Insecure {
@@ -88,6 +88,16 @@ pub(crate) enum Problem {
         key: &'static str,
         /// The address.
         address: SocketAddr,
+    },
+    /// A key does not work without another one.
+    #[error("{at}: {key} needs {needed}, which is not set")]
+    Needs {
+        /// The source of the value of `key`.
+        at: Source,
+        /// The key that is set.
+        key: &'static str,
+        /// The key that is missing.
+        needed: &'static str,
     },
     /// Two listeners have the same address.
     #[error("{at}: {key} is {address}, and so is {other}; give them different ports")]

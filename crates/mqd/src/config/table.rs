@@ -83,7 +83,7 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "peer.listen",
-        meaning: "The address for other brokers. Whoever reaches it can read and change all data.",
+        meaning: "The address for other brokers. Without TLS, whoever reaches it can read and change all data.",
         field: Field::Address(|config| &mut config.peer_listen),
     },
     Key {
@@ -347,9 +347,90 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "security.allow_insecure_listeners",
-        meaning: "This version has neither TLS nor authentication: whoever reaches a listener can read, write and\n\
-                  delete everything. Therefore mqd listens on loopback addresses only, unless this is true. Set it\n\
-                  only where the network itself keeps strangers out, such as inside a container.",
+        meaning: "Without this, a listener that other machines can reach needs TLS, and the broker enforces its rules\n\
+                  in every mode. With it, whoever reaches a listener can read, write and delete everything until rules\n\
+                  are enforced and TLS is required. Set it only where the network itself keeps strangers out.",
         field: Field::Bool(|config| &mut config.allow_insecure_listeners),
+    },
+    Key {
+        name: "security.admin_password_file",
+        meaning: "A file with the password of the first administrator, \"admin\". It is read only while the cluster has\n\
+                  no users. Empty: create the first one with mqctl --local DATA_DIR user create.",
+        field: Field::Text(|config| &mut config.admin_password_file),
+    },
+    Key {
+        name: "security.public_health_checks",
+        meaning: "Whether /livez, /readyz and gRPC's health check answer without a login, for load balancers and\n\
+                  Kubernetes. They then say only whether the broker is ready.",
+        field: Field::Bool(|config| &mut config.public_health_checks),
+    },
+    Key {
+        name: "tls.dir",
+        meaning: "The directory with this broker's tls.crt and tls.key, which turn TLS on for all ports, and with the\n\
+                  ca.crt that has signed the certificates of brokers and clients. Changed files are reloaded. Empty:\n\
+                  no TLS.",
+        field: Field::Text(|config| &mut config.tls_dir),
+    },
+    Key {
+        name: "tls.peer_dir",
+        meaning: "Another such directory for connections between brokers, if clients are to see another certificate.\n\
+                  Its tls.crt must name the broker as URI:urn:mq:CLUSTER:broker:ID, with one CLUSTER for all its\n\
+                  brokers. Empty: tls.dir.",
+        field: Field::Text(|config| &mut config.tls_peer_dir),
+    },
+    Key {
+        name: "tls.allow_plaintext",
+        meaning: "Whether all ports also serve connections without TLS, and brokers without TLS are connected to. For\n\
+                  the time in which a running cluster changes over; it protects nothing.",
+        field: Field::Bool(|config| &mut config.tls_allow_plaintext),
+    },
+    Key {
+        name: "tls.user_rules",
+        meaning: "Which user a client certificate stands for, as in Kafka: \"RULE:CN=([^,]+),OU=apps/$1/L,DEFAULT\". A\n\
+                  pattern matches the subject, or an alternative name such as URI:spiffe://... Empty: the common name.",
+        field: Field::Text(|config| &mut config.tls_user_rules),
+    },
+    Key {
+        name: "oidc.issuer",
+        meaning: "The OpenID Connect provider whose tokens are accepted, as their iss names it. Empty: none.",
+        field: Field::Text(|config| &mut config.oidc.issuer),
+    },
+    Key {
+        name: "oidc.audience",
+        meaning: "What a token's aud must contain. Needed with oidc.issuer.",
+        field: Field::Text(|config| &mut config.oidc.audience),
+    },
+    Key {
+        name: "oidc.keys",
+        meaning: "The file or https URL of the provider's keys, a JWK set; read again every second or five minutes.\n\
+                  Empty: the URL that the provider's discovery document names.",
+        field: Field::Text(|config| &mut config.oidc.keys),
+    },
+    Key {
+        name: "oidc.ca_file",
+        meaning: "The certificate authorities for the provider's https. Empty: the system's; the image has none.",
+        field: Field::Text(|config| &mut config.oidc.ca_file),
+    },
+    Key {
+        name: "oidc.user_claim",
+        meaning: "The claim with the user's name.",
+        field: Field::Text(|config| &mut config.oidc.user_claim),
+    },
+    Key {
+        name: "oidc.user_prefix",
+        meaning: "Put before that name, so that an account \"admin\" at the provider is not this cluster's admin.",
+        field: Field::Text(|config| &mut config.oidc.user_prefix),
+    },
+    Key {
+        name: "oidc.roles_claim",
+        meaning: "A claim with roles that a token's holder gets, such as \"roles\" or \"realm_access.roles\". Whoever can\n\
+                  put \"admin\" there is an administrator. Empty: none.",
+        field: Field::Text(|config| &mut config.oidc.roles_claim),
+    },
+    Key {
+        name: "audit.file",
+        meaning: "The file that the audit log is appended to, as lines of JSON: failed logins, refusals and changes.\n\
+                  Empty: stderr, whatever telemetry.level is.",
+        field: Field::Text(|config| &mut config.audit_file),
     },
 ];

@@ -36,7 +36,7 @@ impl Cluster {
     pub(super) async fn start(directory: &Path, broker_count: u32) -> anyhow::Result<Cluster> {
         // The demo's own output is on stdout. In a cluster, the warnings would be about the broker that it kills.
         let level = if broker_count == 1 { "warn" } else { "error" };
-        let level_handle = telemetry::start(&level.parse().expect("a level"), LogFormat::Text);
+        let level_handle = telemetry::start(&level.parse().expect("a level"), LogFormat::Text, None);
         let ports: Result<Vec<_>, _> = (0..broker_count).map(|_| reserve_port()).collect();
         let ports = ports.context("the system gave no port on the loopback address")?;
         let seeds: Vec<_> = ports.iter().map(|(address, _)| address.to_string()).collect();

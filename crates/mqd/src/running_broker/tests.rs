@@ -1,6 +1,6 @@
 //! Every key of the configuration has an effect.
 
-use super::{broker_options, grpc_options};
+use super::{Security, broker_options, grpc_options};
 use crate::config::{self, Config};
 use crate::open_files::OpenFileLimits;
 use std::collections::BTreeSet;
@@ -57,9 +57,18 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("compaction.busy_percent", "50"),
     ("scrub.bytes_per_second", "1MiB"),
     ("scrub.interval", "1s"),
+    ("security.admin_password_file", "admin.password"),
+    ("security.public_health_checks", "true"),
+    ("oidc.issuer", "https://other.example"),
+    ("oidc.audience", "other"),
+    ("oidc.keys", "keys.json"),
+    ("oidc.ca_file", "ca.crt"),
+    ("oidc.user_claim", "email"),
+    ("oidc.user_prefix", ""),
+    ("oidc.roles_claim", "roles"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 7] = [
+const USED_BY_MQD: [&str; 12] = [
     "broker.stop_timeout",
     "grpc.listen",
     "peer.listen",
@@ -67,6 +76,11 @@ const USED_BY_MQD: [&str; 7] = [
     "telemetry.level",
     "telemetry.format",
     "security.allow_insecure_listeners",
+    "tls.dir",
+    "tls.peer_dir",
+    "tls.allow_plaintext",
+    "tls.user_rules",
+    "audit.file",
 ];
 
 /// All options passed to the broker and its gRPC API, as text.
@@ -96,22 +110,41 @@ fn handed_over(config: &Config) -> String {
         compaction,
         scrub,
         limits,
+        auth,
+        tls: _,
+        admin_password_file,
         fatal: _,
-    } = broker_options(config, address, address, files);
+    } = broker_options(config, address, address, files, Security::open(config).expect("it is legal"));
     let names = (data_dir, broker_id, shards, grpc_endpoint, peer_endpoint, seeds, rack, version);
     let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms);
+    let access = (auth, admin_password_file);
     format!(
         "{:?}",
-        (names, sizes, controller, groups, times, syncfs, compaction, scrub, limits, grpc_options(config))
+        (
+            names,
+            sizes,
+            controller,
+            groups,
+            times,
+            syncfs,
+            compaction,
+            scrub,
+            limits,
+            access,
+            grpc_options(config)
+        )
     )
 }
 
 #[test]
 fn every_key_has_an_effect() {
-    let default = config::load(None, [], &[]).expect("nothing is set");
+    let [issuer, audience] = [("oidc.issuer", "https://id.example"), ("oidc.audience", "mq")]
+        .map(|(key, value)| ("--test", key, Some(value)));
+    let default = config::load(None, [], &[issuer, audience]).expect("it is legal");
     for &(key, value) in PASSED_ON {
-        let changed = config::load(None, [], &[("--test", key, Some(value))]).expect("it is legal");
+        let changed =
+            config::load(None, [], &[issuer, audience, ("--test", key, Some(value))]).expect("it is legal");
         assert_ne!(handed_over(&changed.config), handed_over(&default.config), "{key} does nothing");
     }
     let (mut section, mut keys) = ("", BTreeSet::new());

@@ -4,6 +4,7 @@ use super::*;
 use crate::forward::codec::encode_response;
 use crate::options::Limits;
 use mq_engine::controller;
+use mq_tls::Stream;
 use mq_types::{ErrorReason, QuorumId, TopicId};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -19,8 +20,10 @@ fn session() -> Session {
 
 async fn connect(stopping: CancellationToken) -> (Arc<Forwarding>, Connection, JoinHandle<PeerError>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let near = Connection::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap()).unwrap();
-    let far = Connection::new(listener.accept().await.unwrap().0).unwrap();
+    let near =
+        Connection::new(Stream::Left(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap()))
+            .unwrap();
+    let far = Connection::new(Stream::Left(listener.accept().await.unwrap().0)).unwrap();
     let forwarding = Arc::new(Forwarding::new(&Limits::default()));
     let own = Arc::clone(&forwarding);
     let task = tokio::spawn(async move { run(&own, PEER.broker, near, stopping).await });

@@ -7,7 +7,7 @@ use crate::forward::{Call, Request};
 use crate::produce::{Append, deadline_after};
 use crate::reports::ReportRequest;
 use crate::routing;
-use crate::session::{Principal, Session};
+use mq_auth::Session;
 use mq_engine::controller::{self, Image};
 use mq_engine::groups;
 use mq_peer::Frame;
@@ -19,8 +19,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 pub(crate) fn encode_call(id: u64, Call { session, term, request }: Call) -> Frame<wire::Call> {
-    let Session { principal: Principal::Anonymous, address, listener } = session;
-    let session = Some(call::Session { address: address.to_string(), listener: listener.into_owned() });
+    let (user, address) = (session.user().to_owned(), session.address.to_string());
+    let session = Some(call::Session { user, address, listener: session.listener.into_owned() });
     let partition = request.partition().map(|partition| call::Partition {
         topic_id: partition.topic.id.0.to_vec(),
         partition: partition.partition,
@@ -76,12 +76,8 @@ pub(crate) fn decode_call(Frame { head, batches }: Frame<wire::Call>, image: &Im
     // broker has heard of the creation, or the caller of the deletion.
     let partition = head.partition.map(|named| resolve(&named, image).ok_or(NO_LEADER)).transpose()?;
     let decode = || {
-        let call::Session { address, listener } = head.session?;
-        let session = Session {
-            principal: Principal::Anonymous,
-            address: address.parse().ok()?,
-            listener: listener.into(),
-        };
+        let call::Session { user, address, listener } = head.session?;
+        let session = Session::forwarded(&user, address.parse().ok()?, listener);
         Some(Call {
             session,
             term: Term(head.term),

@@ -13,8 +13,8 @@ async fn messages_stay_whole_and_in_order_when_the_socket_fills_under_a_shard() 
     socket2::SockRef::from(&dialled).set_send_buffer_size(16 << 10).expect("it is a socket");
     dialled.writable().await.expect("it is connected");
     let accepted = listener.accept().await.expect("it was dialled").0;
-    let [mut near, mut far] =
-        [dialled, accepted].map(|stream| Connection::new(stream).expect("it is a socket"));
+    let [mut near, mut far] = [dialled, accepted]
+        .map(|stream| Connection::new(mq_tls::Stream::Left(stream)).expect("it is a socket"));
     let sender = Sender::default();
     assert_eq!(sender.take(Lane::Control, None, &near.writer), None);
     for first in (0..30_000).step_by(50) {

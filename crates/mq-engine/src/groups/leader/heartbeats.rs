@@ -82,6 +82,12 @@ impl Leader {
         heartbeat: &Heartbeat,
     ) -> Result<Option<HeartbeatReply>, Error> {
         let &Heartbeat { ref group, ref member, session, epoch, .. } = heartbeat;
+        // Descriptions show member ids. Whoever joined under one would get its partitions, even without a right to them.
+        if let Ok(state) = self.member(group, member)
+            && state.member.profile.is_of_another_user(&heartbeat.profile)
+        {
+            return Err(fenced(state, "belongs to another user; give each consumer its own member id"));
+        }
         if let Some(leave) = heartbeat.leave {
             return self.leave(heartbeat, leave).map(|()| Some(HeartbeatReply::default()));
         }
@@ -193,6 +199,8 @@ impl Leader {
             lease_ms: member.profile.session_timeout_ms / 3 * 2,
             rebalance_timeout_ms: member.profile.rebalance_timeout_ms,
             assignment: (member.epoch != epoch || is_revoking).then(|| group.assignment(state)),
+            subscription: (session == 0 && !member.profile.user.is_empty())
+                .then(|| member.subscription.clone()),
         };
         let since_ms = &mut self.sessions.get_mut(name, id).revoking_since_ms;
         *since_ms = is_revoking.then(|| since_ms.unwrap_or(self.clock_ms));

@@ -6,7 +6,7 @@ use crate::groups::command::{Fact, FirstSubscribed, Member, Removal};
 use crate::groups::group::{Group, NAME_BYTES};
 use crate::groups::subscription::compile;
 use crate::groups::validate::invalid;
-use crate::groups::{GroupDescription, Heartbeat, Leave, RemoveMember, Subscription};
+use crate::groups::{GroupDescription, Heartbeat, Leave, Profile, RemoveMember, Subscription};
 use crate::turn::NO_LEADER_RETRY_MS;
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ impl Leader {
         if profile.rebalance_timeout_ms == 0 {
             profile.rebalance_timeout_ms = self.options.rebalance_timeout_ms;
         }
-        let predecessor = self.predecessor(group, id, &profile.instance)?;
+        let predecessor = self.predecessor(group, id, &profile)?;
         let known = self.member(group, id).ok().map(|state| &*state.member);
         let member =
             match known.filter(|old| old.session == *session && !old.is_away && predecessor.is_none()) {
@@ -54,20 +54,21 @@ impl Leader {
     }
 
     /// The static member whose place a joining member takes.
-    fn predecessor(&self, group: &str, id: &str, instance: &str) -> Result<Option<String>, Error> {
+    fn predecessor(&self, group: &str, id: &str, profile: &Profile) -> Result<Option<String>, Error> {
+        let instance = &profile.instance;
         let other = self.draft.groups.get(group).and_then(|group| group.instances.get(instance));
         let Some(other) = other.filter(|other| *other != id) else { return Ok(None) };
         let old = &self.member(group, other)?.member;
         // A lease ends after two thirds of the session timeout. The rest up to three quarters is for clocks that drift.
         let wait_ms =
             u64::from(old.profile.session_timeout_ms / 4 * 3).saturating_sub(self.silent_ms(group, other));
-        if old.is_away || wait_ms == 0 {
+        if (old.is_away || wait_ms == 0) && !old.profile.is_of_another_user(profile) {
             return Ok(Some(other.clone()));
         }
         Err(Error::InstanceInUse {
             instance: instance.to_owned(),
             member: other.clone(),
-            retry_after_ms: wait_ms as u32,
+            retry_after_ms: if wait_ms == 0 { old.profile.session_timeout_ms / 4 } else { wait_ms as u32 },
         })
     }
 

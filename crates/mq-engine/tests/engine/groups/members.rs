@@ -52,6 +52,7 @@ fn a_held_heartbeat_ends_after_the_interval_with_the_next_one_and_at_a_stop() {
         lease_ms: 6_666,
         rebalance_timeout_ms: 60_000,
         assignment: None,
+        subscription: None,
     };
     assert_eq!(groups.outcome(second), Some(Ok(Reply::Heartbeat(reply))));
     let third = groups.ask(held("x", 2));

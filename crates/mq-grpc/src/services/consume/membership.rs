@@ -59,6 +59,10 @@ impl Member {
         }
     }
 
+    async fn until_refused(self, subscription: Subscription) -> Error {
+        self.broker.until_member_is_refused(&self.group, &subscription).await
+    }
+
     async fn heartbeat(self, heartbeat: Heartbeat, wait: Duration) -> Result<HeartbeatReply, Error> {
         let answered = timeout(wait, self.call(Request::Heartbeat(heartbeat))).await;
         match answered.map_err(|_| rejected(&self.broker, Error::NoLeader { retry_after_ms: 0 }))?? {
@@ -81,6 +85,8 @@ pub(super) struct Membership {
     profile: Profile,
     /// The subscription, until the coordinator has confirmed it.
     subscription: Option<Subscription>,
+    /// Completes when the client may no longer read what it has subscribed to.
+    refusal: BoxFuture<'static, Error>,
     assignment: Assignment,
     in_flight: Option<InFlight>,
     next_at: Instant,
@@ -101,14 +107,18 @@ impl Membership {
             rack: subscribe.rack,
             session_timeout_ms: not_negative("session_timeout_ms", subscribe.session_timeout_ms)?,
             rebalance_timeout_ms: not_negative("rebalance_timeout_ms", subscribe.rebalance_timeout_ms)?,
+            ..Profile::default()
         };
         let id =
             if subscribe.member_id.is_empty() { Uuid::new_v4().to_string() } else { subscribe.member_id };
+        let member = Member { broker: broker.clone(), group: subscribe.group, id, epoch: 0 };
+        let subscription = subscription(subscribe.topics, subscribe.topic_pattern);
         Ok(Membership {
-            member: Member { broker: broker.clone(), group: subscribe.group, id, epoch: 0 },
+            refusal: Box::pin(member.clone().until_refused(subscription.clone())),
+            member,
             session: Uuid::new_v4().as_u64_pair().1,
             profile,
-            subscription: Some(subscription(subscribe.topics, subscribe.topic_pattern)),
+            subscription: Some(subscription),
             assignment: Assignment::default(),
             in_flight: None,
             next_at: Instant::now(),
@@ -132,6 +142,7 @@ impl Membership {
 
     /// Changes the subscription with the next heartbeat.
     pub(super) fn subscribe(&mut self, subscription: Subscription) {
+        self.refusal = Box::pin(self.member.clone().until_refused(subscription.clone()));
         self.subscription = Some(subscription);
     }
 
@@ -143,8 +154,9 @@ impl Membership {
     /// Waits for the answer to a heartbeat. If the future is dropped, the next call waits for the same one.
     ///
     /// # Errors
-    /// The member is not in the group, or the coordinator cannot be reached from here. A third of the session timeout
-    /// is left after the lease, in which the client can reach it through another broker.
+    /// The member is not in the group, its client is no longer allowed to be, or the coordinator cannot be reached from
+    /// here. A third of the session timeout is left after the lease, in which the client can reach it through another
+    /// broker.
     pub(super) async fn answered(
         &mut self,
         owned: impl FnOnce() -> Vec<TopicPartition>,
@@ -153,8 +165,17 @@ impl Membership {
             sleep_until(self.next_at).await;
             self.in_flight = Some(self.send(owned));
         }
-        let reply = self.in_flight.as_mut().expect("a heartbeat was sent").reply.as_mut().await;
+        let reply = tokio::select! {
+            biased;
+            error = &mut self.refusal => Err(error),
+            reply = &mut self.in_flight.as_mut().expect("a heartbeat was sent").reply => reply,
+        };
         let InFlight { sent_at, subscription, .. } = self.in_flight.take().expect("a heartbeat was sent");
+        if self.member.epoch != 0
+            && reply.as_ref().is_err_and(|error| error.reason() == ErrorReason::Forbidden)
+        {
+            tokio::spawn(self.leave(false)); // its partitions would lie idle until its session expires
+        }
         let reply = reply?;
         self.subscription.take_if(|wanted| subscription.as_ref() == Some(wanted));
         self.next_at = if reply.epoch == self.member.epoch { sent_at + HEARTBEAT_PAUSE_MIN } else { sent_at };

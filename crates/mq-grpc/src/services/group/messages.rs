@@ -75,6 +75,7 @@ pub(super) fn heartbeat(
             rack: request.rack,
             session_timeout_ms: not_negative("session_timeout_ms", request.session_timeout_ms)?,
             rebalance_timeout_ms: not_negative("rebalance_timeout_ms", request.rebalance_timeout_ms)?,
+            ..Default::default()
         },
         subscription: request.subscription.map(|given| groups::Subscription {
             topics: given.topics,

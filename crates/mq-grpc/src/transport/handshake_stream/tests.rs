@@ -1,6 +1,6 @@
 //! The socket that notices the first bytes of a protocol.
 
-use super::{HandshakeStream, PREFACE_BYTES};
+use super::HandshakeStream;
 use crate::tests::LONG;
 use std::pin::Pin;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -8,19 +8,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-async fn connected() -> (TcpStream, HandshakeStream) {
+async fn connected() -> (TcpStream, HandshakeStream<TcpStream>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
     let client = TcpStream::connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
     let (stream, _) = listener.accept().await.expect("the client has connected");
-    (
-        client,
-        HandshakeStream {
-            stream,
-            left_bytes: PREFACE_BYTES,
-            handshake_done: CancellationToken::new(),
-            linger: None,
-        },
-    )
+    (client, HandshakeStream::new(stream, CancellationToken::new()))
 }
 
 #[tokio::test]

@@ -1,0 +1,228 @@
+//! The authority of one broker: judges each call by the present users and rules.
+//!
+//! Nothing is decided once for a whole stream. Each read and each write is checked, so a change takes effect at once.
+
+use crate::audit::{Audit, Outcome};
+use crate::certificate_rules::CertificateRules;
+use crate::lockout::Lockout;
+use crate::password::Hasher;
+use crate::permission::Permission;
+use crate::policy::{Policy, Rights};
+use crate::quota::Usages;
+use crate::session::{Principal, Proof, Session};
+use crate::token::{OidcOptions, Tokens};
+use arc_swap::ArcSwap;
+use mq_engine::access::{ADMIN_ROLE, Access, Mode, Operation, Rule};
+use mq_engine::api::Error;
+use std::fmt::Display;
+use std::hash::Hash;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The longest sleep until a token expires. The wall clock may be set meanwhile.
+const EXPIRY_WAIT_MAX: Duration = Duration::from_secs(10);
+const NOT_LOGGED_IN: &str = "this call needs a login: a user and password, a token, or a client certificate";
+const NO_USERS: &str = "the cluster has no users yet; create the first administrator on a broker's machine: \
+                        mqctl --local DATA_DIR user create admin --role admin";
+
+/// How a broker's clients log in.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Whether this broker enforces rules whatever the cluster's mode is, because strangers can reach it.
+    pub always_enforces: bool,
+    /// Which user a client certificate stands for.
+    pub certificate_rules: CertificateRules,
+    /// `None`: tokens are not accepted.
+    pub oidc: Option<OidcOptions>,
+}
+
+/// Logs clients in, and decides what they may do.
+pub struct Authority {
+    pub(crate) options: Options,
+    pub(crate) policy: ArcSwap<Policy>,
+    /// Notified when a session may have lost a right.
+    pub(crate) changes: watch::Sender<()>,
+    pub(crate) hasher: Hasher,
+    pub(crate) lockout: Arc<Mutex<Lockout>>,
+    pub(crate) tokens: Option<Tokens>,
+    pub(crate) audit: Audit,
+    pub(crate) usages: Usages,
+}
+
+impl Authority {
+    /// An authority without users. [`Authority::set_access`] must be called before clients are served.
+    ///
+    /// # Errors
+    /// The system gives no thread.
+    pub fn new(options: Options) -> io::Result<Authority> {
+        Ok(Authority {
+            tokens: options.oidc.clone().map(Tokens::new),
+            options,
+            policy: ArcSwap::from_pointee(Policy::compile(Arc::default(), 0)),
+            changes: watch::Sender::new(()),
+            hasher: Hasher::start()?,
+            lockout: Arc::default(),
+            audit: Audit::default(),
+            usages: Usages::default(),
+        })
+    }
+
+    /// Judges by these users and rules from now on. Only one thread may call this.
+    pub fn set_access(&self, access: &Arc<Access>) {
+        let before = self.policy.load();
+        if !Arc::ptr_eq(&before.access, access) {
+            self.policy.store(Arc::new(Policy::compile(Arc::clone(access), before.version + 1)));
+            self.changes.send_replace(());
+        }
+    }
+
+    /// The mode in force on this broker.
+    pub fn mode(&self) -> Mode {
+        self.mode_under(&self.policy.load())
+    }
+
+    /// Checks that the client is logged in.
+    ///
+    /// # Errors
+    /// UNAUTHENTICATED or SESSION_EXPIRED, while rules are enforced.
+    pub fn admit(&self, session: &Session) -> Result<(), Error> {
+        self.check(session, "call", |_| true)
+    }
+
+    /// Checks that the client has a permission.
+    ///
+    /// # Errors
+    /// As for [`Authority::admit`], or FORBIDDEN.
+    pub fn authorize(&self, session: &Session, permission: Permission<'_>) -> Result<(), Error> {
+        self.check(session, permission, |rights| rights.allows(permission))
+    }
+
+    /// Checks that there is some topic that the client may write to.
+    ///
+    /// # Errors
+    /// As for [`Authority::authorize`].
+    pub fn authorize_producer(&self, session: &Session) -> Result<(), Error> {
+        self.check(session, "write to any topic", |rights| rights.allows_some_topic(Operation::Write))
+    }
+
+    /// Checks that the client is an administrator, in every mode.
+    ///
+    /// # Errors
+    /// As for [`Authority::authorize`].
+    pub fn authorize_administrator(&self, session: &Session) -> Result<(), Error> {
+        let action = "manage access without the role admin";
+        let policy = self.policy.load();
+        judge(&policy, session, action, Rights::is_administrator)
+            .inspect_err(|error| self.audit.refusal(session, action, Outcome::Refused, error))
+    }
+
+    /// Whether [`Authority::authorize`] would succeed. Nothing is audited: this is for leaving things out of lists.
+    pub fn allows(&self, session: &Session, permission: Permission<'_>) -> bool {
+        let policy = self.policy.load();
+        match (&session.principal, self.mode_under(&policy)) {
+            (Principal::Local, _) | (_, Mode::Open | Mode::Observe) => true,
+            _ => rights(&policy, session).is_ok_and(|rights| rights.allows(permission)),
+        }
+    }
+
+    /// Completes when `check` fails. It is called now, and after each change of the rules.
+    pub async fn until_refused(&self, check: impl Fn() -> Result<(), Error>) -> Error {
+        let mut changes = self.changes.subscribe();
+        loop {
+            if let Err(error) = check() {
+                return error;
+            }
+            let _ = changes.changed().await; // cannot fail: `self` has the sender
+        }
+    }
+
+    /// Completes when [`Authority::admit`] fails.
+    pub async fn until_session_ends(&self, session: &Session) -> Error {
+        loop {
+            let left_ms = session.expires_at_ms().map(|at_ms| at_ms.saturating_sub(crate::now_ms()));
+            let refused = self.until_refused(|| self.admit(session));
+            let Some(Ok(left_ms @ 1..)) = left_ms.map(u64::try_from) else { return refused.await };
+            let wait = Duration::from_millis(left_ms).min(EXPIRY_WAIT_MAX);
+            if let Ok(error) = tokio::time::timeout(wait, refused).await {
+                return error;
+            }
+        }
+    }
+
+    /// The rule that decides whether a user who calls from `ip` has a permission. `None`: no rule applies, so it has not.
+    pub fn explain(&self, user: &str, ip: IpAddr, permission: Permission<'_>) -> Option<Rule> {
+        self.policy.load().rights_of_user(user, ip.to_canonical()).deciding_rule(permission).cloned()
+    }
+
+    /// The roles of a session, sorted.
+    pub fn roles(&self, session: &Session) -> Vec<String> {
+        let access = &self.policy.load().access;
+        let mut roles = match (&session.principal, session.login().map(|login| &login.proof)) {
+            (Principal::Local, _) => vec![ADMIN_ROLE.to_owned()],
+            (_, Some(Proof::Token { roles, .. })) => roles.clone(),
+            _ => Vec::new(),
+        };
+        roles.extend(access.users.get(session.user()).into_iter().flat_map(|user| user.roles.clone()));
+        roles.retain(|role| access.has_role(role));
+        roles.sort();
+        roles.dedup();
+        roles
+    }
+
+    /// Audits a connection that has ended in its handshake.
+    pub fn audit_refused_connection(&self, session: &Session, why: &dyn Display) {
+        self.audit.refusal(session, "connect", Outcome::Refused, why);
+    }
+
+    /// How many logins and calls were refused, and how many would have been.
+    pub fn refusal_counts(&self) -> (u64, u64) {
+        self.audit.counts()
+    }
+
+    pub(crate) fn mode_under(&self, policy: &Policy) -> Mode {
+        if self.options.always_enforces { Mode::Enforce } else { policy.access.mode() }
+    }
+
+    fn check(
+        &self,
+        session: &Session,
+        action: impl Display + Hash + Copy,
+        is_allowed: impl FnOnce(&Rights<'_>) -> bool,
+    ) -> Result<(), Error> {
+        let policy = self.policy.load();
+        let Some(outcome) = Outcome::in_mode(self.mode_under(&policy)) else { return Ok(()) };
+        let Err(error) = judge(&policy, session, action, is_allowed) else { return Ok(()) };
+        self.audit.refusal(session, action, outcome, &error);
+        if outcome == Outcome::Refused { Err(error) } else { Ok(()) }
+    }
+}
+
+fn judge<'policy>(
+    policy: &'policy Policy,
+    session: &'policy Session,
+    action: impl Display,
+    is_allowed: impl FnOnce(&Rights<'policy>) -> bool,
+) -> Result<(), Error> {
+    if matches!(session.principal, Principal::Local) || is_allowed(&rights(policy, session)?) {
+        return Ok(());
+    }
+    Err(Error::Forbidden { user: session.user().to_owned(), permission: action.to_string() })
+}
+
+fn rights<'policy>(policy: &'policy Policy, session: &'policy Session) -> Result<Rights<'policy>, Error> {
+    let why = match &session.principal {
+        Principal::User(login) => {
+            return policy.rights_of(login, session.ip()).map_err(|why| Error::SessionExpired { why });
+        }
+        Principal::Rejected(rejection) if rejection.policy_version != policy.version => {
+            return Err(Error::SessionExpired { why: "its login had failed, and users have changed since" });
+        }
+        _ if policy.access.users.is_empty() => NO_USERS,
+        Principal::Rejected(rejection) => &rejection.why,
+        _ => NOT_LOGGED_IN,
+    };
+    Err(Error::Unauthenticated { why: why.to_owned() })
+}

@@ -1,0 +1,76 @@
+//! The logins on one HTTP connection. Each request carries its credentials, and a proxy may carry those of many users.
+//! Checking them costs up to milliseconds, so the results are remembered.
+
+use crate::authority::Authority;
+use crate::lock;
+use crate::login::Credentials;
+use crate::quota::Meter;
+use crate::session::{Principal, Session};
+use mq_tls::Certificate;
+use ring::digest::{Digest, SHA256, digest};
+use std::collections::VecDeque;
+use std::sync::Mutex;
+
+/// How many credentials a connection remembers. Then the oldest are forgotten.
+const REMEMBERED_LOGINS_MAX: usize = 64;
+
+/// The logins on one connection.
+#[derive(Debug)]
+pub struct ConnectionLogins {
+    client: Session,
+    certificate: Option<Certificate>,
+    /// Sessions by the hash of their `authorization` header, which is empty for the certificate.
+    remembered: Mutex<VecDeque<(Digest, Session)>>,
+    /// Held during a login. So calls that begin together share one, and no connection gets more than its turn.
+    logging_in: tokio::sync::Mutex<()>,
+}
+
+impl ConnectionLogins {
+    /// `client` is the session of requests without credentials. The handshake has verified `certificate`.
+    pub fn new(client: Session, certificate: Option<Certificate>) -> ConnectionLogins {
+        ConnectionLogins { client, certificate, remembered: Mutex::default(), logging_in: Default::default() }
+    }
+
+    /// The session of a request with this `authorization` header. Waits if the user opens more connections than its
+    /// quota allows.
+    pub async fn session(&self, authority: &Authority, authorization: Option<&[u8]>) -> Session {
+        let authorization = authorization.filter(|value| !value.is_empty());
+        let is_local = matches!(self.client.principal, Principal::Local);
+        if is_local || (authorization.is_none() && self.certificate.is_none()) {
+            return self.client.clone();
+        }
+        let hash = digest(&SHA256, authorization.unwrap_or_default());
+        match self.current(authority, &hash) {
+            Some(session) => session,
+            // Boxed, so that the futures of all later calls are small.
+            None => Box::pin(self.log_in(authority, authorization, hash)).await,
+        }
+    }
+
+    async fn log_in(&self, authority: &Authority, authorization: Option<&[u8]>, hash: Digest) -> Session {
+        let _turn = self.logging_in.lock().await;
+        if let Some(session) = self.current(authority, &hash) {
+            return session;
+        }
+        let credentials = match (authorization, &self.certificate) {
+            (None, Some(certificate)) => Credentials::from_certificate(certificate.clone()),
+            _ => Credentials::from_authorization(authorization.unwrap_or_default()),
+        };
+        let session = authority.log_in(&self.client, credentials).await;
+        if !lock(&self.remembered).iter().any(|(_, known)| known.user() == session.user()) {
+            authority.wait_for_quota(&session, Meter::Connections).await;
+            authority.charge(&session, Meter::Connections, 1);
+        }
+        let mut remembered = lock(&self.remembered);
+        remembered.retain(|(known, _)| known.as_ref() != hash.as_ref());
+        remembered.truncate(REMEMBERED_LOGINS_MAX - 1);
+        remembered.push_front((hash, session.clone()));
+        session
+    }
+
+    fn current(&self, authority: &Authority, hash: &Digest) -> Option<Session> {
+        let remembered = lock(&self.remembered);
+        let (_, session) = remembered.iter().find(|(known, _)| known.as_ref() == hash.as_ref())?;
+        authority.is_current(session).then(|| session.clone())
+    }
+}

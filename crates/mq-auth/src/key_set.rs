@@ -1,0 +1,137 @@
+//! The public keys with which an OpenID Connect provider signs its tokens: a JWK set, from a file or a URL.
+
+use crate::token::OidcOptions;
+use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, signature};
+use ring::signature as algorithms;
+use rustls::pki_types::{CertificateDer, pem::PemObject};
+use serde::Deserialize;
+use std::io::Read;
+use std::time::Duration;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// A token that names no key is tried with each.
+const KEYS_MAX: usize = 64;
+
+/// Lets `jsonwebtoken` verify with ring, which TLS brings anyway. It knows no algorithm with a shared secret, so a
+/// public key cannot be taken for one.
+static RING: CryptoProvider = CryptoProvider {
+    signer_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
+    verifier_factory: |algorithm, key| Ok(Box::new(Verifier(*algorithm, key.clone()))),
+    key_utils: KeyUtils::new_unimplemented(),
+};
+
+/// One public key.
+#[derive(Debug)]
+pub(crate) struct Key {
+    pub(crate) jwk: Jwk,
+    pub(crate) decoding: DecodingKey,
+}
+
+#[derive(Deserialize)]
+struct KeySet {
+    /// Not parsed yet: a key of an unknown kind must not spoil the others.
+    keys: Vec<serde_json::Value>,
+}
+
+#[derive(Deserialize)]
+struct Discovery {
+    jwks_uri: String,
+}
+
+/// Reads the keys. Blocks for up to ten seconds.
+pub(crate) fn load(options: &OidcOptions) -> Result<Vec<Key>, String> {
+    let _ = RING.install_default();
+    let place = match options.keys.as_str() {
+        "" => {
+            let url = format!("{}/.well-known/openid-configuration", options.issuer.trim_end_matches('/'));
+            parse::<Discovery>(&url, fetch(&url, options))?.jwks_uri
+        }
+        place => place.to_owned(),
+    };
+    let document = if options.has_keys_file() { read(&place) } else { fetch(&place, options) };
+    let usable = parse::<KeySet>(&place, document)?.keys.into_iter().filter_map(|key| {
+        let jwk: Jwk = serde_json::from_value(key).ok()?;
+        let decoding =
+            DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
+        matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature))
+            .then_some(Key { jwk, decoding })
+    });
+    Ok(usable.take(KEYS_MAX).collect())
+}
+
+fn parse<T: for<'de> Deserialize<'de>>(place: &str, document: Result<Vec<u8>, String>) -> Result<T, String> {
+    let parsed = document.and_then(|bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string()));
+    parsed.map_err(|problem| format!("{place}: {problem}"))
+}
+
+fn read(path: &str) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read =
+        std::fs::File::open(path).and_then(|file| file.take(DOCUMENT_BYTES_MAX).read_to_end(&mut bytes));
+    read.map(|_| bytes).map_err(|error| error.to_string())
+}
+
+fn fetch(url: &str, options: &OidcOptions) -> Result<Vec<u8>, String> {
+    OidcOptions::check_url(url)?;
+    let roots: Vec<CertificateDer<'_>> = match &options.ca_file {
+        None => rustls_native_certs::load_native_certs().certs,
+        Some(path) => CertificateDer::pem_file_iter(path)
+            .and_then(Iterator::collect)
+            .map_err(|error| format!("{}: {error}", path.display()))?,
+    };
+    let tls = TlsConfig::builder()
+        .root_certs(RootCerts::from(roots.iter().map(|root| Certificate::from_der(root).to_owned())))
+        .unversioned_rustls_crypto_provider(mq_tls::provider());
+    // A redirect could lead to a URL without TLS, and so could a proxy for loopback.
+    let mut config = ureq::config::Config::builder().tls_config(tls.build()).max_redirects(0);
+    if !url.starts_with("https://") {
+        config = config.proxy(None);
+    }
+    let response = config.timeout_global(Some(FETCH_TIMEOUT)).build().new_agent().get(url).call();
+    let body = response
+        .and_then(|response| response.into_body().into_with_config().limit(DOCUMENT_BYTES_MAX).read_to_vec());
+    body.map_err(|error| error.to_string())
+}
+
+struct Verifier(Algorithm, DecodingKey);
+
+impl JwtVerifier for Verifier {
+    fn algorithm(&self) -> Algorithm {
+        self.0
+    }
+}
+
+impl signature::Verifier<Vec<u8>> for Verifier {
+    fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
+        let rsa = |parameters| match self.1.kind() {
+            DecodingKeyKind::RsaModulusExponent { n, e } => {
+                // Some providers write the modulus with a leading zero, which ring refuses.
+                let n = n.strip_prefix(&[0]).unwrap_or(n);
+                algorithms::RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).is_ok()
+            }
+            DecodingKeyKind::SecretOrDer(_) => false,
+        };
+        let curve = |algorithm| {
+            let key = self.1.try_get_as_bytes().unwrap_or_default();
+            algorithms::UnparsedPublicKey::new(algorithm, key).verify(message, signature).is_ok()
+        };
+        let is_valid = match self.0 {
+            Algorithm::RS256 => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA256),
+            Algorithm::RS384 => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA384),
+            Algorithm::RS512 => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA512),
+            Algorithm::PS256 => rsa(&algorithms::RSA_PSS_2048_8192_SHA256),
+            Algorithm::PS384 => rsa(&algorithms::RSA_PSS_2048_8192_SHA384),
+            Algorithm::PS512 => rsa(&algorithms::RSA_PSS_2048_8192_SHA512),
+            Algorithm::ES256 => curve(&algorithms::ECDSA_P256_SHA256_FIXED),
+            Algorithm::ES384 => curve(&algorithms::ECDSA_P384_SHA384_FIXED),
+            Algorithm::EdDSA => curve(&algorithms::ED25519),
+            _ => false,
+        };
+        is_valid.then_some(()).ok_or_else(signature::Error::new)
+    }
+}

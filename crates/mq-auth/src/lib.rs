@@ -1,0 +1,48 @@
+//! Finds out who a client is, and decides what it may do; the same for all protocols.
+//!
+//! Reading order: `session` (who is calling), `authority` (the one object that a broker has), `policy` (the compiled
+//! rules), `login` (the three ways to log in, with `password`, `lockout`, `token`, `key_set` and `certificate_rules`),
+//! `sasl` (the same for Kafka and AMQP), `connection` (remembers logins), `audit`, `quota`. The users and rules
+//! themselves are part of the cluster's metadata, in `mq-engine`.
+
+mod address;
+mod audit;
+mod authority;
+mod certificate_rules;
+mod connection;
+mod key_set;
+mod lockout;
+mod login;
+mod password;
+mod permission;
+mod policy;
+mod quota;
+pub mod sasl;
+mod session;
+mod token;
+
+pub use address::choose_eviction;
+pub use audit::{AUDIT_TARGET, AuditedChange, audit_cluster_change};
+pub use authority::{Authority, Options};
+pub use certificate_rules::{CertificateRules, InvalidRule};
+pub use connection::ConnectionLogins;
+pub use login::Credentials;
+pub use password::{Password, yield_to_clients};
+pub use permission::Permission;
+pub use quota::Meter;
+pub use session::Session;
+pub use token::OidcOptions;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Nothing here leaves its state incomplete under a lock, so the state can be used after a panic.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The wall clock, in ms since the Unix epoch.
+fn now_ms() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}

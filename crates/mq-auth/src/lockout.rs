@@ -1,0 +1,73 @@
+//! Slows down the guessing of passwords: after five failures, a pair of address and name must wait.
+//!
+//! If a name alone were locked, anybody could lock a service out by guessing at its name. If an address alone were, one
+//! client could lock out everybody behind the same bridge.
+
+use crate::address::network_of;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const FREE_FAILURES: u32 = 5;
+/// The wait doubles with each further failure, from the first of these to the second.
+const WAIT_MIN: Duration = Duration::from_secs(1);
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// Failures are forgotten after so long without another one.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(15 * 60);
+/// How many pairs are remembered. Then those with the fewest failures are forgotten.
+const PAIRS_MAX: usize = 50_000;
+
+/// An address, and the salt of a name. A new password has a new salt, and so ends the wait.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Pair(IpAddr, Vec<u8>);
+
+impl Pair {
+    pub(crate) fn new(ip: IpAddr, salt: &[u8]) -> Pair {
+        Pair(network_of(ip), salt.to_vec())
+    }
+}
+
+/// Why a password or a proof was not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    Wrong,
+    /// It was not looked at: the pair must wait for so long.
+    MustWait(Duration),
+}
+
+#[derive(Default)]
+pub(crate) struct Lockout {
+    /// The failures of each pair, and the time of the last one.
+    failures: HashMap<Pair, (u32, Instant)>,
+}
+
+impl Lockout {
+    /// Fails while a pair must wait. An attempt meanwhile does not make the wait longer.
+    pub(crate) fn check(&self, pair: &Pair) -> Result<(), Failure> {
+        let Some((count @ FREE_FAILURES.., last_at)) = self.failures.get(pair).copied() else {
+            return Ok(());
+        };
+        let wait = WAIT_MAX.min(WAIT_MIN * 2_u32.saturating_pow(count - FREE_FAILURES));
+        let left = wait.saturating_sub(last_at.elapsed());
+        if left.is_zero() { Ok(()) } else { Err(Failure::MustWait(left)) }
+    }
+
+    /// Notes the result of an attempt. A success forgets nothing: a service that logs in often would otherwise give
+    /// a guesser at its address five new attempts each time.
+    pub(crate) fn note(&mut self, pair: Pair, is_right: bool) -> Result<(), Failure> {
+        if is_right {
+            return Ok(());
+        }
+        if self.failures.len() >= PAIRS_MAX {
+            let mut all =
+                Vec::from_iter(self.failures.drain().filter(|(_, (_, at))| at.elapsed() < FORGOTTEN_AFTER));
+            all.sort_unstable_by_key(|(_, failures)| std::cmp::Reverse(*failures));
+            self.failures.extend(all.into_iter().take(PAIRS_MAX / 2));
+        }
+        let earlier = self.failures.get(&pair).filter(|(_, at)| at.elapsed() < FORGOTTEN_AFTER);
+        let count = earlier.map_or(0, |(count, _)| *count).saturating_add(1);
+        self.failures.insert(pair, (count, Instant::now()));
+        Err(Failure::Wrong)
+    }
+}

@@ -1,0 +1,212 @@
+//! Logs a client in: by password, by token or by certificate.
+
+use crate::audit::Outcome;
+use crate::authority::Authority;
+use crate::lock;
+use crate::lockout::{Failure, Pair};
+use crate::password::{Hash, Password};
+use crate::policy::Policy;
+use crate::session::{Login, Principal, Proof, Rejection, Session};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use mq_engine::access::{PasswordKeys, ScramKeys};
+use mq_tls::Certificate;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a rejection holds for the same credentials on the same connection, so that they count as one failure.
+const REJECTION_HOLDS_FOR: Duration = Duration::from_secs(5);
+
+/// What a client has shown.
+pub struct Credentials(pub(crate) Shown);
+
+pub(crate) enum Shown {
+    Password {
+        user: String,
+        password: Password,
+    },
+    Token(String),
+    Certificate(Certificate),
+    /// Why it cannot be checked at all.
+    Unusable(&'static str),
+}
+
+impl Credentials {
+    /// The value of HTTP's header `authorization`.
+    pub fn from_authorization(value: &[u8]) -> Credentials {
+        let basic = |encoded: &str| {
+            let decoded = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
+            let (user, password) = decoded.split_once(':')?;
+            Some(Shown::Password { user: user.to_owned(), password: Password(password.into()) })
+        };
+        let shown = match std::str::from_utf8(value).ok().and_then(|value| value.split_once(' ')) {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("basic") => basic(rest.trim()),
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("bearer") => {
+                Some(Shown::Token(rest.trim().into()))
+            }
+            _ => None,
+        };
+        let expected = "`authorization` is malformed; expected \"Basic \" and USER:PASSWORD in base64, or \"Bearer TOKEN\"";
+        Credentials(shown.unwrap_or(Shown::Unusable(expected)))
+    }
+
+    /// A client certificate that a TLS handshake has verified.
+    pub fn from_certificate(certificate: Certificate) -> Credentials {
+        Credentials(Shown::Certificate(certificate))
+    }
+}
+
+/// A login that has failed.
+pub(crate) struct Rejected {
+    attempt: Attempt,
+    why: String,
+    holds_for: Duration,
+}
+
+/// A login as the audit log shows it. Only a user who exists is named: people type their password there. Other names
+/// get a line each all the same, or the time that a line takes would tell which names exist.
+#[derive(Default, Hash)]
+struct Attempt {
+    name: String,
+    exists: bool,
+    /// Gives a wait a line of its own, which tells guessing from a typing mistake.
+    must_wait: bool,
+}
+
+impl fmt::Display for Attempt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.exists { write!(f, "log in as {}", self.name) } else { f.write_str("log in") }
+    }
+}
+
+impl Rejected {
+    pub(crate) fn because(why: impl Into<String>) -> Rejected {
+        Rejected { attempt: Attempt::default(), why: why.into(), holds_for: REJECTION_HOLDS_FOR }
+    }
+
+    /// Says the same whether the user exists or not.
+    pub(crate) fn password(policy: &Policy, user: &str, failure: Failure) -> Rejected {
+        let rejected = match failure {
+            Failure::Wrong => Rejected::because("wrong user or password"),
+            Failure::MustWait(left) => {
+                let seconds = left.as_secs() + 1;
+                let why = format!(
+                    "too many failed logins as this user from this address; try again in {seconds} s"
+                );
+                Rejected { holds_for: left, ..Rejected::because(why) }
+            }
+        };
+        Rejected {
+            attempt: Attempt {
+                name: user.to_owned(),
+                exists: policy.access.users.contains_key(user),
+                must_wait: failure != Failure::Wrong,
+            },
+            ..rejected
+        }
+    }
+}
+
+impl Authority {
+    /// The session of a client after it has shown credentials. If they are not accepted, [`Authority::admit`] says why.
+    pub async fn log_in(&self, client: &Session, credentials: Credentials) -> Session {
+        let policy = self.policy.load_full();
+        let login = match credentials.0 {
+            Shown::Password { user, password } => self.check_password(&policy, client, user, password).await,
+            Shown::Token(token) => match &self.tokens {
+                Some(tokens) => tokens.verify(&token).await.map_err(Rejected::because),
+                None => Err(Rejected::because("this broker accepts no tokens: oidc.issuer is not set")),
+            },
+            Shown::Certificate(certificate) => self.check_certificate(&policy, &certificate),
+            Shown::Unusable(why) => Err(Rejected::because(why)),
+        };
+        self.session_after(&policy, client, login)
+    }
+
+    /// The keys to store for a new password.
+    pub async fn derive_keys(&self, password: Password) -> PasswordKeys {
+        self.hasher.run(move || password.derive_keys()).await
+    }
+
+    /// Whether the result of a login still holds, so that the same credentials need not be checked again.
+    pub(crate) fn is_current(&self, session: &Session) -> bool {
+        let policy = self.policy.load();
+        match &session.principal {
+            Principal::User(login) => policy.rights_of(login, session.ip()).is_ok(),
+            Principal::Rejected(rejection) => {
+                rejection.policy_version == policy.version && Instant::now() < rejection.holds_until
+            }
+            _ => true,
+        }
+    }
+
+    pub(crate) fn session_after(
+        &self,
+        policy: &Policy,
+        client: &Session,
+        login: Result<Login, Rejected>,
+    ) -> Session {
+        let Rejected { attempt, why, holds_for } = match login {
+            Ok(login) => return client.with(Principal::User(Arc::new(login))),
+            Err(rejected) => rejected,
+        };
+        if let Some(outcome) = Outcome::in_mode(self.mode_under(policy)) {
+            self.audit.refusal(client, attempt, outcome, &why);
+        }
+        let rejection =
+            Rejection { why, policy_version: policy.version, holds_until: Instant::now() + holds_for };
+        client.with(Principal::Rejected(Arc::new(rejection)))
+    }
+
+    async fn check_password(
+        &self,
+        policy: &Policy,
+        client: &Session,
+        user: String,
+        password: Password,
+    ) -> Result<Login, Rejected> {
+        let keys = stored_keys(policy, &user, Hash::Sha256);
+        let (salt, pair) = (keys.salt.clone(), Pair::new(client.ip(), &keys.salt));
+        let lockout = Arc::clone(&self.lockout);
+        let checked = async {
+            lock(&lockout).check(&pair)?;
+            // Checked again in turn, or a thousand guesses at once would all pass before the first has failed.
+            let in_turn = move || {
+                lock(&lockout).check(&pair)?;
+                let is_right = password.matches(&keys);
+                lock(&lockout).note(pair, is_right)
+            };
+            self.hasher.run_for(client.ip(), in_turn).await
+        };
+        checked.await.map_err(|failure| Rejected::password(policy, &user, failure))?;
+        Ok(Login { user, proof: Proof::Password { salt }, expires_at_ms: None })
+    }
+
+    /// The user must exist, so that deleting it revokes its certificates.
+    fn check_certificate(&self, policy: &Policy, certificate: &Certificate) -> Result<Login, Rejected> {
+        let subject = &certificate.subject;
+        match self.options.certificate_rules.user_of(certificate) {
+            _ if certificate.expires_at_ms <= crate::now_ms() => {
+                Err(Rejected::because(format!("the certificate of {subject:?} has expired")))
+            }
+            _ if certificate.broker().is_some() => {
+                Err(Rejected::because("the certificate is a broker's, not a user's"))
+            }
+            Some(user) if policy.access.users.contains_key(&user) => {
+                Ok(Login { user, proof: Proof::Certificate, expires_at_ms: Some(certificate.expires_at_ms) })
+            }
+            Some(user) => Err(Rejected::because(format!("the certificate is for {user:?}, who is no user"))),
+            None => Err(Rejected::because(format!(
+                "tls.user_rules gives no user for the certificate of {subject:?}"
+            ))),
+        }
+    }
+}
+
+/// The keys of a user's password, or decoys. Both are made in any case, so the time does not tell which.
+pub(crate) fn stored_keys(policy: &Policy, user: &str, hash: Hash) -> ScramKeys {
+    let decoy = hash.decoy_keys(&policy.access.decoy_seed, user);
+    let password = policy.access.users.get(user).and_then(|user| user.password.as_ref());
+    password.map_or(&decoy, |password| hash.keys(password)).clone()
+}

@@ -1,0 +1,177 @@
+//! Passwords, and the SCRAM keys that are stored instead of them (RFC 5802, section 3).
+//!
+//! Deriving keys takes milliseconds on purpose. So it is done on one thread of low priority, and a wave of logins holds
+//! up no client that is logged in.
+
+use crate::address::network_of;
+use mq_engine::access::{PasswordKeys, ScramKeys};
+use mq_engine::api::Error;
+use ring::{digest, hmac, pbkdf2};
+use std::hash::{BuildHasher, RandomState};
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+use std::path::Path;
+use std::{fmt, io};
+use subtle::ConstantTimeEq;
+use tokio::sync::{Mutex, mpsc, oneshot};
+
+/// Kafka's default, and RFC 7677's minimum. SCRAM clients do the same work at each connection.
+const ITERATIONS: u32 = 4_096;
+const SALT_BYTES: usize = 16;
+const PASSWORD_BYTES_MIN: usize = 8;
+const PASSWORD_BYTES_MAX: usize = 1_024;
+/// Further callers wait for their turn, and leave nothing behind if they give up.
+const QUEUED_JOBS_MAX: usize = 16;
+/// Logins wait in one of so many lanes, by their address. Each lane has one job in the queue.
+const LANES: usize = 64;
+/// Under load a thread with this nice value gets about a third of what others get.
+const NICE_LEVEL: i32 = 5;
+
+/// A password, as UTF-8 without normalisation, like Kafka's. It is never printed.
+#[derive(Clone)]
+pub struct Password(pub(crate) Vec<u8>);
+
+/// The hash function of a SCRAM mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hash {
+    Sha256,
+    Sha512,
+}
+
+impl Password {
+    /// A password for a user.
+    ///
+    /// # Errors
+    /// It is too short or too long, or has control characters.
+    pub fn new(text: String) -> Result<Password, Error> {
+        if (PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
+        {
+            return Ok(Password(text.into_bytes()));
+        }
+        let problem =
+            format!("expected {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} bytes without control characters");
+        Err(Error::InvalidRequest { field: "password", problem })
+    }
+
+    /// The password in a file, without the end of its line.
+    ///
+    /// # Errors
+    /// The file cannot be read, or has no valid password.
+    pub fn read(path: &Path) -> io::Result<Password> {
+        let text =
+            io::read_to_string(io::Read::take(std::fs::File::open(path)?, 2 * PASSWORD_BYTES_MAX as u64))?;
+        Password::new(text.trim_end_matches(['\r', '\n']).to_owned()).map_err(io::Error::other)
+    }
+
+    /// The keys to store, with new salts. Takes milliseconds.
+    pub(crate) fn derive_keys(&self) -> PasswordKeys {
+        let derive = |hash: Hash| hash.derive(self, &rand::random::<[u8; SALT_BYTES]>(), ITERATIONS);
+        PasswordKeys { sha256: derive(Hash::Sha256), sha512: derive(Hash::Sha512) }
+    }
+
+    /// Whether these SHA-256 keys were derived from this password. Takes milliseconds.
+    pub(crate) fn matches(&self, keys: &ScramKeys) -> bool {
+        Hash::Sha256.derive(self, &keys.salt, keys.iterations).stored_key.ct_eq(&keys.stored_key).into()
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password(..)")
+    }
+}
+
+impl Hash {
+    pub(crate) fn keys(self, password: &PasswordKeys) -> &ScramKeys {
+        match self {
+            Hash::Sha256 => &password.sha256,
+            Hash::Sha512 => &password.sha512,
+        }
+    }
+
+    /// Keys that match no password, for a name that has none. They look like real ones, and take as long to check.
+    pub(crate) fn decoy_keys(self, seed: &[u8], user: &str) -> ScramKeys {
+        let salt = self.hmac(seed, user.as_bytes());
+        let no_key = vec![0; salt.len()];
+        let salt = salt[..SALT_BYTES].to_vec();
+        ScramKeys { salt, iterations: ITERATIONS, stored_key: no_key.clone(), server_key: no_key }
+    }
+
+    pub(crate) fn derive(self, password: &Password, salt: &[u8], iterations: u32) -> ScramKeys {
+        let algorithm = match self {
+            Hash::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
+            Hash::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
+        };
+        let mut salted = vec![0; self.algorithm().digest_algorithm().output_len()];
+        let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+        pbkdf2::derive(algorithm, rounds, salt, &password.0, &mut salted);
+        let stored_key = self.digest(&self.hmac(&salted, b"Client Key"));
+        ScramKeys {
+            salt: salt.to_vec(),
+            iterations,
+            stored_key,
+            server_key: self.hmac(&salted, b"Server Key"),
+        }
+    }
+
+    pub(crate) fn hmac(self, key: &[u8], message: &[u8]) -> Vec<u8> {
+        hmac::sign(&hmac::Key::new(self.algorithm(), key), message).as_ref().to_vec()
+    }
+
+    pub(crate) fn digest(self, message: &[u8]) -> Vec<u8> {
+        digest::digest(self.algorithm().digest_algorithm(), message).as_ref().to_vec()
+    }
+
+    fn algorithm(self) -> hmac::Algorithm {
+        match self {
+            Hash::Sha256 => hmac::HMAC_SHA256,
+            Hash::Sha512 => hmac::HMAC_SHA512,
+        }
+    }
+}
+
+/// The thread that derives keys. It ends when this is dropped.
+pub(crate) struct Hasher {
+    jobs: mpsc::Sender<Box<dyn FnOnce() + Send>>,
+    lanes: [Mutex<()>; LANES],
+    lane_hasher: RandomState,
+}
+
+impl Hasher {
+    pub(crate) fn start() -> io::Result<Hasher> {
+        let (sender, mut jobs) = mpsc::channel::<Box<dyn FnOnce() + Send>>(QUEUED_JOBS_MAX);
+        std::thread::Builder::new().name("passwords".to_owned()).spawn(move || {
+            yield_to_clients();
+            std::iter::from_fn(|| jobs.blocking_recv()).for_each(|job| job());
+        })?;
+        Ok(Hasher {
+            jobs: sender,
+            lanes: std::array::from_fn(|_| Mutex::default()),
+            lane_hasher: RandomState::new(),
+        })
+    }
+
+    /// Runs a job for a client that is not logged in. Addresses take turns, so a flood of logins delays mostly itself.
+    pub(crate) async fn run_for<T: Send + 'static>(
+        &self,
+        client: IpAddr,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let lane = self.lane_hasher.hash_one(network_of(client)) as usize % LANES;
+        let _turn = self.lanes[lane].lock().await;
+        self.run(job).await
+    }
+
+    /// Runs jobs one at a time, in the order of the calls.
+    pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let (done, result) = oneshot::channel();
+        let _ = self.jobs.send(Box::new(|| drop(done.send(job())))).await;
+        result.await.expect("the thread runs as long as its sender exists")
+    }
+}
+
+/// Lowers the priority of the calling thread, which works for clients that are not logged in yet.
+pub fn yield_to_clients() {
+    // On Linux a priority belongs to a thread. If it cannot be set, logins only compete on equal terms.
+    let _ = rustix::process::nice(NICE_LEVEL);
+}

@@ -1,0 +1,66 @@
+//! What a call needs to be allowed.
+
+use mq_engine::access::{Operation, Resource, ResourceType};
+use regex_syntax::hir::literal::Extractor;
+use std::fmt;
+
+/// The right to apply one operation to one resource, or to all whose names have a prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Permission<'name> {
+    pub(crate) operation: Operation,
+    pub(crate) kind: ResourceType,
+    pub(crate) name: &'name str,
+    pub(crate) is_prefix: bool,
+}
+
+impl<'name> Permission<'name> {
+    /// For the topic of this name.
+    pub fn topic(operation: Operation, name: &'name str) -> Permission<'name> {
+        Permission { operation, kind: ResourceType::Topic, name, is_prefix: false }
+    }
+
+    /// For every topic that could exist.
+    pub fn all_topics(operation: Operation) -> Permission<'name> {
+        Permission { is_prefix: true, ..Permission::topic(operation, "") }
+    }
+
+    /// For the group of this name.
+    pub fn group(operation: Operation, name: &'name str) -> Permission<'name> {
+        Permission { kind: ResourceType::Group, ..Permission::topic(operation, name) }
+    }
+
+    /// For the cluster.
+    pub fn cluster(operation: Operation) -> Permission<'name> {
+        Permission { kind: ResourceType::Cluster, ..Permission::topic(operation, "") }
+    }
+
+    /// For a resource as rules name it.
+    pub fn on(operation: Operation, resource: &'name Resource) -> Permission<'name> {
+        Permission { operation, kind: resource.kind(), name: &resource.name, is_prefix: resource.is_prefix }
+    }
+
+    /// Names and prefixes that cover every topic that a pattern for whole names could match, now or later.
+    ///
+    /// A pattern is not judged by the topics that it matches today: the refusal would tell of hidden topics, and a
+    /// member would be assigned a later one that it cannot read.
+    pub fn topics_matching(pattern: &str) -> Vec<Resource> {
+        let parsed = regex_syntax::ParserBuilder::new().unicode(false).utf8(false).build().parse(pattern);
+        let beginnings = parsed.ok().map(|parsed| Extractor::new().extract(&parsed));
+        let topic = |name, is_prefix| Resource { kind: ResourceType::Topic.into(), name, is_prefix };
+        match beginnings.as_ref().and_then(|beginnings| beginnings.literals()) {
+            None => vec![topic(String::new(), true)],
+            Some(literals) => Vec::from_iter(literals.iter().map(|literal| {
+                topic(String::from_utf8_lossy(literal.as_bytes()).into_owned(), !literal.is_exact())
+            })),
+        }
+    }
+}
+
+/// As in rules: `write topic:orders`.
+impl fmt::Display for Permission<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let resource =
+            Resource { kind: self.kind.into(), name: self.name.to_owned(), is_prefix: self.is_prefix };
+        write!(f, "{} {resource}", self.operation)
+    }
+}

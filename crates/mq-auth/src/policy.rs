@@ -1,0 +1,193 @@
+//! The rules, compiled into hash tables. A check looks up the resource's name, and one prefix for each length that
+//! occurs in the rules of the user, of its roles and of everybody. It does not depend on the number of rules.
+
+use crate::permission::Permission;
+use crate::session::{Login, Proof};
+use foldhash::HashMap;
+use ipnet::IpNet;
+use mq_engine::access::{ADMIN_ROLE, Access, Operation, Quota, ResourceType, Rule, Subject, built_in_rules};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// One state of the users and rules.
+pub(crate) struct Policy {
+    pub(crate) access: Arc<Access>,
+    /// Counts the states that this broker has had.
+    pub(crate) version: u64,
+    users: HashMap<String, CompiledUser>,
+    roles: HashMap<String, Arc<RuleSet>>,
+    everybody: RuleSet,
+}
+
+/// All that a check needs of a user.
+pub(crate) struct CompiledUser {
+    /// The user's own rules, and those of its roles.
+    rule_sets: Vec<Arc<RuleSet>>,
+    is_administrator: bool,
+    salt: Option<Vec<u8>>,
+    quota: Option<Quota>,
+}
+
+/// The rules of one subject, by the type of their resource.
+#[derive(Default)]
+struct RuleSet([RulesByName; 3]);
+
+#[derive(Default)]
+struct RulesByName {
+    exact: HashMap<String, Vec<CompiledRule>>,
+    prefixes: HashMap<String, Vec<CompiledRule>>,
+    /// The lengths of the keys of `prefixes`.
+    prefix_lengths: Vec<usize>,
+}
+
+struct CompiledRule {
+    rule: Rule,
+    network: Option<IpNet>,
+}
+
+/// The rules that apply to one client.
+pub(crate) struct Rights<'policy> {
+    policy: &'policy Policy,
+    /// `None`: a holder of a token who is not listed as a user.
+    user: Option<&'policy CompiledUser>,
+    token_roles: &'policy [String],
+    ip: IpAddr,
+}
+
+impl Policy {
+    pub(crate) fn compile(access: Arc<Access>, version: u64) -> Policy {
+        let (mut own, mut roles) =
+            (HashMap::<String, RuleSet>::default(), HashMap::<String, RuleSet>::default());
+        let mut everybody = RuleSet::default();
+        for rule in built_in_rules().chain(access.rules.iter().cloned()) {
+            match rule.subject() {
+                Subject::User(name) => own.entry(name.to_owned()).or_default().add(rule),
+                Subject::Role(name) => roles.entry(name.to_owned()).or_default().add(rule),
+                Subject::Everybody => everybody.add(rule),
+            }
+        }
+        let roles: HashMap<_, _> = roles.into_iter().map(|(name, rules)| (name, Arc::new(rules))).collect();
+        let users = access.users.iter().map(|(name, user)| {
+            let of_roles = user.roles.iter().filter_map(|role| roles.get(role).cloned());
+            let compiled = CompiledUser {
+                rule_sets: own.remove(name).map(Arc::new).into_iter().chain(of_roles).collect(),
+                is_administrator: user.has_role(ADMIN_ROLE),
+                salt: user.password.as_ref().map(|keys| keys.sha256.salt.clone()),
+                quota: user.quota,
+            };
+            (name.clone(), compiled)
+        });
+        Policy { users: users.collect(), roles, everybody, access, version }
+    }
+
+    /// The rights of a client that has logged in.
+    ///
+    /// # Errors
+    /// Why the login is no longer valid.
+    pub(crate) fn rights_of<'policy>(
+        &'policy self,
+        login: &'policy Login,
+        ip: IpAddr,
+    ) -> Result<Rights<'policy>, &'static str> {
+        let rights = self.rights_of_user(&login.user, ip);
+        match (&login.proof, rights.user) {
+            _ if login.expires_at_ms.is_some_and(|at_ms| at_ms <= crate::now_ms()) => {
+                Err("its token or certificate has expired")
+            }
+            (Proof::Token { key, .. }, _) if key.strong_count() == 0 => {
+                Err("the key of its token was withdrawn")
+            }
+            (Proof::Token { roles, .. }, _) => Ok(Rights { token_roles: roles, ..rights }),
+            (_, None) => Err("its user was deleted"),
+            (Proof::Password { salt }, Some(user)) if user.salt.as_ref() != Some(salt) => {
+                Err("its password was changed")
+            }
+            _ => Ok(rights),
+        }
+    }
+
+    pub(crate) fn rights_of_user(&self, name: &str, ip: IpAddr) -> Rights<'_> {
+        Rights { policy: self, user: self.users.get(name), token_roles: &[], ip }
+    }
+
+    pub(crate) fn quota_of(&self, name: &str) -> Option<Quota> {
+        self.users.get(name).and_then(|user| user.quota).or(self.access.default_quota)
+    }
+}
+
+impl<'policy> Rights<'policy> {
+    pub(crate) fn is_administrator(&self) -> bool {
+        self.user.is_some_and(|user| user.is_administrator)
+            || self.token_roles.iter().any(|role| role == ADMIN_ROLE)
+    }
+
+    pub(crate) fn allows(&self, permission: Permission<'_>) -> bool {
+        self.deciding_rule(permission).is_some_and(|rule| !rule.deny)
+    }
+
+    /// A rule that denies the permission, or else one that allows it.
+    pub(crate) fn deciding_rule(&self, permission: Permission<'_>) -> Option<&'policy Rule> {
+        let mut deciding: Option<&Rule> = None;
+        for rule_set in self.rule_sets() {
+            rule_set.0[permission.kind as usize].visit(permission, |compiled| {
+                if compiled.applies(permission.operation, self.ip) && deciding.is_none_or(|rule| !rule.deny) {
+                    deciding = Some(&compiled.rule);
+                }
+            });
+        }
+        deciding
+    }
+
+    /// Whether a rule allows the operation on some topic, even if another one denies it.
+    pub(crate) fn allows_some_topic(&self, operation: Operation) -> bool {
+        let mut rules = self.rule_sets().flat_map(|rule_set| rule_set.0[ResourceType::Topic as usize].all());
+        rules.any(|compiled| !compiled.rule.deny && compiled.applies(operation, self.ip))
+    }
+
+    fn rule_sets(&self) -> impl Iterator<Item = &'policy RuleSet> {
+        let policy = self.policy;
+        let of_token = self.token_roles.iter().filter_map(|role| policy.roles.get(role));
+        let of_user = self.user.into_iter().flat_map(|user| &user.rule_sets);
+        of_user.chain(of_token).map(|rule_set| &**rule_set).chain([&policy.everybody])
+    }
+}
+
+impl RuleSet {
+    fn add(&mut self, rule: Rule) {
+        let by_name = &mut self.0[rule.resource.kind() as usize];
+        let name = rule.resource.name.clone();
+        if rule.resource.is_prefix && !by_name.prefix_lengths.contains(&name.len()) {
+            by_name.prefix_lengths.push(name.len());
+        }
+        let table = if rule.resource.is_prefix { &mut by_name.prefixes } else { &mut by_name.exact };
+        table.entry(name).or_default().push(CompiledRule { network: rule.network(), rule });
+    }
+}
+
+impl RulesByName {
+    /// Visits the rules whose resource includes all that the permission is about. For a prefix, also those that deny
+    /// any part of it.
+    fn visit<'rules>(&'rules self, permission: Permission<'_>, mut visit: impl FnMut(&'rules CompiledRule)) {
+        let name = permission.name;
+        for length in &self.prefix_lengths {
+            let rules = name.get(..*length).and_then(|prefix| self.prefixes.get(prefix));
+            rules.into_iter().flatten().for_each(&mut visit);
+        }
+        if permission.is_prefix {
+            let denies_part = |rule: &Rule| rule.deny && rule.resource.name.starts_with(name);
+            self.all().filter(|compiled| denies_part(&compiled.rule)).for_each(visit);
+        } else {
+            self.exact.get(name).into_iter().flatten().for_each(visit);
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &CompiledRule> {
+        self.exact.values().chain(self.prefixes.values()).flatten()
+    }
+}
+
+impl CompiledRule {
+    fn applies(&self, operation: Operation, ip: IpAddr) -> bool {
+        self.rule.covers(operation) && self.network.is_none_or(|network| network.contains(&ip))
+    }
+}

@@ -1,0 +1,145 @@
+//! The session of a call: who the client is, how it has logged in, and where it calls from.
+
+use crate::key_set::Key;
+use std::borrow::Cow;
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Weak};
+use tokio::time::Instant;
+
+/// Who is calling, and from where. Only [`crate::Authority`] makes sessions of users.
+#[derive(Clone, Debug)]
+pub struct Session {
+    pub(crate) principal: Principal,
+    /// The client's address.
+    pub address: SocketAddr,
+    /// The listener that accepted the client's connection, as the configuration names it, e.g. `grpc`.
+    pub listener: Cow<'static, str>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Principal {
+    /// The client has shown no credentials.
+    Anonymous,
+    /// The client's credentials were not accepted. It counts as anonymous while rules are not enforced.
+    Rejected(Arc<Rejection>),
+    User(Arc<Login>),
+    /// The client has come through the socket in the data directory, and could read the directory as well.
+    Local,
+    /// A client of another broker, which has checked the call. The name is for the log only.
+    Forwarded(Arc<str>),
+}
+
+/// A login that has succeeded.
+#[derive(Debug)]
+pub(crate) struct Login {
+    pub(crate) user: String,
+    pub(crate) proof: Proof,
+    /// When the token or the certificate expires, in ms since the Unix epoch.
+    pub(crate) expires_at_ms: Option<i64>,
+}
+
+/// What a login rests on. The session ends when that is gone.
+#[derive(Debug)]
+pub(crate) enum Proof {
+    /// The password with this salt.
+    Password { salt: Vec<u8> },
+    /// A certificate of a user who exists.
+    Certificate,
+    /// A token that this key has signed, with the roles that it names.
+    Token { key: Weak<Key>, roles: Vec<String> },
+}
+
+/// A login that has failed.
+#[derive(Debug)]
+pub(crate) struct Rejection {
+    /// What the client is told.
+    pub(crate) why: String,
+    /// The version of the policy that has rejected the credentials. A later one may accept them.
+    pub(crate) policy_version: u64,
+    /// Until when the same credentials are not checked again on the same connection.
+    pub(crate) holds_until: Instant,
+}
+
+impl Session {
+    /// The session of a client that has shown no credentials.
+    pub fn anonymous(address: SocketAddr, listener: &'static str) -> Session {
+        Session { principal: Principal::Anonymous, address, listener: listener.into() }
+    }
+
+    /// The session of somebody with the rights of the broker's own process, who may do everything. An address must
+    /// never lead to this: tunnels and side-cars call from loopback too.
+    pub fn local(listener: &'static str) -> Session {
+        Session {
+            principal: Principal::Local,
+            ..Session::anonymous((Ipv4Addr::LOCALHOST, 0).into(), listener)
+        }
+    }
+
+    /// The session of a call that another broker has checked and forwarded. It has no rights of its own.
+    pub fn forwarded(user: &str, address: SocketAddr, listener: String) -> Session {
+        Session { principal: Principal::Forwarded(user.into()), address, listener: listener.into() }
+    }
+
+    /// The user's name, or `anonymous`, or `local`.
+    pub fn user(&self) -> &str {
+        match &self.principal {
+            Principal::Anonymous | Principal::Rejected(_) => "anonymous",
+            Principal::User(login) => &login.user,
+            Principal::Local => "local",
+            Principal::Forwarded(user) => user,
+        }
+    }
+
+    /// The user's name, if the client has logged in with credentials.
+    pub fn logged_in_user(&self) -> Option<&str> {
+        self.login().map(|login| login.user.as_str())
+    }
+
+    /// How the client has logged in: `password`, `certificate`, `token` or `socket`. `None`: it has not.
+    pub fn method(&self) -> Option<&'static str> {
+        match (&self.principal, self.login().map(|login| &login.proof)) {
+            (Principal::Local, _) => Some("socket"),
+            (_, Some(Proof::Password { .. })) => Some("password"),
+            (_, Some(Proof::Certificate)) => Some("certificate"),
+            (_, Some(Proof::Token { .. })) => Some("token"),
+            (_, None) => None,
+        }
+    }
+
+    /// Why the client's credentials were not accepted.
+    pub fn login_error(&self) -> Option<&str> {
+        match &self.principal {
+            Principal::Rejected(rejection) => Some(&rejection.why),
+            _ => None,
+        }
+    }
+
+    /// When the client's token or certificate expires, in ms since the Unix epoch.
+    pub fn expires_at_ms(&self) -> Option<i64> {
+        self.login()?.expires_at_ms
+    }
+
+    pub(crate) fn login(&self) -> Option<&Login> {
+        match &self.principal {
+            Principal::User(login) => Some(login),
+            _ => None,
+        }
+    }
+
+    /// The client's IP address. A listener on `[::]` shows IPv4 clients in a form that no IPv4 rule would match.
+    pub(crate) fn ip(&self) -> IpAddr {
+        self.address.ip().to_canonical()
+    }
+
+    pub(crate) fn with(&self, principal: Principal) -> Session {
+        Session { principal, ..self.clone() }
+    }
+}
+
+/// The client as the log names it: `alice@127.0.0.1:40312/grpc`.
+impl fmt::Display for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}/{}", self.user(), self.address, self.listener)
+    }
+}

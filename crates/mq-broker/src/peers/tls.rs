@@ -1,0 +1,68 @@
+//! Mutual TLS between brokers. A broker's certificate names its cluster and id, and nothing is said to a stranger without one.
+
+use super::Peers;
+use super::connection::{Connection, PeerError};
+use mq_engine::access::Mode;
+use mq_peer::Hello;
+use mq_tls::{Accepted, Port, Stream};
+use std::io;
+use tokio::net::TcpStream;
+
+/// The broker id in the certificate of the other side; `None`: the connection has no TLS.
+pub(super) struct Certified(Option<u32>);
+
+impl Certified {
+    /// Refuses a broker that claims another id than its certificate has.
+    pub(super) fn check(&self, peer: &Hello) -> Result<(), PeerError> {
+        match self.0.filter(|id| *id != peer.broker.0) {
+            None => Ok(()),
+            Some(id) => Err(PeerError::NotCertified(format!(
+                "broker {} has the certificate of broker {id}",
+                peer.broker
+            ))),
+        }
+    }
+}
+
+impl Peers {
+    pub(super) async fn connect(&self, endpoint: &str) -> Result<(Connection, Certified), PeerError> {
+        let socket = TcpStream::connect(endpoint).await?;
+        let Some(tls) = &self.security.tls else { return self.certify(Stream::Left(socket)) };
+        match tls.connect_to_peer(socket).await {
+            Ok(stream) => self.certify(stream),
+            // A broker without TLS just closes the connection. A wrong certificate must show before TLS is required.
+            Err(error) if tls.allows_plaintext() && error.kind() != io::ErrorKind::InvalidData => {
+                self.certify(Stream::Left(TcpStream::connect(endpoint).await?))
+            }
+            Err(error) => Err(PeerError::Tls(error)),
+        }
+    }
+
+    pub(super) async fn accept(&self, socket: TcpStream) -> Result<(Connection, Certified), PeerError> {
+        let refused = |why: &str| Err(PeerError::NotCertified(why.to_owned()));
+        let Some(tls) = &self.security.tls else {
+            return match self.is_closed_to_all() {
+                true => refused("this broker enforces rules, and has neither seeds nor TLS"),
+                false => self.certify(Stream::Left(socket)),
+            };
+        };
+        match tls.accept(Port::Peer, socket).await {
+            Ok(Accepted::Allowed(stream)) => self.certify(stream),
+            Ok(Accepted::NeedsTls(_)) => refused("it does not speak TLS, and tls.allow_plaintext is not set"),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(PeerError::Tls(error)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn certify(&self, stream: Stream) -> Result<(Connection, Certified), PeerError> {
+        let id = self.security.tls.as_ref().map_or(Ok(None), |tls| tls.peer_id(&stream));
+        Ok((Connection::new(stream)?, Certified(id.map_err(PeerError::NotCertified)?)))
+    }
+
+    /// A single broker expects no peer. Without TLS, any program on its machine could join and get around its rules.
+    fn is_closed_to_all(&self) -> bool {
+        let image = self.images.current();
+        let enforces = self.security.authority.mode() == Mode::Enforce;
+        enforces && image.brokers.len() <= 1 && self.identity.hello().seeds.is_empty()
+    }
+}

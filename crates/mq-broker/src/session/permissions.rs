@@ -1,0 +1,195 @@
+//! Which permission each request needs, and what a client is not shown.
+//!
+//! A topic that the client may not describe does not exist for it. So a name is checked before it is looked up:
+//! otherwise the kind of the error would tell whether there is such a topic.
+
+use super::BrokerSession;
+use crate::api::Error;
+use crate::broker::{ResolvedPartition, TopicPartition};
+use mq_auth::Permission;
+use mq_engine::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
+use mq_engine::controller::{self, Image};
+use mq_engine::groups::{self, GroupDescription, PartitionOffset, Subscription};
+use mq_types::{ErrorReason, TopicId};
+use std::sync::Arc;
+
+/// The longest pattern of a subscription that is taken apart. Coordinators accept no longer one.
+const PATTERN_BYTES_MAX: usize = 1_024;
+
+impl BrokerSession {
+    pub(super) fn authorize(&self, permission: Permission<'_>) -> Result<(), Error> {
+        self.authority().authorize(self.session(), permission)
+    }
+
+    pub(super) fn allows(&self, permission: Permission<'_>) -> bool {
+        self.authority().allows(self.session(), permission)
+    }
+
+    pub(super) fn authorize_topic(&self, operation: Operation, name: &str) -> Result<(), Error> {
+        self.authorize_topic_known_as(operation, name, || name.to_owned())
+    }
+
+    pub(super) fn authorize_partition(
+        &self,
+        operation: Operation,
+        of: &ResolvedPartition,
+    ) -> Result<(), Error> {
+        self.authorize_topic(operation, &of.topic.name)
+    }
+
+    pub(super) fn authorize_named(&self, operation: Operation, to: &TopicPartition) -> Result<(), Error> {
+        self.authorize_name_or_id(operation, &to.topic, to.topic_id)
+    }
+
+    fn authorize_name_or_id(
+        &self,
+        operation: Operation,
+        name: &str,
+        id: Option<TopicId>,
+    ) -> Result<(), Error> {
+        match id {
+            Some(id) if name.is_empty() => self.authorize_topic_id(operation, id),
+            _ => self.authorize_topic(operation, name),
+        }
+    }
+
+    /// An id that this broker does not know yet may be that of any topic.
+    fn authorize_topic_id(&self, operation: Operation, id: TopicId) -> Result<(), Error> {
+        match self.inner.images.current().topics.get(&id) {
+            Some(topic) => self.authorize_topic_known_as(operation, &topic.name, || id.to_string()),
+            None if self.allows(Permission::all_topics(operation)) => Ok(()),
+            None => {
+                self.authority().admit(self.session()).and(Err(Error::UnknownTopic { topic: id.to_string() }))
+            }
+        }
+    }
+
+    fn authorize_topic_known_as(
+        &self,
+        operation: Operation,
+        name: &str,
+        known_as: impl FnOnce() -> String,
+    ) -> Result<(), Error> {
+        self.authorize(Permission::topic(operation, name)).map_err(|error| {
+            let is_hidden =
+                error.reason() == ErrorReason::Forbidden && !self.allows(Permission::topic(Describe, name));
+            if is_hidden { Error::UnknownTopic { topic: known_as() } } else { error }
+        })
+    }
+
+    pub(super) fn authorize_change(&self, request: &controller::Request) -> Result<(), Error> {
+        use controller::Request::*;
+        match request {
+            CreateTopic { name, .. } => self.authorize(Permission::topic(Create, name)),
+            RestoreTopic { topic_id } => self.authorize_topic_id(Create, *topic_id),
+            AlterTopicConfigs { name, .. } => self.authorize_topic(AlterConfigs, name),
+            AddPartitions { name, topic_id, .. } => self.authorize_name_or_id(Alter, name, *topic_id),
+            DeleteTopic { name, topic_id, .. } => self.authorize_name_or_id(Delete, name, *topic_id),
+            ChangeAccess { .. } => self.authority().authorize_administrator(self.session()),
+            ReassignPartition { .. }
+            | DrainBroker { .. }
+            | UndrainBroker { .. }
+            | RemoveBroker { .. }
+            | Rebalance { .. }
+            | RaiseLevel { .. }
+            | CreateCoordinators
+            | AllocateProducerIds => self.authorize(Permission::cluster(Alter)),
+        }
+    }
+
+    pub(super) fn authorize_group_request(&self, request: &groups::Request) -> Result<(), Error> {
+        use groups::Request as Asked;
+        let group = request.group().unwrap_or_default();
+        let on_group = |operation| self.authorize(Permission::group(operation, group));
+        let on_topics = |operation, offsets: &[PartitionOffset]| {
+            let by_topic = offsets.chunk_by(|one, next| one.partition.topic() == next.partition.topic());
+            by_topic
+                .map(|same| same[0].partition.topic())
+                .try_for_each(|id| self.authorize_topic_id(operation, id))
+        };
+        match request {
+            // Only a stream knows its session, and must be able to leave when its client's rules are gone.
+            Asked::Heartbeat(heartbeat) if heartbeat.leave.is_some() && heartbeat.session != 0 => Ok(()),
+            Asked::Heartbeat(heartbeat) => self.authorize_member(group, heartbeat.subscription.as_ref()),
+            Asked::Commit(commit) => on_group(Read).and_then(|()| on_topics(Read, &commit.offsets)),
+            Asked::Seek(seek) => on_group(Alter).and_then(|()| on_topics(Describe, &seek.offsets)),
+            Asked::Undo(_) | Asked::RemoveMember(_) => on_group(Alter),
+            Asked::Delete(_) => on_group(Delete),
+            Asked::FetchOffsets(_) | Asked::History(_) | Asked::Describe(_) => on_group(Describe),
+            Asked::List(_) => self.authority().admit(self.session()),
+        }
+    }
+
+    /// A member must be able to read all that it subscribes to, or it would keep partitions from members that can. The
+    /// topics need not exist, so a refusal hides nothing.
+    pub(super) fn authorize_member(
+        &self,
+        group: &str,
+        subscription: Option<&Subscription>,
+    ) -> Result<(), Error> {
+        self.authorize(Permission::group(Read, group))?;
+        let Some(Subscription { topics, pattern, .. }) = subscription else { return Ok(()) };
+        topics.iter().try_for_each(|topic| self.authorize(Permission::topic(Read, topic)))?;
+        match pattern.len() {
+            0 => Ok(()),
+            1..=PATTERN_BYTES_MAX => Permission::topics_matching(pattern)
+                .iter()
+                .try_for_each(|topics| self.authorize(Permission::on(Read, topics))),
+            _ => self.authorize(Permission::all_topics(Read)),
+        }
+    }
+
+    /// The image without the topics that the client may not describe.
+    pub(super) fn visible(&self, image: Arc<Image>) -> Arc<Image> {
+        let sees_cluster = self.allows(Permission::cluster(Describe));
+        if sees_cluster && self.allows(Permission::all_topics(Describe)) {
+            return image;
+        }
+        let mut image = Arc::unwrap_or_clone(image);
+        image.topics.retain(|_, topic| self.allows(Permission::topic(Describe, &topic.name)));
+        image.names.retain(|_, id| image.topics.contains_key(id));
+        image.coordinators_topic.take_if(|_| !sees_cluster);
+        Arc::new(image)
+    }
+
+    /// Takes the groups and topics that the client may not describe out of a coordinator's reply.
+    pub(super) fn hide_in(&self, reply: &mut groups::Reply) {
+        use groups::Reply::{Changes, Done, Group, Groups, Heartbeat, Offsets};
+        if let Groups(page) = reply {
+            page.groups.retain(|group| self.allows(Permission::group(Describe, &group.name)));
+        }
+        if matches!(reply, Done(())) || self.allows(Permission::all_topics(Describe)) {
+            return;
+        }
+        let image = self.inner.images.current();
+        let shows = |name: &str| self.allows(Permission::topic(Describe, name));
+        let shows_id = |id| image.topics.get(&id).is_some_and(|topic| shows(&topic.name));
+        let hide_held = |held: &mut groups::Assignment| {
+            held.partitions.retain(|held| shows(&held.topic_name));
+            held.revoking.retain(|held| shows(&held.topic_name));
+        };
+        let hide_in_group = |group: &mut GroupDescription| {
+            group.offsets.retain(|offset| shows_id(offset.position.partition.topic()));
+            for member in &mut group.members {
+                member.subscription.topics.retain(|topic| shows(topic));
+                let matched = Permission::topics_matching(&member.subscription.pattern);
+                if !matched.iter().all(|topics| self.allows(Permission::on(Describe, topics))) {
+                    member.subscription.pattern.clear();
+                }
+                hide_held(&mut member.assignment);
+            }
+        };
+        match reply {
+            // An offset that is left out reads as "nothing committed", so one of an unknown topic stays: only its id shows.
+            Offsets(found) => found.offsets.retain(|offset| {
+                let id = offset.position.partition.topic();
+                shows_id(id) || !image.topics.contains_key(&id)
+            }),
+            Changes(page) => page.changes.retain(|change| shows_id(change.partition.topic())),
+            Group(group) => hide_in_group(group),
+            Groups(page) => page.groups.iter_mut().for_each(hide_in_group),
+            Heartbeat(reply) => reply.assignment.iter_mut().for_each(hide_held),
+            Done(()) => {}
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! How a client recognises its brokers, and how it logs in.
+
+use std::{fmt, fs, io, path::Path, sync::Arc};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+
+/// The TLS of a client. The default trusts the system's certificate authorities.
+#[derive(Clone, Default)]
+pub struct Tls {
+    ca: Option<Vec<u8>>,
+    identity: Option<Identity>,
+}
+
+impl Tls {
+    /// Trusts only the certificate authorities in this PEM file.
+    ///
+    /// # Errors
+    /// The file cannot be read, or has no certificate.
+    pub fn with_ca_file(self, path: impl AsRef<Path>) -> io::Result<Tls> {
+        Ok(Tls { ca: Some(read_pem(path.as_ref(), "CERTIFICATE")?), ..self })
+    }
+
+    /// Logs in with the certificate and the private key in these PEM files.
+    ///
+    /// # Errors
+    /// A file cannot be read, or has something else.
+    pub fn with_identity_files(
+        self,
+        certificate: impl AsRef<Path>,
+        key: impl AsRef<Path>,
+    ) -> io::Result<Tls> {
+        let certificate = read_pem(certificate.as_ref(), "CERTIFICATE")?;
+        Ok(Tls {
+            identity: Some(Identity::from_pem(certificate, read_pem(key.as_ref(), "PRIVATE KEY")?)),
+            ..self
+        })
+    }
+
+    pub(crate) fn config(&self) -> ClientTlsConfig {
+        let config = match &self.ca {
+            Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)),
+            None => ClientTlsConfig::new().with_native_roots(),
+        };
+        self.identity.iter().cloned().fold(config, ClientTlsConfig::identity)
+    }
+}
+
+/// Never shows the private key.
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls").finish_non_exhaustive()
+    }
+}
+
+fn read_pem(path: &Path, label: &str) -> io::Result<Vec<u8>> {
+    let read = fs::read(path).and_then(|pem| {
+        match String::from_utf8_lossy(&pem).contains(&format!("{label}-----")) {
+            true => Ok(pem),
+            false => Err(io::Error::other(format!("expected a {} in PEM", label.to_lowercase()))),
+        }
+    });
+    read.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+}
+
+/// What a client sends with each call to log in. Without [`Tls`], others can read it on its way.
+#[derive(Clone)]
+pub struct Credentials(Arc<dyn Fn() -> String + Send + Sync>);
+
+impl Credentials {
+    /// A user and its password.
+    pub fn password(user: &str, password: &str) -> Credentials {
+        let header = format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")));
+        Credentials(Arc::new(move || header.clone()))
+    }
+
+    /// A token of the brokers' OpenID Connect provider.
+    pub fn token(token: String) -> Credentials {
+        Credentials::token_from(move || token.clone())
+    }
+
+    /// Tokens that are renewed: `current` is asked before each call, and must not block for long. When a token expires,
+    /// producers and consumers go on with the next one.
+    pub fn token_from(current: impl Fn() -> String + Send + Sync + 'static) -> Credentials {
+        Credentials(Arc::new(move || format!("Bearer {}", current().trim())))
+    }
+
+    /// The value of the metadata `authorization`.
+    pub(crate) fn authorization(&self) -> String {
+        (self.0)()
+    }
+}
+
+/// Never shows the secret.
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials").finish_non_exhaustive()
+    }
+}

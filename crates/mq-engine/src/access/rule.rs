@@ -1,0 +1,193 @@
+//! Rules, as in Kafka's ACLs: a subject may or may not apply an operation to a resource.
+
+use ipnet::IpNet;
+use std::fmt;
+use std::net::IpAddr;
+
+/// What a rule's subject begins with if it is a role.
+pub(super) const ROLE_PREFIX: &str = "role:";
+/// The subject of a rule for everybody who is logged in.
+pub(super) const EVERYBODY: &str = "*";
+
+/// Allows or denies one operation. Nothing is allowed without a rule, and a rule that denies wins.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Rule {
+    /// A user's name, `role:NAME` or `*`; see [`Rule::subject`].
+    #[prost(string, tag = "1")]
+    pub subject: String,
+    /// What the rule is about.
+    #[prost(message, required, tag = "2")]
+    pub resource: Resource,
+    /// What may or may not be done.
+    #[prost(enumeration = "Operation", tag = "3")]
+    pub operation: i32,
+    /// Whether the rule denies.
+    #[prost(bool, tag = "4")]
+    pub deny: bool,
+    /// The IP address or network of the clients that the rule applies to; empty: all.
+    #[prost(string, tag = "5")]
+    pub host: String,
+}
+
+/// Whom a rule applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject<'rule> {
+    /// The user of this name.
+    User(&'rule str),
+    /// All users with this role.
+    Role(&'rule str),
+    /// Everybody who is logged in.
+    Everybody,
+}
+
+/// The cluster, or topics or groups by name. They need not exist.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Resource {
+    /// The type of the resource.
+    #[prost(enumeration = "ResourceType", tag = "1")]
+    pub kind: i32,
+    /// Empty for the cluster.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// Whether all names that begin with `name` are meant.
+    #[prost(bool, tag = "3")]
+    pub is_prefix: bool,
+}
+
+/// The types of resources.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, prost::Enumeration)]
+pub enum ResourceType {
+    /// A topic.
+    Topic = 0,
+    /// A consumer group.
+    Group = 1,
+    /// The brokers, the placement of replicas, health and metrics.
+    Cluster = 2,
+}
+
+/// What can be done with a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, prost::Enumeration)]
+pub enum Operation {
+    /// See that it exists, with its configs and offsets. Allowed by every rule that allows to read, write, delete or
+    /// alter.
+    Describe = 0,
+    /// Read a topic's records; be a member of a group, and commit its offsets.
+    Read = 1,
+    /// Append records to a topic.
+    Write = 2,
+    /// Create a topic, or restore it from the trash.
+    Create = 3,
+    /// Delete a topic, its oldest records, or a group.
+    Delete = 4,
+    /// Add partitions to a topic; seek a group or remove its members; move replicas and drain brokers.
+    Alter = 5,
+    /// Change a topic's configs.
+    AlterConfigs = 6,
+    /// In rules: every operation.
+    All = 7,
+}
+
+impl Rule {
+    /// Whom the rule applies to.
+    pub fn subject(&self) -> Subject<'_> {
+        match self.subject.strip_prefix(ROLE_PREFIX) {
+            Some(role) => Subject::Role(role),
+            None if self.subject == EVERYBODY => Subject::Everybody,
+            None => Subject::User(&self.subject),
+        }
+    }
+
+    /// The network that `host` names. `None`: it is empty, or not valid.
+    pub fn network(&self) -> Option<IpNet> {
+        self.host.parse().ok().or_else(|| self.host.parse::<IpAddr>().ok().map(IpNet::from))
+    }
+
+    /// Whether the rule says anything about this operation.
+    pub fn covers(&self, asked: Operation) -> bool {
+        let own = self.operation();
+        let implies_describe = !self.deny && own != Operation::Create;
+        own == asked || own == Operation::All || (asked == Operation::Describe && implies_describe)
+    }
+}
+
+impl ResourceType {
+    /// The operations that mean something for this type.
+    pub fn operations(self) -> &'static [Operation] {
+        use Operation::{All, Alter, AlterConfigs, Create, Delete, Describe, Read, Write};
+        match self {
+            ResourceType::Topic => &[Describe, Read, Write, Create, Delete, Alter, AlterConfigs, All],
+            ResourceType::Group => &[Describe, Read, Delete, Alter, All],
+            ResourceType::Cluster => &[Describe, Alter, All],
+        }
+    }
+}
+
+/// The rules of the built-in roles.
+pub fn built_in_rules() -> impl Iterator<Item = Rule> {
+    use Operation::{All, Alter, AlterConfigs, Create, Delete, Read, Write};
+    use ResourceType::{Cluster, Group, Topic};
+    let table = [
+        ("admin", All, Topic),
+        ("admin", All, Group),
+        ("admin", All, Cluster),
+        ("operator", Create, Topic),
+        ("operator", Delete, Topic),
+        ("operator", Alter, Topic),
+        ("operator", AlterConfigs, Topic),
+        ("operator", Delete, Group),
+        ("operator", Alter, Group),
+        ("operator", All, Cluster),
+        ("reader", Read, Topic),
+        ("reader", Read, Group),
+        ("writer", Write, Topic),
+    ];
+    table.into_iter().map(|(role, operation, kind)| Rule {
+        subject: format!("{ROLE_PREFIX}{role}"),
+        resource: Resource { kind: kind.into(), name: String::new(), is_prefix: kind != Cluster },
+        operation: operation.into(),
+        ..Rule::default()
+    })
+}
+
+/// As `mqctl acl` takes it: `allow alice read topic:orders.*`.
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let effect = if self.deny { "deny" } else { "allow" };
+        write!(f, "{effect} {} {} {}", self.subject, self.operation(), self.resource)?;
+        if self.host.is_empty() { Ok(()) } else { write!(f, " from {}", self.host) }
+    }
+}
+
+impl fmt::Display for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind() {
+            ResourceType::Cluster => write!(f, "{}", self.kind()),
+            kind => write!(f, "{kind}:{}{}", self.name, if self.is_prefix { "*" } else { "" }),
+        }
+    }
+}
+
+impl fmt::Display for ResourceType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ResourceType::Topic => "topic",
+            ResourceType::Group => "group",
+            ResourceType::Cluster => "cluster",
+        })
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Operation::Describe => "describe",
+            Operation::Read => "read",
+            Operation::Write => "write",
+            Operation::Create => "create",
+            Operation::Delete => "delete",
+            Operation::Alter => "alter",
+            Operation::AlterConfigs => "alter-configs",
+            Operation::All => "all",
+        })
+    }
+}

@@ -1,0 +1,34 @@
+//! The requests of a stream, read no faster than its user's quota allows.
+//!
+//! A request is charged first, and the stream pauses afterwards. Waiting in a queue would not do: a stream stops waiting
+//! whenever it has something else to do, and the user's other calls would overtake it for ever.
+
+use mq_broker::BrokerSession;
+use mq_broker::auth::Meter;
+use tokio::time::{Instant, sleep_until};
+use tonic::{Status, Streaming};
+
+pub(super) struct PacedRequests<T> {
+    requests: Streaming<T>,
+    paused_until: Option<Instant>,
+}
+
+impl<T> PacedRequests<T> {
+    pub(super) fn new(requests: Streaming<T>) -> PacedRequests<T> {
+        PacedRequests { requests, paused_until: None }
+    }
+
+    /// The next request; `None`: the client has sent its last one. The future can be dropped at any time.
+    pub(super) async fn message(&mut self) -> Result<Option<T>, Status> {
+        if let Some(until) = self.paused_until.filter(|until| *until > Instant::now()) {
+            sleep_until(until).await;
+        }
+        self.requests.message().await
+    }
+
+    /// Counts the last request towards the quota.
+    pub(super) fn charge(&mut self, broker: &BrokerSession) {
+        let pause = broker.charge(Meter::Requests, 1);
+        self.paused_until = (!pause.is_zero()).then(|| Instant::now() + pause);
+    }
+}

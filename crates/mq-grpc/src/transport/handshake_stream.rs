@@ -1,0 +1,99 @@
+//! The beginning and the end of a client's connection, as HTTP's library does not handle them.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
+use tokio_util::sync::CancellationToken;
+
+/// How long a client may take to close its side of a connection after the broker has closed its own.
+const LINGER_MAX: Duration = Duration::from_millis(500);
+/// The length of the HTTP/2 preface ("PRI * HTTP/2.0" and so on), in bytes. No HTTP/1 request that we serve is shorter.
+const PREFACE_BYTES: usize = 24;
+/// How much is read at once of what a client sends in vain.
+const DISCARDED_BYTES: usize = 16 << 10;
+
+/// A socket that notices when its client has sent the first bytes of a protocol. If they do not come in time, the
+/// connection is closed.
+pub(super) struct HandshakeStream<S> {
+    stream: S,
+    /// How many of these bytes are still to come.
+    left_bytes: usize,
+    handshake_done: CancellationToken,
+    /// Ends the wait for the client to close its side. `None`: this side is still open.
+    linger: Option<Pin<Box<Sleep>>>,
+}
+
+impl<S> HandshakeStream<S> {
+    pub(super) fn new(stream: S, handshake_done: CancellationToken) -> HandshakeStream<S> {
+        HandshakeStream { stream, left_bytes: PREFACE_BYTES, handshake_done, linger: None }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for HandshakeStream<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        if self.left_bytes > 0 {
+            self.left_bytes = self.left_bytes.saturating_sub(buffer.filled().len() - before);
+            if self.left_bytes == 0 {
+                self.handshake_done.cancel();
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for HandshakeStream<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    /// Discards what the client still sends. Closing a socket with unread data resets the connection, and the client
+    /// could miss its last responses.
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let HandshakeStream { stream, linger, .. } = self.get_mut();
+        if linger.is_none() {
+            ready!(Pin::new(&mut *stream).poll_shutdown(context))?;
+        }
+        let linger = linger.get_or_insert_with(|| Box::pin(sleep(LINGER_MAX)));
+        let mut discarded = [0; DISCARDED_BYTES];
+        while linger.as_mut().poll(context).is_pending() {
+            let mut buffer = ReadBuf::new(&mut discarded);
+            ready!(Pin::new(&mut *stream).poll_read(context, &mut buffer))?;
+            if buffer.filled().is_empty() {
+                break;
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(context, bytes)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+}
+
+#[cfg(test)]
+mod tests;

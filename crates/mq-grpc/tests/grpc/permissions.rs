@@ -1,0 +1,214 @@
+//! Every call says in its `.proto` file what it needs, and needs exactly that. A new call fails these tests until it
+//! has such a line, and a request here.
+
+use crate::running::{Running, at_anchor, at_offset, from, partition_of, start, to_partition};
+use crate::users::rules;
+use mq_broker::access::{Change, ResourceType, Rules};
+use mq_proto::{FILE_DESCRIPTOR_SET, v1};
+use prost::Message;
+use prost::bytes::{BufMut, Bytes};
+use prost_types::FileDescriptorSet;
+use std::collections::BTreeMap;
+
+const LOGIN: &str = "a login";
+const ADMINISTRATOR: &str = "an administrator";
+
+/// Each call as `AdminService/CreateTopic`, with what its comment says after "Needs: ".
+fn declared() -> BTreeMap<String, String> {
+    let mut declared = BTreeMap::new();
+    for file in FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("our own descriptors").file {
+        for service in &file.service {
+            let path = format!("{}/../../proto/{}", env!("CARGO_MANIFEST_DIR"), file.name());
+            let source = std::fs::read_to_string(path).expect("it is in the repository");
+            for method in &service.method {
+                let (before, _) =
+                    source.split_once(&format!("\n  rpc {}(", method.name())).expect("it is declared");
+                let needs =
+                    before.lines().last().and_then(|line| line.strip_prefix("  // Needs: ")?.split_once('.'));
+                let (needs, _) =
+                    needs.unwrap_or_else(|| panic!("{} does not say what it needs", method.name()));
+                declared.insert(format!("{}/{}", service.name(), method.name()), needs.to_owned());
+            }
+        }
+    }
+    declared
+}
+
+/// A message as its bytes, so that one function can make any call.
+#[derive(Debug, Default)]
+struct Encoded(Vec<u8>);
+
+impl Message for Encoded {
+    fn encode_raw(&self, buffer: &mut impl BufMut) {
+        buffer.put_slice(&self.0);
+    }
+
+    fn merge_field(
+        &mut self,
+        _: u32,
+        _: prost::encoding::WireType,
+        buffer: &mut impl prost::bytes::Buf,
+        _: prost::encoding::DecodeContext,
+    ) -> Result<(), prost::DecodeError> {
+        self.0.put(buffer); // all but the first key
+        Ok(())
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.0.len()
+    }
+
+    fn clear(&mut self) {
+        self.0.clear();
+    }
+}
+
+macro_rules! request {
+    ($name:ident { $($field:ident: $value:expr),* }) => {{
+        let mut request = v1::$name::default();
+        $(request.$field = $value.into();)*
+        request.encode_to_vec()
+    }};
+}
+
+/// A request about the topic `t` and the group `g` that gets as far as the check of its permission, and changes
+/// nothing that a later one needs.
+fn request(method: &str, topic_id: &Bytes) -> Option<Vec<u8>> {
+    let t = || Some(partition_of("t", 0));
+    let first = || vec![v1::PartitionOffsetSpec { topic_partition: t(), spec: Some(at_offset(0)) }];
+    let all = || vec![from("t", 0, at_anchor(v1::Anchor::Earliest))];
+    let topics = || vec!["t".to_owned()];
+    let start =
+        v1::fetch_stream_request::Action::Start(v1::FetchStart { partitions: all(), ..Default::default() });
+    let subscribe = v1::Subscribe { group: "g".into(), topics: topics(), ..Default::default() };
+    let wanted = v1::Subscription { topics: topics(), ..Default::default() };
+    let offset = v1::CommittedOffset { topic_partition: t(), ..Default::default() };
+    Some(match method {
+        "CreateTopic" => request!(CreateTopicRequest { topic: "t" }),
+        "DescribeTopic" => request!(DescribeTopicRequest { topic: "t" }),
+        "AddPartitions" => request!(AddPartitionsRequest { topic: "t", partition_count: 1 }),
+        "DeleteTopic" => request!(DeleteTopicRequest { topic: "t", validate_only: true }),
+        "RestoreTopic" => request!(RestoreTopicRequest { topic_id: topic_id.clone() }),
+        "DeleteRecords" => request!(DeleteRecordsRequest { partitions: first() }),
+        "DescribeConfigs" => request!(DescribeConfigsRequest { scope: v1::ConfigScope::Topic, name: "t" }),
+        "AlterConfigs" => request!(AlterConfigsRequest { scope: v1::ConfigScope::Topic, name: "t" }),
+        "CheckHealth" | "InitProducer" | "Rebalance" | "RaiseLevel" => Vec::new(),
+        "Explain" => {
+            request!(ExplainRequest { subject: t().map(v1::explain_request::Subject::TopicPartition) })
+        }
+        "MovePartition" => request!(MovePartitionRequest { topic_partition: t(), to_broker_ids: vec![1] }),
+        "TransferLeader" => request!(TransferLeaderRequest { topic_partition: t(), validate_only: true }),
+        "DrainBroker" | "UndrainBroker" | "RemoveBroker" => request!(RemoveBrokerRequest { broker_id: 9 }),
+        "Read" => request!(ReadRequest { topic: "t" }),
+        "Fetch" => request!(FetchRequest { partitions: all() }),
+        "FetchStream" => request!(FetchStreamRequest { action: start }),
+        "ListOffsets" => request!(ListOffsetsRequest { partitions: first() }),
+        "Consume" => request!(ConsumeRequest { action: v1::consume_request::Action::Subscribe(subscribe) }),
+        "GroupHeartbeat" => {
+            request!(GroupHeartbeatRequest { group: "g", member_id: "m", subscription: wanted })
+        }
+        "CommitOffsets" => request!(CommitOffsetsRequest { group: "g", offsets: vec![offset] }),
+        "SeekGroup" => request!(SeekGroupRequest { group: "g", partitions: first() }),
+        "RemoveMember" => request!(RemoveMemberRequest { group: "g", member_id: "m" }),
+        "FetchOffsets" | "DescribeGroup" | "UndoSeek" | "ListGroupHistory" | "DeleteGroup" => {
+            request!(DescribeGroupRequest { group: "g" })
+        }
+        "Produce" => to_partition("t", 0, &["a"]).encode_to_vec(),
+        "ProduceStream" => request!(ProduceStreamRequest { request: to_partition("t", 0, &["a"]) }),
+        _ => return None,
+    })
+}
+
+/// Whether a call fails for want of a permission, as a whole or in an item of its first response.
+async fn is_refused(running: &Running, user: &str, call: &str, request: &[u8]) -> bool {
+    match running.ask::<Encoded>(user, call, Encoded(request.to_vec())).await {
+        Ok(Encoded(response)) => ["may not", "there is no topic"]
+            .iter()
+            .any(|said| String::from_utf8_lossy(&response).contains(said)),
+        Err(reason) => ["FORBIDDEN", "UNKNOWN_TOPIC"].contains(&reason.as_str()),
+    }
+}
+
+/// Every permission on `t`, `g` and the cluster that does not include `missing`.
+fn all_but(missing: &str) -> Vec<String> {
+    let resources = [
+        (ResourceType::Topic, "topic:t"),
+        (ResourceType::Group, "group:g"),
+        (ResourceType::Cluster, "cluster"),
+    ];
+    let all = resources.into_iter().flat_map(|(kind, name)| {
+        kind.operations().iter().map(move |operation| format!("{operation} {name}"))
+    });
+    let missing = &rules("u", &[missing]).rules[0];
+    let includes = |text: &String| {
+        let rule = &rules("u", &[text]).rules[0];
+        rule.resource == missing.resource && rule.covers(missing.operation())
+    };
+    all.filter(|text| !includes(text)).collect()
+}
+
+async fn set_rules(running: &Running, permissions: &[String]) {
+    let before = running.administrator().access().expect("it may").rules.clone();
+    if !before.is_empty() {
+        running.change_access(Change::RemoveRules(Rules { rules: before })).await;
+    }
+    running.allow("u", &Vec::from_iter(permissions.iter().map(String::as_str))).await;
+}
+
+#[tokio::test]
+async fn every_call_works_with_what_it_declares_and_not_with_all_the_rest() {
+    let running = start().await;
+    let topic_id = running.create("t", 1).await.topic_id;
+    running.append("t", 0, &["a"]).await;
+    running.enforce().await;
+    running.create_user("u", &[]).await;
+    running.create_user("almost", &["reader", "writer", "operator"]).await;
+    for (call, needs) in declared() {
+        if needs == LOGIN || needs == ADMINISTRATOR {
+            assert_eq!(is_refused(&running, "almost", &call, &[]).await, needs == ADMINISTRATOR, "{call}");
+            assert!(
+                !is_refused(&running, if needs == LOGIN { "u" } else { "admin" }, &call, &[]).await,
+                "{call}"
+            );
+            continue;
+        }
+        let method = call.split_once('/').expect("a service and a method").1;
+        let request =
+            request(method, &topic_id).unwrap_or_else(|| panic!("{call} needs a request in this test"));
+        let needs = Vec::from_iter(
+            needs.split(", ").map(|need| need.replace("topic", "topic:t").replace("group", "group:g")),
+        );
+        set_rules(&running, &needs).await;
+        assert!(!is_refused(&running, "u", &call, &request).await, "{call} is refused with {needs:?}");
+        for missing in &needs {
+            set_rules(&running, &all_but(missing)).await;
+            assert!(is_refused(&running, "u", &call, &request).await, "{call} works without {missing}");
+        }
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn without_a_login_every_call_gets_the_same_refusal() {
+    let running = start().await;
+    running.enforce().await;
+    let others = [
+        "/grpc.health.v1.Health/Check",
+        "/grpc.health.v1.Health/Watch",
+        "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+        "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+        "/mq.v1.AdminService/Newer",
+        "/",
+    ];
+    for call in declared().keys().map(String::as_str).chain(others) {
+        for user in ["", "nobody"] {
+            let garbage = Encoded(vec![0xff; 9]);
+            assert_eq!(
+                running.ask::<()>(user, call, garbage).await,
+                Err("UNAUTHENTICATED".to_owned()),
+                "{call}"
+            );
+        }
+    }
+    running.stop().await;
+}

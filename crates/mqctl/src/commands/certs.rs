@@ -1,0 +1,187 @@
+//! `mqctl generate certs`: all that a first cluster needs, in one directory.
+//!
+//! ```text
+//! ca.crt, ca.key                  the cluster's CA; made once
+//! cluster.name                    is in the certificate of every broker; made once
+//! admin.password                  for security.admin_password_file; made once
+//! HOST/tls.crt, tls.key, ca.crt   for each broker; USER/ likewise for each client
+//! ```
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, DirBuilder, File, Permissions},
+    io::Write,
+    net::IpAddr,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    path::Path,
+    time::{Duration, SystemTime},
+};
+
+use anyhow::{Context, ensure};
+use mq_tls::{BrokerName, CA_FILE, Holder, Issuer, KeyPair};
+
+use super::user::random_password;
+use crate::{
+    cli::{Globals, access::GenerateCerts},
+    exit::{Exit, usage},
+    output::print_message,
+};
+
+const CA_KEY_FILE: &str = "ca.key";
+const CLUSTER_FILE: &str = "cluster.name";
+const PASSWORD_FILE: &str = "admin.password";
+/// Every broker's certificate has these names too, for clients on its own machine and ports that Docker publishes.
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const PRIVATE: u32 = 0o600;
+const READABLE: u32 = 0o644;
+
+pub(super) fn run(globals: &Globals, args: &GenerateCerts) -> anyhow::Result<Exit> {
+    let brokers = brokers(&globals.connection.brokers, &args.dir)?;
+    check_names(&brokers, args)?;
+    let dir = &args.dir;
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)
+        .with_context(|| format!("could not create {}", dir.display()))?;
+    let is_closed = fs::metadata(dir)?.permissions().mode() & 0o077 == 0;
+    ensure!(
+        is_closed || !args.for_containers,
+        "others can enter {0}, and could read the keys: chmod 700 {0}",
+        dir.display()
+    );
+    let mut lines = Vec::new();
+    let issuer = issuer(dir, &mut lines)?;
+    let expires_at = SystemTime::now() + Duration::from_secs(args.days * 24 * 3600);
+    let mut write = |name: &str, holder: Holder<'_>, key_mode, whose: String| {
+        let own = dir.join(name);
+        let issued = issuer
+            .issue(holder, expires_at)
+            .with_context(|| format!("could not make the certificate of {name}"))?;
+        issuer
+            .write_directory(&own, &issued, key_mode)
+            .with_context(|| format!("could not write {}", own.display()))?;
+        if key_mode == READABLE {
+            fs::set_permissions(&own, Permissions::from_mode(0o755))?; // whatever the umask is
+        }
+        lines.push(format!("{}: {whose} {}", own.display(), own.display()));
+        anyhow::Ok(())
+    };
+    let mode = if args.for_containers { READABLE } else { PRIVATE };
+    let shared = args.hosts.iter().map(String::as_str).chain(LOOPBACK);
+    let hosts_of = |host| {
+        Vec::from_iter(BTreeSet::from_iter(shared.clone().chain([host])).into_iter().map(str::to_owned))
+    };
+    let hosts = Vec::from_iter(brokers.iter().map(|(_, host)| hosts_of(*host)));
+    for (&(id, host), hosts) in brokers.iter().zip(&hosts) {
+        let name = &BrokerName { cluster: cluster_name(dir)?, id };
+        write(host, Holder::Broker { name, hosts }, mode, format!("for mqd --broker-id {id} --tls-dir"))?;
+    }
+    for user in &args.clients {
+        write(user, Holder::User(user), PRIVATE, format!("user {user} logs in with mqctl --cert-dir"))?;
+    }
+    let password = dir.join(PASSWORD_FILE);
+    if !brokers.is_empty() && !password.exists() {
+        write_new(&password, &format!("{}\n", random_password()), mode)?;
+        lines.push(format!(
+            "{}: for security.admin_password_file, which creates the user admin if there are no users yet",
+            password.display()
+        ));
+    } else if args.for_containers && password.exists() {
+        fs::set_permissions(&password, Permissions::from_mode(mode))?;
+    }
+    if !globals.quiet {
+        print_message(&format!("{}\nthe certificates are valid for {} days", lines.join("\n"), args.days));
+    }
+    Ok(Exit::Ok)
+}
+
+/// Parses `HOST` and `ID=HOST`. A host keeps the id that it has in `dir`; a new one gets the next after all others.
+fn brokers<'given>(given: &'given [String], dir: &Path) -> anyhow::Result<Vec<(u32, &'given str)>> {
+    let id_in = |dir: &Path| mq_tls::broker_in(dir).map(|name| name.id);
+    let last_known =
+        fs::read_dir(dir).into_iter().flatten().flatten().filter_map(|entry| id_in(&entry.path())).max();
+    let mut brokers: Vec<(u32, &str)> = Vec::new();
+    for text in given.iter().map(|text| text.trim()).filter(|text| !text.is_empty()) {
+        let next = brokers.iter().map(|(id, _)| *id).chain(last_known).max().unwrap_or(0).checked_add(1);
+        let (id, host) = match text.split_once('=') {
+            Some((id, host)) => (id.parse().ok(), host),
+            None => (id_in(&dir.join(text)).or(next), text),
+        };
+        let id = id.filter(|id| *id > 0 && brokers.iter().all(|(other, _)| other != id));
+        brokers.push((
+            id.ok_or_else(|| usage(format!("--brokers {text}: each broker needs an id of its own, from 1")))?,
+            host,
+        ));
+    }
+    Ok(brokers)
+}
+
+/// Each name becomes a directory, so none may lead elsewhere or be used twice.
+fn check_names(brokers: &[(u32, &str)], args: &GenerateCerts) -> anyhow::Result<()> {
+    let is_plain = |name: &str, further: &str| {
+        name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.chars().all(|next| next.is_ascii_alphanumeric() || further.contains(next))
+    };
+    let is_host = |host: &str| host.parse::<IpAddr>().is_ok() || is_plain(host, ".-_");
+    let hosts = brokers.iter().map(|(_, host)| *host);
+    let mut all_hosts =
+        hosts.clone().chain(args.hosts.iter().map(|host| host.strip_prefix("*.").unwrap_or(host)));
+    if let Some(host) = all_hosts.find(|host| !is_host(host)) {
+        return Err(usage(format!("{host:?} is no host: write a name or an IP address, without a port")));
+    }
+    if let Some(user) = args.clients.iter().find(|user| !is_plain(user, ".-_@")) {
+        return Err(usage(format!("--clients {user:?}: use letters, digits, '.', '-', '_' and '@'")));
+    }
+    let mut names = BTreeSet::from([CA_FILE, CA_KEY_FILE, CLUSTER_FILE, PASSWORD_FILE]);
+    match hosts.chain(args.clients.iter().map(String::as_str)).find(|name| !names.insert(name)) {
+        Some(name) => {
+            Err(usage(format!("{name} is named twice; each broker and client needs a name of its own")))
+        }
+        None if brokers.is_empty() && args.clients.is_empty() => {
+            Err(usage("say whom the certificates are for: --brokers mq1,mq2,mq3, or --clients USER"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// The CA in the directory, or a new one. Never replaces one: all certificates that it has signed would stop working.
+fn issuer(dir: &Path, lines: &mut Vec<String>) -> anyhow::Result<Issuer> {
+    let (certificate, key) = (dir.join(CA_FILE), dir.join(CA_KEY_FILE));
+    if certificate.exists() || key.exists() {
+        let read = |path: &Path| {
+            fs::read_to_string(path).with_context(|| format!("could not read {}", path.display()))
+        };
+        let own = KeyPair { certificate: read(&certificate)?, key: read(&key)? };
+        return Issuer::load(own).with_context(|| format!("the CA in {} cannot be used", dir.display()));
+    }
+    let issuer = Issuer::generate()?;
+    write_new(&key, &issuer.key_pair().key, PRIVATE)?;
+    write_new(&certificate, &issuer.key_pair().certificate, READABLE)?;
+    lines.push(format!("{0}: a new CA; clients trust it, as in mqctl --ca {0}", certificate.display()));
+    lines.push(format!(
+        "{}: keep it safe and off the brokers; whoever has it can pose as anybody",
+        key.display()
+    ));
+    Ok(issuer)
+}
+
+/// Brokers accept only certificates with the name that their own has, so a CA can be copied to serve another cluster.
+fn cluster_name(dir: &Path) -> anyhow::Result<String> {
+    let path = dir.join(CLUSTER_FILE);
+    if !path.exists() {
+        write_new(&path, &format!("{:016x}\n", rand::random::<u64>()), READABLE)?;
+    }
+    let name = fs::read_to_string(&path).with_context(|| format!("could not read {}", path.display()))?;
+    Ok(name.trim().to_owned())
+}
+
+fn write_new(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
+    let written =
+        File::options().write(true).create_new(true).mode(PRIVATE).open(path).and_then(|mut file| {
+            file.set_permissions(Permissions::from_mode(mode))?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()
+        });
+    written.with_context(|| format!("could not write {}", path.display()))
+}

@@ -1,0 +1,88 @@
+//! `mqctl profile`.
+
+use std::path::{self, PathBuf};
+
+use super::auth::listed;
+use crate::{
+    cli::Globals,
+    endpoint::endpoints,
+    exit::{Exit, usage},
+    output::{Output, print_message, table, yes_or_no},
+    profile::{Connection, Profiles},
+    target::{check_login, read_secret, tls, variable},
+};
+
+/// Checks the files that the profile names, but does not connect: the cluster need not run yet.
+pub(super) fn create(globals: &Globals, name: String) -> anyhow::Result<Exit> {
+    let given = &globals.connection;
+    if name.trim().is_empty() || globals.local.is_some() || globals.profile.is_some() {
+        return Err(usage("a profile needs a name, and cannot have --local or --profile"));
+    }
+    check_login(given)?;
+    tls(given, &Connection::default(), given.cert_dir.as_deref())?;
+    [&given.password_file, &given.token_file]
+        .into_iter()
+        .flatten()
+        .try_for_each(|path| read_secret(path).map(drop))?;
+    let absolute = |path: &Option<PathBuf>| path.as_ref().map(path::absolute).transpose();
+    let profile = Connection {
+        brokers: endpoints(&given.brokers).map_err(usage)?,
+        ca: absolute(&given.ca)?,
+        cert_dir: absolute(&given.cert_dir)?,
+        password_file: absolute(&given.password_file)?,
+        token_file: absolute(&given.token_file)?,
+        ..given.clone()
+    };
+    let mut profiles = Profiles::read()?;
+    let verb = if profiles.profiles.insert(name.clone(), profile).is_some() { "replaced" } else { "created" };
+    switch(globals, profiles, &format!("{verb} profile {name}, and using it from now on"), name)
+}
+
+pub(super) fn use_from_now_on(globals: &Globals, name: String) -> anyhow::Result<Exit> {
+    let profiles = Profiles::read()?;
+    profiles.get(&name)?;
+    switch(globals, profiles, &format!("using profile {name} from now on"), name)
+}
+
+fn switch(globals: &Globals, profiles: Profiles, done: &str, name: String) -> anyhow::Result<Exit> {
+    Profiles { current: Some(name), ..profiles }.write()?;
+    if !globals.quiet {
+        print_message(done);
+        for set in ["MQ_BROKERS", "MQ_PROFILE"].into_iter().filter(|name| variable(name).is_some()) {
+            print_message(&format!("but {set} is set, and comes first: unset {set}"));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+pub(super) fn list(output: Output) -> anyhow::Result<Exit> {
+    let profiles = Profiles::read()?;
+    output.print(&profiles, |_| {
+        let mut table = table(&["PROFILE", "IN-USE", "BROKERS", "TLS", "LOGIN"]);
+        for (name, profile) in &profiles.profiles {
+            let has_tls = profile.tls || profile.ca.is_some() || profile.cert_dir.is_some();
+            let without_user = profile
+                .token_file
+                .as_ref()
+                .map(|_| "token")
+                .or(profile.cert_dir.as_ref().map(|_| "certificate"));
+            let login = profile.user.as_deref().or(without_user).unwrap_or("-");
+            let in_use = yes_or_no(profiles.current.as_ref() == Some(name));
+            table.add_row([name, in_use, &listed(&profile.brokers), yes_or_no(has_tls), login]);
+        }
+        table.trim_fmt()
+    })?;
+    Ok(Exit::Ok)
+}
+
+pub(super) fn delete(globals: &Globals, name: &str) -> anyhow::Result<Exit> {
+    let mut profiles = Profiles::read()?;
+    profiles.get(name)?;
+    profiles.profiles.remove(name);
+    profiles.current.take_if(|current| current == name);
+    profiles.write()?;
+    if !globals.quiet {
+        print_message(&format!("deleted profile {name}"));
+    }
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,80 @@
+//! `mqctl quota`.
+
+use bytesize::ByteSize;
+use mq_client::v1;
+
+use super::auth::{call, report};
+use crate::{
+    cli::access::{Change, NamedChange, QuotaSet},
+    exit::{Exit, usage},
+    json::access as json,
+    output::table,
+    session::Session,
+};
+
+/// Stands for the default quota.
+const EACH_USER: &str = "*";
+
+pub(super) async fn set(session: &Session, args: QuotaSet) -> anyhow::Result<Exit> {
+    let bytes = |size: Option<ByteSize>| size.map_or(0, |size| i64::try_from(size.0).unwrap_or(i64::MAX));
+    let quota = v1::Quota {
+        bytes_in_per_second: bytes(args.bytes_in),
+        bytes_out_per_second: bytes(args.bytes_out),
+        requests_per_second: args.requests.unwrap_or(0).into(),
+        connections_per_second: args.connections.unwrap_or(0).into(),
+    };
+    let what = send(session, args.name, Some(quota), args.change).await?;
+    let limits = if quota == v1::Quota::default() { ": no limits" } else { "" };
+    report(session, args.change, &format!("set {what}{limits}"), &format!("would set {what}{limits}"))
+}
+
+pub(super) async fn remove(
+    session: &Session,
+    NamedChange { name, change }: NamedChange,
+) -> anyhow::Result<Exit> {
+    let what = send(session, name, None, change).await?;
+    report(session, change, &format!("removed {what}"), &format!("would remove {what}"))
+}
+
+/// Returns the words for the quota that was changed.
+async fn send(
+    session: &Session,
+    name: String,
+    quota: Option<v1::Quota>,
+    change: Change,
+) -> anyhow::Result<String> {
+    let (what, user) = match name.as_str() {
+        "" => return Err(usage("name a user, or '*' for the default quota")),
+        EACH_USER => ("the default quota".to_owned(), String::new()),
+        _ => (format!("the quota of {name}"), name),
+    };
+    call(
+        session,
+        session.client.set_quota(v1::SetQuotaRequest { user, quota, validate_only: change.dry_run }),
+    )
+    .await?;
+    Ok(what)
+}
+
+pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
+    let access = call(session, session.client.describe_access()).await?;
+    let default = access.default_quota.map(|quota| json::Quota::of(EACH_USER.to_owned(), quota));
+    let own = access.users.into_iter().filter_map(|user| Some(json::Quota::of(user.name, user.quota?)));
+    let quotas = Vec::from_iter(default.into_iter().chain(own));
+    session.output.print(&quotas, |_| {
+        let size = |limit: Option<u64>| limit.map_or("-".to_owned(), |bytes| ByteSize(bytes).to_string());
+        let count = |limit: Option<u64>| limit.map_or("-".to_owned(), |count| count.to_string());
+        let mut table = table(&["USER", "IN/S", "OUT/S", "REQUESTS/S", "CONNECTIONS/S"]);
+        for quota in &quotas {
+            table.add_row([
+                quota.user.clone(),
+                size(quota.bytes_in_per_second),
+                size(quota.bytes_out_per_second),
+                count(quota.requests_per_second),
+                count(quota.connections_per_second),
+            ]);
+        }
+        table.trim_fmt()
+    })?;
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,64 @@
+//! Operations, resources and rules as people write them: `allow billing read topic:orders.*`.
+
+use mq_client::v1::{Operation, Resource, ResourceType, Rule};
+
+use crate::suggest::nearest;
+
+const OPERATIONS: [(&str, Operation); 8] = [
+    ("describe", Operation::Describe),
+    ("read", Operation::Read),
+    ("write", Operation::Write),
+    ("create", Operation::Create),
+    ("delete", Operation::Delete),
+    ("alter", Operation::Alter),
+    ("alter-configs", Operation::AlterConfigs),
+    ("all", Operation::All),
+];
+
+/// Parses an operation.
+pub fn operation(text: &str) -> Result<Operation, String> {
+    let found = OPERATIONS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text.trim()));
+    found.map(|(_, operation)| *operation).ok_or_else(|| {
+        let names = OPERATIONS.map(|(name, _)| name);
+        let hint = nearest(text, names).map(|near| format!("did you mean {near:?}? ")).unwrap_or_default();
+        format!("{text:?} is no operation; {hint}there are {}", names.join(", "))
+    })
+}
+
+/// Parses a resource.
+pub fn resource(text: &str) -> Result<Resource, String> {
+    let (kind, name) = match text.split_once(':') {
+        Some(("topic", name)) if !name.is_empty() => (ResourceType::Topic, name),
+        Some(("group", name)) if !name.is_empty() => (ResourceType::Group, name),
+        None if text == "cluster" => (ResourceType::Cluster, ""),
+        _ => return Err("write topic:NAME, group:NAME or cluster; 'topic:*' means all topics".to_owned()),
+    };
+    let prefix = name.strip_suffix('*');
+    if kind == ResourceType::Topic && prefix.unwrap_or(name).contains('*') {
+        return Err("a * can only stand at the end of a name".to_owned());
+    }
+    Ok(Resource { r#type: kind.into(), name: prefix.unwrap_or(name).to_owned(), prefix: prefix.is_some() })
+}
+
+/// The word for an operation.
+pub fn operation_text(operation: Operation) -> &'static str {
+    OPERATIONS.iter().find(|(_, known)| *known == operation).map_or("unknown", |(name, _)| name)
+}
+
+/// A resource as [`resource`] reads it.
+pub fn resource_text(resource: &Resource) -> String {
+    let rest = if resource.prefix { "*" } else { "" };
+    match resource.r#type() {
+        ResourceType::Topic => format!("topic:{}{rest}", resource.name),
+        ResourceType::Group => format!("group:{}{rest}", resource.name),
+        ResourceType::Cluster => "cluster".to_owned(),
+        ResourceType::Unspecified => "unknown".to_owned(),
+    }
+}
+
+/// A rule as `mqctl acl` takes it.
+pub fn rule_text(rule: Rule) -> String {
+    let rule = crate::json::access::Rule::from(rule);
+    let host = rule.host.map(|host| format!(" --host {host}")).unwrap_or_default();
+    format!("{} {} {} {}{host}", rule.effect, rule.subject, rule.operation, rule.resource)
+}

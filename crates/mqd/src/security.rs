@@ -1,0 +1,91 @@
+//! Turns the configuration's keys about security into what a broker needs, and opens the administrator's socket.
+
+use crate::config::Config;
+use anyhow::{Context, anyhow, ensure};
+use mq_broker::auth::{self, OidcOptions};
+use mq_broker::tls::{self, Tls};
+use mq_types::SOCKET_FILE;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::net::UnixListener;
+
+/// The certificates and the ways to log in that a configuration names.
+#[derive(Default)]
+pub(crate) struct Security {
+    pub(crate) tls: Option<Arc<Tls>>,
+    pub(crate) auth: auth::Options,
+}
+
+impl Security {
+    /// # Errors
+    /// A file of certificates cannot be used, or a key has a value that the broker would refuse.
+    pub(crate) fn open(config: &Config) -> anyhow::Result<Security> {
+        let tls = path(&config.tls_dir).map(|dir| {
+            let peer_dir = path(&config.tls_peer_dir).unwrap_or_else(|| dir.clone());
+            let (broker_id, allow_plaintext) = (config.broker_id, config.tls_allow_plaintext);
+            Tls::open(tls::Options { dir, peer_dir, broker_id, allow_plaintext }).map(Arc::new)
+        });
+        let is_exposed = [config.grpc_listen, config.admin_listen].iter().any(|at| !at.ip().is_loopback());
+        let auth = auth::Options {
+            always_enforces: is_exposed && !config.allow_insecure_listeners,
+            certificate_rules: config.tls_user_rules.parse().context("tls.user_rules")?,
+            oidc: oidc(config)?,
+        };
+        Ok(Security { tls: tls.transpose()?, auth })
+    }
+}
+
+fn oidc(config: &Config) -> anyhow::Result<Option<OidcOptions>> {
+    if config.oidc.issuer.is_empty() {
+        return Ok(None);
+    }
+    ensure!(!config.oidc.user_claim.is_empty(), "oidc.user_claim is empty; name a claim, such as \"sub\"");
+    let options = OidcOptions {
+        issuer: config.oidc.issuer.clone(),
+        audience: config.oidc.audience.clone(),
+        keys: config.oidc.keys.clone(),
+        ca_file: path(&config.oidc.ca_file),
+        user_claim: config.oidc.user_claim.clone(),
+        user_prefix: config.oidc.user_prefix.clone(),
+        roles_claim: config.oidc.roles_claim.clone(),
+    };
+    let (key, url) =
+        if options.keys.is_empty() { ("issuer", &options.issuer) } else { ("keys", &options.keys) };
+    if !options.has_keys_file() {
+        OidcOptions::check_url(url).map_err(|problem| anyhow!("oidc.{key}: {problem}"))?;
+    }
+    Ok(Some(options))
+}
+
+/// A path that may be left empty.
+pub(crate) fn path(text: &str) -> Option<PathBuf> {
+    (!text.is_empty()).then(|| text.into())
+}
+
+/// The file of the administrator's socket. It is removed when this is dropped.
+pub(crate) struct SocketFile(PathBuf);
+
+impl SocketFile {
+    /// Opens the socket in a data directory that this process has locked.
+    pub(crate) fn bind(data_dir: &Path) -> io::Result<(SocketFile, UnixListener)> {
+        let file = SocketFile(data_dir.join(SOCKET_FILE));
+        let _ = fs::remove_file(&file.0); // left by a broker that was killed
+        let listener = UnixListener::bind(&file.0).or_else(|_| {
+            // The path of a socket has at most 107 bytes.
+            let directory = File::open(data_dir)?;
+            UnixListener::bind(format!("/proc/self/fd/{}/{SOCKET_FILE}", directory.as_raw_fd()))
+        })?;
+        fs::set_permissions(&file.0, Permissions::from_mode(0o600))?;
+        Ok((file, listener))
+    }
+}
+
+impl Drop for SocketFile {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}

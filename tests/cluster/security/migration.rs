@@ -1,0 +1,149 @@
+//! An open cluster is secured step by step, and opened again, as the README says. Meanwhile a program produces and
+//! consumes without a pause, and must never see an error.
+
+use crate::{WAIT_LIMIT, assert_has, client, password};
+use mq_client::{Client, ConsumerOptions, Credentials, Options, ProducerOptions, ProducerRecord};
+use mq_tests::cluster::{BROKERS, Cluster};
+use mq_tests::process::scratch;
+use mq_tests::secured::{generate_certs, mqctl, stderr, stdout};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+/// The numbers that all instances of the program have sent, and which of them they have not read yet.
+#[derive(Default)]
+struct Numbers {
+    sent: AtomicU64,
+    unread: Mutex<BTreeSet<u64>>,
+}
+
+/// One instance of the program.
+struct Program {
+    numbers: Arc<Numbers>,
+    stops: Arc<AtomicBool>,
+    task: JoinHandle<()>,
+}
+
+impl Program {
+    async fn start(client: Client, numbers: Arc<Numbers>) -> Program {
+        let producer = client.producer("orders", ProducerOptions::default()).await.unwrap();
+        let mut consumer = client.consumer("billing", ["orders"], ConsumerOptions::default()).await.unwrap();
+        let (stops, shared) = (Arc::new(AtomicBool::new(false)), Arc::clone(&numbers));
+        let stopped = Arc::clone(&stops);
+        let task = tokio::spawn(async move {
+            let producing = async {
+                while !stopped.load(SeqCst) {
+                    let number = shared.sent.fetch_add(1, SeqCst);
+                    shared.unread.lock().unwrap().insert(number);
+                    let record = ProducerRecord::value(number.to_string());
+                    producer.send(record).await.await.expect("the producer is not cut off");
+                }
+            };
+            let consuming = async {
+                loop {
+                    for record in consumer.next().await.expect("the consumer is not cut off").records {
+                        let number = String::from_utf8_lossy(&record.value.unwrap()).parse().unwrap();
+                        shared.unread.lock().unwrap().remove(&number);
+                    }
+                }
+            };
+            tokio::select! { () = producing => {}, () = consuming => {} }
+            consumer.close().await.unwrap();
+        });
+        Program { numbers, stops, task }
+    }
+
+    /// Waits until all numbers so far have been read, and 20 new ones.
+    async fn goes_on(&self) {
+        let goal = self.numbers.sent.load(SeqCst) + 20;
+        let is_read = || self.numbers.unread.lock().unwrap().first().is_none_or(|first| *first > goal);
+        let reading = async {
+            while self.numbers.sent.load(SeqCst) <= goal + 1 || !is_read() {
+                assert!(!self.task.is_finished(), "the program was cut off");
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(WAIT_LIMIT, reading).await.expect("every record is read");
+    }
+
+    /// Starts the next instance before this one stops.
+    async fn redeploy(self, client: Client) -> Program {
+        let next = Program::start(client, self.numbers).await;
+        self.stops.store(true, SeqCst);
+        self.task.await.unwrap();
+        next.goes_on().await;
+        next
+    }
+}
+
+fn local(cluster: &Cluster, broker: usize, line: &str) -> std::process::Output {
+    mqctl(&format!("--local {} {line}", cluster.hosts[broker].data_dir.display()))
+}
+
+/// Restarts the brokers one by one, with `tls.allow_plaintext` as given, or without TLS.
+async fn roll(cluster: &mut Cluster, program: &Program, certs: &Path, allow_plaintext: Option<bool>) {
+    for broker in 0..BROKERS {
+        let dir = certs.join(format!("mq{}", broker + 1)).display().to_string();
+        let tls = |allow: bool| vec![("MQ__TLS__DIR", dir), ("MQ__TLS__ALLOW_PLAINTEXT", allow.to_string())];
+        cluster.hosts[broker].environment = allow_plaintext.map(tls).unwrap_or_default();
+        assert!(cluster.take(broker).terminate().success());
+        cluster.start(broker);
+        cluster.wait_for(|cluster| {
+            let checked = local(cluster, broker, "healthcheck");
+            checked.status.success().then_some(()).ok_or_else(|| stderr(&checked))
+        });
+        program.goes_on().await;
+    }
+}
+
+/// Waits until one broker's audit log has a line with all these parts.
+fn wait_for_audit(cluster: &mut Cluster, parts: &[&str]) {
+    cluster.wait_for(|cluster| {
+        let logs: String = (0..BROKERS).map(|broker| cluster.log(broker)).collect();
+        let is_found = logs.lines().any(|line| parts.iter().all(|part| line.contains(part)));
+        is_found.then_some(()).ok_or_else(|| format!("no audit line has {parts:?}"))
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_under_load_is_secured_and_opened_again_without_cutting_off_its_client() {
+    let dir = scratch();
+    let mut cluster = Cluster::new(dir.path());
+    (0..BROKERS).for_each(|broker| cluster.start(broker));
+    cluster.wait_until_ready();
+    let address = cluster.hosts[0].grpc;
+    let stranger = |options: &str| mqctl(&format!("--brokers {address} {options}topic list"));
+    let open = async || Client::connect([address.to_string()], Options::default()).await.unwrap();
+    stdout(&local(&cluster, 0, "topic create orders --partitions 3"));
+    let program = Program::start(open().await, Arc::default()).await;
+    program.goes_on().await;
+
+    stdout(&local(&cluster, 0, "user create admin --role admin --generate-password"));
+    wait_for_audit(&mut cluster, &[r#""user":"anonymous""#, "would be refused"]);
+    let certs = generate_certs(dir.path(), "certs", "--brokers mq1,mq2,mq3");
+    roll(&mut cluster, &program, &certs, Some(true)).await;
+
+    let file = dir.path().join("billing.password");
+    std::fs::write(&file, stdout(&local(&cluster, 1, "user create billing --generate-password"))).unwrap();
+    stdout(&local(&cluster, 2, "acl allow billing read topic:orders group:billing"));
+    let billing = client(address, &certs, Credentials::password("billing", &password(&file))).await;
+    let program = program.redeploy(billing).await;
+    wait_for_audit(&mut cluster, &[r#""user":"billing""#, "write", "orders", "would be refused"]);
+    stdout(&local(&cluster, 0, "acl allow billing write topic:orders"));
+
+    stdout(&local(&cluster, 0, "auth enforce"));
+    assert_has(&stderr(&stranger("")), "needs a login");
+    program.goes_on().await;
+    roll(&mut cluster, &program, &certs, Some(false)).await;
+    assert_has(&stderr(&stranger("")), "needs TLS");
+    assert_has(&stderr(&stranger(&format!("--ca {}/ca.crt ", certs.display()))), "needs a login");
+
+    roll(&mut cluster, &program, &certs, Some(true)).await;
+    stdout(&local(&cluster, 0, "auth open"));
+    let program = program.redeploy(open().await).await;
+    roll(&mut cluster, &program, &certs, None).await;
+    stdout(&stranger(""));
+}
