@@ -1,21 +1,31 @@
 //! Planted bugs, which show that the tests find bugs.
 //!
-//! A build with `--cfg mq_mutant="NAME"` has the planted bug of that name. A build with `--cfg mq_planted` has all of
-//! them, and `switch_on` turns on one at a time. In all other builds `planted!` is the constant `false`.
+//! Two kinds of builds have the bugs. With `--cfg mq_mutant`, the environment variable `PLANTED_BUG` names the one that
+//! is on. With `--cfg mq_planted`, which is for the simulator, each thread calls `switch_on`. In all other builds
+//! `planted!` is the constant `false`.
 
 /// Whether this bug is planted.
 #[macro_export]
 macro_rules! planted {
     ($name:literal) => {
-        cfg!(mq_mutant = $name) || $crate::planted::is_on($name)
+        $crate::planted::is_on($name)
     };
 }
 
 /// Whether this bug is switched on.
-#[cfg(not(mq_planted))]
+#[cfg(not(any(mq_planted, mq_mutant)))]
 #[must_use]
 pub const fn is_on(_: &str) -> bool {
     false
+}
+
+/// Whether this bug is switched on.
+#[cfg(mq_mutant)]
+#[must_use]
+pub fn is_on(name: &str) -> bool {
+    static ON: std::sync::LazyLock<Option<String>> =
+        std::sync::LazyLock::new(|| std::env::var("PLANTED_BUG").ok());
+    ON.as_deref() == Some(name)
 }
 
 #[cfg(mq_planted)]

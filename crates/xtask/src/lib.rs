@@ -2,6 +2,7 @@
 //!
 //! This is a library only so that tests can feed each check with bad input. Nothing here is part of a broker.
 
+pub mod background;
 pub mod chaos;
 pub mod dist;
 pub mod fuzz;

@@ -67,6 +67,10 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
     let outcomes = [
         step("chaos", &mut || chaos::faults(metadata, 100 * minutes / FULL_MINUTES, &mut results)),
         step("upgrade", &mut || chaos::upgrade(metadata, &mut results)),
+        // Only builds without optimisation check for overflows of integers.
+        step("scenarios", &mut || {
+            Ok(cargo_command(metadata).args(["test", "--workspace", "--test", "runs"]).status()?.success())
+        }),
         step("simulate", &mut || {
             // Built first, so that the build counts against the time.
             let built =

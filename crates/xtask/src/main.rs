@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result};
 use cargo_metadata::{Metadata, MetadataCommand};
 use clap::Parser;
-use xtask::{chaos, dist, fuzz, layers, long, mutants, mutate, steps, tidy};
+use xtask::{background::Background, chaos, dist, fuzz, layers, long, mutants, mutate, steps, tidy};
 
 /// Checks and chores of the repository.
 #[derive(Parser)]
@@ -72,13 +72,13 @@ fn main() -> Result<ExitCode> {
                 None => steps::Selection::All,
             };
             let is_all = matches!(selection, steps::Selection::All);
-            let build = is_all.then(|| steps::build_simulator_meanwhile(&metadata)).flatten();
-            let outcomes = steps::run(selection, |step| match step.work {
-                steps::Work::Tidy => report_tidy(&metadata),
-                steps::Work::Mutants => mutants::run(&metadata),
-                steps::Work::Cargo { .. } => step.run_cargo(&metadata),
+            let background = is_all.then(|| Background::start(&metadata));
+            let outcomes = steps::run(selection, |step| match (step.work, &background) {
+                (steps::Work::Tidy, _) => report_tidy(&metadata),
+                (steps::Work::Mutants, _) => mutants::run(&metadata),
+                (steps::Work::Simulation(_), Some(background)) => background.show_next(),
+                _ => step.run_cargo(&metadata),
             });
-            build.map(|mut build| build.wait()).transpose()?;
             print!("{}", steps::summary(&outcomes));
             outcomes.iter().all(|(_, outcome)| !outcome.is_failure())
         }

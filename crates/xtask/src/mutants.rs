@@ -1,7 +1,7 @@
 //! `cargo xtask test --only mutants`: plants known bugs, one at a time, and checks that the tests written for them
 //! fail.
 //!
-//! A mutant is code under `cfg(mq_mutant = "its name")`. It is built as a variant, in `target/mutants/<name>`.
+//! One variant, in `target/mutants`, has all the bugs. The environment variable `PLANTED_BUG` switches one on.
 
 use std::{fmt::Write, process::Output};
 
@@ -122,11 +122,10 @@ pub fn judge(passed: bool, printed: &str, reason: &str) -> Verdict {
 /// Cargo cannot be started, or a mutant does not compile.
 pub fn run(metadata: &Metadata) -> Result<bool> {
     let mut all_found = true;
+    let build = Variant::prepare(metadata, "mutants", "mq_mutant")?;
     for mutant in &MUTANTS {
-        let name = mutant.name;
-        let build = Variant::prepare(metadata, &format!("mutants/{name}"), &format!("mq_mutant=\"{name}\""))?;
         for (detector, reason) in mutant.detectors {
-            let output = run_test(metadata, &build, detector)?;
+            let output = run_test(metadata, &build, mutant.name, detector)?;
             let mut printed = String::from_utf8_lossy(&output.stdout).into_owned();
             write!(printed, "\n{}", String::from_utf8_lossy(&output.stderr))
                 .expect("a String takes any text");
@@ -148,7 +147,7 @@ pub fn run(metadata: &Metadata) -> Result<bool> {
 }
 
 /// Runs a test against a mutant.
-fn run_test(metadata: &Metadata, mutant: &Variant<'_>, detector: &Detector) -> Result<Output> {
+fn run_test(metadata: &Metadata, mutant: &Variant<'_>, bug: &str, detector: &Detector) -> Result<Output> {
     let mut test = match detector.planted_in {
         PlantedIn::Program(program) => {
             let mut test = cargo_command(metadata);
@@ -157,6 +156,6 @@ fn run_test(metadata: &Metadata, mutant: &Variant<'_>, detector: &Detector) -> R
         }
         PlantedIn::Crates => mutant.cargo(),
     };
-    test.env_remove("MQ_SEED").env_remove("MQ_CUTS").env("RUST_BACKTRACE", "0");
+    test.env_remove("MQ_SEED").env_remove("MQ_CUTS").env("RUST_BACKTRACE", "0").env("PLANTED_BUG", bug);
     test.args(detector.arguments).output().context("cannot start cargo")
 }

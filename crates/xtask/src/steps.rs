@@ -8,7 +8,7 @@ use std::{
     ffi::OsString,
     fmt::{self, Write},
     path::PathBuf,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -32,7 +32,9 @@ pub enum Work {
     Tidy,
     /// The planted bugs, which the tests must detect.
     Mutants,
-    /// A cargo command.
+    /// A cargo command of the simulator. When all steps run, it runs in the [`Background`](crate::background::Background).
+    Simulation(&'static [&'static str]),
+    /// Any other cargo command.
     Cargo {
         /// The arguments of cargo.
         arguments: &'static [&'static str],
@@ -95,8 +97,12 @@ const fn cargo(name: &'static str, needs: Needs, arguments: &'static [&'static s
     Step { name, work: Work::Cargo { arguments, environment: &[] }, needs }
 }
 
-/// All steps in the order in which they run, cheap ones first.
-const STEPS: [Step; 13] = [
+const fn simulation(name: &'static str, arguments: &'static [&'static str]) -> Step {
+    Step { name, work: Work::Simulation(arguments), needs: Needs::Nothing }
+}
+
+/// All steps in the order in which they report, cheap ones first.
+const STEPS: [Step; 14] = [
     cargo("fmt", Needs::Nothing, &["fmt", "--all", "--check"]),
     Step { name: "tidy", work: Work::Tidy, needs: Needs::Nothing },
     cargo(
@@ -111,9 +117,13 @@ const STEPS: [Step; 13] = [
     ),
     cargo("clippy", Needs::Nothing, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
     // Tests of whole processes look for the binaries in the target directory; `cargo test` alone would not build them.
-    cargo("build", Needs::Nothing, &["build", "--workspace", "--bins"]),
+    cargo("build", Needs::Nothing, &["build", "--workspace", "--exclude=mq-sim", "--bins"]),
     // Tests of clusters mostly wait, so four at a time are right even for two processors.
-    cargo("test", Needs::Step("build"), &["test", "--workspace", "--no-fail-fast", "--", "--test-threads=4"]),
+    cargo(
+        "test",
+        Needs::Step("build"),
+        &["test", "--workspace", "--exclude=mq-sim", "--no-fail-fast", "--", "--test-threads=4"],
+    ),
     cargo("languages", Needs::Step("build"), &["test", "--workspace", "--test", "languages", "all"]),
     Step { name: "mutants", work: Work::Mutants, needs: Needs::Step("build") },
     Step {
@@ -125,19 +135,13 @@ const STEPS: [Step; 13] = [
         needs: Needs::Nothing,
     },
     // Counts simulated hours under load; idle hours do not count.
-    cargo("simulate", Needs::Nothing, &["run", "--release", "--package", "mq-sim", "--", "--hours", "10"]),
+    simulation("simulate", &["run", "--release", "--package", "mq-sim", "--", "--hours", "10"]),
+    // Without optimisation, the simulator's own tests take minutes. `cargo xtask long` runs them that way.
+    simulation("scenarios", &["test", "--release", "--package", "mq-sim", "--test", "runs"]),
     // Runs each seed twice and compares: a failing seed can be replayed only if the same seed gives the same run.
-    cargo(
-        "twice",
-        Needs::Nothing,
-        &["run", "--release", "--package", "mq-sim", "--", "--seeds", "0..40", "--twice"],
-    ),
+    simulation("twice", &["run", "--release", "--package", "mq-sim", "--", "--seeds", "0..40", "--twice"]),
     // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
-    cargo(
-        "hunt",
-        Needs::Nothing,
-        &["run", "--release", "--package", "mq-sim", "--", "--mutants", "--seeds", "0..300"],
-    ),
+    simulation("hunt", &["run", "--release", "--package", "mq-sim", "--", "--mutants", "--seeds", "0..300"]),
 ];
 
 /// The steps of the daily loop, which catch most mistakes within minutes. Tests of whole processes, the simulation,
@@ -229,8 +233,10 @@ impl Step {
     /// # Errors
     /// Cargo cannot be started.
     pub fn run_cargo(&self, metadata: &Metadata) -> Result<bool> {
-        let Work::Cargo { arguments, environment } = self.work else {
-            panic!("the step {} is not a cargo command", self.name);
+        let (arguments, environment) = match self.work {
+            Work::Cargo { arguments, environment } => (arguments, environment),
+            Work::Simulation(arguments) => (arguments, [].as_slice()),
+            Work::Tidy | Work::Mutants => panic!("the step {} is not a cargo command", self.name),
         };
         let status = cargo_command(metadata)
             .args(arguments)
@@ -265,6 +271,7 @@ impl fmt::Display for Step {
         match self.work {
             Work::Tidy => f.write_str(" cargo xtask tidy"),
             Work::Mutants => f.write_str(" every planted bug against the tests that must find it"),
+            Work::Simulation(arguments) => write!(f, " cargo {}", arguments.join(" ")),
             Work::Cargo { arguments, environment } => {
                 for (name, value) in environment {
                     write!(f, " {name}=\"{value}\"")?;
@@ -288,13 +295,12 @@ pub(crate) fn cargo_command(metadata: &Metadata) -> Command {
     command
 }
 
-/// Begins to build the simulator at the lowest priority, so that the processors have work while tests wait for timeouts.
-/// If that fails, the step `simulate` builds it, and shows the errors.
-#[must_use]
-pub fn build_simulator_meanwhile(metadata: &Metadata) -> Option<Child> {
-    let mut command = Command::new("nice");
-    command.args(["-n", "19"]).arg(cargo_program()).args(["build", "--release", "--package", "mq-sim"]);
-    command.current_dir(&metadata.workspace_root).stdin(Stdio::null()).stderr(Stdio::null()).spawn().ok()
+/// The arguments of cargo for each step of the simulator, in the order of the steps.
+pub(crate) fn simulations() -> impl Iterator<Item = &'static [&'static str]> {
+    STEPS.iter().filter_map(|step| match step.work {
+        Work::Simulation(arguments) => Some(arguments),
+        _ => None,
+    })
 }
 
 /// Whether `cargo NAME` is installed.

@@ -121,7 +121,8 @@ impl MembershipContext<'_> {
     /// Whether a learner may get a vote. It must also have the log up to the last membership change: in a short log, an
     /// empty learner lacks few entries, and would replace a voter that has them all.
     fn can_promote(&self, learner: ReplicaId) -> bool {
-        (self.is_metadata_fresh || cfg!(mq_mutant = "vote_by_stale_metadata"))
+        // Not written as `planted!`, which would make the simulator hunt it: only the test `two_moves` finds this bug.
+        (self.is_metadata_fresh || mq_types::planted::is_on("vote_by_stale_metadata"))
             && self.has_caught_up(learner)
             && self.peer(learner).is_some_and(|peer| peer.matched >= self.current.conf_index)
     }
