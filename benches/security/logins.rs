@@ -64,7 +64,7 @@ pub(crate) fn wave(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Resul
     let others = others.worker_threads(1).on_thread_start(mq_auth::yield_to_clients).enable_all().build()?;
     let (mut during, mut usual, mut durations) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..run.arguments.rounds() {
-        // A broker remembers the passwords that it has checked.
+        // Only connections remember checked passwords. The restart ends all of them, so each round begins alike.
         cluster.brokers[0].kill()?;
         cluster.brokers[0].start_again()?;
         let producer = cluster.runtime.block_on(producer(&connect(cluster, USER)?))?;

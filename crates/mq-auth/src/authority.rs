@@ -14,7 +14,7 @@ use crate::token::{OidcOptions, Tokens};
 use arc_swap::ArcSwap;
 use mq_engine::access::{ADMIN_ROLE, Access, Mode, Operation, Rule};
 use mq_engine::api::Error;
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::hash::Hash;
 use std::io;
 use std::net::IpAddr;
@@ -24,6 +24,8 @@ use tokio::sync::watch;
 
 /// The longest sleep until a token expires. The wall clock may be set meanwhile.
 const EXPIRY_WAIT_MAX: Duration = Duration::from_secs(10);
+/// A longer name of a call is cut in the audit log.
+const CALL_NAME_BYTES_MAX: usize = 128;
 const NOT_LOGGED_IN: &str = "this call needs a login: a user and password, a token, or a client certificate";
 const NO_USERS: &str = "the cluster has no users yet; create the first administrator on a broker's machine: \
                         mqctl --local DATA_DIR user create admin --role admin";
@@ -84,12 +86,20 @@ impl Authority {
         self.mode_under(&self.policy.load())
     }
 
-    /// Checks that the client is logged in.
+    /// Checks that the client of a new call is logged in. `name` is for the audit log, and may be a stranger's text.
+    ///
+    /// # Errors
+    /// As for [`Authority::admit`].
+    pub fn admit_call(&self, session: &Session, name: &str) -> Result<(), Error> {
+        self.check(session, NamedCall(&name[..name.floor_char_boundary(CALL_NAME_BYTES_MAX)]), |_| true)
+    }
+
+    /// Checks that the client of an open call is still logged in.
     ///
     /// # Errors
     /// UNAUTHENTICATED or SESSION_EXPIRED, while rules are enforced.
     pub fn admit(&self, session: &Session) -> Result<(), Error> {
-        self.check(session, "call", |_| true)
+        self.check(session, "continue an open call", |_| true)
     }
 
     /// Checks that the client has a permission.
@@ -197,6 +207,16 @@ impl Authority {
         let Err(error) = judge(&policy, session, action, is_allowed) else { return Ok(()) };
         self.audit.refusal(session, action, outcome, &error);
         if outcome == Outcome::Refused { Err(error) } else { Ok(()) }
+    }
+}
+
+/// A call as the audit log shows it.
+#[derive(Clone, Copy, Hash)]
+struct NamedCall<'name>(&'name str);
+
+impl Display for NamedCall<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "call {}", self.0)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Slows down the guessing of passwords: after five failures, a pair of address and name must wait.
 //!
-//! If a name alone were locked, anybody could lock a service out by guessing at its name. If an address alone were, one
-//! client could lock out everybody behind the same bridge.
+//! If a name alone were locked, anybody could lock a service out by guessing at its name. A whole address waits only
+//! after failures with many names, or one client with a wrong password would lock out everybody behind the same bridge.
 
 use crate::address::network_of;
 use std::collections::HashMap;
@@ -17,6 +17,12 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(15 * 60);
 /// How many pairs are remembered. Then those with the fewest failures are forgotten.
 const PAIRS_MAX: usize = 50_000;
+/// The failures that an address has free over all names. Each pair adds at most `FREE_FAILURES` to them.
+const ADDRESS_FREE_FAILURES: u32 = 100;
+/// An address is forgiven one failure in this time. Otherwise the typing mistakes behind a proxy would add up.
+const ADDRESS_FORGIVEN_EVERY: Duration = Duration::from_secs(10);
+/// How many addresses are remembered. Then those with the fewest failures are forgotten.
+const ADDRESSES_MAX: usize = 50_000;
 
 /// An address, and the salt of a name. A new password has a new salt, and so ends the wait.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -34,17 +40,27 @@ pub(crate) enum Failure {
     Wrong,
     /// It was not looked at: the pair must wait for so long.
     MustWait(Duration),
+    /// The same for the address, with any name.
+    AddressMustWait(Duration),
 }
 
 #[derive(Default)]
 pub(crate) struct Lockout {
     /// The failures of each pair, and the time of the last one.
     failures: HashMap<Pair, (u32, Instant)>,
+    /// When all failures of each address will be forgiven.
+    forgiven_at: HashMap<IpAddr, Instant>,
 }
 
 impl Lockout {
-    /// Fails while a pair must wait. An attempt meanwhile does not make the wait longer.
+    /// Fails while a pair or its address must wait. An attempt meanwhile does not make the wait longer.
     pub(crate) fn check(&self, pair: &Pair) -> Result<(), Failure> {
+        if let Some(forgiven_at) = self.forgiven_at.get(&pair.0) {
+            let free_until = Instant::now() + ADDRESS_FORGIVEN_EVERY * (ADDRESS_FREE_FAILURES - 1);
+            if *forgiven_at > free_until {
+                return Err(Failure::AddressMustWait(*forgiven_at - free_until));
+            }
+        }
         let Some((count @ FREE_FAILURES.., last_at)) = self.failures.get(pair).copied() else {
             return Ok(());
         };
@@ -67,7 +83,21 @@ impl Lockout {
         }
         let earlier = self.failures.get(&pair).filter(|(_, at)| at.elapsed() < FORGOTTEN_AFTER);
         let count = earlier.map_or(0, |(count, _)| *count).saturating_add(1);
+        if count <= FREE_FAILURES {
+            self.note_for_address(pair.0);
+        }
         self.failures.insert(pair, (count, Instant::now()));
         Err(Failure::Wrong)
+    }
+
+    fn note_for_address(&mut self, address: IpAddr) {
+        if self.forgiven_at.len() >= ADDRESSES_MAX {
+            let mut all = Vec::from_iter(self.forgiven_at.drain());
+            all.sort_unstable_by_key(|(_, at)| std::cmp::Reverse(*at));
+            self.forgiven_at.extend(all.into_iter().take(ADDRESSES_MAX / 2));
+        }
+        let now = Instant::now();
+        let forgiven_at = self.forgiven_at.entry(address).or_insert(now);
+        *forgiven_at = now.max(*forgiven_at) + ADDRESS_FORGIVEN_EVERY;
     }
 }

@@ -89,11 +89,11 @@ impl Rejected {
     pub(crate) fn password(policy: &Policy, user: &str, failure: Failure) -> Rejected {
         let rejected = match failure {
             Failure::Wrong => Rejected::because("wrong user or password"),
-            Failure::MustWait(left) => {
+            Failure::MustWait(left) | Failure::AddressMustWait(left) => {
+                let whom = if failure == Failure::MustWait(left) { "this user" } else { "many users" };
                 let seconds = left.as_secs() + 1;
-                let why = format!(
-                    "too many failed logins as this user from this address; try again in {seconds} s"
-                );
+                let why =
+                    format!("too many failed logins as {whom} from this address; try again in {seconds} s");
                 Rejected { holds_for: left, ..Rejected::because(why) }
             }
         };

@@ -4,7 +4,7 @@
 
 use crate::certificate::{BrokerName, Certificate};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
 };
@@ -113,6 +113,16 @@ impl Directory {
             .map_err(|error| self.key_error(&error))?;
         client.resumption = Resumption::disabled();
         Ok((self.server(verifier, &[])?, Arc::new(client)))
+    }
+
+    pub(crate) fn has_same_ca(&self, other: &Directory) -> bool {
+        self.ca == other.ca
+    }
+
+    /// Whether a client that calls this host name or IP address finds it in the certificate.
+    pub(crate) fn is_for_host(&self, host: &str) -> bool {
+        let (Ok(chain), Ok(name)) = (self.chain(), ServerName::try_from(host)) else { return false };
+        ParsedCertificate::try_from(&chain[0]).is_ok_and(|own| verify_server_name(&own, &name).is_ok())
     }
 
     /// When each file stops working: the chain with its first certificate that expires, the authorities with the last.

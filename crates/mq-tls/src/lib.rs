@@ -1,12 +1,13 @@
 //! TLS for all ports of a broker, and the certificates of a first cluster.
 //!
 //! Reading order: `tls` (handshakes with clients and peers), `directory` (the files, and what is made of them),
-//! `certificate` (what a certificate says), `issuer` (makes certificates).
+//! `certificate` (what a certificate says), `trust` (how long a peer stays accepted), `issuer` (makes certificates).
 
 mod certificate;
 mod directory;
 mod issuer;
 mod tls;
+mod trust;
 
 pub use certificate::{BrokerName, Certificate};
 pub use directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, LoadError, broker_in, provider};
@@ -14,3 +15,4 @@ pub use issuer::{Holder, IssueError, Issuer, KeyPair};
 pub use tls::{
     Accepted, Expiry, Options, Port, Stream, Tls, adopt, begins_like_tls, certificate_of, socket_of,
 };
+pub use trust::Trust;

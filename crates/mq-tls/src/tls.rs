@@ -2,12 +2,14 @@
 
 use crate::certificate::{BrokerName, Certificate};
 use crate::directory::{Directory, LoadError};
+use crate::trust::Trust;
 use arc_swap::ArcSwap;
 use rustls::{ClientConfig, ServerConfig};
 use std::io;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tokio_util::either::Either;
@@ -60,6 +62,8 @@ pub struct Expiry {
 pub struct Tls {
     options: Options,
     loaded: ArcSwap<Loaded>,
+    /// How many reloads have changed which peers are accepted.
+    trust_changes: Arc<AtomicU64>,
 }
 
 /// The files as they were last read, and what was made of them.
@@ -100,10 +104,11 @@ impl Tls {
     /// A file is missing or malformed, a key does not fit, or peers would refuse this broker's certificate.
     pub fn open(options: Options) -> Result<Tls, LoadError> {
         let loaded = Loaded::new(options.read()?, options.broker_id)?;
-        Ok(Tls { options, loaded: ArcSwap::from_pointee(loaded) })
+        Ok(Tls { options, loaded: ArcSwap::from_pointee(loaded), trust_changes: Arc::default() })
     }
 
-    /// Reads the files again, and returns whether they have changed. Open connections are not affected. Blocks.
+    /// Reads the files again, and returns whether they have changed. Blocks. Open connections are not affected,
+    /// except through their [`Trust`].
     ///
     /// # Errors
     /// As for [`Tls::open`]. The certificates from before stay in use: the files may be half replaced.
@@ -112,8 +117,23 @@ impl Tls {
         if directories == self.loaded.load().directories {
             return Ok(false);
         }
-        self.loaded.store(Arc::new(Loaded::new(directories, self.options.broker_id)?));
+        let loaded = Arc::new(Loaded::new(directories, self.options.broker_id)?);
+        let before = self.loaded.swap(Arc::clone(&loaded));
+        // Counted after the swap, or a handshake by the old CAs could get the new count.
+        if !loaded.directories[1].has_same_ca(&before.directories[1]) || loaded.name != before.name {
+            self.trust_changes.fetch_add(1, Ordering::SeqCst);
+        }
         Ok(true)
+    }
+
+    /// The trust for a new connection with a peer. Take it before the handshake, or it misses a reload meanwhile.
+    pub fn trust(&self) -> Trust {
+        Trust::new(&self.trust_changes)
+    }
+
+    /// Whether the certificate for clients has this host name or IP address.
+    pub fn is_for_host(&self, host: &str) -> bool {
+        self.loaded.load().directories[0].is_for_host(host)
     }
 
     /// When the files in use stop working.

@@ -71,7 +71,9 @@ async fn a_certificate_that_has_expired_since_the_start_is_refused() {
     let own = broker(&issuer, dir.path(), 1);
     let expires_at = SystemTime::now() + Duration::from_secs(2);
     let old = Tls::open(write(&issuer, &dir.path().join("2"), 2, expires_at)).unwrap();
+    let trust = own.trust().in_peer_of(&connect(&own, &old).await.unwrap().0).unwrap();
     tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(trust.check(), Err("the peer's certificate has expired"));
     assert!(connect(&old, &own).await.err().unwrap().to_string().contains("expired"));
     assert!(connect(&own, &old).await.is_err());
 }
@@ -111,6 +113,17 @@ async fn replaced_files_serve_new_connections_and_leave_open_ones_alone() {
     assert!(two.expiries().iter().any(|expiry| expiry.at_ms == 4_000_000_000_000));
     near.write_all(b"x").await.unwrap();
     assert_eq!(far.read_u8().await.unwrap(), b'x');
+}
+
+#[tokio::test]
+async fn the_trust_in_a_peer_outlasts_a_renewal_and_ends_with_the_ca() {
+    let (dir, issuer) = (tempfile::tempdir().unwrap(), Issuer::generate().unwrap());
+    let [one, two] = [1, 2].map(|id| broker(&issuer, dir.path(), id));
+    let trust = one.trust().in_peer_of(&connect(&one, &two).await.unwrap().0).unwrap();
+    for (issuer, holds) in [(&issuer, true), (&Issuer::generate().unwrap(), false)] {
+        write(issuer, &dir.path().join("1"), 1, SystemTime::now() + DAY);
+        assert_eq!((one.reload(), trust.check().is_ok()), (Ok(true), holds));
+    }
 }
 
 #[test]

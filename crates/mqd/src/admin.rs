@@ -15,16 +15,18 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use mq_broker::access::{Mode, Operation};
 use mq_broker::api::Error;
-use mq_broker::auth::{AuditedChange, ConnectionLogins, Permission};
+use mq_broker::auth::{AuditedChange, ConnectionLogins, Permission, choose_eviction};
 use mq_broker::tls::{self, Accepted, Port, Stream, Tls};
 use mq_broker::{Broker, Session};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Concurrent connections. Further ones wait to be accepted.
+/// Concurrent connections. A further one ends another, or idle strangers would keep health probes out.
 const CONNECTIONS_MAX: usize = 32;
 /// How long a connection may take to send the headers of a request.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -58,6 +60,17 @@ pub(crate) struct Admin {
 #[derive(Clone)]
 struct Client(Option<Arc<ConnectionLogins>>);
 
+/// Whether a user has made an allowed request on a connection.
+#[derive(Clone, Default)]
+struct HasUser(Arc<AtomicBool>);
+
+/// An open connection.
+struct Connection {
+    ip: IpAddr,
+    has_user: HasUser,
+    task: JoinHandle<()>,
+}
+
 impl Admin {
     /// The state before the broker has started.
     pub(crate) fn new(
@@ -77,9 +90,8 @@ impl Admin {
 /// Serves this listener until `stopped` is cancelled.
 pub(crate) async fn serve(listener: TcpListener, admin: Arc<Admin>, stopped: CancellationToken) {
     let routes = routes(Arc::clone(&admin));
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut connections = Vec::new();
     loop {
-        let permit = Arc::clone(&permits).acquire_owned().await.expect("this semaphore is never closed");
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             () = stopped.cancelled() => return,
@@ -92,13 +104,31 @@ pub(crate) async fn serve(listener: TcpListener, admin: Arc<Admin>, stopped: Can
                 continue;
             }
         };
-        let (admin, routes, stopped) = (Arc::clone(&admin), routes.clone(), stopped.clone());
-        tokio::spawn(async move {
+        make_room(&mut connections).await;
+        let (admin, stopped, has_user) = (Arc::clone(&admin), stopped.clone(), HasUser::default());
+        let routes = routes.clone().layer(Extension(has_user.clone()));
+        let task = tokio::spawn(async move {
             let served = serve_connection(&admin, stream, Session::anonymous(address, "admin"), routes);
             stopped.run_until_cancelled(tokio::time::timeout(CONNECTION_LIFE_MAX, served)).await;
-            drop(permit);
         });
+        connections.push(Connection { ip: address.ip(), has_user, task });
     }
+}
+
+/// If no place is free, ends the oldest connection of the address that has most. Those of users go last.
+async fn make_room(connections: &mut Vec<Connection>) {
+    connections.retain(|connection| !connection.task.is_finished());
+    if connections.len() < CONNECTIONS_MAX {
+        return;
+    }
+    let all = 0..connections.len();
+    let strangers =
+        Vec::from_iter(all.clone().filter(|at| !connections[*at].has_user.0.load(Ordering::Relaxed)));
+    let candidates = if strangers.is_empty() { all.collect() } else { strangers };
+    let chosen = choose_eviction(candidates.iter().map(|at| connections[*at].ip)).expect("the port is full");
+    let task = connections.remove(candidates[chosen]).task;
+    task.abort();
+    let _ = task.await; // until the socket is closed, or a flood could use up the file descriptors
 }
 
 /// Errors of a connection are ignored: hyper has answered invalid requests already, and nothing else depends on them.
@@ -168,6 +198,9 @@ async fn authorize(State(admin): State<Arc<Admin>>, mut request: Request, next: 
     }
     match authority.authorize(&session, permission) {
         Ok(()) => {
+            if let (Some(HasUser(has_user)), Some(_)) = (request.extensions().get(), session.method()) {
+                has_user.store(true, Ordering::Relaxed);
+            }
             request.extensions_mut().insert(session);
             next.run(request).await
         }

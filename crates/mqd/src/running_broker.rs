@@ -68,6 +68,7 @@ impl RunningBroker {
 
         let begun = Instant::now();
         let options = broker_options(config, grpc_address, peer_address, files, security);
+        crate::security::warn_of_missing_host(&options);
         let broker = Broker::start_listening(options, peer_listener).await?;
         let start_duration = begun.elapsed();
         admin.started(broker.clone());

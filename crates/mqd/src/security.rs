@@ -39,6 +39,20 @@ impl Security {
     }
 }
 
+/// Warns if clients would refuse the broker at the endpoint that it advertises. Brokers check no host names, so the
+/// cluster looks healthy all the same.
+pub(crate) fn warn_of_missing_host(options: &mq_broker::Options) {
+    let (Some(tls), Some((host, _))) = (&options.tls, options.grpc_endpoint.rsplit_once(':')) else { return };
+    let host = host.trim_matches(['[', ']']);
+    if !tls.is_for_host(host) {
+        tracing::warn!(
+            "the certificate in tls.dir lacks the advertised host {host}, so clients that call this host refuse it; \
+             make one that has it (`mqctl generate certs` with --hosts {host}), or set grpc.advertise to a host that \
+             it has"
+        );
+    }
+}
+
 fn oidc(config: &Config) -> anyhow::Result<Option<OidcOptions>> {
     if config.oidc.issuer.is_empty() {
         return Ok(None);

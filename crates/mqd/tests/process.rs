@@ -149,6 +149,16 @@ fn the_admin_port_reports_liveness_readiness_and_metrics() {
 }
 
 #[test]
+fn idle_strangers_keep_no_probe_out_of_the_admin_port() {
+    let directory = directory();
+    let mqd = Mqd::start(directory.path(), &[]);
+    let _idle = Vec::from_iter((0..40).map(|_| TcpStream::connect(mqd.admin).unwrap()));
+    let asked = Instant::now();
+    assert_eq!(mqd.http("GET", "/livez", "").0, 200);
+    assert!(asked.elapsed() < Duration::from_secs(15), "the probe has waited for the strangers to time out");
+}
+
+#[test]
 fn the_level_of_the_log_is_changed_while_it_runs() {
     let directory = directory();
     let mut mqd = Mqd::start(directory.path(), &[("MQ__TELEMETRY__LEVEL", "error")]);

@@ -3,6 +3,7 @@
 use crate::socket::{exchange, http, tls};
 use crate::{assert_has, client, password, wait_for};
 use mq_client::{Credentials, ProducerOptions, ProducerRecord};
+use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::process::scratch;
 use mq_tests::secured::{Secured, generate_certs, stderr, stdout};
 use mq_tls::{Holder, Issuer, KeyPair};
@@ -28,7 +29,9 @@ fn a_certificate_logs_in_while_it_is_valid_and_its_user_exists() {
     stderr(&status(ours.join("expired")));
     wait_for("certificate expired", || broker.mqd.log());
     stderr(&status(theirs.join("billing")));
-    broker.admin("user delete billing --yes");
+    let deleted = broker.admin_output("user delete billing --yes");
+    let said = stdout(&deleted) + &String::from_utf8_lossy(&deleted.stderr);
+    assert_has(&said, "certificates with this name work again");
     assert_has(&stderr(&status(ours.join("billing"))), "UNAUTHENTICATED");
 }
 
@@ -60,4 +63,34 @@ async fn an_expiry_is_told_a_month_before_and_a_renewal_closes_no_connection() {
     fs::write(broker.certs.join("mq1/tls.key"), "half a file").unwrap();
     wait_for("the certificates from before stay in use", health);
     assert_eq!(producer.send(ProducerRecord::value("still here")).await.await.unwrap().offset, 0);
+}
+
+#[test]
+fn an_advertised_host_that_the_certificate_lacks_is_told_at_the_start() {
+    let log = |environment| {
+        let dir = scratch();
+        Secured::start(dir.path(), environment).mqd.log()
+    };
+    assert_has(
+        &log(&[("MQ__GRPC__ADVERTISE", "other.example:1")]),
+        "lacks the advertised host other.example",
+    );
+    assert!(!log(&[]).contains("lacks the advertised host"));
+}
+
+#[test]
+fn a_broker_dials_its_peers_again_when_its_trusted_cas_change() {
+    let dir = scratch();
+    let certs = generate_certs(dir.path(), "certs", "--brokers mq1,mq2,mq3");
+    let mut cluster = Cluster::new(dir.path());
+    for broker in 0..BROKERS {
+        let own = certs.join(format!("mq{}", broker + 1)).display().to_string();
+        cluster.hosts[broker].environment = vec![("MQ__TLS__DIR", own)];
+        cluster.start(broker);
+    }
+    wait_for("connected to broker 2", || cluster.log(0));
+    let ours = fs::read_to_string(certs.join("ca.crt")).unwrap();
+    fs::write(certs.join("mq1/ca.crt"), ours + &Issuer::generate().unwrap().key_pair().certificate).unwrap();
+    let since_the_end = || cluster.log(0).split_once("the trusted CAs").unwrap_or_default().1.to_owned();
+    wait_for("connected to broker 2", since_the_end);
 }

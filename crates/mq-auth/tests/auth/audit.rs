@@ -86,3 +86,11 @@ fn a_change_whose_call_is_cancelled_still_gets_its_line() {
         ["done", "unknown"]
     );
 }
+
+#[tokio::test]
+async fn a_refused_call_is_named_and_a_long_name_is_cut() {
+    let (fixture, ip) = (Fixture::new().await, "10.9.0.6");
+    lines_from(ip);
+    fixture.authority.admit_call(&client(ip), &"x".repeat(1_000)).unwrap_err();
+    assert_eq!(lines_from(ip)[0]["action"], format!("call {}", "x".repeat(128)));
+}

@@ -60,6 +60,20 @@ async fn only_the_pair_of_address_and_name_waits_and_twice_as_long_each_time() {
 }
 
 #[tokio::test]
+async fn an_address_that_fails_with_many_names_waits_with_all() {
+    let fixture = Fixture::new().await;
+    let mut checked = 0;
+    while fixture.log_in_from("10.0.0.1", &format!("u{checked}"), "guess").await.login_error() == Some(WRONG)
+    {
+        checked += 1;
+        assert!(checked < 120, "the address never waits");
+    }
+    assert!(checked >= 100, "only {checked} were checked");
+    assert!(fixture.log_in("alice").await.login_error().unwrap().contains("as many users from this address"));
+    assert_eq!(fixture.log_in_from("10.0.0.2", "alice", PASSWORD).await.user(), "alice");
+}
+
+#[tokio::test]
 async fn guesses_at_the_same_moment_are_no_more_than_one_after_the_other() {
     let fixture = Arc::new(Fixture::new().await);
     let mut guesses = tokio::task::JoinSet::new();

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 use mq_peer::{DecodeError, Frame, HEADER_BYTES, Header, wire};
-use mq_tls::Stream;
+use mq_tls::{Stream, Trust};
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice};
 use std::sync::{Arc, Weak};
@@ -41,6 +41,8 @@ pub(crate) enum PeerError {
     /// The other side has not shown that it is the broker that it claims to be.
     #[error("{0}")]
     NotCertified(String),
+    #[error("{0}, so a new handshake is needed")]
+    TrustEnded(&'static str),
     /// This broker refuses the other one.
     #[error(transparent)]
     NotAdmitted(#[from] mq_peer::Refusal),
@@ -66,7 +68,11 @@ pub(crate) struct Connection {
 }
 
 /// The receiving half. If a read is cancelled, nothing more can be read.
-pub(crate) struct FrameReader(BufReader<Either<OwnedReadHalf, ReadHalf<Stream>>>);
+pub(crate) struct FrameReader {
+    stream: BufReader<Either<OwnedReadHalf, ReadHalf<Stream>>>,
+    /// Checked at each frame. An idle link ends too: its control connection carries pings, and takes the others along.
+    pub(super) trust: Option<Trust>,
+}
 
 /// The sending half. If a write is cancelled, nothing more can be written.
 pub(crate) enum FrameWriter {
@@ -87,7 +93,7 @@ impl Connection {
             let (reader, writer) = tokio::io::split(stream);
             (Either::Right(reader), FrameWriter::Tls(writer))
         };
-        Ok(Connection { reader: FrameReader(BufReader::new(reader)), writer })
+        Ok(Connection { reader: FrameReader { stream: BufReader::new(reader), trust: None }, writer })
     }
 }
 
@@ -98,7 +104,7 @@ impl FrameReader {
         bytes_max: usize,
     ) -> Result<Frame<Head>, PeerError> {
         let mut header = [0; HEADER_BYTES];
-        self.0.read_exact(&mut header).await.map_err(read_error)?;
+        self.stream.read_exact(&mut header).await.map_err(read_error)?;
         let header = Header::decode(&header, bytes_max).map_err(|error| match header {
             _ if is_http(&header) => PeerError::Http,
             _ if mq_tls::begins_like_tls(&header) => PeerError::UnexpectedTls,
@@ -106,16 +112,17 @@ impl FrameReader {
         })?;
         let mut body = Vec::with_capacity(header.body_bytes().min(ALLOCATED_AHEAD_BYTES_MAX));
         while let missing_bytes @ 1.. = header.body_bytes() - body.len() {
-            if self.0.read_buf(&mut (&mut body).limit(missing_bytes)).await.map_err(read_error)? == 0 {
+            if self.stream.read_buf(&mut (&mut body).limit(missing_bytes)).await.map_err(read_error)? == 0 {
                 return Err(PeerError::Closed);
             }
         }
+        self.trust.as_ref().map_or(Ok(()), Trust::check).map_err(PeerError::TrustEnded)?;
         Ok(Frame::decode(header, body.into())?)
     }
 
     /// Waits for the end of a connection on which the peer has nothing to send.
     pub(crate) async fn closed(&mut self) -> PeerError {
-        self.0.fill_buf().await.map_or_else(read_error, |_| PeerError::Closed)
+        self.stream.fill_buf().await.map_or_else(read_error, |_| PeerError::Closed)
     }
 }
 

@@ -4,7 +4,7 @@ use super::Peers;
 use super::connection::{Connection, PeerError};
 use mq_engine::access::Mode;
 use mq_peer::Hello;
-use mq_tls::{Accepted, Port, Stream};
+use mq_tls::{Accepted, Port, Stream, Trust};
 use std::io;
 use tokio::net::TcpStream;
 
@@ -27,12 +27,13 @@ impl Certified {
 impl Peers {
     pub(super) async fn connect(&self, endpoint: &str) -> Result<(Connection, Certified), PeerError> {
         let socket = TcpStream::connect(endpoint).await?;
-        let Some(tls) = &self.security.tls else { return self.certify(Stream::Left(socket)) };
+        let Some(tls) = &self.security.tls else { return self.certify(Stream::Left(socket), None) };
+        let trust = tls.trust();
         match tls.connect_to_peer(socket).await {
-            Ok(stream) => self.certify(stream),
+            Ok(stream) => self.certify(stream, Some(trust)),
             // A broker without TLS just closes the connection. A wrong certificate must show before TLS is required.
             Err(error) if tls.allows_plaintext() && error.kind() != io::ErrorKind::InvalidData => {
-                self.certify(Stream::Left(TcpStream::connect(endpoint).await?))
+                self.certify(Stream::Left(TcpStream::connect(endpoint).await?), None)
             }
             Err(error) => Err(PeerError::Tls(error)),
         }
@@ -43,20 +44,24 @@ impl Peers {
         let Some(tls) = &self.security.tls else {
             return match self.is_closed_to_all() {
                 true => refused("this broker enforces rules, and has neither seeds nor TLS"),
-                false => self.certify(Stream::Left(socket)),
+                false => self.certify(Stream::Left(socket), None),
             };
         };
+        let trust = tls.trust();
         match tls.accept(Port::Peer, socket).await {
-            Ok(Accepted::Allowed(stream)) => self.certify(stream),
+            Ok(Accepted::Allowed(stream)) => self.certify(stream, Some(trust)),
             Ok(Accepted::NeedsTls(_)) => refused("it does not speak TLS, and tls.allow_plaintext is not set"),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(PeerError::Tls(error)),
             Err(error) => Err(error.into()),
         }
     }
 
-    fn certify(&self, stream: Stream) -> Result<(Connection, Certified), PeerError> {
+    fn certify(&self, stream: Stream, trust: Option<Trust>) -> Result<(Connection, Certified), PeerError> {
         let id = self.security.tls.as_ref().map_or(Ok(None), |tls| tls.peer_id(&stream));
-        Ok((Connection::new(stream)?, Certified(id.map_err(PeerError::NotCertified)?)))
+        let trust = trust.and_then(|trust| trust.in_peer_of(&stream));
+        let mut connection = Connection::new(stream)?;
+        connection.reader.trust = trust;
+        Ok((connection, Certified(id.map_err(PeerError::NotCertified)?)))
     }
 
     /// A single broker expects no peer. Without TLS, any program on its machine could join and get around its rules.

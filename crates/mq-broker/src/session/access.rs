@@ -21,14 +21,6 @@ impl BrokerSession {
         self
     }
 
-    /// Checks that the client may call at all. A front end does this before it answers anything by itself.
-    ///
-    /// # Errors
-    /// Rules are enforced, and the client is not logged in.
-    pub fn admit(&self) -> Result<(), Error> {
-        self.count_if_error(self.authority().admit(self.session()))
-    }
-
     /// Completes when the client is not logged in any more. A front end then ends its streams.
     pub async fn until_session_ends(&self) -> Error {
         let error = self.authority().until_session_ends(self.session()).await;

@@ -33,11 +33,14 @@ impl BrokerSession {
             Request::List(list) => return Box::pin(self.list_groups(list)).await,
             Request::Heartbeat(heartbeat) => {
                 let is_judged_by_reply = heartbeat.session == 0 && self.session().logged_in_user().is_some();
-                let beating = Box::pin(self.clone().heartbeat(heartbeat));
                 // In a task of its own, or a client that cancels each call would escape the check of the reply.
                 return self.count_if_error(match is_judged_by_reply {
-                    true => tokio::spawn(beating).await.unwrap_or(Err(Error::NoLeader { retry_after_ms: 0 })),
-                    false => beating.await,
+                    true => {
+                        let this = self.clone();
+                        let beating = tokio::spawn(async move { this.heartbeat(heartbeat).await });
+                        beating.await.unwrap_or(Err(Error::NoLeader { retry_after_ms: 0 }))
+                    }
+                    false => self.heartbeat(heartbeat).await,
                 });
             }
             other => other,
@@ -49,7 +52,7 @@ impl BrokerSession {
         Ok(reply)
     }
 
-    async fn heartbeat(self, mut heartbeat: Heartbeat) -> Result<Reply, Error> {
+    async fn heartbeat(&self, mut heartbeat: Heartbeat) -> Result<Reply, Error> {
         heartbeat.profile.user = self.session().logged_in_user().unwrap_or_default().to_owned();
         // With repetitions, the right to read one topic would do to fill the memory of a coordinator.
         let mut seen = BTreeSet::new();

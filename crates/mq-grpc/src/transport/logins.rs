@@ -4,7 +4,7 @@
 
 use super::calls::Call;
 use super::connections::connection_of;
-use crate::status::{rejection_status, status};
+use crate::status::rejection_status;
 use futures::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request, Response};
@@ -78,8 +78,9 @@ async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
         return Err(rejection_status(&broker, &Error::Unauthenticated { why: NEEDS_TLS.to_owned() }));
     };
     let session = logins.session(broker.authority(), authorization.as_ref().map(HeaderValue::as_bytes)).await;
+    let admitted = broker.authority().admit_call(&session, request.uri().path());
     let broker = broker.logged_in(session);
-    broker.admit().map_err(|error| status(&error))?;
+    admitted.map_err(|error| rejection_status(&broker, &error))?;
     connection_of(request).admit();
     if request.uri().path().ends_with("/Produce") {
         broker.wait_for_quota(Meter::BytesIn).await;

@@ -110,7 +110,10 @@ pub(super) async fn delete(session: &Session, args: &Deletion) -> anyhow::Result
     let exit =
         delete_after_asking(session, args, "user", |only| session.client.delete_user(request(only))).await?;
     if exit == Exit::Ok && !args.of.change.dry_run {
-        session.say("if it had a certificate, do not use the name again before that has expired");
+        session.say(
+            "certificates with this name work again if a user of this name is created; do not use the name again \
+             before they have expired",
+        );
     }
     Ok(exit)
 }
