@@ -1,5 +1,6 @@
 //! `cargo xtask long`: what takes too long for each commit. With `--minutes`, real clusters suffer many faults and are
-//! upgraded, and the rest of the time is simulated. Otherwise there is only the simulation.
+//! upgraded, the tests try all their cases and languages, the simulator hunts the planted bugs, and the rest of the time
+//! is simulated. Otherwise there is only the simulation.
 
 use std::{os::unix::process::CommandExt, process::Command, time::Instant};
 
@@ -22,8 +23,8 @@ const MARKERS_MINUTES_MIN: f64 = 20.0;
 /// The arguments of `cargo xtask long`.
 #[derive(Debug, Args)]
 pub struct Long {
-    /// Test real clusters, then simulate until this time is over. 60 minutes have 100 leader kills, 100 power cuts, 50
-    /// pauses and 50 one-way cuts.
+    /// Run all tests at length, then simulate until this time is over. 60 minutes have 100 leader kills, 100 power cuts,
+    /// 50 pauses and 50 one-way cuts.
     #[arg(long, value_name = "M", conflicts_with_all = ["hours", "output"])]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1440))]
     minutes: Option<u32>,
@@ -64,18 +65,24 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
         println!("\n==> {name}: {:.0} of {minutes} minutes are left", minutes_left().max(0.0));
         (name, Outcome::of(work))
     };
+    let cargo = |arguments: &[&str]| Ok(cargo_command(metadata).args(arguments).status()?.success());
     let outcomes = [
         step("chaos", &mut || chaos::faults(metadata, 100 * minutes / FULL_MINUTES, &mut results)),
         step("upgrade", &mut || chaos::upgrade(metadata, &mut results)),
-        // Only builds without optimisation check for overflows of integers.
-        step("scenarios", &mut || {
-            Ok(cargo_command(metadata).args(["test", "--workspace", "--test", "runs"]).status()?.success())
+        // With all cases, and with the simulator's tests in a build that checks for overflows of integers.
+        step("test", &mut || {
+            Ok(cargo(&["build", "--workspace", "--bins"])?
+                && cargo(&["test", "--workspace", "--no-fail-fast", "--", "--test-threads=4"])?)
+        }),
+        step("languages", &mut || cargo(&["test", "--workspace", "--test", "languages", "all"])),
+        // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
+        step("hunt", &mut || {
+            cargo(&["run", "--release", "--package", "mq-sim", "--", "--mutants", "--seeds", "0..300"])
         }),
         step("simulate", &mut || {
             // Built first, so that the build counts against the time.
-            let built =
-                cargo_command(metadata).args(["build", "--release", "--package", "mq-sim"]).status()?;
-            Ok(built.success() && simulate(&mut simulator, minutes_left())?)
+            Ok(cargo(&["build", "--release", "--package", "mq-sim"])?
+                && simulate(&mut simulator, minutes_left())?)
         }),
     ];
     print!("\n{results}{}", steps::summary(&outcomes));

@@ -102,7 +102,7 @@ const fn simulation(name: &'static str, arguments: &'static [&'static str]) -> S
 }
 
 /// All steps in the order in which they report, cheap ones first.
-const STEPS: [Step; 14] = [
+const STEPS: [Step; 13] = [
     cargo("fmt", Needs::Nothing, &["fmt", "--all", "--check"]),
     Step { name: "tidy", work: Work::Tidy, needs: Needs::Nothing },
     cargo(
@@ -118,13 +118,29 @@ const STEPS: [Step; 14] = [
     cargo("clippy", Needs::Nothing, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
     // Tests of whole processes look for the binaries in the target directory; `cargo test` alone would not build them.
     cargo("build", Needs::Nothing, &["build", "--workspace", "--exclude=mq-sim", "--bins"]),
-    // Tests of clusters mostly wait, so four at a time are right even for two processors.
+    Step {
+        name: "test",
+        work: Work::Cargo {
+            // Tests of clusters mostly wait, so four at a time are right even for two processors.
+            arguments: &[
+                "test",
+                "--workspace",
+                "--exclude=mq-sim",
+                "--no-fail-fast",
+                "--",
+                "--test-threads=4",
+            ],
+            // A part of the cases that `cargo test` and `cargo xtask long` try.
+            environment: &[("MQ_ONE_IN", "5"), ("MQ_CUTS", "3000"), ("MQ_KILLS", "60")],
+        },
+        needs: Needs::Step("build"),
+    },
+    // The stubs of Go and Java take minutes to compile, so `cargo xtask long` has these.
     cargo(
-        "test",
+        "languages",
         Needs::Step("build"),
-        &["test", "--workspace", "--exclude=mq-sim", "--no-fail-fast", "--", "--test-threads=4"],
+        &["test", "--workspace", "--test", "languages", "python", "--", "node", "rust"],
     ),
-    cargo("languages", Needs::Step("build"), &["test", "--workspace", "--test", "languages", "all"]),
     Step { name: "mutants", work: Work::Mutants, needs: Needs::Step("build") },
     Step {
         name: "doc",
@@ -140,8 +156,6 @@ const STEPS: [Step; 14] = [
     simulation("scenarios", &["test", "--release", "--package", "mq-sim", "--test", "runs"]),
     // Runs each seed twice and compares: a failing seed can be replayed only if the same seed gives the same run.
     simulation("twice", &["run", "--release", "--package", "mq-sim", "--", "--seeds", "0..40", "--twice"]),
-    // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
-    simulation("hunt", &["run", "--release", "--package", "mq-sim", "--", "--mutants", "--seeds", "0..300"]),
 ];
 
 /// The steps of the daily loop, which catch most mistakes within minutes. Tests of whole processes, the simulation,

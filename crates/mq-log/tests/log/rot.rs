@@ -270,8 +270,8 @@ fn a_log_truncated_at_any_byte_keeps_the_whole_frames_before_it() {
     let (model, file, ends) = long_tail(&disk);
     let disk = crash_process(&disk);
     let (first, last) = (ends[0].0, ends[ends.len() - 1].0);
-    let lens: Vec<u64> = (first..=last).collect();
-    assert!(lens.len() as u64 > TAIL_BYTES);
+    let lens: Vec<u64> = (first..=last).step_by(one_in()).collect();
+    assert!(last - first >= TAIL_BYTES);
     let (one, other) = lens.split_at(lens.len() / 2);
     std::thread::scope(|scope| {
         scope.spawn(|| cut_at(&disk, &model, &file, &ends, one));
