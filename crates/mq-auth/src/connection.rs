@@ -5,7 +5,7 @@ use crate::authority::Authority;
 use crate::lock;
 use crate::login::Credentials;
 use crate::quota::Meter;
-use crate::session::{Principal, Session};
+use crate::session::Session;
 use mq_tls::Certificate;
 use ring::digest::{Digest, SHA256, digest};
 use std::collections::VecDeque;
@@ -35,8 +35,7 @@ impl ConnectionLogins {
     /// quota allows.
     pub async fn session(&self, authority: &Authority, authorization: Option<&[u8]>) -> Session {
         let authorization = authorization.filter(|value| !value.is_empty());
-        let is_local = matches!(self.client.principal, Principal::Local);
-        if is_local || (authorization.is_none() && self.certificate.is_none()) {
+        if self.client.is_local() || (authorization.is_none() && self.certificate.is_none()) {
             return self.client.clone();
         }
         let hash = digest(&SHA256, authorization.unwrap_or_default());

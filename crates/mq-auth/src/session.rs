@@ -81,6 +81,11 @@ impl Session {
         Session { principal: Principal::Forwarded(user.into()), address, listener: listener.into() }
     }
 
+    /// Whether this is a [`Session::local`] one.
+    pub fn is_local(&self) -> bool {
+        matches!(self.principal, Principal::Local)
+    }
+
     /// The user's name, or `anonymous`, or `local`.
     pub fn user(&self) -> &str {
         match &self.principal {

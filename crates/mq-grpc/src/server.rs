@@ -11,10 +11,9 @@ use crate::transport::connections::{Connections, connection_of};
 use crate::transport::listeners::Listeners;
 use crate::transport::logins::{HEALTH_CHECK, Logins};
 use crate::transport::request_body::{self, ENVELOPE_BYTES};
-use crate::transport::request_budget::RequestBudget;
-use crate::transport::response_budget::ResponseBudget;
 use http::{HeaderName, Method};
 use mq_broker::Broker;
+use mq_port::{Limits, Pool, RequestBudget};
 use mq_proto::v1::access_service_server::AccessServiceServer;
 use mq_proto::v1::admin_service_server::AdminServiceServer;
 use mq_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -94,20 +93,35 @@ impl Default for Options {
     }
 }
 
-/// Requests of the largest size that may arrive at the same time. Further ones wait.
-const LARGEST_REQUESTS_ARRIVING_MAX_COUNT: usize = 16;
+impl Options {
+    /// The limits that this port shares with those of other protocols.
+    pub fn shared_limits(&self) -> Limits {
+        Limits {
+            request_bytes_max: self.request_bytes_max + ENVELOPE_BYTES,
+            responses_bytes_max: self.responses_bytes_max,
+            followed_partitions_max_count: self.followed_partitions_max_count,
+            connections_max_count: self.connections_max_count,
+            threads_count: self.threads_count,
+        }
+    }
+}
 
 /// The gRPC front end of one broker.
 pub struct Server {
-    broker: Broker,
+    pool: Arc<Pool>,
     options: Arc<Options>,
     socket: Option<UnixListener>,
 }
 
 impl Server {
-    /// A front end for this broker.
+    /// The only front end of this broker. Must be called on a runtime.
     pub fn new(broker: Broker, options: Options) -> Server {
-        Server { broker, options: Arc::new(options), socket: None }
+        Server::in_pool(Pool::new(broker, options.shared_limits()), options)
+    }
+
+    /// A front end that shares a pool with others. The pool was made with [`Options::shared_limits`].
+    pub fn in_pool(pool: Arc<Pool>, options: Options) -> Server {
+        Server { pool, options: Arc::new(options), socket: None }
     }
 
     /// Also serves on this socket, where root and the user of this process are administrators without a login.
@@ -121,7 +135,8 @@ impl Server {
     /// ended. A client that does not receive can delay that, so callers should not wait for ever. Dropping the future
     /// ends all streams.
     pub async fn serve(self, listener: TcpListener, stopped: impl Future<Output = ()> + Send) {
-        let Server { broker, options, socket } = self;
+        let Server { pool, options, socket } = self;
+        let broker = pool.broker.clone();
         let stopping = CancellationToken::new();
         let _end_streams = stopping.clone().drop_guard();
         let decode_bytes_max = options.request_bytes_max + ENVELOPE_BYTES;
@@ -142,15 +157,9 @@ impl Server {
             .add_service(ClusterServiceServer::new(Cluster { options: options.clone() }))
             .add_service(GroupServiceServer::new(Group { consumer: consumer(), waiting: Default::default() }))
             .prepare();
-        let response_budget = Arc::new(ResponseBudget::new(
-            options.responses_bytes_max,
-            decode_bytes_max,
-            options.followed_partitions_max_count,
-        ));
-        let request_budget = RequestBudget::new(decode_bytes_max, LARGEST_REQUESTS_ARRIVING_MAX_COUNT);
-        let request_share_bytes = request_budget.share_bytes();
-        let (calls_max, budget_of_calls) = (options.calls_max_count, Arc::clone(&response_budget));
-        let connections = Connections::new(broker.clone(), &options, response_budget, request_share_bytes);
+        let request_budget = pool.request_budget.clone();
+        let (calls_max, budget_of_calls) = (options.calls_max_count, Arc::clone(&pool.response_budget));
+        let connections = Connections::new(pool, &options);
         let public_health_checks = options.public_health_checks;
         let calls = ServiceBuilder::new()
             .layer_fn(move |inner| Calls::new(inner, calls_max, Arc::clone(&budget_of_calls), broker.clone()))

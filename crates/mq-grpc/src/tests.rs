@@ -1,14 +1,13 @@
 //! What unit tests share: a broker without a server, and bodies that arrive in given pieces.
 
 use crate::transport::calls::Call;
-use crate::transport::connection::Connection;
-use crate::transport::response_budget::{CallBudget, ResponseBudget};
 use bytes::Bytes;
 use futures::FutureExt;
 use http_body::{Body, Frame, SizeHint};
 use mq_broker::api::Acks;
 use mq_broker::controller::Request;
 use mq_broker::{Broker, BrokerSession, Produce, Session, TopicPartition, WhenFull};
+use mq_port::{CallBudget, Connection, ResponseBudget};
 use mq_proto::v1;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::{BrokerId, Compression};

@@ -22,12 +22,13 @@ use Imports::{Lower, Only};
 
 /// Every crate with its layer, highest first. Crates of one layer never import each other.
 const TABLE: &[(u8, &str, Imports)] = &[
-    (7, "mq-tests", Lower),
-    (7, "mq-benches", Lower),
-    (7, "mq-fuzz", Lower),
-    (7, "mq-examples", Only(&["mq-client"])),
-    (6, "mqd", Lower),
-    (5, "mq-grpc", Only(&["mq-broker", "mq-types", "mq-proto"])),
+    (8, "mq-tests", Lower),
+    (8, "mq-benches", Lower),
+    (8, "mq-fuzz", Lower),
+    (8, "mq-examples", Only(&["mq-client"])),
+    (7, "mqd", Lower),
+    (6, "mq-grpc", Only(&["mq-broker", "mq-port", "mq-types", "mq-proto"])),
+    (5, "mq-port", Only(&["mq-broker"])),
     (4, "mq-broker", Lower),
     (4, "mq-sim", Lower),
     (3, "mq-auth", Only(&["mq-engine", "mq-tls", "mq-types"])),

@@ -142,18 +142,6 @@ fn a_pure_crate_may_name_what_only_looks_impure() {
 }
 
 #[test]
-fn budgets_for_clients_do_not_depend_on_a_protocol() {
-    for file in ["connection", "request_budget", "response_budget"] {
-        let path = format!("crates/mq-grpc/src/transport/{file}.rs");
-        fires(&path, "use tonic::Status;", "protocol tonic", 2);
-        fires(&path, "fn f(request: &http::Request<()>) {}", "protocol http", 2);
-        fires(&path, "use crate::status::status;", "protocol crate::status", 2);
-        quiet(&path, "use tokio::sync::Semaphore;");
-    }
-    quiet("crates/mq-grpc/src/transport/calls.rs", "use tonic::Status;");
-}
-
-#[test]
 fn the_os_disk_may_use_files_but_no_clock() {
     quiet(OS, "use std::{fs::File, thread};");
     fires(OS, "use std::time::Instant;", "impure Instant", 2);

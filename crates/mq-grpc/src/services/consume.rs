@@ -20,11 +20,11 @@ use super::readers::{ChosenBy, Next, RESPONSES_WAITING_MAX_COUNT, Readers, corre
 use super::response_stream;
 use crate::status::{invalid, rejection_status, status, stopping, unreadable};
 use crate::transport::calls::Call;
-use crate::transport::response_budget::ResponsePermit;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::BoxStream;
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
+use mq_port::ResponsePermit;
 use mq_proto::v1;
 use mq_proto::v1::consume_request::Action;
 use mq_proto::v1::consume_response::Event;

@@ -9,11 +9,11 @@ use super::readers::{ChosenBy, Next, RESPONSES_WAITING_MAX_COUNT, Readers, corre
 use super::response_stream::{self, until_stopped};
 use crate::status::{rejection_status, unreadable};
 use crate::transport::calls::Call;
-use crate::transport::response_budget::ResponsePermit;
 use futures::FutureExt;
 use futures::stream::BoxStream;
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
+use mq_port::ResponsePermit;
 use mq_proto::v1;
 use mq_proto::v1::fetch_stream_request::Action;
 use tokio::sync::mpsc;

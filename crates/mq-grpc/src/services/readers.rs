@@ -7,10 +7,10 @@
 use super::consumer::{Consumer, PartitionRequest, format};
 use super::cursor::{self, Cursor, RETRY_PAUSE, Stall, wait_for_any};
 use crate::transport::calls::Call;
-use crate::transport::response_budget::{FollowedPartitions, ResponsePermit};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
+use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
 use mq_types::{ErrorReason, Offset, TopicId};
 use std::collections::BTreeMap;

@@ -4,10 +4,10 @@
 //! when its client has left the queue full.
 
 use crate::status::status;
-use crate::transport::response_budget::{CallBudget, ResponsePermit};
 use futures::stream::{self, BoxStream, StreamExt};
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
+use mq_port::{CallBudget, ResponsePermit};
 use std::future::Future;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

@@ -1,10 +1,8 @@
 //! The layer that all calls pass. It limits how many calls are open, and gives each call a handle of the broker and a
 //! budget for its responses. All calls are treated alike.
 
-use super::connection::Connection;
 use super::connections::connection_of;
 use super::response_body;
-use super::response_budget::{CallBudget, RETRY_AFTER_MS, ResponseBudget};
 use crate::services::deadline::time_left;
 use crate::status::{add_reason, rejection_status};
 use futures::FutureExt;
@@ -13,6 +11,7 @@ use http::{Extensions, Request, Response};
 use mq_broker::access::Mode;
 use mq_broker::api::Error;
 use mq_broker::{Broker, BrokerSession};
+use mq_port::{CallBudget, Connection, RETRY_AFTER_MS, ResponseBudget};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};

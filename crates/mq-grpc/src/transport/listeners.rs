@@ -1,15 +1,14 @@
 //! The gRPC port and the socket in the data directory: from a new connection to a stream that HTTP can be spoken on.
 
 use super::logins::Client;
+use mq_broker::Session;
 use mq_broker::auth::ConnectionLogins;
 use mq_broker::tls::{self, Accepted, Port};
-use mq_broker::{Broker, Session};
+use mq_port::Pool;
 use std::io;
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::sync::Arc;
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
-use tokio::runtime::Handle;
-use tokio::task::JoinSet;
+use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio_util::either::Either;
 
 /// A connection on the port or on the socket.
@@ -55,46 +54,19 @@ impl Listeners {
 }
 
 impl Incoming {
-    /// Makes the handshake of TLS, if there is one, on the runtime `handshakes`. The result belongs to the caller's.
-    pub(crate) async fn open(
-        self,
-        broker: &Broker,
-        session: &Session,
-        handshakes: &Handle,
-    ) -> io::Result<(Stream, Client)> {
+    /// Makes the handshake of TLS, if there is one. The result belongs to the caller's runtime.
+    pub(crate) async fn open(self, pool: &Pool, session: &Session) -> io::Result<(Stream, Client)> {
         let client =
             |certificate| Client(Some(Arc::new(ConnectionLogins::new(session.clone(), certificate))));
-        let (socket, tls) = match (self, broker.tls().cloned()) {
-            (Incoming::Socket(socket), _) => {
-                return Ok((Either::Right(UnixStream::from_std(socket)?), client(None)));
-            }
-            (Incoming::Port(socket), None) => {
-                return Ok((Either::Left(Either::Left(TcpStream::from_std(socket)?)), client(None)));
-            }
-            (Incoming::Port(socket), Some(tls)) => (socket, tls),
-        };
-        let mut handshake = JoinSet::new(); // ends the task when this future is dropped
-        handshake
-            .spawn_on(async move { tls.accept(Port::Grpc, TcpStream::from_std(socket)?).await }, handshakes);
-        let accepted = handshake.join_next().await.expect("it was just spawned")?;
-        let refuse = |why: &dyn std::fmt::Display| broker.authority().audit_refused_connection(session, why);
-        let (mut stream, client) = match accepted {
-            Ok(Accepted::Allowed(stream)) => {
-                let certificate = tls::certificate_of(&stream);
-                (stream, client(certificate))
-            }
-            Ok(Accepted::NeedsTls(socket)) => {
-                refuse(&"it does not speak TLS");
-                (Either::Left(socket), Client(None))
-            }
-            Err(error) => {
-                if error.kind() == io::ErrorKind::InvalidData {
-                    refuse(&error);
+        Ok(match self {
+            Incoming::Socket(socket) => (Either::Right(UnixStream::from_std(socket)?), client(None)),
+            Incoming::Port(socket) => match pool.open(Port::Grpc, socket, session).await? {
+                Accepted::Allowed(stream) => {
+                    let certificate = tls::certificate_of(&stream);
+                    (Either::Left(stream), client(certificate))
                 }
-                return Err(error);
-            }
-        };
-        tls::adopt(&mut stream)?;
-        Ok((Either::Left(stream), client))
+                Accepted::NeedsTls(socket) => (Either::Left(Either::Left(socket)), Client(None)),
+            },
+        })
     }
 }

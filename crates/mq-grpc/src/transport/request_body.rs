@@ -3,8 +3,6 @@
 //! Looks at gRPC's frames only (a flag, four bytes of length, the message). A message that is complete in the data that
 //! has arrived anyway takes no permit, unless its reader may have to wait with the message in hand.
 
-use super::connection::Connection;
-use super::request_budget::{RequestBudget, RequestPermit};
 use crate::status::rejection_status;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -12,6 +10,7 @@ use futures::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
 use mq_broker::BrokerSession;
 use mq_broker::api::{Error, SizeLimit};
+use mq_port::{Connection, RequestBudget, RequestPermit};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};

@@ -1,8 +1,8 @@
 //! The body of a response: its bytes hold the memory permits of their messages until the socket has taken them.
 
-use super::response_budget::{CallBudget, ResponsePermit};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use mq_port::{CallBudget, ResponsePermit};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::sync::OwnedSemaphorePermit;

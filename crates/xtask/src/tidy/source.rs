@@ -34,16 +34,6 @@ const IMPURE_MODULES: [(&str, &str); 4] = [
     ("std::thread", "the shell has the threads"),
 ];
 
-/// Files that enforce limits on clients for every protocol, so they may not depend on one.
-const PROTOCOL_FREE: [&str; 3] = [
-    "crates/mq-grpc/src/transport/connection.rs",
-    "crates/mq-grpc/src/transport/request_budget.rs",
-    "crates/mq-grpc/src/transport/response_budget.rs",
-];
-/// Modules that the files in [`PROTOCOL_FREE`] may not use.
-const PROTOCOL_MODULES: [&str; 7] =
-    ["http", "http_body", "hyper", "hyper_util", "tonic", "mq_proto", "crate::status"];
-
 /// Checks one file. The path, relative to the repository, decides which rules apply.
 #[must_use]
 pub fn check(path: &str, text: &str) -> Vec<Finding> {
@@ -131,14 +121,6 @@ impl File<'_> {
                 self.find("unwrap", *line, path, message.to_owned());
             }
             (_, Role::Other) if !in_test && self.is_pure() => self.check_purity(path, *line),
-            (_, Role::Other) if PROTOCOL_FREE.contains(&self.path) => {
-                if let Some(module) = PROTOCOL_MODULES.iter().find(|module| is_within(path, module)) {
-                    let message = format!(
-                        "{module} in a file that serves listeners of every protocol; name it in its callers"
-                    );
-                    self.find("protocol", *line, module, message);
-                }
-            }
             _ => {}
         }
     }

@@ -4,8 +4,8 @@
 //! responses. While it is full, the stream takes no requests and begins no partitions.
 
 use crate::status::item_error;
-use crate::transport::response_budget::{CallBudget, ResponsePermit};
 use mq_broker::api::Error;
+use mq_port::{CallBudget, ResponsePermit};
 use mq_proto::v1;
 use mq_proto::v1::consume_response::Event;
 use std::collections::VecDeque;

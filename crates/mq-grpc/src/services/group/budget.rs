@@ -2,9 +2,9 @@
 
 use crate::status::rejection_status;
 use crate::transport::calls::Call;
-use crate::transport::response_budget::{COPIES, CallBudget, RETRY_AFTER_MS, ResponsePermit};
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
+use mq_port::{COPIES, CallBudget, RETRY_AFTER_MS, ResponsePermit};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::{Request, Response, Status};
 

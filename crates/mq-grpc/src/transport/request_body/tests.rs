@@ -2,9 +2,8 @@
 
 use super::meter;
 use crate::tests::{Local, body_of, framed, next_data, session};
-use crate::transport::connection::Connection;
-use crate::transport::request_budget::RequestBudget;
 use http_body::Body as _;
+use mq_port::{Connection, RequestBudget};
 use std::sync::Arc;
 use tonic::body::Body;
 

@@ -4,7 +4,7 @@
 //! Each connection has a share of the budget. When the budget is used up, connections whose responses have waited
 //! longest are closed. While nobody needs the memory, a client may pause for as long as it likes.
 
-use super::connection::{Connection, ResponseId};
+use crate::connection::{Connection, ResponseId};
 use mq_broker::api::Error;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 /// A response is in memory twice for a moment: as it was read, and as it is sent.
-pub(crate) const COPIES: usize = 2;
+pub const COPIES: usize = 2;
 /// A connection may take this part of the budget.
 const SHARES: usize = 8;
 /// When a response has waited this long for memory, stalled connections are closed.
@@ -22,11 +22,11 @@ const STALLED_AFTER: Duration = Duration::from_secs(3);
 /// A long poll that gets no memory for its response in this time fails.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// After how long to try again when a call has found too little memory or too many followed partitions, in ms.
-pub(crate) const RETRY_AFTER_MS: u32 = 1_000;
+pub const RETRY_AFTER_MS: u32 = 1_000;
 
 /// The budget of a whole server.
 #[derive(Debug)]
-pub(crate) struct ResponseBudget {
+pub struct ResponseBudget {
     bytes: Arc<Semaphore>,
     bytes_max: usize,
     /// The most that one connection gets.
@@ -39,7 +39,7 @@ pub(crate) struct ResponseBudget {
 
 impl ResponseBudget {
     /// A budget of `bytes_max`, or more if the share of one connection could not hold the largest response.
-    pub(crate) fn new(
+    pub fn new(
         bytes_max: usize,
         response_bytes_max: usize,
         followed_partitions_max: usize,
@@ -58,12 +58,12 @@ impl ResponseBudget {
     }
 
     /// The most that one connection gets, in bytes.
-    pub(crate) fn share_bytes(&self) -> usize {
+    pub fn share_bytes(&self) -> usize {
         self.share_bytes
     }
 
     /// Adds a connection to those that may be closed when the budget is used up.
-    pub(crate) fn add(&self, connection: &Arc<Connection>) {
+    pub fn add(&self, connection: &Arc<Connection>) {
         let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
         if connections.len() == connections.capacity() {
             connections.retain(|connection| connection.strong_count() > 0);
@@ -103,7 +103,7 @@ impl ResponseBudget {
 
 /// The part of the budget that the responses of one call take.
 #[derive(Clone, Debug)]
-pub(crate) struct CallBudget {
+pub struct CallBudget {
     budget: Arc<ResponseBudget>,
     connection: Arc<Connection>,
     /// Permits of messages that are on their way into the response's body.
@@ -111,13 +111,14 @@ pub(crate) struct CallBudget {
 }
 
 impl CallBudget {
-    pub(crate) fn new(budget: Arc<ResponseBudget>, connection: Arc<Connection>) -> CallBudget {
+    /// The budget of a call on this connection.
+    pub fn new(budget: Arc<ResponseBudget>, connection: Arc<Connection>) -> CallBudget {
         CallBudget { budget, connection, handed_over: Arc::default() }
     }
 
     /// Waits for a permit of this many bytes, or of the connection's whole share if that is less. Callers that hold a
     /// permit and need a larger one drop theirs first: calls that wait with permits in hand would block each other.
-    pub(crate) async fn acquire(&self, bytes: usize) -> ResponsePermit {
+    pub async fn acquire(&self, bytes: usize) -> ResponsePermit {
         let bytes = bytes.min(self.budget.share_bytes);
         let permits = u32::try_from(bytes).expect("a share has 32 bits");
         let take = |of: &Arc<Semaphore>| Arc::clone(of).acquire_many_owned(permits);
@@ -135,7 +136,7 @@ impl CallBudget {
 
     /// A permit of this many bytes if that many are free now, for small responses that come all the time. Such a permit
     /// never makes its connection a stalled one, however long it is held.
-    pub(crate) fn try_acquire(&self, bytes: usize) -> Option<ResponsePermit> {
+    pub fn try_acquire(&self, bytes: usize) -> Option<ResponsePermit> {
         let permits = u32::try_from(bytes).expect("small responses have 32 bits");
         let of_share = Arc::clone(&self.connection.response_share).try_acquire_many_owned(permits).ok()?;
         let of_budget = Arc::clone(&self.budget.bytes).try_acquire_many_owned(permits).ok()?;
@@ -146,7 +147,7 @@ impl CallBudget {
     ///
     /// # Errors
     /// The budget was used up for as long as a long poll may wait.
-    pub(crate) async fn acquire_in_time(&self, bytes: usize) -> Result<ResponsePermit, Error> {
+    pub async fn acquire_in_time(&self, bytes: usize) -> Result<ResponsePermit, Error> {
         tokio::time::timeout(WAIT_MAX, self.acquire(bytes)).await.map_err(|_| {
             let waited_ms = WAIT_MAX.as_millis();
             let problem = format!("there was no memory for the response for {waited_ms} ms");
@@ -158,7 +159,7 @@ impl CallBudget {
     ///
     /// # Errors
     /// Too many partitions are followed already.
-    pub(crate) fn follow(&self, count: usize, followed: &mut FollowedPartitions) -> Result<(), Error> {
+    pub fn follow(&self, count: usize, followed: &mut FollowedPartitions) -> Result<(), Error> {
         let Ok(permits @ 1..) = u32::try_from(count) else { return Ok(()) };
         let reserved = Arc::clone(&self.connection.reserved_partitions).try_acquire_many_owned(permits);
         let taken = reserved
@@ -174,12 +175,12 @@ impl CallBudget {
     }
 
     /// Gives the permit of a message to the response's body. Called when the message itself goes there.
-    pub(crate) fn hand_over(&self, permit: ResponsePermit) {
+    pub fn hand_over(&self, permit: ResponsePermit) {
         self.lock().push(permit);
     }
 
     /// The permits of all messages that went into the body since the last call.
-    pub(crate) fn take_handed_over(&self) -> Vec<ResponsePermit> {
+    pub fn take_handed_over(&self) -> Vec<ResponsePermit> {
         std::mem::take(&mut *self.lock())
     }
 
@@ -190,18 +191,18 @@ impl CallBudget {
 
 /// Permits for the partitions that a call follows. Dropping them gives them back.
 #[derive(Debug, Default)]
-pub(crate) struct FollowedPartitions(Vec<OwnedSemaphorePermit>);
+pub struct FollowedPartitions(Vec<OwnedSemaphorePermit>);
 
 impl FollowedPartitions {
     /// How many partitions may be followed with these permits.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.0.iter().map(OwnedSemaphorePermit::num_permits).sum()
     }
 }
 
 /// Memory that a response may take; given back when dropped.
 #[derive(Debug)]
-pub(crate) struct ResponsePermit {
+pub struct ResponsePermit {
     of_share: OwnedSemaphorePermit,
     of_budget: OwnedSemaphorePermit,
     /// The response as its connection knows it; `None`: the connection is never stalled because of it.
@@ -212,12 +213,12 @@ pub(crate) struct ResponsePermit {
 impl ResponsePermit {
     /// Whether a response that takes this many bytes may be sent with this permit. A response larger than a
     /// connection's share may be sent with the whole share.
-    pub(crate) fn fits(&self, bytes: usize, call: &CallBudget) -> bool {
+    pub fn fits(&self, bytes: usize, call: &CallBudget) -> bool {
         bytes <= self.of_budget.num_permits() || self.of_budget.num_permits() == call.budget.share_bytes
     }
 
     /// Gives back what is beyond this many bytes.
-    pub(crate) fn shrink(&mut self, bytes: usize) {
+    pub fn shrink(&mut self, bytes: usize) {
         let surplus = self.of_budget.num_permits().saturating_sub(bytes);
         drop(self.of_share.split(surplus));
         drop(self.of_budget.split(surplus));

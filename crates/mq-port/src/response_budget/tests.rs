@@ -1,11 +1,14 @@
 //! Which connections are closed when the memory for responses is used up.
 
 use super::{CallBudget, ResponseBudget, STALLED_AFTER};
-use crate::tests::{LONG, session};
-use crate::transport::connection::Connection;
+use crate::Connection;
+use crate::tests::session;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+
+/// Longer than any test takes.
+const LONG: Duration = Duration::from_secs(60);
 
 fn connect(budget: &Arc<ResponseBudget>) -> CallBudget {
     let connection = Arc::new(Connection::new(session(), budget.share_bytes(), 0));

@@ -21,21 +21,21 @@ pub(crate) type ResponseId = (Instant, u64);
 
 /// A client's connection.
 #[derive(Debug)]
-pub(crate) struct Connection {
-    /// Where the client has connected from and to. Each call logs in by itself.
-    pub(crate) session: Session,
-    /// The part of the [`ResponseBudget`](super::response_budget::ResponseBudget) that responses on this connection may
+pub struct Connection {
+    /// Where the client has connected from and to. Nobody is logged in in this session.
+    pub session: Session,
+    /// The part of the [`ResponseBudget`](crate::ResponseBudget) that responses on this connection may
     /// take, in bytes.
-    pub(crate) response_share: Arc<Semaphore>,
-    /// The part of the [`RequestBudget`](super::request_budget::RequestBudget) that requests on this connection may
+    pub response_share: Arc<Semaphore>,
+    /// The part of the [`RequestBudget`](crate::RequestBudget) that requests on this connection may
     /// take, in bytes.
-    pub(crate) request_share: Arc<Semaphore>,
+    pub request_share: Arc<Semaphore>,
     /// Open calls that count against this connection alone.
-    pub(crate) reserved_calls: Arc<Semaphore>,
+    pub reserved_calls: Arc<Semaphore>,
     /// Followed partitions that count against this connection alone.
-    pub(crate) reserved_partitions: Arc<Semaphore>,
+    pub reserved_partitions: Arc<Semaphore>,
     /// Closes the connection, and ends all calls on it.
-    pub(crate) close: CancellationToken,
+    pub close: CancellationToken,
     /// Whether a call has got past the login.
     is_admitted: AtomicBool,
     /// Calls that were rejected since the last one that was accepted.
@@ -46,11 +46,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(
-        session: Session,
-        response_share_bytes: usize,
-        request_share_bytes: usize,
-    ) -> Connection {
+    /// A connection with these shares of the budgets.
+    pub fn new(session: Session, response_share_bytes: usize, request_share_bytes: usize) -> Connection {
         Connection {
             session,
             response_share: Arc::new(Semaphore::new(response_share_bytes)),
@@ -84,22 +81,23 @@ impl Connection {
     }
 
     /// Notes that a call has got past the login.
-    pub(crate) fn admit(&self) {
+    pub fn admit(&self) {
         self.is_admitted.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_admitted(&self) -> bool {
+    /// Whether a call has got past the login.
+    pub fn is_admitted(&self) -> bool {
         self.is_admitted.load(Ordering::Relaxed)
     }
 
     /// Notes that a call was accepted.
-    pub(crate) fn call_accepted(&self) {
+    pub fn call_accepted(&self) {
         self.rejected_calls.store(0, Ordering::Relaxed);
     }
 
     /// Notes that a call was rejected because too many are open. A client that goes on calling regardless loses its
     /// connection.
-    pub(crate) fn call_rejected(&self) {
+    pub fn call_rejected(&self) {
         if self.rejected_calls.fetch_add(1, Ordering::Relaxed) >= REJECTED_CALLS_MAX_COUNT {
             self.close.cancel();
         }

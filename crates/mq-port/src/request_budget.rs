@@ -1,7 +1,7 @@
 //! The memory that requests may take while they arrive. It is taken before a request is read, so that clients that all
 //! send large requests at once wait for each other instead of filling the memory.
 
-use super::connection::Connection;
+use crate::connection::Connection;
 use std::future::Future;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -11,7 +11,7 @@ const SHARES: usize = 8;
 
 /// The budget of a whole server.
 #[derive(Clone, Debug)]
-pub(crate) struct RequestBudget {
+pub struct RequestBudget {
     bytes: Arc<Semaphore>,
     message_bytes_max: usize,
     /// The most that one connection gets.
@@ -19,14 +19,14 @@ pub(crate) struct RequestBudget {
 }
 
 /// Memory that a request may take; given back when dropped.
-pub(crate) struct RequestPermit {
+pub struct RequestPermit {
     _of_share: OwnedSemaphorePermit,
     _of_budget: OwnedSemaphorePermit,
 }
 
 impl RequestBudget {
     /// A budget for this many messages of the largest size at the same time.
-    pub(crate) fn new(message_bytes_max: usize, messages_max: usize) -> RequestBudget {
+    pub fn new(message_bytes_max: usize, messages_max: usize) -> RequestBudget {
         let share_bytes = message_bytes_max.saturating_mul((messages_max / SHARES).max(1));
         let message_bytes_max = message_bytes_max.min(u32::MAX as usize); // what a semaphore gives at once
         let bytes_max = message_bytes_max.saturating_mul(messages_max);
@@ -35,17 +35,17 @@ impl RequestBudget {
     }
 
     /// The size of the largest message that is taken, in bytes.
-    pub(crate) fn message_bytes_max(&self) -> usize {
+    pub fn message_bytes_max(&self) -> usize {
         self.message_bytes_max
     }
 
     /// The most that one connection gets, in bytes: at least one message of the largest size.
-    pub(crate) fn share_bytes(&self) -> usize {
+    pub fn share_bytes(&self) -> usize {
         self.share_bytes
     }
 
     /// Waits for a permit of this many bytes, at most the size of the largest message.
-    pub(crate) fn acquire(
+    pub fn acquire(
         &self,
         connection: &Connection,
         bytes: usize,

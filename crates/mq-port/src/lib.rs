@@ -1,0 +1,20 @@
+//! What the ports for clients share, whatever their protocol: a limit on connections, the threads that serve them, and
+//! the memory for requests and responses. So a further protocol does not raise what clients can make a broker hold.
+//!
+//! Reading order: `pool` (admits connections), `connection`, `request_budget`, `response_budget`, `workers`.
+
+mod connection;
+mod pool;
+mod request_budget;
+mod response_budget;
+mod workers;
+
+pub use connection::Connection;
+pub use pool::{Limits, Place, Pool};
+pub use request_budget::{RequestBudget, RequestPermit};
+pub use response_budget::{
+    COPIES, CallBudget, FollowedPartitions, RETRY_AFTER_MS, ResponseBudget, ResponsePermit,
+};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,216 @@
+//! The connections of all ports: how many may be open, which thread serves each, and their handshakes of TLS.
+//!
+//! While rules are enforced, a connection on which nobody has logged in is a *stranger*. It is closed after a while, and
+//! at once if a new connection needs its place. So strangers cannot keep users out by taking all connections.
+
+use crate::workers::{WorkerSlot, Workers};
+use crate::{Connection, RequestBudget, ResponseBudget};
+use mq_broker::access::Mode;
+use mq_broker::tls::{self, Accepted, Port, Stream};
+use mq_broker::{Broker, Session};
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Requests of the largest size that may arrive at the same time. Further ones wait.
+const LARGEST_REQUESTS_ARRIVING_MAX_COUNT: usize = 16;
+/// Connections on the socket in the data directory. They do not count among the others, so that an operator gets in when
+/// the ports are full.
+const LOCAL_CONNECTIONS_MAX_COUNT: usize = 16;
+/// How long a new connection waits for the stranger's connection that is closed for it.
+const EVICTION_WAIT: Duration = Duration::from_millis(100);
+/// The pause after a connection could not be accepted, for example because no file descriptors are left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How often the log says that connections are refused.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The limits of all ports together.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The largest request, with its envelope.
+    pub request_bytes_max: usize,
+    /// Bytes of responses that were read from the log and not yet sent.
+    pub responses_bytes_max: usize,
+    /// Partitions that all open reads together follow, beyond the first sixteen of each connection.
+    pub followed_partitions_max_count: usize,
+    /// Connections open at once; further ones are closed as soon as they are accepted.
+    pub connections_max_count: usize,
+    /// Threads that connections are served on, each connection on one; 0: on the caller's runtime.
+    pub threads_count: usize,
+}
+
+/// The connections of all ports of one broker. Dropping this ends their threads.
+pub struct Pool {
+    /// The broker that the clients call.
+    pub broker: Broker,
+    /// The memory for requests.
+    pub request_budget: RequestBudget,
+    /// The memory for responses.
+    pub response_budget: Arc<ResponseBudget>,
+    open_max_count: usize,
+    permits: Arc<Semaphore>,
+    local_permits: Arc<Semaphore>,
+    /// Connections that may be strangers, the oldest first.
+    newcomers: Mutex<Vec<Weak<Connection>>>,
+    /// When the log last said that connections are refused.
+    logged_at: Mutex<Option<Instant>>,
+    workers: Workers,
+    /// A thread of low priority, so that a wave of handshakes does not hold up the connections that are open.
+    handshakes: Workers,
+}
+
+/// A connection's place in the pool, which is free again when this is dropped.
+pub struct Place {
+    /// The connection.
+    pub connection: Arc<Connection>,
+    worker: WorkerSlot,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Place {
+    /// The runtime to serve the connection on.
+    pub fn runtime(&self) -> Handle {
+        self.worker.runtime.clone()
+    }
+}
+
+impl Pool {
+    /// Starts the threads. Must be called on a runtime.
+    pub fn new(broker: Broker, limits: Limits) -> Arc<Pool> {
+        Arc::new(Pool {
+            request_budget: RequestBudget::new(limits.request_bytes_max, LARGEST_REQUESTS_ARRIVING_MAX_COUNT),
+            response_budget: Arc::new(ResponseBudget::new(
+                limits.responses_bytes_max,
+                limits.request_bytes_max,
+                limits.followed_partitions_max_count,
+            )),
+            open_max_count: limits.connections_max_count,
+            permits: Arc::new(Semaphore::new(limits.connections_max_count)),
+            local_permits: Arc::new(Semaphore::new(LOCAL_CONNECTIONS_MAX_COUNT)),
+            newcomers: Mutex::default(),
+            logged_at: Mutex::default(),
+            workers: Workers::start("clients", limits.threads_count, || {}),
+            handshakes: Workers::start(
+                "tls",
+                usize::from(broker.tls().is_some()),
+                mq_broker::auth::yield_to_clients,
+            ),
+            broker,
+        })
+    }
+
+    /// A place for a new connection. `None`: there is none; close it, so that its client tries another broker at once.
+    pub async fn admit(&self, session: Session) -> Option<Place> {
+        let permit = match session.is_local() {
+            true => Arc::clone(&self.local_permits).try_acquire_owned().ok()?,
+            false => self.acquire_permit().await?,
+        };
+        let (response_share_bytes, request_share_bytes) =
+            (self.response_budget.share_bytes(), self.request_budget.share_bytes());
+        let connection = Arc::new(Connection::new(session, response_share_bytes, request_share_bytes));
+        self.response_budget.add(&connection);
+        let mut newcomers = self.newcomers.lock().unwrap_or_else(PoisonError::into_inner);
+        if newcomers.len() >= 2 * (self.open_max_count + LOCAL_CONNECTIONS_MAX_COUNT) {
+            newcomers.retain(|weak| weak.upgrade().is_some_and(|it| !it.is_admitted()));
+        }
+        newcomers.push(Arc::downgrade(&connection));
+        Some(Place { connection, worker: self.workers.assign(), _permit: permit })
+    }
+
+    /// Logs that a listener has failed to accept a connection, and pauses.
+    pub async fn accept_failed(&self, error: &io::Error) {
+        self.warn(&format!("could not accept a connection: {error}"));
+        sleep(ACCEPT_PAUSE).await;
+    }
+
+    /// Makes the handshake of TLS, if the broker has certificates. The result belongs to the caller's runtime. The
+    /// caller limits how long this may take.
+    ///
+    /// # Errors
+    /// The handshake has failed.
+    pub async fn open(
+        &self,
+        port: Port,
+        socket: std::net::TcpStream,
+        session: &Session,
+    ) -> io::Result<Accepted> {
+        let Some(tls) = self.broker.tls().cloned() else {
+            return Ok(Accepted::Allowed(Stream::Left(TcpStream::from_std(socket)?)));
+        };
+        let mut handshake = JoinSet::new(); // ends the task when this future is dropped
+        let accepting = async move { tls.accept(port, TcpStream::from_std(socket)?).await };
+        handshake.spawn_on(accepting, &self.handshakes.assign().runtime);
+        let authority = self.broker.authority();
+        match handshake.join_next().await.expect("it was just spawned")? {
+            Ok(Accepted::Allowed(mut stream)) => tls::adopt(&mut stream).map(|()| Accepted::Allowed(stream)),
+            Ok(Accepted::NeedsTls(socket)) => {
+                authority.audit_refused_connection(session, &"it does not speak TLS");
+                Ok(Accepted::NeedsTls(TcpStream::from_std(socket.into_std()?)?))
+            }
+            Err(error) => {
+                if error.kind() == io::ErrorKind::InvalidData {
+                    authority.audit_refused_connection(session, &error);
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Completes when the connection has been open for `patience`, and is a stranger.
+    pub async fn until_overstayed(&self, connection: &Connection, patience: Duration) {
+        while !connection.is_admitted() {
+            sleep(patience).await;
+            if self.is_stranger(connection) {
+                return;
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
+    /// Whether rules are enforced, and nobody has logged in on this connection.
+    pub fn is_stranger(&self, connection: &Connection) -> bool {
+        !connection.is_admitted() && self.broker.authority().mode() == Mode::Enforce
+    }
+
+    /// Logs a line about a connection that is refused. Many may be refused in a short time, but only a few are logged.
+    pub fn warn(&self, line: &str) {
+        let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= REFUSAL_LOG_INTERVAL) {
+            *logged_at = Some(Instant::now());
+            tracing::warn!("{line}");
+        }
+    }
+
+    async fn acquire_permit(&self) -> Option<OwnedSemaphorePermit> {
+        if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
+            return Some(permit);
+        }
+        if let Some(stranger) = self.choose_stranger() {
+            stranger.close.cancel();
+            return timeout(EVICTION_WAIT, Arc::clone(&self.permits).acquire_owned()).await.ok()?.ok();
+        }
+        self.warn(&format!(
+            "connections are refused: as many are open as may be ({}); raise limits.connections_max, and the limit on \
+             open files if that is lower",
+            self.open_max_count
+        ));
+        None
+    }
+
+    /// The connection that must give way to a new one.
+    fn choose_stranger(&self) -> Option<Arc<Connection>> {
+        if self.broker.authority().mode() != Mode::Enforce {
+            return None;
+        }
+        let newcomers = self.newcomers.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = newcomers.iter().filter_map(Weak::upgrade);
+        let mut strangers = Vec::from_iter(open.filter(|it| !it.is_admitted() && !it.close.is_cancelled()));
+        let chosen = mq_broker::auth::choose_eviction(strangers.iter().map(|it| it.session.address.ip()))?;
+        Some(strangers.swap_remove(chosen))
+    }
+}

@@ -1,0 +1,104 @@
+//! The shares that connections have of the budgets and of the threads.
+
+use crate::workers::Workers;
+use crate::{CallBudget, Connection, FollowedPartitions, RequestBudget, ResponseBudget};
+use futures::FutureExt;
+use mq_broker::Session;
+use mq_types::ErrorReason;
+use std::sync::Arc;
+
+const SHARE_BYTES: usize = 100;
+
+pub(crate) fn session() -> Session {
+    Session::anonymous(([127, 0, 0, 1], 9).into(), "test")
+}
+
+fn connection() -> Arc<Connection> {
+    Arc::new(Connection::new(session(), SHARE_BYTES, SHARE_BYTES))
+}
+
+#[test]
+fn a_connection_is_closed_after_many_rejected_calls_in_a_row() {
+    let connection = connection();
+    for _ in 0..10 {
+        for _ in 0..32 {
+            connection.call_rejected();
+        }
+        assert!(!connection.close.is_cancelled());
+        connection.call_accepted();
+    }
+    for _ in 0..33 {
+        connection.call_rejected();
+    }
+    assert!(connection.close.is_cancelled());
+}
+
+#[tokio::test]
+async fn responses_of_one_connection_take_no_more_than_its_share() {
+    let budget = Arc::new(ResponseBudget::new(8 * SHARE_BYTES, 1, 0));
+    assert_eq!(budget.share_bytes(), SHARE_BYTES);
+    let (greedy, other) = (connection(), connection());
+    let call = CallBudget::new(Arc::clone(&budget), Arc::clone(&greedy));
+    let other = CallBudget::new(budget, other);
+    let mut permit = call.acquire(10 * SHARE_BYTES).now_or_never().expect("the budget is free");
+    assert!(permit.fits(10 * SHARE_BYTES, &call), "with a whole share, a response may be larger");
+    assert!(call.try_acquire(1).is_none() && call.acquire(1).now_or_never().is_none());
+    assert!(other.try_acquire(SHARE_BYTES).is_some(), "others have theirs");
+    assert!(greedy.oldest_response().is_some());
+    permit.shrink(10);
+    assert!(permit.fits(10, &call) && !permit.fits(11, &call));
+    let rest = call.try_acquire(SHARE_BYTES - 10).expect("what is not needed comes back");
+    call.hand_over(permit);
+    call.hand_over(rest);
+    assert!(call.try_acquire(1).is_none(), "held until the response is sent");
+    assert_eq!(call.take_handed_over().len(), 2);
+    assert_eq!(greedy.oldest_response(), None, "nothing waits any more");
+    assert!(call.try_acquire(SHARE_BYTES).is_some());
+}
+
+#[test]
+fn followed_partitions_are_limited_beyond_those_reserved_for_each_connection() {
+    let budget = Arc::new(ResponseBudget::new(8 * SHARE_BYTES, 1, 5));
+    let call = || CallBudget::new(Arc::clone(&budget), connection());
+    let (first, second) = (call(), call());
+    let mut followed = FollowedPartitions::default();
+    first.follow(16, &mut followed).expect("reserved");
+    first.follow(5, &mut followed).expect("of those for all");
+    assert_eq!(followed.count(), 21);
+    let refused = first.follow(1, &mut followed).expect_err("there are no more");
+    assert_eq!(refused.reason(), ErrorReason::Overloaded);
+    let mut of_second = FollowedPartitions::default();
+    second.follow(16, &mut of_second).expect("nobody can take those reserved for another connection");
+    second.follow(1, &mut of_second).expect_err("there are no more");
+    drop(followed);
+    second.follow(5, &mut of_second).expect("they came back");
+}
+
+#[test]
+fn requests_of_one_connection_leave_room_for_those_of_others() {
+    let budget = RequestBudget::new(SHARE_BYTES, 2);
+    assert_eq!(budget.share_bytes(), SHARE_BYTES);
+    let (greedy, other) = (connection(), connection());
+    let permit = budget.acquire(&greedy, usize::MAX).now_or_never().expect("the budget is free");
+    assert!(budget.acquire(&greedy, 1).now_or_never().is_none());
+    let of_other = budget.acquire(&other, SHARE_BYTES).now_or_never().expect("others have theirs");
+    assert!(budget.acquire(&connection(), 1).now_or_never().is_none(), "all is taken");
+    drop((permit, of_other));
+    assert!(budget.acquire(&greedy, SHARE_BYTES).now_or_never().is_some());
+}
+
+#[test]
+fn a_connection_gets_an_eighth_of_a_budget_but_at_least_room_for_the_largest_message() {
+    assert_eq!([7, 24].map(|messages| RequestBudget::new(100, messages).share_bytes()), [100, 300]);
+    assert_eq!([80, 2_400].map(|bytes| ResponseBudget::new(bytes, 100, 0).share_bytes()), [200, 300]);
+}
+
+#[test]
+fn a_connection_goes_to_the_thread_with_the_fewest() {
+    let workers = Workers::start("test", 2, || {});
+    let (first, second) = (workers.assign(), workers.assign());
+    let freed = second.runtime.id();
+    assert_ne!(first.runtime.id(), freed);
+    drop(second);
+    assert_eq!(workers.assign().runtime.id(), freed);
+}
