@@ -43,6 +43,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (0, "mq-types", Lower),
     (0, "mq-tls", Lower),
     (0, "mq-proto", Lower),
+    (0, "mq-kafka-wire", Lower),
     (0, "xtask", Lower),
 ];
 

@@ -1,0 +1,54 @@
+//! ConsumerGroupDescribe: the state and the members of groups whose partitions the broker assigns.
+
+use crate::table::{api, structs};
+use crate::{ErrorCode, Uuid};
+
+api!(ConsumerGroupDescribe, key 69, versions 0..=1, flexible from 0);
+
+structs! {
+    Request {
+        group_ids: Vec<String>;
+        include_authorized_operations: bool;
+    }
+
+    Response {
+        throttle_time_ms: i32;
+        groups: Vec<DescribedGroup>;
+    }
+
+    DescribedGroup {
+        error_code: ErrorCode;
+        error_message: Option<String>;
+        group_id: String;
+        group_state: String;
+        group_epoch: i32;
+        assignment_epoch: i32;
+        assignor_name: String;
+        members: Vec<Member>;
+        authorized_operations: i32 = i32::MIN;
+    }
+
+    Member {
+        member_id: String;
+        instance_id: Option<String>;
+        rack_id: Option<String>;
+        member_epoch: i32;
+        client_id: String;
+        client_host: String;
+        subscribed_topic_names: Vec<String>;
+        subscribed_topic_regex: Option<String>;
+        assignment: Assignment;
+        target_assignment: Assignment;
+        member_type: i8 = -1, versions 1..;
+    }
+
+    Assignment {
+        topic_partitions: Vec<TopicPartitions>;
+    }
+
+    TopicPartitions {
+        topic_id: Uuid;
+        topic_name: String;
+        partitions: Vec<i32>;
+    }
+}
