@@ -39,7 +39,7 @@ impl RequestHeader {
 }
 
 /// Reads what follows a [`RequestHeader`]. All its arrays together may have `elements_max` elements. Bytes after the
-/// message are ignored, as Kafka ignores them.
+/// message are ignored, as Kafka ignores them. A version that the table lacks is an error.
 pub fn read_request<R: Request>(version: i16, rest: Bytes, elements_max: usize) -> Result<R, DecodeError> {
     let mut reader = reader_for(&R::API, version, rest, elements_max)?;
     if reader.flexible {
@@ -67,6 +67,8 @@ pub fn write_request<R: Request>(version: i16, correlation_id: i32, client_id: &
 
 /// Reads the response to a request of `version`, and gives it after its correlation id. Its arrays are bounded by the
 /// size of the frame alone.
+///
+/// A broker that lacks a version of ApiVersions answers in version 0, which has to be read as such.
 pub fn read_response<R: Request>(version: i16, frame: Bytes) -> Result<(i32, R::Response), DecodeError> {
     let mut reader = reader_for(&R::API, version, frame, usize::MAX)?;
     let correlation_id = i32::from_be_bytes(reader.fixed()?);

@@ -30,6 +30,8 @@ mod header;
 mod messages;
 mod reader;
 mod table;
+#[cfg(test)]
+mod tests;
 mod value;
 mod writer;
 

@@ -142,7 +142,7 @@ impl Reader {
 
     fn not_negative(&self, length: i64) -> Result<usize, DecodeError> {
         usize::try_from(length)
-            .map_err(|_| self.expected(format!("a length, but found {length} (-1 is null)")))
+            .map_err(|_| self.expected(format!("a length of 0 or more, but found {length}")))
     }
 
     /// Seven bits in each byte, the lowest first; the eighth says that more follow.

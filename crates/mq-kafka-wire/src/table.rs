@@ -88,6 +88,14 @@ macro_rules! structs {
                 writer.fields(Self::FIELDS, &[$(&self.$field),*], &tags_set);
             }
         }
+
+        #[cfg(test)]
+        impl $crate::tests::Random for $name {
+            fn random(source: &mut $crate::tests::Source) -> Self {
+                let (mut fields, default) = (Self::FIELDS.iter(), Self::default());
+                Self { $($field: source.field(fields.next().unwrap(), default.$field)),* }
+            }
+        }
     )*};
 }
 

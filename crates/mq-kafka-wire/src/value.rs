@@ -1,16 +1,24 @@
 //! The types that a field can have, and their encodings.
 
+use std::fmt;
+
 use bytes::Bytes;
 
 use crate::{DecodeError, ErrorCode, Message, Reader, Writer};
 
 /// The id of a topic or of a directory.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uuid(pub [u8; 16]);
 
 impl Uuid {
     /// Stands for "no id".
     pub const ZERO: Self = Self([0; 16]);
+}
+
+impl fmt::Debug for Uuid {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{:032x}", u128::from_be_bytes(self.0))
+    }
 }
 
 /// Record batches, which this crate does not look into.
