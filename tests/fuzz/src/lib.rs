@@ -7,6 +7,7 @@ pub mod batch_decoder;
 pub mod configuration;
 mod damage;
 mod input;
+pub mod kafka_request;
 mod live_broker;
 pub mod log_operations;
 pub mod peer_message;
@@ -29,13 +30,14 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 6] = [
+pub const TARGETS: [Target; 7] = [
     Target { name: "batch_decoder", check: batch_decoder::check, seeds: batch_decoder::seeds },
     Target { name: "segment_recovery", check: segment_recovery::check, seeds: segment_recovery::seeds },
     Target { name: "state_log", check: state_log::check, seeds: state_log::seeds },
     Target { name: "configuration", check: configuration::check, seeds: configuration::seeds },
     Target { name: "log_operations", check: log_operations::check, seeds: log_operations::seeds },
     Target { name: "peer_message", check: peer_message::check, seeds: peer_message::seeds },
+    Target { name: "kafka_request", check: kafka_request::check, seeds: kafka_request::seeds },
 ];
 
 impl Target {

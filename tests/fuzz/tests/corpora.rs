@@ -67,3 +67,8 @@ fn the_corpus_of_the_log_operations_passes() {
 fn the_corpus_of_the_peer_message_passes() {
     run("peer_message");
 }
+
+#[test]
+fn the_corpus_of_the_kafka_request_passes() {
+    run("kafka_request");
+}
