@@ -1,11 +1,12 @@
 //! Calls to the coordinators of consumer groups: finds or creates the coordinator, and hands it the request.
 //!
-//! Reads and heartbeats are repeated at the next leader. Any other request whose outcome is unknown is not: a second
-//! copy could overwrite a later commit or seek. It is taken only in the term that it was routed in, so a copy that is
-//! still on its way to an old leader cannot overtake the client's next request.
+//! Reads, heartbeats, joins and syncs are repeated at the next leader. Any other request whose outcome is unknown is
+//! not: a second copy could overwrite a later commit or seek. It is taken only in the term that it was routed in, so a
+//! copy that is still on its way to an old leader cannot overtake the client's next request.
 
 use crate::api::{self, Error};
 use crate::broker::{Inner, NO_LEADER, WhenFull, acquire};
+use crate::classic_members::decode_members;
 use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
 use crate::inbox::Permits;
 use crate::survey::REPORT_WAIT;
@@ -21,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How many bytes of heartbeats, and of other requests, may wait for the coordinators of one broker.
+/// How many bytes of heartbeats, joins and syncs, and of other requests, may wait for the coordinators of one broker.
 const IN_FLIGHT_BYTES_MAX: u32 = 32 << 20;
 /// What the smallest request counts for, in bytes: its call needs memory too.
 pub(crate) const GROUP_REQUEST_BYTES_MIN: u32 = 1 << 10;
@@ -64,7 +65,7 @@ pub(crate) fn group_request_bytes(request: &groups::Request, bytes_max: u32) -> 
 
 /// Whether a request may be carried out twice.
 pub(crate) fn is_repeatable(request: &groups::Request) -> bool {
-    request.only_reads() || matches!(request, groups::Request::Heartbeat(_))
+    request.only_reads() || request.is_sign_of_life()
 }
 
 impl Inner {
@@ -106,15 +107,20 @@ impl Inner {
         quorum: QuorumId,
         request: groups::Request,
     ) -> Result<groups::Reply, Error> {
-        let is_heartbeat = matches!(request, groups::Request::Heartbeat(_));
+        let may_be_held = request.is_sign_of_life();
         let outcome = tokio::select! {
             outcome = self.call_leader(caller, Request::Group { quorum, request }) => outcome,
-            () = self.stopping.cancelled(), if is_heartbeat => Err(NO_LEADER),
+            () = self.stopping.cancelled(), if may_be_held => Err(NO_LEADER),
         };
-        match outcome? {
-            Reply::Group(reply) => Ok(reply),
-            _ => Err(WRONG_REPLY),
-        }
+        let Reply::Group(mut reply) = outcome? else { return Err(WRONG_REPLY) };
+        let described = match &mut reply {
+            groups::Reply::Group(group) => std::slice::from_mut(group),
+            groups::Reply::Groups(page) => page.groups.as_mut_slice(),
+            _ => return Ok(reply),
+        };
+        let image = self.images.current();
+        described.iter_mut().for_each(|group| decode_members(&image, group));
+        Ok(reply)
     }
 
     /// Hands a request to this broker's replica of a coordinator, unless that has gone past `term`.
@@ -125,9 +131,9 @@ impl Inner {
         term: Term,
     ) -> Result<groups::Reply, Error> {
         self.check_running()?;
-        let (budget, kind) = match request {
-            groups::Request::Heartbeat(_) => (&self.coordinators.heartbeat_bytes, "heartbeats"),
-            _ => (&self.coordinators.request_bytes, "requests"),
+        let (budget, kind) = match request.is_sign_of_life() {
+            true => (&self.coordinators.heartbeat_bytes, "heartbeats"),
+            false => (&self.coordinators.request_bytes, "requests"),
         };
         let problem =
             || format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of {kind} of groups may be in flight");
@@ -153,8 +159,8 @@ impl Inner {
         group: &str,
         request: &groups::Request,
     ) -> Result<QuorumId, Error> {
-        use groups::Request::{Commit, FetchOffsets, Heartbeat, Seek};
-        if matches!(request, Heartbeat(_) | Commit(_) | FetchOffsets(_) | Seek(_)) {
+        use groups::Request::{Commit, FetchOffsets, Seek};
+        if request.is_sign_of_life() || matches!(request, Commit(_) | FetchOffsets(_) | Seek(_)) {
             self.create_coordinators(caller).await?;
             return self.images.current().coordinator_of(group).ok_or(NO_LEADER);
         }

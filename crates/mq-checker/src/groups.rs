@@ -1,13 +1,16 @@
-//! C11: consumer groups. `members` checks who holds which partition, and `offsets` what is committed.
+//! C11: consumer groups. `members` checks who holds which partition, `generations` what the members of classic
+//! groups are told, and `offsets` what is committed.
 //!
 //! Calls are ordered by the numbers of their events: a call that has ended before another was sent took effect first.
 
+mod generations;
 mod members;
 mod offsets;
 mod running_time;
 
 use crate::history::{CallId, GroupFact, GroupId, GroupPartition, MemberId};
 use crate::violation::{Check, Findings};
+use generations::Generations;
 use members::Members;
 use mq_types::{Offset, QuorumId, Term, TopicId};
 use offsets::Commits;
@@ -26,6 +29,7 @@ pub(crate) struct Groups {
 #[derive(Debug, Default)]
 struct Group {
     members: Members,
+    generations: Generations,
     commits: BTreeMap<GroupPartition, Commits>,
     /// The calls without an answer, and the events at which they were sent.
     calls: BTreeMap<CallId, (u32, Call)>,
@@ -72,6 +76,12 @@ impl Groups {
             GroupFact::Delivered { partition, offsets } => {
                 group.commits(*partition).deliver(offsets, findings);
             }
+            GroupFact::Joined { generation, leader, members } => {
+                group.generations.join(*generation, *leader, members.as_ref(), findings);
+            }
+            GroupFact::Synced { generation, member, plan } => {
+                group.generations.sync(*generation, *member, *plan, findings);
+            }
             GroupFact::Settled { partitions } => group.members.check_all_are_read(partitions, findings),
         }
     }
@@ -95,6 +105,9 @@ impl Group {
                     self.commits(partition).end(offset, sent, *is_accepted, findings);
                     match by {
                         _ if !is_accepted => {}
+                        Some(by) if !self.generations.is_empty() => {
+                            self.generations.check_commit(by, sent, findings);
+                        }
                         Some(by) => self.members.check_commit(by, partition, sent, findings),
                         None => self.members.check_seek(sent, findings),
                     }

@@ -33,7 +33,7 @@ pub enum Check {
     /// The log start only grows, by policy or request. Nothing below it is read.
     C10,
     /// In a group a partition has one reader, and only its holder commits. A committed offset stays until the next one.
-    /// No member is expelled before its timeout.
+    /// No member is expelled before its timeout. A generation has one leader and one set of assignments.
     C11,
     /// After the faults have ended, everything works again within the deadlines.
     C13,

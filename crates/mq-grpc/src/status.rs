@@ -204,6 +204,7 @@ fn grpc_code(reason: ErrorReason) -> Code {
         | ErrorReason::GroupNotEmpty
         | ErrorReason::GroupKindMismatch
         | ErrorReason::InstanceInUse
+        | ErrorReason::RebalanceInProgress
         | ErrorReason::LockLost => Code::FailedPrecondition,
         ErrorReason::PartlyAppended => Code::Aborted,
         ErrorReason::OffsetOutOfRange => Code::OutOfRange,

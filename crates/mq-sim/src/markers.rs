@@ -5,13 +5,14 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 69] = [
+pub const ALL: [&str; 70] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",
     "a broker was drained",
     "a broker was removed",
     "a broker was told that its clock is wrong",
+    "a classic leader came back without a rebalance",
     "a client's request met a broker that was down",
     "a clock jumped back",
     "a clock jumped by more than a day",

@@ -224,6 +224,7 @@ fn hunt_one(
 /// Whether a run can reach the code in this file. Most runs have no groups and no compaction.
 fn may_run(config: &RunConfig, file: &str) -> bool {
     (config.groups.members > 0 || !file.contains("/groups/"))
+        && (config.groups.classic_members > 0 || !file.contains("/classic"))
         && (config.compaction.is_some() || !file.contains("/compaction"))
 }
 

@@ -99,6 +99,8 @@ reasons! {
     GroupKindMismatch = 53, "GROUP_KIND_MISMATCH";
     /// Another static member of the consumer group has this instance name.
     InstanceInUse = 54, "INSTANCE_IN_USE";
+    /// The classic group is rebalancing, and the member must join it again.
+    RebalanceInProgress = 55, "REBALANCE_IN_PROGRESS";
     /// The lock on the record has expired, or the record was acknowledged.
     LockLost = 60, "LOCK_LOST";
     /// The user does not exist.

@@ -102,6 +102,8 @@
 //! - **fact**: a change in a coordinator's log. The leader's **draft** is the committed state plus the proposed facts.
 //! - **rebalance**: the **assignor** divides the partitions anew. A partition that moves is first **revoked** by the
 //!   coordinator, and then **released** by its member.
+//! - **classic** group: one of its members, the group's *leader*, assigns. In a rebalance all members **join** the next
+//!   **generation**, and then **sync** to get their assignments.
 //! - **session timeout**: after this long without a heartbeat, a member is removed.
 //! - **lease**: the time after a heartbeat in which a member may read: two thirds of its session timeout.
 //! - **committed offset**: the next offset that a group is to read. Members **commit** it, operators **seek** it.

@@ -4,11 +4,11 @@ use super::{PARTITIONS_NAMED_MAX, merge, shorten};
 use crate::group_lag::{GroupStatus, PartitionLag};
 use crate::health::{Finding, Severity};
 use mq_engine::controller::Image;
-use mq_engine::groups::{HeldPartition, MemberDescription};
+use mq_engine::groups::{GroupDescription, GroupKind, HeldPartition, MemberDescription};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// A revoked partition that is not released within this time holds up its rebalance, in ms.
+/// A member holds up a rebalance if it does not release a revoked partition, join or sync within this time, in ms.
 const SLOW_RELEASE_MS: i64 = 5_000;
 /// A member is stuck or behind once records have waited for its commit for this long, in ms.
 const SLOW_COMMIT_MS: i64 = 30_000;
@@ -16,8 +16,9 @@ const SLOW_COMMIT_MS: i64 = 30_000;
 impl GroupStatus {
     /// The problems of the group, the worst first.
     pub(crate) fn findings(&self, image: &Image, now_ms: i64) -> Vec<Finding> {
-        let mut findings =
-            Vec::from_iter(self.group.members.iter().filter_map(|member| member_finding(member, now_ms)));
+        let mut findings = Vec::from_iter(self.group.members.iter().filter_map(|member| {
+            member_finding(member, now_ms).or_else(|| awaited_finding(&self.group, member, now_ms))
+        }));
         findings.extend(merge(self.partitions.iter().filter_map(|lag| partition_finding(lag, now_ms))));
         let subscribed =
             BTreeSet::from_iter(self.group.members.iter().flat_map(|member| &member.subscription.topics));
@@ -45,13 +46,17 @@ impl GroupStatus {
                 "nobody reads; start a consumer, or `mqctl group delete` if the group is no longer needed"
                     .to_owned(),
             )
+        } else if self.group.is_rebalancing && self.group.kind() == GroupKind::Classic {
+            let message =
+                "partitions are being assigned anew; unless the assignor is cooperative, none is read";
+            (Severity::Info, "REBALANCING", message.to_owned())
         } else if self.group.is_rebalancing {
             (
                 Severity::Info,
                 "REBALANCING",
                 "partitions are being assigned anew; those that stay are read as usual".to_owned(),
             )
-        } else if idle_count > 0 {
+        } else if idle_count > 0 && self.group.protocol_type == GroupDescription::CONSUMER {
             let message = format!(
                 "there is no partition for {idle_count} of the {} members; check what they subscribe to, or add partitions",
                 members.len()
@@ -90,6 +95,25 @@ fn member_finding(member: &MemberDescription, now_ms: i64) -> Option<Finding> {
         profile.address
     );
     Some(Finding::new(Severity::Warning, code, format!("member {id}"), message).since(Some(since_ms)))
+}
+
+/// The finding about a classic member that sends heartbeats, but does not join or sync.
+fn awaited_finding(group: &GroupDescription, member: &MemberDescription, now_ms: i64) -> Option<Finding> {
+    if !member.is_awaited
+        || !group.is_rebalancing
+        || now_ms.saturating_sub(group.changed_at_ms) < SLOW_RELEASE_MS
+    {
+        return None;
+    }
+    let message = format!(
+        "the client at {} holds up the rebalance: it has not {}; that ends after the longest rebalance timeout of the \
+         members, or with `mqctl group remove-member`",
+        member.profile.address,
+        if group.is_syncing { "synced" } else { "joined again" }
+    );
+    let finding =
+        Finding::new(Severity::Warning, "REBALANCE_STUCK", format!("member {}", member.id), message);
+    Some(finding.since(Some(group.changed_at_ms)))
 }
 
 /// The messages name nothing that differs between partitions with the same problem, so that they can be merged.

@@ -7,7 +7,6 @@ use super::request::{Reply, Request};
 use crate::api::Error;
 use crate::broker::RETRY_SOON_MS;
 use crate::coordinators::{GROUP_REQUEST_BYTES_MIN, group_request_bytes};
-use mq_engine::groups;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -23,7 +22,7 @@ const POLLS_MAX_COUNT: u32 = 32_768;
 const SLOW_CALLS_MAX_COUNT: u32 = 1_024;
 /// Calls that are answered from memory.
 const QUICK_CALLS_MAX_COUNT: u32 = 64;
-/// The window for heartbeats of members, in bytes. Coordinators hold them for seconds.
+/// The window for heartbeats, joins and syncs of members, in bytes. Coordinators hold them for seconds.
 const HEARTBEAT_BYTES_MAX: u32 = 16 << 20;
 /// The window for commits and other changes of groups, in bytes.
 const GROUP_CHANGE_BYTES_MAX: u32 = 8 << 20;
@@ -79,7 +78,7 @@ impl Windows {
             }
             Request::Fetch { .. } => (&self.fetches, 1),
             Request::Bounds { known: Some(_), .. } => (&self.polls, 1),
-            Request::Group { request: request @ groups::Request::Heartbeat(_), .. } => {
+            Request::Group { request, .. } if request.is_sign_of_life() => {
                 (&self.heartbeat_bytes, group_request_bytes(request, HEARTBEAT_BYTES_MAX))
             }
             Request::Group { request, .. } if request.only_reads() => (&self.group_reads, 1),

@@ -2,6 +2,7 @@
 //! the background, and a scrape never waits.
 
 use crate::broker::Inner;
+use crate::classic_members::decode_members;
 use crate::group_lag::{GroupStatus, PartitionLag};
 use arc_swap::ArcSwap;
 use mq_auth::Session;
@@ -61,7 +62,7 @@ impl Collector for GroupMetrics {
         for GroupStatus { group, .. } in groups {
             family.encode_family(&[("group", group.name.as_str())])?.encode_gauge(&group.member_count)?;
         }
-        let help = "Rebalances of the group that have moved a partition.";
+        let help = "Rebalances of the group that have moved a partition; of a classic group, all.";
         let mut family = encoder.encode_descriptor("group_rebalances", help, None, Counter)?;
         for GroupStatus { group, .. } in groups {
             let labels = [("group", group.name.as_str())];
@@ -106,7 +107,8 @@ impl Inner {
                 && let Some(page) = self.led_page(quorum, after, series_left > 0).await
             {
                 next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
-                for group in page.groups {
+                for mut group in page.groups {
+                    decode_members(&image, &mut group);
                     let mut status = GroupStatus::new(&image, group);
                     // Otherwise a measurement would keep a copy of all that the coordinators hold.
                     (status.group.members, status.group.offsets) = Default::default();

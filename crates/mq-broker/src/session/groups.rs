@@ -4,13 +4,14 @@ use super::{BrokerSession, audited};
 use crate::api::Error;
 use crate::broker::ResolvedPartition;
 use crate::clock;
-use crate::forward::WRONG_REPLY;
+use crate::forward::{Caller, WRONG_REPLY};
 use crate::group_lag::GroupStatus;
 use crate::health::{Finding, Severity};
 use mq_auth::{AuditedChange, Permission};
 use mq_engine::access::Operation;
 use mq_engine::groups::{
-    Describe, Heartbeat, HeartbeatReply, List, RemoveMember, Reply, Request, Subscription,
+    ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, Profile, RemoveMember,
+    Reply, Request, Subscription, SyncAssignment,
 };
 use mq_types::{BrokerId, ErrorReason};
 use std::collections::BTreeSet;
@@ -22,13 +23,22 @@ const EXPLAIN_WAIT: Duration = Duration::from_secs(1);
 
 impl BrokerSession {
     /// Has a group's coordinator carry out a request; a list merges those of all coordinators. The first consumer of a
-    /// cluster creates the coordinators. The future may be dropped, which leaves the outcome unknown.
+    /// cluster creates the coordinators. The future may be dropped, which leaves the outcome unknown. A join or a
+    /// sync of a classic member returns when the other members are ready, which may take minutes.
     ///
     /// # Errors
-    /// The coordinator refused the request or has no leader; or, except for reads and heartbeats, the outcome is
-    /// unknown.
-    pub async fn call_group(&self, request: Request) -> Result<Reply, Error> {
+    /// The coordinator refused the request or has no leader; or, except for reads, heartbeats, joins and syncs, the
+    /// outcome is unknown.
+    pub async fn call_group(&self, mut request: Request) -> Result<Reply, Error> {
         self.count_if_error(self.authorize_group_request(&request))?;
+        if let Request::Heartbeat(Heartbeat { profile: Profile { user, .. }, .. })
+        | Request::Join(Join { profile: Profile { user, .. }, .. })
+        | Request::Sync(SyncAssignment { user, .. })
+        | Request::ClassicHeartbeat(ClassicHeartbeat { user, .. })
+        | Request::ClassicLeave(ClassicLeave { user, .. }) = &mut request
+        {
+            *user = self.session().logged_in_user().unwrap_or_default().to_owned();
+        }
         let request = match request {
             Request::List(list) => return Box::pin(self.list_groups(list)).await,
             Request::Heartbeat(heartbeat) => {
@@ -43,6 +53,9 @@ impl BrokerSession {
                     false => self.heartbeat(heartbeat).await,
                 });
             }
+            waiting @ (Request::Join(_) | Request::Sync(_)) => {
+                return self.count_if_error(Box::pin(self.repeat_while_pending(waiting)).await);
+            }
             other => other,
         };
         let audit = self.audit_group_change(&request);
@@ -53,7 +66,6 @@ impl BrokerSession {
     }
 
     async fn heartbeat(&self, mut heartbeat: Heartbeat) -> Result<Reply, Error> {
-        heartbeat.profile.user = self.session().logged_in_user().unwrap_or_default().to_owned();
         // With repetitions, the right to read one topic would do to fill the memory of a coordinator.
         let mut seen = BTreeSet::new();
         heartbeat.subscription.iter_mut().for_each(|to| to.topics.retain(|topic| seen.insert(topic.clone())));
@@ -68,6 +80,21 @@ impl BrokerSession {
             return Err(refusal);
         }
         self.hide_in(&mut reply);
+        Ok(reply)
+    }
+
+    /// Repeats a join or a sync until it is answered. The repetitions are the member's heartbeats meanwhile.
+    async fn repeat_while_pending(&self, mut request: Request) -> Result<Reply, Error> {
+        let mut reply = self.inner.call_group(&self.caller, request.clone()).await?;
+        if let Request::Join(join) = &mut request {
+            join.is_repeat = true;
+        }
+        // The coordinator may change its leader long after the caller's deadline for finding one.
+        let caller = Caller { waits_until: None, ..self.caller.clone() };
+        while matches!(reply, Reply::Pending(())) {
+            self.authorize_group_request(&request)?;
+            reply = self.inner.call_group(&caller, request.clone()).await?;
+        }
         Ok(reply)
     }
 
@@ -106,6 +133,13 @@ impl BrokerSession {
                 format!("remove member {} of group {}", remove.member, remove.group)
             }
             Request::Delete(delete) => format!("delete group {}", delete.group),
+            Request::DeleteOffsets(delete) => {
+                format!(
+                    "delete the offsets of group {} in {} partitions",
+                    delete.group,
+                    delete.partitions.len()
+                )
+            }
             _ => return AuditedChange::NONE,
         };
         self.audit(action, request.only_reads())

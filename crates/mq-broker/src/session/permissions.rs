@@ -6,6 +6,7 @@
 use super::BrokerSession;
 use crate::api::Error;
 use crate::broker::{ResolvedPartition, TopicPartition};
+use crate::classic_members::redact_members;
 use mq_auth::Permission;
 use mq_engine::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
 use mq_engine::controller::{self, Image};
@@ -115,6 +116,13 @@ impl BrokerSession {
             Asked::Seek(seek) => on_group(Alter).and_then(|()| on_topics(Describe, &seek.offsets)),
             Asked::Undo(_) | Asked::RemoveMember(_) => on_group(Alter),
             Asked::Delete(_) => on_group(Delete),
+            Asked::DeleteOffsets(delete) => on_group(Delete).and_then(|()| {
+                delete.partitions.iter().try_for_each(|of| self.authorize_topic_id(Read, of.topic()))
+            }),
+            // As in Kafka, the topics of a classic member are checked when it looks them up, reads or commits.
+            Asked::Join(_) | Asked::Sync(_) | Asked::ClassicHeartbeat(_) | Asked::ClassicLeave(_) => {
+                on_group(Read)
+            }
             Asked::FetchOffsets(_) | Asked::History(_) | Asked::Describe(_) => on_group(Describe),
             Asked::List(_) => self.authority().admit(self.session()),
         }
@@ -154,7 +162,7 @@ impl BrokerSession {
 
     /// Takes the groups and topics that the client may not describe out of a coordinator's reply.
     pub(super) fn hide_in(&self, reply: &mut groups::Reply) {
-        use groups::Reply::{Changes, Done, Group, Groups, Heartbeat, Offsets};
+        use groups::Reply::{Changes, Done, Group, Groups, Heartbeat, Joined, Offsets, Pending, Synced};
         if let Groups(page) = reply {
             page.groups.retain(|group| self.allows(Permission::group(Describe, &group.name)));
         }
@@ -178,6 +186,7 @@ impl BrokerSession {
                 }
                 hide_held(&mut member.assignment);
             }
+            redact_members(group);
         };
         match reply {
             // An offset that is left out reads as "nothing committed", so one of an unknown topic stays: only its id shows.
@@ -189,7 +198,8 @@ impl BrokerSession {
             Group(group) => hide_in_group(group),
             Groups(page) => page.groups.iter_mut().for_each(hide_in_group),
             Heartbeat(reply) => reply.assignment.iter_mut().for_each(hide_held),
-            Done(()) => {}
+            // The members of a classic group need each other's bytes as they are.
+            Done(()) | Joined(_) | Synced(_) | Pending(()) => {}
         }
     }
 }

@@ -106,3 +106,64 @@ async fn a_broker_that_is_cut_off_does_not_claim_that_there_are_no_groups_or_off
     }
     cluster.kill(left).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_sync_of_a_classic_member_waits_through_a_change_of_the_coordinators_leader() {
+    let mut cluster = Cluster::new();
+    let options = [1, 2, 3].map(|id| {
+        let mut options = cluster.options(id);
+        options.controller.coordinators_count = 1;
+        options.limits.leaders_wait_ms = LONG.as_millis() as u64;
+        options
+    });
+    cluster.start_with(options.into()).await;
+    cluster.wait_for_voters(mq_types::QuorumId::CONTROLLER, 3).await;
+    cluster.create("t", None).await;
+    commit(&cluster[1], "g", "t", 1).await;
+    let quorum = client(&cluster[1]).image().coordinator_of("g").unwrap();
+    cluster.wait_for_voters(quorum, 3).await;
+    let leader = cluster.leader(quorum).await;
+    let (other, session) = (leader % 3 + 1, client(&cluster[leader % 3 + 1]));
+    // In Kafka's consumer protocol: a subscription to "t", and its partition 0.
+    let (metadata, assignment) = (
+        &b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff"[..],
+        &b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\xff\xff\xff\xff"[..],
+    );
+    let join = |member: &str| {
+        session.call_group(Request::Join(groups::Join {
+            group: "g".into(),
+            member: member.into(),
+            profile: groups::Profile { session_timeout_ms: 600_000, ..Default::default() },
+            protocol_type: "consumer".into(),
+            protocols: vec![groups::Protocol { name: "range".into(), metadata: metadata.into() }],
+            ..Default::default()
+        }))
+    };
+    let sync = |member: &str| {
+        session.call_group(Request::Sync(groups::SyncAssignment {
+            group: "g".into(),
+            member: member.into(),
+            generation: 2,
+            assignments: vec![groups::MemberAssignment { member: "y".into(), assignment: assignment.into() }],
+            ..Default::default()
+        }))
+    };
+    join("x").await.unwrap();
+    let (of_y, ()) = tokio::join!(join("y"), async {
+        while session.describe_group("g").await.unwrap().group.member_count < 2 {}
+        join("x").await.unwrap();
+    });
+    assert!(matches!(of_y, Ok(Reply::Joined(joined)) if joined.generation == 2 && joined.leader == "x"));
+    let (of_y, ()) = tokio::join!(sync("y"), async {
+        while session.describe_group("g").await.unwrap().group.members[1].is_awaited {}
+        cluster.kill(leader).await;
+        sync("x").await.unwrap();
+    });
+    assert!(matches!(of_y, Ok(Reply::Synced(synced)) if synced.assignment == assignment));
+    let status = session.describe_group("g").await.unwrap();
+    assert_eq!(status.group.members[0].subscription.topics, ["t"]);
+    assert_eq!(status.partitions[0].member.as_deref(), Some("y"));
+    drop(session);
+    cluster.kill(other).await;
+    cluster.kill(other % 3 + 1).await;
+}

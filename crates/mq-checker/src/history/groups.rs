@@ -44,6 +44,24 @@ pub enum GroupFact {
         /// The member's partitions; `None`: as it was told before for this epoch.
         assignment: Option<Assignment>,
     },
+    /// A member of a classic group is told of a generation.
+    Joined {
+        /// The generation's number.
+        generation: i32,
+        /// The member that assigns. A static member has one id in generations, for all its sessions.
+        leader: MemberId,
+        /// All members; `None`: the answer does not list them.
+        members: Option<BTreeSet<MemberId>>,
+    },
+    /// A member of a classic group gets its assignment.
+    Synced {
+        /// The generation's number.
+        generation: i32,
+        /// The member.
+        member: MemberId,
+        /// Identifies the set of assignments that this one is from; `None`: it was not meant for this member.
+        plan: Option<u64>,
+    },
     /// A member that has neither left nor been removed by an operator learns that it is no member any more.
     Expelled {
         /// The member.

@@ -190,3 +190,39 @@ fn every_partition_has_a_reader_in_the_end() {
     held().leased(1, 5).in_group(settled()).is_legal();
     held().leased(1, 0).in_group(settled()).violates(C13, "no member reads");
 }
+
+impl HistoryBuilder {
+    fn joined(&mut self, generation: i32, leader: u32, members: &[u32]) -> &mut Self {
+        let members = (!members.is_empty()).then(|| members.iter().copied().map(MemberId).collect());
+        self.in_group(GroupFact::Joined { generation, leader: MemberId(leader), members })
+    }
+
+    fn synced(&mut self, generation: i32, plan: Option<u64>) -> &mut Self {
+        self.in_group(GroupFact::Synced { generation, member: MemberId(1), plan })
+    }
+}
+
+/// Member 1 leads generation 1 of a classic group, has its assignment of plan 7, and has processed 100 records.
+fn classic() -> HistoryBuilder {
+    let mut history = HistoryBuilder::new();
+    history.joined(1, 1, &[]).joined(1, 1, &[1, 2]).synced(1, Some(7)).delivered(0, 100);
+    history
+}
+
+#[test]
+fn a_generation_has_one_leader_one_list_of_members_and_one_set_of_assignments() {
+    classic().joined(1, 1, &[1, 2]).synced(1, Some(7)).joined(2, 2, &[2]).synced(2, Some(8)).is_legal();
+    classic().joined(1, 2, &[]).violates(C11, "another leader");
+    classic().joined(1, 1, &[1]).violates(C11, "other members");
+    classic().synced(1, Some(8)).violates(C11, "another plan");
+    classic().synced(1, None).violates(C11, "not what the leader has assigned");
+    classic().synced(2, Some(8)).violates(C11, "nobody has joined");
+}
+
+#[test]
+fn no_commit_is_accepted_that_was_sent_after_its_generation_had_ended() {
+    let mut history = classic();
+    let call = history.send_offset(Some(1), 5);
+    history.joined(2, 1, &[]).end_commit(call, true).is_legal();
+    classic().joined(2, 1, &[]).stored(Some(1), 5).violates(C11, "after generation 2");
+}

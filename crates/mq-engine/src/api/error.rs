@@ -284,6 +284,22 @@ pub enum Error {
         /// How many members the group has.
         member_count: u32,
     },
+    /// The members of the group use another protocol than the request.
+    #[error(
+        "the request does not fit group {group:?}: {problem}; configure all members alike, or use another group"
+    )]
+    GroupKindMismatch {
+        /// The group in the request.
+        group: String,
+        /// What differs.
+        problem: &'static str,
+    },
+    /// The members of a classic group are joining its next generation, or wait for their assignments.
+    #[error("group {group:?} is rebalancing; join it again")]
+    RebalanceInProgress {
+        /// The group in the request.
+        group: String,
+    },
     /// Another static member has the instance name, and may still be reading.
     #[error(
         "instance {instance:?} is in use by member {member:?}; give each consumer its own name or, if that member \
@@ -394,6 +410,8 @@ impl Error {
             Error::UnknownMember { .. } => ErrorReason::UnknownMember,
             Error::FencedMember { .. } => ErrorReason::FencedEpoch,
             Error::GroupNotEmpty { .. } => ErrorReason::GroupNotEmpty,
+            Error::GroupKindMismatch { .. } => ErrorReason::GroupKindMismatch,
+            Error::RebalanceInProgress { .. } => ErrorReason::RebalanceInProgress,
             Error::InstanceInUse { .. } => ErrorReason::InstanceInUse,
             Error::Remote { reason, .. } => *reason,
             Error::Internal { .. } => ErrorReason::Internal,

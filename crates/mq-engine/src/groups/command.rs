@@ -3,11 +3,12 @@
 //! An entry holds *facts*: what the leader has decided, not what it was asked. Replicas only store them, so brokers
 //! with different rules, options or metadata cannot diverge. A snapshot is the facts that build the state from nothing.
 //!
-//! The format is protobuf, and tags are never renumbered or reused. Facts 16 to 31 are kept for Kafka's classic groups,
-//! and 32 to 63 for transactions. A fact or a kind of group that this version does not know is refused.
+//! The format is protobuf, and tags are never renumbered or reused. Facts 16 to 31 are for classic groups, and 32 to 63
+//! are kept for transactions. A fact or a kind of group that this version does not know is refused.
 
-use super::{GroupKind, PartitionOffset, Profile, Subscription, TopicPartition};
+use super::{GroupKind, MemberAssignment, PartitionOffset, Profile, Protocol, Subscription, TopicPartition};
 use crate::controller::DecodeError;
+use bytes::Bytes;
 use prost::Message;
 
 /// Must be raised for a change that code of this version would misread.
@@ -35,7 +36,7 @@ pub(super) struct GroupFacts {
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct FactField {
-    #[prost(oneof = "Fact", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "Fact", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17")]
     fact: Option<Fact>,
 }
 
@@ -74,6 +75,14 @@ pub(super) enum Fact {
     /// In snapshots only.
     #[prost(message, tag = "12")]
     BeforeSeek(Replaced),
+    /// The offsets of these partitions are gone, with their histories.
+    #[prost(message, tag = "13")]
+    OffsetsDeleted(Partitions),
+    /// All members of a classic group are in this generation, and have no assignments yet.
+    #[prost(message, tag = "16")]
+    Generation(Generation),
+    #[prost(message, tag = "17")]
+    Assigned(Assignments),
 }
 
 #[derive(Clone, PartialEq, Eq, Copy, prost::Message)]
@@ -83,7 +92,8 @@ pub(super) struct GroupInfo {
     /// The highest epoch that any member has had. So a member that joins again gets none of its earlier epochs.
     #[prost(int32, tag = "2")]
     pub(super) epoch: i32,
-    /// Whether members or subscriptions have changed since the last complete rebalance.
+    /// Whether members or subscriptions have changed since the last complete rebalance. A classic group then waits
+    /// for its members to join.
     #[prost(bool, tag = "3")]
     pub(super) needs_rebalance: bool,
     #[prost(uint64, tag = "4")]
@@ -93,6 +103,9 @@ pub(super) struct GroupInfo {
     /// The number of the newest step in the histories of all partitions.
     #[prost(uint64, tag = "6")]
     pub(super) last_step: u64,
+    /// Whether a classic group waits for the assignments of its generation.
+    #[prost(bool, tag = "7")]
+    pub(super) is_syncing: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -104,6 +117,7 @@ pub(super) struct Member {
     /// The epoch with which the session began. Requests with a lower one are from an earlier session.
     #[prost(int32, tag = "3")]
     pub(super) first_epoch: i32,
+    /// For a classic member, its generation; 0: it has yet to get into one.
     #[prost(int32, tag = "4")]
     pub(super) epoch: i32,
     /// With the timeouts that are in force: a leader with other defaults must not cut a lease short.
@@ -116,6 +130,41 @@ pub(super) struct Member {
     /// Whether this is a static member that has left and wants to come back.
     #[prost(bool, tag = "8")]
     pub(super) is_away: bool,
+    /// This field and the following ones are empty unless the member is a classic one.
+    #[prost(string, tag = "9")]
+    pub(super) protocol_type: String,
+    #[prost(message, repeated, tag = "10")]
+    pub(super) protocols: Vec<Protocol>,
+    #[prost(bytes = "bytes", tag = "11")]
+    pub(super) assignment: Bytes,
+}
+
+/// What the members of a classic group are told when all have joined.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct Generation {
+    /// The group's epoch when the generation began; 0: the group has had none.
+    #[prost(int32, tag = "1")]
+    pub(super) number: i32,
+    #[prost(string, tag = "2")]
+    pub(super) protocol_type: String,
+    #[prost(string, tag = "3")]
+    pub(super) protocol: String,
+    /// The member that assigns.
+    #[prost(string, tag = "4")]
+    pub(super) leader: String,
+}
+
+/// What the leader of a classic group has assigned to its members.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct Assignments {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) assignments: Vec<MemberAssignment>,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct Partitions {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) partitions: Vec<TopicPartition>,
 }
 
 /// A member is gone.
@@ -123,7 +172,7 @@ pub(super) struct Member {
 pub(super) struct Removal {
     #[prost(string, tag = "1")]
     pub(super) member: String,
-    /// The member that holds its partitions now; empty: none.
+    /// The member that holds its partitions now, and leads a classic group if this one did; empty: none.
     #[prost(string, tag = "2")]
     pub(super) successor: String,
 }

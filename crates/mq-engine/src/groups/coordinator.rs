@@ -132,8 +132,10 @@ impl Coordinator {
                 leader.judge(id, request);
                 continue;
             }
-            if let Request::Heartbeat(heartbeat) = &request {
-                leader.note_alive(heartbeat);
+            match &request {
+                Request::Heartbeat(heartbeat) => leader.note_alive(heartbeat),
+                Request::ClassicHeartbeat(heartbeat) => drop(leader.classic_heartbeat(heartbeat)),
+                _ => {}
             }
             let problem = format!("{waiting_bytes} bytes wait for a majority of the coordinator's replicas");
             turn.reply(id, Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }));

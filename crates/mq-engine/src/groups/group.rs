@@ -1,16 +1,18 @@
 //! One group: its members, who holds which partition, and its offsets. Only facts change it.
 
-use super::command::{Fact, FirstSubscribed, GroupInfo, Holding, Member, Moves, Removal};
+use super::command::{Fact, FirstSubscribed, Generation, GroupInfo, Holding, Member, Moves, Removal};
 use super::places::Places;
-use super::{Subscription, TopicPartition};
+use super::{GroupKind, Protocol, Subscription, TopicPartition};
+use bytes::Bytes;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The memory that a group is charged with before it has anything: its name, and the first nodes of its maps.
+/// The memory that a group is charged with before it has anything: its name, its generation, and the first nodes of
+/// its maps.
 pub(super) const GROUP_BYTES: usize = 4_096;
 /// The memory that a held partition is charged with, besides its topic's name.
 pub(super) const HOLDING_BYTES: usize = 320;
-/// The memory that a name or pattern in a subscription is charged with, besides its text.
+/// The memory that a protocol, or a name or pattern in a subscription, is charged with, besides its text.
 pub(super) const NAME_BYTES: usize = 64;
 /// The memory that a member is charged with, besides its texts.
 const MEMBER_BYTES: usize = 1_024;
@@ -18,6 +20,8 @@ const MEMBER_BYTES: usize = 1_024;
 #[derive(Clone, Default)]
 pub(super) struct Group {
     pub(super) info: GroupInfo,
+    /// The last generation that the group has had as a classic one.
+    pub(super) generation: Generation,
     pub(super) members: BTreeMap<String, MemberState>,
     /// A partition has one holder at most, and that is a member.
     pub(super) holdings: BTreeMap<TopicPartition, Holding>,
@@ -30,6 +34,16 @@ pub(super) struct Group {
     pub(super) subscriptions: BTreeMap<Subscription, usize>,
     /// The memory of members, holdings and `first_subscribed`.
     membership_bytes: usize,
+}
+
+/// What a classic group with members waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// The joins of its members.
+    Joining,
+    /// The assignments from its leader.
+    Syncing,
+    Stable,
 }
 
 /// A member with its partitions, so that a heartbeat need not search the group for them.
@@ -50,7 +64,14 @@ impl Member {
     pub(super) fn size_bytes(&self) -> usize {
         let subscription_bytes =
             self.subscription.encoded_len() + self.subscription.topics.len() * NAME_BYTES;
-        MEMBER_BYTES + self.profile.encoded_len() + subscription_bytes
+        let protocols_bytes: usize = self.protocols.iter().map(|one| NAME_BYTES + one.encoded_len()).sum();
+        let classic_bytes = self.protocol_type.len() + protocols_bytes + self.assignment.len();
+        MEMBER_BYTES + self.profile.encoded_len() + subscription_bytes + classic_bytes
+    }
+
+    /// A classic member's metadata for a protocol; `None`: it does not support that one.
+    pub(super) fn metadata(&self, protocol: &str) -> Option<&Bytes> {
+        self.protocols.iter().find(|Protocol { name, .. }| name == protocol).map(|found| &found.metadata)
     }
 
     /// Whether a request with this epoch can be from the member's present session.
@@ -68,6 +89,18 @@ impl Group {
         self.info.epoch.saturating_add(1)
     }
 
+    pub(super) fn is_classic(&self) -> bool {
+        self.info.kind() == GroupKind::Classic
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        match (self.info.needs_rebalance, self.info.is_syncing) {
+            (true, _) => Phase::Joining,
+            (false, true) => Phase::Syncing,
+            (false, false) => Phase::Stable,
+        }
+    }
+
     pub(super) fn apply(&mut self, fact: &Fact) {
         match fact {
             Fact::Group(info) => self.info = *info,
@@ -83,9 +116,22 @@ impl Group {
             Fact::Committed(new) => self.places.commit(new, &mut self.info.last_step),
             Fact::Sought(new) => self.places.seek(new, &mut self.info.last_step),
             Fact::Undone(new) => self.places.undo(new, &mut self.info.last_step),
-            Fact::TopicPurged(partition) => self.places.purge(partition.topic()),
+            Fact::TopicPurged(partition) => self.places.remove(|other| other.topic() == partition.topic()),
+            Fact::OffsetsDeleted(deleted) => {
+                let partitions = BTreeSet::from_iter(&deleted.partitions);
+                self.places.remove(|partition| partitions.contains(&partition));
+            }
             Fact::Place(place) => self.places.restore(place.clone()),
             Fact::BeforeSeek(replaced) => self.places.keep_for_undo(replaced.clone()),
+            Fact::Generation(generation) => self.begin_generation(generation),
+            Fact::Assigned(assigned) => {
+                for given in &assigned.assignments {
+                    let Some(state) = self.members.get_mut(&given.member) else { continue };
+                    self.membership_bytes += given.assignment.len();
+                    self.membership_bytes -= state.member.assignment.len();
+                    state.member.assignment = given.assignment.clone();
+                }
+            }
         }
     }
 
@@ -99,11 +145,22 @@ impl Group {
         let subscribed = self.first_subscribed.iter();
         let subscribed = subscribed
             .map(|(key, &next_quorum)| Fact::Subscribed(FirstSubscribed { key: key.clone(), next_quorum }));
+        // The generation comes before the members, whose epochs and assignments it would replace.
         std::iter::once(Fact::Group(self.info))
+            .chain((self.generation.number > 0).then(|| Fact::Generation(self.generation.clone())))
             .chain(members)
             .chain([Fact::Moved(Moves { held, ..Moves::default() })])
             .chain(subscribed)
             .chain(self.places.facts())
+    }
+
+    fn begin_generation(&mut self, generation: &Generation) {
+        self.generation = generation.clone();
+        self.info.epoch = self.info.epoch.max(generation.number);
+        for state in self.members.values_mut() {
+            state.member.epoch = generation.number;
+            self.membership_bytes -= std::mem::take(&mut state.member.assignment).len();
+        }
     }
 
     fn put_member(&mut self, member: &Member) {
@@ -135,6 +192,9 @@ impl Group {
 
     fn remove_member(&mut self, removal: &Removal) {
         let Some(state) = self.take_member(&removal.member) else { return };
+        if self.generation.leader == removal.member {
+            self.generation.leader.clone_from(&removal.successor);
+        }
         for partition in state.assigned.union(&state.revoking) {
             if let Some(holding) = self.free(*partition) {
                 self.hold(Holding { member: removal.successor.clone(), ..holding });

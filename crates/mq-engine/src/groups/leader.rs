@@ -4,6 +4,7 @@
 //! the term, so nothing is ever rolled back. Its answers are provisional, and `coordinator` sends them once they are
 //! true.
 
+mod classic;
 mod heartbeats;
 mod members;
 mod offsets;
@@ -20,6 +21,7 @@ use crate::api::Error;
 use crate::controller::Image;
 use crate::turn::Turn;
 use bytes::Bytes;
+use classic::Barriers;
 use heartbeats::Sessions;
 use mq_types::Term;
 use prost::Message;
@@ -64,6 +66,7 @@ pub(super) struct Leader {
     clock_ms: u64,
     sessions: Sessions,
     schedule: Schedule,
+    barriers: Barriers,
     /// The facts and answers for the next entry.
     facts: Vec<GroupFacts>,
     facts_bytes: usize,
@@ -87,6 +90,7 @@ impl Leader {
             clock_ms: if mq_types::planted!("new_coordinator_expires_all") { u32::MAX.into() } else { 0 },
             sessions: Sessions::of(committed),
             schedule: Schedule::default(),
+            barriers: Barriers::of(committed),
             facts: Vec::new(),
             facts_bytes: 0,
             answers: Vec::new(),
@@ -131,6 +135,13 @@ impl Leader {
             Request::List(list) => Reply::Groups(self.list(&list)?),
             Request::RemoveMember(remove) => Reply::Group(self.remove_on_request(&remove)?),
             Request::Delete(delete) => Reply::Group(self.delete(&delete)?),
+            Request::DeleteOffsets(delete) => return self.delete_offsets(delete).map(Reply::Done).map(Some),
+            Request::Join(join) => return self.join_classic(id, &join),
+            Request::Sync(sync) => return self.sync(id, &sync),
+            Request::ClassicHeartbeat(heartbeat) => {
+                return self.classic_heartbeat(&heartbeat).map(Reply::Done).map(Some);
+            }
+            Request::ClassicLeave(leave) => return self.leave_classic(&leave).map(Reply::Done).map(Some),
         }))
     }
 
@@ -138,6 +149,7 @@ impl Leader {
     pub(super) fn tick(&mut self) {
         self.expire_sessions();
         self.rebalance_due_groups();
+        self.end_due_barriers();
         self.end_holds(self.clock_ms);
     }
 
@@ -220,8 +232,17 @@ impl Leader {
 
     /// Checks that there is room for the group, and for it to grow by so many bytes.
     fn admit(&self, group: &str, growth_bytes: usize) -> Result<(), Error> {
+        self.admit_within(group, growth_bytes, self.options.state_bytes_max / 4 * 3)
+    }
+
+    /// Like [`Leader::admit`], with the memory that is kept for assignments.
+    fn admit_assignments(&self, group: &str, growth_bytes: usize) -> Result<(), Error> {
+        self.admit_within(group, growth_bytes, self.options.state_bytes_max)
+    }
+
+    fn admit_within(&self, group: &str, growth_bytes: usize, bytes_max: usize) -> Result<(), Error> {
         let needed_bytes = growth_bytes + if self.draft.groups.contains_key(group) { 0 } else { GROUP_BYTES };
-        let (used_bytes, bytes_max) = (self.draft.size_bytes(), self.options.state_bytes_max / 4 * 3);
+        let used_bytes = self.draft.size_bytes();
         if needed_bytes == 0 || used_bytes + needed_bytes <= bytes_max {
             return Ok(());
         }
@@ -235,6 +256,14 @@ impl Leader {
 
 fn unknown_member(group: &str, id: &str) -> Error {
     Error::UnknownMember { group: group.to_owned(), member: id.to_owned() }
+}
+
+/// Descriptions show member ids. Whoever joined under one would get its partitions, even without a right to them.
+fn check_user(state: &MemberState, user: &str) -> Result<(), Error> {
+    if state.member.profile.is_of_another_user(user) {
+        return Err(fenced(state, "belongs to another user; give each consumer its own member id"));
+    }
+    Ok(())
 }
 
 fn fenced(state: &MemberState, problem: impl Into<String>) -> Error {

@@ -5,6 +5,7 @@
 //! - `coordinator` runs both on the Raft log, and holds back each reply until what it rests on is committed.
 
 mod assignor;
+mod classic;
 mod command;
 mod coordinator;
 mod group;
@@ -17,6 +18,10 @@ mod state;
 mod subscription;
 mod validate;
 
+pub use classic::{
+    ClassicHeartbeat, ClassicLeave, Join, Joined, JoinedMember, MemberAssignment, Protocol, SyncAssignment,
+    Synced,
+};
 pub(crate) use coordinator::{Coordinator, empty_snapshot};
 pub use options::{Options, STATE_BYTES_MAX};
 pub use reply::{
@@ -24,7 +29,7 @@ pub use reply::{
     HeldPartition, MemberDescription, OffsetChange, Offsets, Reply,
 };
 pub use request::{
-    Commit, Delete, Describe, FetchOffsets, Heartbeat, History, Leave, List, Owned, PartitionOffset, Profile,
-    RemoveMember, Request, Seek, Subscription, TopicPartition, Undo,
+    Commit, Delete, DeleteOffsets, Describe, FetchOffsets, Heartbeat, History, Leave, List, Owned,
+    PartitionOffset, Profile, RemoveMember, Request, Seek, Subscription, TopicPartition, Undo,
 };
 pub use validate::METADATA_BYTES_MAX;

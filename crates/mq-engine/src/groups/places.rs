@@ -4,7 +4,6 @@
 
 use super::command::{Fact, NewOffsets, Place, Replaced, Step};
 use super::{PartitionOffset, TopicPartition};
-use mq_types::TopicId;
 use std::collections::BTreeMap;
 
 /// The memory that an offset is charged with, besides its metadata.
@@ -66,11 +65,11 @@ impl Places {
         }
     }
 
-    pub(super) fn purge(&mut self, topic: TopicId) {
-        for (_, place) in self.by_partition.extract_if(.., |partition, _| partition.topic() == topic) {
+    pub(super) fn remove(&mut self, is_gone: impl Fn(TopicPartition) -> bool) {
+        for (_, place) in self.by_partition.extract_if(.., |partition, _| is_gone(*partition)) {
             self.size_bytes -= place.size_bytes();
         }
-        for replaced in self.before_seek.extract_if(.., |replaced| replaced.partition.topic() == topic) {
+        for replaced in self.before_seek.extract_if(.., |replaced| is_gone(replaced.partition)) {
             self.size_bytes -= position_bytes(replaced.position.as_ref());
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Times that end in `_at_ms` are in ms since the Unix epoch.
 
-use super::{PartitionOffset, Profile, Subscription, TopicPartition};
+use super::{Joined, PartitionOffset, Profile, Subscription, Synced, TopicPartition};
 use crate::controller::DecodeError;
 use bytes::Bytes;
 use prost::Message;
@@ -10,7 +10,7 @@ use prost::Message;
 /// The reply to a [`super::Request`] that has succeeded.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum Reply {
-    /// The offsets are committed.
+    /// The request was carried out.
     #[prost(message, tag = "1")]
     Done(()),
     /// The member's epoch and partitions.
@@ -28,11 +28,21 @@ pub enum Reply {
     /// A page of groups.
     #[prost(message, tag = "6")]
     Groups(GroupPage),
+    /// A classic member's generation.
+    #[prost(message, tag = "7")]
+    Joined(Joined),
+    /// A classic member's assignment.
+    #[prost(message, tag = "8")]
+    Synced(Synced),
+    /// A join or a sync still waits for other members, and must be repeated at once. The broker does that,
+    /// so front ends never get this reply.
+    #[prost(message, tag = "9")]
+    Pending(()),
 }
 
 #[derive(Message)]
 struct Envelope {
-    #[prost(oneof = "Reply", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     reply: Option<Reply>,
 }
 
@@ -163,11 +173,13 @@ pub struct OffsetChange {
     pub is_seek: bool,
 }
 
-/// The protocol by which a group's members share partitions. 1 is kept for Kafka's classic protocol.
+/// The protocol by which a group's members share partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum GroupKind {
     /// The coordinator assigns the partitions, as in KIP-848.
     Consumer = 0,
+    /// One of the members assigns them, by Kafka's classic protocol.
+    Classic = 1,
 }
 
 /// A group as operators see it.
@@ -185,13 +197,13 @@ pub struct GroupDescription {
     /// Whether partitions are about to be assigned anew, or wait to be released. False without members.
     #[prost(bool, tag = "4")]
     pub is_rebalancing: bool,
-    /// How many rebalances have moved a partition.
+    /// How many rebalances have moved a partition, or begun a generation.
     #[prost(uint64, tag = "5")]
     pub rebalance_count: u64,
     /// When the members or their subscriptions last changed, or partitions were last assigned anew.
     #[prost(int64, tag = "6")]
     pub changed_at_ms: i64,
-    /// The assignor in use.
+    /// The assignor in use. For a classic group, the protocol of its generation; empty without members.
     #[prost(string, tag = "7")]
     pub assignor: String,
     /// The members, by id. Empty in a list without details.
@@ -200,6 +212,20 @@ pub struct GroupDescription {
     /// The committed offsets, without their metadata. Empty in a list without details.
     #[prost(message, repeated, tag = "9")]
     pub offsets: Vec<CommittedOffset>,
+    /// The protocol type of a classic group; otherwise [`GroupDescription::CONSUMER`].
+    #[prost(string, tag = "10")]
+    pub protocol_type: String,
+    /// The highest epoch that any member has had, or the generation of a classic group.
+    #[prost(int32, tag = "11")]
+    pub epoch: i32,
+    /// Whether all members of a classic group have joined, and wait for their assignments.
+    #[prost(bool, tag = "12")]
+    pub is_syncing: bool,
+}
+
+impl GroupDescription {
+    /// The protocol type of groups whose members share partitions.
+    pub const CONSUMER: &'static str = "consumer";
 }
 
 /// A member as operators see it.
@@ -214,10 +240,10 @@ pub struct MemberDescription {
     /// Who the member is, with the timeouts that are in force.
     #[prost(message, required, tag = "3")]
     pub profile: Profile,
-    /// What the member wants to read.
+    /// What the member wants to read. For a classic member, the broker takes this from `metadata`.
     #[prost(message, required, tag = "4")]
     pub subscription: Subscription,
-    /// The partitions that the member holds.
+    /// The partitions that the member holds. For a classic member, the broker takes them from `assignment_bytes`.
     #[prost(message, required, tag = "5")]
     pub assignment: Assignment,
     /// When the member's present session began.
@@ -226,12 +252,21 @@ pub struct MemberDescription {
     /// For how long the present leader has had no heartbeat. Up to `interval_ms` is normal.
     #[prost(uint64, tag = "7")]
     pub silent_ms: u64,
-    /// The member's heartbeat interval.
+    /// The member's heartbeat interval. A classic member chooses its own, up to a third of its session timeout.
     #[prost(uint32, tag = "8")]
     pub interval_ms: u32,
     /// Whether this is a static member that has left and wants to come back.
     #[prost(bool, tag = "9")]
     pub is_away: bool,
+    /// A classic member's metadata for the protocol of the generation.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub metadata: Bytes,
+    /// A classic member's assignment.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub assignment_bytes: Bytes,
+    /// Whether a classic group waits for this member's join or sync.
+    #[prost(bool, tag = "12")]
+    pub is_awaited: bool,
 }
 
 /// A page of the groups of one coordinator.

@@ -3,6 +3,7 @@
 //! The types are their own wire format between brokers, and some are part of the log: tags are never renumbered or
 //! reused. The broker has translated topic names into ids and times into offsets. The coordinator checks all the rest.
 
+use super::{ClassicHeartbeat, ClassicLeave, Join, SyncAssignment};
 use crate::controller::DecodeError;
 use bytes::Bytes;
 use mq_types::{PartitionId, TopicId};
@@ -11,10 +12,6 @@ use std::fmt;
 
 /// A request to a coordinator. All requests are linearizable, and one that is refused changes nothing.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "heartbeats are the most frequent requests, and each would allocate"
-)]
 pub enum Request {
     /// Joins a group, stays in it or leaves it. Replied to with `Reply::Heartbeat`.
     #[prost(message, tag = "1")]
@@ -46,11 +43,26 @@ pub enum Request {
     /// Replied to with `Reply::Group`: the group as it was before.
     #[prost(message, tag = "10")]
     Delete(Delete),
+    /// Replied to with `Reply::Done`.
+    #[prost(message, tag = "11")]
+    DeleteOffsets(DeleteOffsets),
+    /// Joins a classic group. Replied to with `Reply::Joined` or `Reply::Pending`.
+    #[prost(message, tag = "12")]
+    Join(Join),
+    /// Asks for a classic member's assignment. Replied to with `Reply::Synced` or `Reply::Pending`.
+    #[prost(message, tag = "13")]
+    Sync(SyncAssignment),
+    /// Replied to with `Reply::Done`.
+    #[prost(message, tag = "14")]
+    ClassicHeartbeat(ClassicHeartbeat),
+    /// Replied to with `Reply::Done`.
+    #[prost(message, tag = "15")]
+    ClassicLeave(ClassicLeave),
 }
 
 #[derive(Message)]
 struct Envelope {
-    #[prost(oneof = "Request", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Request", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
     request: Option<Request>,
 }
 
@@ -66,7 +78,12 @@ impl Request {
             | Request::History(History { group, .. })
             | Request::Describe(Describe { group })
             | Request::RemoveMember(RemoveMember { group, .. })
-            | Request::Delete(Delete { group, .. }) => Some(group),
+            | Request::Delete(Delete { group, .. })
+            | Request::DeleteOffsets(DeleteOffsets { group, .. })
+            | Request::Join(Join { group, .. })
+            | Request::Sync(SyncAssignment { group, .. })
+            | Request::ClassicHeartbeat(ClassicHeartbeat { group, .. })
+            | Request::ClassicLeave(ClassicLeave { group, .. }) => Some(group),
             Request::List(_) => None,
         }
     }
@@ -74,13 +91,27 @@ impl Request {
     /// Whether the request changes nothing.
     pub fn only_reads(&self) -> bool {
         match self {
-            Request::Heartbeat(_) | Request::Commit(_) => false,
+            Request::Heartbeat(_)
+            | Request::Commit(_)
+            | Request::DeleteOffsets(_)
+            | Request::Join(_)
+            | Request::Sync(_)
+            | Request::ClassicHeartbeat(_)
+            | Request::ClassicLeave(_) => false,
             Request::FetchOffsets(_) | Request::History(_) | Request::Describe(_) | Request::List(_) => true,
             Request::Seek(Seek { validate_only, .. })
             | Request::Undo(Undo { validate_only, .. })
             | Request::RemoveMember(RemoveMember { validate_only, .. })
             | Request::Delete(Delete { validate_only, .. }) => *validate_only,
         }
+    }
+
+    /// Whether the request keeps a member in its group. Such a request may be held, and does no harm twice.
+    pub fn is_sign_of_life(&self) -> bool {
+        matches!(
+            self,
+            Request::Heartbeat(_) | Request::Join(_) | Request::Sync(_) | Request::ClassicHeartbeat(_)
+        )
     }
 
     /// The request as it is forwarded to another broker.
@@ -205,8 +236,8 @@ pub struct Profile {
 }
 
 impl Profile {
-    pub(super) fn is_of_another_user(&self, caller: &Profile) -> bool {
-        !self.user.is_empty() && !caller.user.is_empty() && self.user != caller.user
+    pub(super) fn is_of_another_user(&self, caller: &str) -> bool {
+        !self.user.is_empty() && !caller.is_empty() && self.user != caller
     }
 }
 
@@ -241,7 +272,8 @@ pub struct Leave {
 }
 
 /// A commit of offsets. A member may commit the partitions that it holds, including revoked ones that it has not
-/// released. Otherwise it gets FENCED_EPOCH, and stays a member.
+/// released. Otherwise it gets FENCED_EPOCH, and stays a member. A classic member may commit any partition, unless its
+/// generation waits for its assignments.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Commit {
     /// The group. A commit without a member creates it.
@@ -250,12 +282,16 @@ pub struct Commit {
     /// The member; empty: none, which is allowed only while the group has no members.
     #[prost(string, tag = "2")]
     pub member: String,
-    /// Any epoch of the member's present session in which it has held all these partitions already.
+    /// Any epoch of the member's present session in which it has held all these partitions already. For a classic
+    /// member, the present generation.
     #[prost(int32, tag = "3")]
     pub epoch: i32,
     /// The offsets, at most one for a partition.
     #[prost(message, repeated, tag = "4")]
     pub offsets: Vec<PartitionOffset>,
+    /// The name of a static member of a classic group; empty: not checked.
+    #[prost(string, tag = "5")]
+    pub instance: String,
 }
 
 /// A group's place in a partition.
@@ -380,4 +416,16 @@ pub struct Delete {
     /// Only check the request.
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
+}
+
+/// A request to delete offsets with their history, all or none. No member may subscribe to their topics, and a classic
+/// group must have no members at all.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct DeleteOffsets {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: String,
+    /// The partitions. Those without an offset are ignored.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: Vec<TopicPartition>,
 }

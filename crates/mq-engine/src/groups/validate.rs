@@ -1,7 +1,10 @@
 //! The checks of a request that need no state. Anybody who reaches a broker can send any request.
 
 use super::subscription::{RANGE, UNIFORM};
-use super::{Heartbeat, Options, PartitionOffset, Request, Subscription};
+use super::{
+    ClassicHeartbeat, ClassicLeave, Heartbeat, Join, Options, PartitionOffset, Profile, Request,
+    Subscription, SyncAssignment,
+};
 use crate::api::Error;
 use mq_types::name::{check_group_name, check_topic_name};
 use std::collections::BTreeSet;
@@ -15,6 +18,8 @@ const PATTERN_BYTES_MAX: usize = 1_024;
 /// Kafka's default for `offset.metadata.max.bytes`.
 pub const METADATA_BYTES_MAX: usize = 4_096;
 const SUBSCRIBED_TOPICS_MAX: usize = 1_024;
+/// A join compares each of its protocols with those of all members.
+const PROTOCOLS_MAX: usize = 16;
 
 pub(super) fn invalid(field: &'static str, problem: impl Into<String>) -> Error {
     Error::InvalidRequest { field, problem: problem.into() }
@@ -28,13 +33,18 @@ pub(super) fn check_request(request: &Request, options: &Options) -> Result<(), 
     match request {
         Request::Heartbeat(heartbeat) => check_heartbeat(heartbeat, options),
         Request::Commit(commit) => {
-            check_text("member_id", &commit.member, MEMBER_ID_BYTES_MAX)?;
+            check_sender(&commit.member, &commit.instance)?;
             check_offsets(&commit.offsets)
         }
         Request::FetchOffsets(fetch) => check_text("member_id", &fetch.member, MEMBER_ID_BYTES_MAX),
         Request::Seek(seek) => check_offsets(&seek.offsets),
         Request::RemoveMember(remove) => check_text("member_id", &remove.member, TEXT_BYTES_MAX),
+        Request::Join(join) => check_join(join, options),
+        Request::Sync(SyncAssignment { member, instance, .. })
+        | Request::ClassicHeartbeat(ClassicHeartbeat { member, instance, .. })
+        | Request::ClassicLeave(ClassicLeave { member, instance, .. }) => check_sender(member, instance),
         Request::Undo(_)
+        | Request::DeleteOffsets(_)
         | Request::History(_)
         | Request::Describe(_)
         | Request::List(_)
@@ -44,10 +54,7 @@ pub(super) fn check_request(request: &Request, options: &Options) -> Result<(), 
 
 fn check_heartbeat(heartbeat: &Heartbeat, options: &Options) -> Result<(), Error> {
     let Heartbeat { member, epoch, profile, subscription, .. } = heartbeat;
-    if member.is_empty() {
-        return Err(invalid("member_id", "it is empty; expected a random UUID"));
-    }
-    check_text("member_id", member, MEMBER_ID_BYTES_MAX)?;
+    check_member_id(member)?;
     subscription.as_ref().map_or(Ok(()), check_subscription)?;
     if *epoch < 0 {
         return Err(invalid(
@@ -58,21 +65,47 @@ fn check_heartbeat(heartbeat: &Heartbeat, options: &Options) -> Result<(), Error
     if *epoch > 0 || heartbeat.leave.is_some() {
         return Ok(()); // a member must outlive a change to a leader with other limits
     }
+    check_profile(profile, options)?;
+    check_timeout("rebalance_timeout_ms", profile.rebalance_timeout_ms, 1, options)
+}
+
+fn check_join(join: &Join, options: &Options) -> Result<(), Error> {
+    check_member_id(&join.member)?;
+    check_profile(&join.profile, options)?;
+    check_text("protocol_type", &join.protocol_type, TEXT_BYTES_MAX)?;
+    if join.protocols.len() > PROTOCOLS_MAX {
+        let problem = format!("there are {}; expected {PROTOCOLS_MAX} at most", join.protocols.len());
+        return Err(invalid("protocols", problem));
+    }
+    join.protocols.iter().try_for_each(|protocol| check_text("protocols", &protocol.name, TEXT_BYTES_MAX))
+}
+
+fn check_member_id(member: &str) -> Result<(), Error> {
+    if member.is_empty() {
+        return Err(invalid("member_id", "it is empty; expected a random UUID"));
+    }
+    check_text("member_id", member, MEMBER_ID_BYTES_MAX)
+}
+
+fn check_sender(member: &str, instance: &str) -> Result<(), Error> {
+    check_text("member_id", member, MEMBER_ID_BYTES_MAX)?;
+    check_text("instance_id", instance, TEXT_BYTES_MAX)
+}
+
+/// Checks all but the rebalance timeout, which has no limit for classic members.
+fn check_profile(profile: &Profile, options: &Options) -> Result<(), Error> {
     check_text("instance_id", &profile.instance, TEXT_BYTES_MAX)?;
     check_text("client_id", &profile.client_id, TEXT_BYTES_MAX)?;
     check_text("address", &profile.address, TEXT_BYTES_MAX)?;
     check_text("rack", &profile.rack, TEXT_BYTES_MAX)?;
+    check_timeout("session_timeout_ms", profile.session_timeout_ms, options.session_timeout_ms_min, options)
+}
+
+fn check_timeout(field: &'static str, ms: u32, shortest_ms: u32, options: &Options) -> Result<(), Error> {
     let longest_ms = options.session_timeout_ms_max;
-    for (field, ms, shortest_ms) in [
-        ("session_timeout_ms", profile.session_timeout_ms, options.session_timeout_ms_min),
-        ("rebalance_timeout_ms", profile.rebalance_timeout_ms, 1),
-    ] {
-        if ms != 0 && !(shortest_ms..=longest_ms).contains(&ms) {
-            return Err(invalid(
-                field,
-                format!("it is {ms}; expected {shortest_ms} to {longest_ms}, or 0 for the default"),
-            ));
-        }
+    if ms != 0 && !(shortest_ms..=longest_ms).contains(&ms) {
+        let problem = format!("it is {ms}; expected {shortest_ms} to {longest_ms}, or 0 for the default");
+        return Err(invalid(field, problem));
     }
     Ok(())
 }

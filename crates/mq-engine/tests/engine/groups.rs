@@ -1,5 +1,6 @@
 //! A coordinator with the group "g", on one broker or on three.
 
+mod classic;
 mod failover;
 mod formats;
 mod limits;
@@ -12,8 +13,8 @@ use crate::disk::Disk;
 use crate::shell::Broker;
 use mq_engine::api::{self, Error};
 use mq_engine::groups::{
-    Commit, Describe, FetchOffsets, GroupDescription, Heartbeat, HeartbeatReply, HeldPartition, Leave,
-    Options, Owned, PartitionOffset, Profile, Reply, Request, Seek, Subscription, TopicPartition,
+    Commit, Describe, FetchOffsets, GroupDescription, Heartbeat, HeartbeatReply, HeldPartition, Joined,
+    Leave, Options, Owned, PartitionOffset, Profile, Reply, Request, Seek, Subscription, TopicPartition,
 };
 use mq_engine::{RequestId, controller};
 use mq_types::{ErrorReason, PartitionId, QuorumId, TopicId};
@@ -116,7 +117,7 @@ impl Groups {
     }
 
     /// An error's reason; or the epoch and, if they are in the reply, the partitions. Revoked ones have a minus, new
-    /// ones a star.
+    /// ones a star. For a classic member: the generation, protocol, leader and members, or "=" and its assignment.
     fn told(&mut self, asked: Asked) -> String {
         match self.outcome(asked) {
             None => "nothing".to_owned(),
@@ -125,6 +126,21 @@ impl Groups {
             Some(Ok(Reply::Heartbeat(HeartbeatReply { epoch, assignment: Some(held), .. }))) => {
                 format!("{epoch}:{}{}", shown(" ", &held.partitions), shown(" -", &held.revoking))
             }
+            Some(Ok(Reply::Joined(Joined {
+                generation,
+                protocol,
+                leader,
+                members,
+                skip_assignment,
+                ..
+            }))) => {
+                let members = String::from_iter(members.iter().map(|member| format!(" {}", member.id)));
+                format!(
+                    "{generation} {protocol} {leader}:{members}{}",
+                    if skip_assignment { " (skip)" } else { "" }
+                )
+            }
+            Some(Ok(Reply::Synced(synced))) => format!("={}", String::from_utf8_lossy(&synced.assignment)),
             Some(Ok(other)) => format!("{other:?}"),
         }
     }
@@ -221,6 +237,7 @@ fn commit(member: &str, epoch: i32, offsets: &[(u8, u64)]) -> Request {
         member: member.to_owned(),
         epoch,
         offsets: positions(offsets),
+        ..Commit::default()
     })
 }
 

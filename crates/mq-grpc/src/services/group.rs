@@ -83,7 +83,8 @@ impl GroupService for Group {
             request.into_inner();
         let offsets = self
             .parse_all(&broker, "offsets", offsets, |offset| messages::partition_offset(&broker, offset))?;
-        call(&broker, GroupRequest::Commit(groups::Commit { group, member, epoch, offsets })).await?;
+        let commit = groups::Commit { group, member, epoch, offsets, ..Default::default() };
+        call(&broker, GroupRequest::Commit(commit)).await?;
         Ok(Response::new(v1::CommitOffsetsResponse {}))
     }
 

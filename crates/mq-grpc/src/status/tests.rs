@@ -50,6 +50,8 @@ fn every_error() -> Vec<Error> {
         Error::FencedMember { member: "m".to_owned(), current_epoch: 2, problem: "is late".to_owned() },
         Error::GroupNotEmpty { group: "g".to_owned(), member_count: 2 },
         Error::InstanceInUse { instance: "i".to_owned(), member: "m".to_owned(), retry_after_ms: 5 },
+        Error::GroupKindMismatch { group: "g".to_owned(), problem: "it is classic" },
+        Error::RebalanceInProgress { group: "g".to_owned() },
         Error::Internal { what: "a test" },
     ];
     for error in &all {
@@ -90,6 +92,8 @@ fn every_error() -> Vec<Error> {
             | Error::FencedMember { .. }
             | Error::GroupNotEmpty { .. }
             | Error::InstanceInUse { .. }
+            | Error::GroupKindMismatch { .. }
+            | Error::RebalanceInProgress { .. }
             | Error::Remote { .. }
             | Error::Internal { .. } => {}
         }

@@ -2,6 +2,7 @@
 //!
 //! Members only pretend to read: a coordinator knows nothing of records, and the plain consumers check the fetches.
 
+mod classic;
 mod member;
 mod operator;
 
@@ -11,6 +12,8 @@ use crate::context::SimContext;
 use crate::event_queue::{BrokerIndex, CallId, Event};
 use crate::random::Random;
 use crate::sometimes;
+use classic::ClassicCall;
+pub(super) use classic::ClassicGroup;
 use member::Member;
 use mq_checker::history::{Fact, GroupFact, GroupId, GroupPartition, MemberId};
 use mq_engine::api::{self, Error};
@@ -22,6 +25,8 @@ use std::sync::Arc;
 
 /// How often members and the operator act, in microseconds.
 const TURN_US: u64 = 100_000;
+/// A classic group counts as stable if all members have had a good heartbeat within so many microseconds.
+const STABLE_US: u64 = 1_000_000;
 
 /// The options of the groups of a run.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +34,8 @@ pub(crate) struct GroupOptions {
     /// The number of members in all groups; 0: the run has no groups.
     pub(crate) members: u32,
     groups: u32,
+    /// The number of members in one more group, which is a classic one.
+    pub(crate) classic_members: u32,
     pub(crate) coordinators: u32,
     pub(crate) of_engine: Options,
     /// In one of so many turns a member stalls, leaves, dies or changes.
@@ -36,10 +43,11 @@ pub(crate) struct GroupOptions {
 }
 
 impl GroupOptions {
-    /// A third of the runs have groups.
+    /// A third of the runs have groups, and a third of those a classic one too.
     pub(crate) fn draw(random: &mut Random) -> GroupOptions {
+        let members = if random.one_in(3) { random.between(3..=5) as u32 } else { 0 };
         GroupOptions {
-            members: if random.one_in(3) { random.between(3..=5) as u32 } else { 0 },
+            members,
             groups: random.between(1..=2) as u32,
             coordinators: random.between(1..=2) as u32,
             of_engine: Options {
@@ -47,6 +55,7 @@ impl GroupOptions {
                 ..Options::default()
             },
             upset_turns: random.scaled(30..=200),
+            classic_members: if members > 0 && random.one_in(3) { random.between(2..=4) as u32 } else { 0 },
         }
     }
 }
@@ -75,6 +84,7 @@ enum CallKind {
         sent_us: u64,
         is_join: bool,
     },
+    Classic(ClassicCall),
     Commit,
     Seek,
     /// Without a member, the operator asks.
@@ -100,15 +110,18 @@ impl Clients {
             }
             self.run_member(slot, io);
         }
+        self.run_classic_members(io);
         self.operate_groups(io);
     }
 
-    /// Whether all members have joined, and each partition that a group subscribes to has a reader.
+    /// Whether all members have joined, and each partition that a group subscribes to has a reader. A classic group
+    /// must be stable.
     pub(crate) fn are_groups_settled(&self, now_us: u64) -> bool {
         let members = &self.groups.members;
         let is_read =
             |group, partition| members.iter().any(|member| member.group == group && member.reads(partition));
         members.len() == self.config.groups.members as usize
+            && self.classic.is_stable(now_us.saturating_sub(STABLE_US))
             && self.groups.admitted().all(|member| member.has_lease(now_us))
             && self
                 .subscribed()
@@ -203,6 +216,9 @@ impl Clients {
                     self.groups.members[slot].joins_in_flight -= u32::from(is_join);
                     self.heartbeat_answered(slot, (call, sent_us), outcome, context);
                 }
+            }
+            (CallKind::Classic(asked), outcome) => {
+                self.classic.answered(call, &asked, outcome, self.groups.coordinator(group), context);
             }
             (kind @ (CallKind::Commit | CallKind::Seek), outcome) => {
                 match (kind, &outcome) {

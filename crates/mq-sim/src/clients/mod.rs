@@ -19,7 +19,7 @@ use crate::run_config::RunConfig;
 use admin::{Admin, AdminAction};
 use consumer::{Consumer, PendingFetch};
 pub(crate) use groups::GroupOptions;
-use groups::{GroupCall, Groups};
+use groups::{ClassicGroup, GroupCall, Groups};
 use metadata::Metadata;
 use mq_checker::history::{self, Fact};
 use mq_engine::api::{Error, Reply};
@@ -66,6 +66,7 @@ pub(crate) struct Clients {
     producers: Vec<Producer>,
     consumers: Vec<Consumer>,
     groups: Groups,
+    classic: ClassicGroup,
     admin: Admin,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
@@ -95,6 +96,7 @@ impl Clients {
             producers: (0..load.producers).map(|number| Producer::new(run, number)).collect(),
             consumers: (0..load.consumers).map(consumer).collect(),
             groups: Groups::default(),
+            classic: ClassicGroup::new(config.seed),
             admin: Admin::default(),
             calls: BTreeMap::new(),
             last_call: 0,

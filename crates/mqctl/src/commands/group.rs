@@ -59,11 +59,12 @@ pub(super) async fn list(session: &Session, args: GroupList) -> anyhow::Result<E
                 Cell::new(&group.group),
                 Cell::new(group.state),
                 Cell::new(group.member_count),
+                Cell::new(group.kind),
                 Cell::new(group.rebalance_count),
                 time_cell(Some(group.changed_at_ms)),
             ]
         });
-        table_text(["GROUP", "STATE", "MEMBERS", "REBALANCES", "CHANGED"], (!wide).then_some(3), rows)
+        table_text(["GROUP", "STATE", "MEMBERS", "KIND", "REBALANCES", "CHANGED"], (!wide).then_some(3), rows)
     })?;
     Ok(Exit::Ok)
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use mq_client::v1::{self, GroupState};
+use mq_client::v1::{self, GroupKind, GroupState};
 use serde::Serialize;
 
 use super::{Health, known};
@@ -18,6 +18,8 @@ pub type Partitions = BTreeMap<String, Vec<i32>>;
 pub struct Summary {
     pub group: String,
     pub state: &'static str,
+    /// "consumer", or "classic" if one of the members assigns the partitions.
+    pub kind: &'static str,
     pub member_count: i32,
     pub rebalance_count: i64,
     pub changed_at_ms: i64,
@@ -129,6 +131,11 @@ impl From<v1::GroupSummary> for Summary {
                 GroupState::Empty => "empty",
                 GroupState::Rebalancing => "rebalancing",
                 GroupState::Stable => "stable",
+            },
+            kind: match summary.kind() {
+                GroupKind::Unspecified => "unknown",
+                GroupKind::Consumer => "consumer",
+                GroupKind::Classic => "classic",
             },
             group: summary.group,
             member_count: summary.member_count,

@@ -1,6 +1,7 @@
 //! The room for replies of coordinators.
 
 use super::*;
+use mq_engine::groups;
 use mq_types::ErrorReason;
 
 #[test]

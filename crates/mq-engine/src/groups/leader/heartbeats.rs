@@ -3,7 +3,8 @@
 //! Heartbeats are not logged. A new leader gives every member a full session timeout, which is longer than any lease
 //! that its predecessor can have granted. So a change of leaders moves no partition.
 
-use super::{Answer, Leader, fenced, unknown_member};
+use super::classic::mismatch;
+use super::{Answer, Leader, check_user, fenced, unknown_member};
 use crate::RequestId;
 use crate::api::Error;
 use crate::groups::command::Member;
@@ -28,12 +29,22 @@ pub(super) struct Session {
     held: Option<Held>,
 }
 
-/// A heartbeat whose reply waits for news.
+/// A request whose reply waits for news.
 struct Held {
     id: RequestId,
-    session: u64,
-    epoch: i32,
+    awaited: Awaited,
     until_ms: u64,
+}
+
+/// What a held request waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaited {
+    /// A heartbeat waits for another epoch than this one.
+    Epoch { session: u64, epoch: i32 },
+    /// The join of a classic member waits for the next generation.
+    Generation,
+    /// The sync of a classic member waits for its assignment.
+    Assignment,
 }
 
 impl Sessions {
@@ -82,11 +93,11 @@ impl Leader {
         heartbeat: &Heartbeat,
     ) -> Result<Option<HeartbeatReply>, Error> {
         let &Heartbeat { ref group, ref member, session, epoch, .. } = heartbeat;
-        // Descriptions show member ids. Whoever joined under one would get its partitions, even without a right to them.
-        if let Ok(state) = self.member(group, member)
-            && state.member.profile.is_of_another_user(&heartbeat.profile)
-        {
-            return Err(fenced(state, "belongs to another user; give each consumer its own member id"));
+        if self.group(group).is_ok_and(|group| group.is_classic() && !group.members.is_empty()) {
+            return Err(mismatch(group, "its members use Kafka's classic protocol"));
+        }
+        if let Ok(state) = self.member(group, member) {
+            check_user(state, &heartbeat.profile.user)?;
         }
         if let Some(leave) = heartbeat.leave {
             return self.leave(heartbeat, leave).map(|()| Some(HeartbeatReply::default()));
@@ -111,7 +122,7 @@ impl Leader {
             return Ok(Some(reply));
         }
         let until_ms = self.clock_ms + u64::from(heartbeat.max_wait_ms.min(reply.interval_ms));
-        known.held = Some(Held { id, session, epoch, until_ms });
+        known.held = Some(Held { id, awaited: Awaited::Epoch { session, epoch }, until_ms });
         Ok(None)
     }
 
@@ -211,23 +222,52 @@ impl Leader {
     pub(in crate::groups) fn note_alive(&mut self, heartbeat: &Heartbeat) {
         let Heartbeat { group, member, session, epoch, .. } = heartbeat;
         if self.member_in_session(group, member, *session, *epoch).is_ok() {
-            self.sessions.get_mut(group, member).heard_ms = Some(self.clock_ms);
+            self.note_heard(group, member);
         }
+    }
+
+    pub(super) fn note_heard(&mut self, group: &str, member: &str) {
+        self.sessions.get_mut(group, member).heard_ms = Some(self.clock_ms);
     }
 
     pub(super) fn silent_ms(&self, group: &str, id: &str) -> u64 {
         self.clock_ms - self.sessions.0[group][id].heard_ms.unwrap_or(0)
     }
 
-    /// Answers the member's held heartbeat, if there is one.
+    /// Holds a request for one heartbeat interval. The member must have no other held request.
+    pub(super) fn hold(&mut self, id: RequestId, name: &str, member: &str, awaited: Awaited) {
+        let group = &self.draft.groups[name];
+        let until_ms = self.clock_ms + u64::from(interval_ms(group, &group.members[member].member));
+        self.sessions.get_mut(name, member).held = Some(Held { id, awaited, until_ms });
+    }
+
+    /// Answers the member's held request, if there is one.
     pub(super) fn end_hold(&mut self, group: &str, member: &str) {
-        if let Some(Held { id, session, epoch, .. }) = self.sessions.get_mut(group, member).held.take() {
-            let outcome = self.heartbeat_reply(group, member, session, epoch).map(Reply::Heartbeat);
-            self.answer(Answer { id, outcome, has_facts: false });
+        let Some(Held { id, awaited, .. }) = self.sessions.get_mut(group, member).held.take() else { return };
+        let outcome = match awaited {
+            Awaited::Epoch { session, epoch } => {
+                self.heartbeat_reply(group, member, session, epoch).map(Reply::Heartbeat)
+            }
+            Awaited::Generation | Awaited::Assignment => self.classic_reply(group, member, awaited),
+        };
+        self.answer(Answer { id, outcome, has_facts: false });
+    }
+
+    /// Refuses the member's held request, if there is one.
+    pub(super) fn refuse_hold(&mut self, group: &str, member: &str, error: Error) {
+        if let Some(Held { id, .. }) = self.sessions.get_mut(group, member).held.take() {
+            self.answer(Answer { id, outcome: Err(error), has_facts: false });
         }
     }
 
-    /// Answers the held heartbeats that are due by this time on the leader's clock.
+    /// Answers the held requests of all members of a group.
+    pub(super) fn end_holds_of(&mut self, group: &str) {
+        for member in Vec::from_iter(self.draft.groups[group].members.keys().cloned()) {
+            self.end_hold(group, &member);
+        }
+    }
+
+    /// Answers the held requests that are due by this time on the leader's clock.
     pub(in crate::groups) fn end_holds(&mut self, due_ms: u64) {
         let due = self.sessions.held().filter(|(_, _, held)| held.until_ms <= due_ms);
         for (group, member) in due.map(|(group, id, _)| (group.clone(), id.clone())).collect::<Vec<_>>() {

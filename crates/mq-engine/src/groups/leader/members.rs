@@ -46,7 +46,7 @@ impl Leader {
                         profile,
                         subscription,
                         joined_at_ms,
-                        is_away: false,
+                        ..Member::default()
                     }
                 }
             };
@@ -62,7 +62,7 @@ impl Leader {
         // A lease ends after two thirds of the session timeout. The rest up to three quarters is for clocks that drift.
         let wait_ms =
             u64::from(old.profile.session_timeout_ms / 4 * 3).saturating_sub(self.silent_ms(group, other));
-        if (old.is_away || wait_ms == 0) && !old.profile.is_of_another_user(profile) {
+        if (old.is_away || wait_ms == 0) && !old.profile.is_of_another_user(&profile.user) {
             return Ok(Some(other.clone()));
         }
         Err(Error::InstanceInUse {
@@ -82,17 +82,7 @@ impl Leader {
         let no_group = Group::default();
         let group = self.group(name).unwrap_or(&no_group);
         let old = group.members.get(predecessor.unwrap_or(&member.id)).map(|state| &state.member);
-        if old.is_none() && group.members.len() >= self.options.members_max as usize {
-            let problem =
-                format!("it has {} members, which is the limit; use fewer consumers", group.members.len());
-            return Err(invalid("group", problem));
-        }
-        if group.info.epoch >= EPOCHS_MAX {
-            return Err(invalid(
-                "group",
-                format!("it has used up its {EPOCHS_MAX} epochs; use another group"),
-            ));
-        }
+        self.check_member_limits(group, old.is_none())?;
         admit_subscription(group, &member.subscription)?;
         let keys = member.subscription.keys().filter(|key| !group.first_subscribed.contains_key(key));
         let new_keys: BTreeSet<String> = keys.collect();
@@ -114,6 +104,21 @@ impl Leader {
         self.sessions.add(name, &id);
         if let Some(predecessor) = predecessor {
             self.remove_member(name, predecessor, &id);
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_member_limits(&self, group: &Group, is_added: bool) -> Result<(), Error> {
+        if is_added && group.members.len() >= self.options.members_max as usize {
+            let problem =
+                format!("it has {} members, which is the limit; use fewer consumers", group.members.len());
+            return Err(invalid("group", problem));
+        }
+        if group.info.epoch >= EPOCHS_MAX {
+            return Err(invalid(
+                "group",
+                format!("it has used up its {EPOCHS_MAX} epochs; use another group"),
+            ));
         }
         Ok(())
     }
@@ -162,7 +167,11 @@ impl Leader {
         );
         self.end_hold(group, id);
         self.sessions.remove(group, id);
-        self.request_rebalance(group);
+        if self.draft.groups[group].is_classic() {
+            self.forget_classic_member(group, id, successor);
+        } else {
+            self.request_rebalance(group);
+        }
     }
 }
 

@@ -2,14 +2,16 @@
 
 use super::{Leader, fenced};
 use crate::api::Error;
-use crate::groups::command::{Fact, NewOffsets};
+use crate::groups::command::{Fact, NewOffsets, Partitions};
 use crate::groups::group::{Group, MemberState};
 use crate::groups::places::Places;
 use crate::groups::validate::invalid;
 use crate::groups::{
-    Changes, Commit, Delete, GroupDescription, OffsetChange, PartitionOffset, Seek, TopicPartition, Undo,
+    Changes, Commit, Delete, DeleteOffsets, GroupDescription, OffsetChange, PartitionOffset, Seek,
+    TopicPartition, Undo,
 };
 use crate::turn::NO_LEADER_RETRY_MS;
+use std::collections::BTreeSet;
 
 /// How many steps the history of a partition has.
 const STEPS_MAX: u32 = 100;
@@ -20,13 +22,16 @@ const UNUSED_GROUP_MS: u64 = 24 * 60 * 60 * 1_000;
 
 impl Leader {
     pub(super) fn commit(&mut self, commit: Commit) -> Result<(), Error> {
-        let Commit { group, member, epoch, offsets } = commit;
-        if member.is_empty() {
-            self.check_without_members(&group)?;
-            self.check_partitions(&offsets)?;
+        if commit.member.is_empty() {
+            self.check_without_members(&commit.group)?;
+            self.check_partitions(&commit.offsets)?;
+        } else if self.group(&commit.group).is_ok_and(Group::is_classic) {
+            self.check_classic_commit(&commit)?;
+            self.check_partitions(&commit.offsets)?;
         } else if !mq_types::planted!("stale_commit_taken") {
-            self.check_holder(&group, &member, epoch, &offsets)?;
+            self.check_holder(&commit.group, &commit.member, commit.epoch, &commit.offsets)?;
         }
+        let Commit { group, member, offsets, .. } = commit;
         if !offsets.is_empty() {
             self.admit_offsets(&group, &offsets, false)?;
             self.record_offsets(&group, Fact::Committed, member, offsets);
@@ -71,6 +76,22 @@ impl Leader {
             self.delete_group(&delete.group);
         }
         Ok(before)
+    }
+
+    pub(super) fn delete_offsets(&mut self, delete: DeleteOffsets) -> Result<(), Error> {
+        let DeleteOffsets { group: name, mut partitions } = delete;
+        let group = self.group(&name)?;
+        let subscribed = group.subscribed_topics(&self.image).into_values().map(|of| of.topic.id);
+        let read = BTreeSet::from_iter(subscribed.chain(group.holdings.keys().map(|held| held.topic())));
+        // What classic members read is in bytes that the coordinator does not understand.
+        if group.is_classic() || partitions.iter().any(|partition| read.contains(&partition.topic())) {
+            self.check_without_members(&name)?;
+        }
+        partitions.retain(|partition| group.places.by_partition.contains_key(partition));
+        if !partitions.is_empty() {
+            self.record(&name, Fact::OffsetsDeleted(Partitions { partitions }));
+        }
+        Ok(())
     }
 
     /// Deletes the groups that have not been used for too long, by a wall clock that is believed.
@@ -187,7 +208,8 @@ impl Leader {
         member: String,
         offsets: Vec<PartitionOffset>,
     ) {
-        if member.is_empty() {
+        // Unless a member holds the partitions, only the image has shown that they exist.
+        if member.is_empty() || self.group(group).is_ok_and(Group::is_classic) {
             self.rely_on_image();
         }
         if !self.draft.groups.contains_key(group) {

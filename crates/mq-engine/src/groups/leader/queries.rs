@@ -4,7 +4,7 @@ use super::Leader;
 use super::heartbeats::interval_ms;
 use crate::api::Error;
 use crate::groups::command::{Holding, Place};
-use crate::groups::group::{Group, MemberState};
+use crate::groups::group::{Group, MemberState, Phase};
 use crate::groups::{
     Assignment, Changes, CommittedOffset, FetchOffsets, GroupDescription, GroupPage, HeldPartition, History,
     List, MemberDescription, OffsetChange, Offsets, TopicPartition,
@@ -91,13 +91,24 @@ impl Leader {
             assignment: group.assignment(state),
             joined_at_ms: member.joined_at_ms,
             silent_ms: self.silent_ms(name, &member.id),
-            interval_ms: interval_ms(group, member),
+            interval_ms: match group.is_classic() {
+                true => member.profile.session_timeout_ms / 3,
+                false => interval_ms(group, member),
+            },
             is_away: member.is_away,
+            metadata: member.metadata(&group.generation.protocol).cloned().unwrap_or_default(),
+            assignment_bytes: member.assignment.clone(),
+            is_awaited: self.barriers.awaits(name, &member.id),
         });
         let offsets = group.places.by_partition.values().filter_map(committed).map(|mut offset| {
             offset.position.metadata = String::new();
             offset
         });
+        let (protocol_type, assignor) = match (group.is_classic(), group.members.values().next()) {
+            (false, _) => (GroupDescription::CONSUMER, group.assignor()),
+            (true, None) => (group.generation.protocol_type.as_str(), ""),
+            (true, Some(any)) => (any.member.protocol_type.as_str(), group.generation.protocol.as_str()),
+        };
         Ok(GroupDescription {
             name: name.to_owned(),
             kind: group.info.kind,
@@ -105,10 +116,13 @@ impl Leader {
             is_rebalancing: group
                 .members
                 .values()
-                .any(|state| group.info.needs_rebalance || !state.revoking.is_empty()),
+                .any(|state| group.phase() != Phase::Stable || !state.revoking.is_empty()),
             rebalance_count: group.info.rebalance_count,
             changed_at_ms: group.info.changed_at_ms,
-            assignor: group.assignor().to_owned(),
+            assignor: assignor.to_owned(),
+            protocol_type: protocol_type.to_owned(),
+            epoch: group.info.epoch,
+            is_syncing: group.info.is_syncing,
             members: if with_details { members.collect() } else { Vec::new() },
             offsets: if with_details { offsets.collect() } else { Vec::new() },
         })

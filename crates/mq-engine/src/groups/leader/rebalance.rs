@@ -10,18 +10,18 @@
 
 use super::Leader;
 use crate::controller::{Image, PartitionInfo};
-use crate::groups::TopicPartition;
 use crate::groups::assignor::{Pool, Unit, assign};
 use crate::groups::command::{Fact, Holding, Moves};
 use crate::groups::group::{Group, HOLDING_BYTES};
 use crate::groups::subscription::{RANGE, SubscribedTopic};
+use crate::groups::{GroupKind, TopicPartition};
 use mq_types::{Index, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A rebalance waits until the group has not changed for so many ms, so that a wave of joins causes few.
-const QUIET_MS: u64 = 200;
+pub(super) const QUIET_MS: u64 = 200;
 /// How long a rebalance waits at most, in ms. A dead member's partitions are not read meanwhile.
-const DELAY_MS_MAX: u64 = 600;
+pub(super) const DELAY_MS_MAX: u64 = 600;
 /// How many partitions one fact moves. The others follow with the next rebalance or heartbeat.
 const MOVES_MAX: usize = 4_096;
 /// After looking at so many partitions, members and names, a tick leaves the other groups to the next one.
@@ -74,8 +74,11 @@ impl Schedule {
 }
 
 impl Leader {
+    /// Lets the coordinator assign the partitions anew. An empty classic group changes its kind by this.
     pub(super) fn request_rebalance(&mut self, group: &str) {
-        self.record_change(group, |info| info.needs_rebalance = true);
+        self.record_change(group, |info| {
+            (info.kind, info.needs_rebalance) = (GroupKind::Consumer.into(), true);
+        });
         self.schedule.add(group, self.clock_ms);
     }
 
@@ -101,6 +104,9 @@ impl Leader {
     /// Assigns the group's partitions anew if its members or topics have changed. Returns how many items it looked at.
     fn rebalance(&mut self, name: &str) -> usize {
         let group = &*self.draft.groups[name];
+        if group.is_classic() {
+            return group.places.by_partition.len();
+        }
         let topics = assignable_topics(group, &self.image);
         let wanted: BTreeSet<TopicPartition> =
             topics.iter().flat_map(partitions).map(|(key, _)| key).collect();

@@ -6,7 +6,7 @@ use mq_engine::Event;
 use mq_types::BrokerId;
 use mq_types::message::MessageKind;
 
-fn transfer_to(groups: &mut Groups, at: usize) {
+pub(super) fn transfer_to(groups: &mut Groups, at: usize) {
     let (leader, to) = (groups.cluster.leader(QUORUM), Some(BrokerId(at as u32 + 1)));
     groups.cluster.brokers[leader].ask(api::Request::TransferLeader {
         quorum: QUORUM,

@@ -2,6 +2,7 @@
 //!
 //! If `formats.txt` changes in more than times and revisions, the format needs a new version and a reader for the old.
 
+use super::classic::{delete_offsets, enter, sync};
 use super::offsets::{delete, history, undo};
 use super::*;
 use bytes::Bytes;
@@ -38,7 +39,30 @@ fn example_commit() -> Request {
         leader_epoch: 3,
         metadata: "m".to_owned(),
     }];
-    Request::Commit(Commit { group: "g".to_owned(), member: "x".to_owned(), epoch: 4, offsets })
+    Request::Commit(Commit {
+        group: "g".to_owned(),
+        member: "x".to_owned(),
+        epoch: 4,
+        offsets,
+        ..Commit::default()
+    })
+}
+
+/// The requests, replies and entries of a classic group whose static member is replaced.
+fn classic_lines() -> Vec<String> {
+    let (mut groups, mut lines) = (Groups::single(), Vec::new());
+    groups.ok(commit("", 0, &[(0, 7)]));
+    for request in [delete_offsets(&[0]), enter("X"), sync("X", 1, &[("X", "0")]), enter("Y"), describe()] {
+        lines.push(format!("request {}", hex(&request.to_bytes())));
+        lines.push(format!("reply {}", hex(&groups.ok(request).to_bytes())));
+        groups.pass(200);
+    }
+    for entry in &groups.cluster.brokers[0].stored(QUORUM).entries {
+        if let Body::Command(bytes) = &entry.body {
+            lines.push(format!("entry {}", hex(bytes)));
+        }
+    }
+    lines
 }
 
 #[test]
@@ -67,6 +91,7 @@ fn entries_snapshots_requests_and_replies_have_these_bytes() {
         "snapshot {}",
         hex(&groups.cluster.brokers[0].stored(QUORUM).snapshot.as_ref().unwrap().data)
     ));
+    lines.extend(classic_lines());
     let found = lines.join("\n") + "\n";
     assert!(found == include_str!("formats.txt"), "the bytes are now:\n{found}");
 }
@@ -76,8 +101,8 @@ fn a_broker_does_not_start_from_a_snapshot_with_an_unknown_version_fact_or_kind_
     let broker = Groups::single().cluster.brokers.remove(0);
     for (bytes, problem) in [
         (&b"\x08\x02"[..], "they have format version 2"),
-        (b"\x08\x01\x1a\x05\x12\x03\x82\x01\x00", "a fact about a group is missing, or of a kind"),
-        (b"\x08\x01\x1a\x06\x12\x04\x0a\x02\x08\x01", "a group is missing, or of a kind"),
+        (b"\x08\x01\x1a\x05\x12\x03\x82\x02\x00", "a fact about a group is missing, or of a kind"),
+        (b"\x08\x01\x1a\x06\x12\x04\x0a\x02\x08\x02", "a group is missing, or of a kind"),
     ] {
         let mut recovered = broker.shards[0].disk.recover();
         recovered[1].snapshot.as_mut().unwrap().data = Bytes::from_static(bytes);

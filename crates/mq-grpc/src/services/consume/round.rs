@@ -83,8 +83,13 @@ async fn commit(member: &Member, offsets: Vec<PartitionOffset>) -> Result<(), Er
     if offsets.is_empty() {
         return Ok(());
     }
-    let commit =
-        Commit { group: member.group.clone(), member: member.id.clone(), epoch: member.epoch, offsets };
+    let commit = Commit {
+        group: member.group.clone(),
+        member: member.id.clone(),
+        epoch: member.epoch,
+        offsets,
+        ..Commit::default()
+    };
     member.call(Request::Commit(commit)).await.map(drop)
 }
 

@@ -151,6 +151,7 @@ pub(super) fn summary(group: &groups::GroupDescription) -> v1::GroupSummary {
     };
     let kind = match group.kind() {
         groups::GroupKind::Consumer => v1::GroupKind::Consumer,
+        groups::GroupKind::Classic => v1::GroupKind::Classic,
     };
     v1::GroupSummary {
         group: group.name.clone(),

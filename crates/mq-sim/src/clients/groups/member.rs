@@ -325,8 +325,13 @@ impl Clients {
             return;
         }
         let Member { group, session, ref id, .. } = self.groups.members[slot];
-        let request =
-            Commit { group: group_name(group), member: id.clone(), epoch, offsets: positions(&offsets) };
+        let request = Commit {
+            group: group_name(group),
+            member: id.clone(),
+            epoch,
+            offsets: positions(&offsets),
+            ..Commit::default()
+        };
         let call = history_id(self.call_group(group, CallKind::Commit, Request::Commit(request), io));
         record(group, GroupFact::CommitSent { call, by: Some((session, epoch)), offsets }, io.context);
     }
