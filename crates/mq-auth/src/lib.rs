@@ -27,7 +27,7 @@ pub use authority::{Authority, Options};
 pub use certificate_rules::{CertificateRules, InvalidRule};
 pub use connection::ConnectionLogins;
 pub use login::Credentials;
-pub use password::{Password, yield_to_clients};
+pub use password::{Hash, Password, yield_to_clients};
 pub use permission::Permission;
 pub use quota::Meter;
 pub use session::Session;

@@ -17,7 +17,10 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 
 /// Kafka's default, and RFC 7677's minimum. SCRAM clients do the same work at each connection.
 const ITERATIONS: u32 = 4_096;
+/// The most that Kafka allows. Each login with the password costs the broker so many.
+const ITERATIONS_MAX_COUNT: u32 = 16_384;
 const SALT_BYTES: usize = 16;
+const SALT_BYTES_MAX: usize = 256;
 const PASSWORD_BYTES_MIN: usize = 8;
 const PASSWORD_BYTES_MAX: usize = 1_024;
 /// Further callers wait for their turn, and leave nothing behind if they give up.
@@ -33,8 +36,10 @@ pub struct Password(pub(crate) Vec<u8>);
 
 /// The hash function of a SCRAM mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hash {
+pub enum Hash {
+    /// Of SCRAM-SHA-256. Its keys also check passwords that are sent as they are.
     Sha256,
+    /// Of SCRAM-SHA-512.
     Sha512,
 }
 
@@ -89,6 +94,43 @@ impl Hash {
         }
     }
 
+    /// The keys for this hash function, to be replaced.
+    pub fn keys_mut(self, password: &mut PasswordKeys) -> &mut ScramKeys {
+        match self {
+            Hash::Sha256 => &mut password.sha256,
+            Hash::Sha512 => &mut password.sha512,
+        }
+    }
+
+    /// The keys for this hash function, unless they are [`Hash::unusable_keys`].
+    pub fn usable_keys(self, password: &PasswordKeys) -> Option<&ScramKeys> {
+        Some(self.keys(password)).filter(|keys| keys.stored_key.iter().any(|byte| *byte != 0))
+    }
+
+    /// Keys that match no password, for a user whose client has hashed the password with the other function only.
+    pub fn unusable_keys(self) -> ScramKeys {
+        self.decoy_keys(&rand::random::<[u8; SALT_BYTES]>(), "")
+    }
+
+    /// The keys of a password that a client has hashed itself: `SaltedPassword` of RFC 5802.
+    ///
+    /// # Errors
+    /// The iterations, or the length of the salt or of the hash, are out of bounds.
+    pub fn keys_of_salted(self, salted: &[u8], salt: &[u8], iterations: u32) -> Result<ScramKeys, Error> {
+        let hash_bytes = self.algorithm().digest_algorithm().output_len();
+        if (ITERATIONS..=ITERATIONS_MAX_COUNT).contains(&iterations)
+            && (1..=SALT_BYTES_MAX).contains(&salt.len())
+            && salted.len() == hash_bytes
+        {
+            return Ok(self.keys_from(salted, salt, iterations));
+        }
+        let problem = format!(
+            "expected {ITERATIONS} to {ITERATIONS_MAX_COUNT} iterations, a salt of 1 to {SALT_BYTES_MAX} bytes, and a \
+             hash of {hash_bytes}"
+        );
+        Err(Error::InvalidRequest { field: "password", problem })
+    }
+
     /// Keys that match no password, for a name that has none. They look like real ones, and take as long to check.
     pub(crate) fn decoy_keys(self, seed: &[u8], user: &str) -> ScramKeys {
         let salt = self.hmac(seed, user.as_bytes());
@@ -105,12 +147,16 @@ impl Hash {
         let mut salted = vec![0; self.algorithm().digest_algorithm().output_len()];
         let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
         pbkdf2::derive(algorithm, rounds, salt, &password.0, &mut salted);
-        let stored_key = self.digest(&self.hmac(&salted, b"Client Key"));
+        self.keys_from(&salted, salt, iterations)
+    }
+
+    fn keys_from(self, salted: &[u8], salt: &[u8], iterations: u32) -> ScramKeys {
+        let stored_key = self.digest(&self.hmac(salted, b"Client Key"));
         ScramKeys {
             salt: salt.to_vec(),
             iterations,
             stored_key,
-            server_key: self.hmac(&salted, b"Server Key"),
+            server_key: self.hmac(salted, b"Server Key"),
         }
     }
 

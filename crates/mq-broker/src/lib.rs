@@ -65,7 +65,7 @@ pub use mq_tls as tls;
 pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError};
 pub use peers::PeerStatus;
 pub use produce::QueuedBatch;
-pub use session::BrokerSession;
+pub use session::{BrokerSession, FoundRecord};
 pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 pub use unsent_records::FetchedRecords;
 

@@ -22,6 +22,9 @@ pub struct Options {
     pub shards: u16,
     /// The address (host:port) that gRPC clients are told to connect to.
     pub grpc_endpoint: String,
+    /// The addresses (host:port) that Kafka clients are told to connect to, one for each listener. The listeners of all
+    /// brokers are in the same order.
+    pub kafka_endpoints: Vec<String>,
     /// The address (host:port) that other brokers are told to connect to.
     pub peer_endpoint: String,
     /// The peer addresses (host:port) by which a new broker finds or founds its cluster; the same on all brokers. Empty:
@@ -112,6 +115,7 @@ impl Options {
             broker_id,
             shards: u16::try_from(cores.min(4)).expect("at most 4"),
             grpc_endpoint: String::new(),
+            kafka_endpoints: Vec::new(),
             peer_endpoint: String::new(),
             seeds: Vec::new(),
             catch_up_bytes_per_second: 32 << 20,

@@ -9,6 +9,9 @@
 mod access;
 mod groups;
 mod permissions;
+mod timestamps;
+
+pub use timestamps::FoundRecord;
 
 use crate::api::Error;
 use crate::broker::{Bounds, Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
@@ -354,6 +357,11 @@ impl BrokerSession {
     /// The id of this broker.
     pub fn broker_id(&self) -> BrokerId {
         self.inner.meta.broker_id
+    }
+
+    /// See [`Options::kafka_endpoints`](crate::Options::kafka_endpoints).
+    pub fn kafka_endpoints(&self) -> &[String] {
+        &self.inner.kafka_endpoints
     }
 
     /// The brokers of this image as this broker sees them, without asking any.

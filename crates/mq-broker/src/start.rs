@@ -240,6 +240,7 @@ async fn assemble(
         security,
         limits,
         segment_bytes_default: options.segment_size_bytes_max,
+        kafka_endpoints: options.kafka_endpoints.clone(),
         inboxes,
         views,
         images,
@@ -411,6 +412,7 @@ fn engine_options(
         info: BrokerInfo {
             directory: meta.directory_id,
             grpc_endpoint: options.grpc_endpoint.clone(),
+            kafka_endpoints: options.kafka_endpoints.clone(),
             peer_endpoint: options.peer_endpoint.clone(),
             rack: options.rack.clone(),
             version: options.version.clone(),

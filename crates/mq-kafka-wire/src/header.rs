@@ -90,6 +90,12 @@ pub fn write_response<R: Request>(version: i16, correlation_id: i32, response: &
     })
 }
 
+/// Writes a frame without a header, as the messages of SASL are after version 0 of its handshake.
+#[must_use]
+pub fn write_bare(message: &[u8]) -> Frame {
+    Writer::frame(0, false, |writer| writer.put(message))
+}
+
 /// Never for ApiVersions: a client must find the error code in the answer of a broker that lacks the version.
 fn response_header_is_flexible(api: &Api, version: i16) -> bool {
     api.is_flexible(version) && api.key != api_versions::KEY

@@ -38,7 +38,7 @@ mod writer;
 pub use api::{Api, Message, Request};
 pub use error_code::ErrorCode;
 pub use frame::Frame;
-pub use header::{RequestHeader, read_request, read_response, write_request, write_response};
+pub use header::{RequestHeader, read_request, read_response, write_bare, write_request, write_response};
 pub use messages::*;
 pub use reader::{DecodeError, Reader};
 pub use value::{Records, Uuid};

@@ -13,6 +13,8 @@ pub struct DecodeError {
     pub field: &'static str,
     /// What should have been there, and what was found.
     pub expected: String,
+    /// Whether the message may be good, but has more elements than the caller allows.
+    pub has_too_many_elements: bool,
 }
 
 /// The rest of a message, with what is needed to read it.
@@ -84,9 +86,9 @@ impl Reader {
             return Err(self.expected(format!("{count} elements, but {} bytes are left", self.rest.len())));
         }
         if count > self.elements_max - self.elements {
-            return Err(
-                self.expected(format!("at most {} elements in all arrays together", self.elements_max))
-            );
+            let error =
+                self.expected(format!("at most {} elements in all arrays together", self.elements_max));
+            return Err(DecodeError { has_too_many_elements: true, ..error });
         }
         self.elements += count;
         Ok(count)
@@ -127,7 +129,7 @@ impl Reader {
     }
 
     pub(crate) fn expected(&self, expected: impl Into<String>) -> DecodeError {
-        DecodeError { field: self.field, expected: expected.into() }
+        DecodeError { field: self.field, expected: expected.into(), has_too_many_elements: false }
     }
 
     /// The length of an array or of bytes. Flexible versions add one to it, so that 0 can mean null.

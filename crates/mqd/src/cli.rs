@@ -65,12 +65,18 @@ pub(crate) struct Serve {
     /// The address of the gRPC API [default: 127.0.0.1:9650].
     #[arg(long, value_name = "ADDR")]
     grpc_listen: Option<String>,
+    /// The addresses for Kafka's clients, usually 127.0.0.1:9092 [default: none].
+    #[arg(long, value_name = "ADDR,…")]
+    kafka_listen: Option<String>,
     /// The address for other brokers [default: 127.0.0.1:9651].
     #[arg(long, value_name = "ADDR")]
     peer_listen: Option<String>,
     /// Where clients reach this broker [default: the address of --grpc-listen].
     #[arg(long, value_name = "HOST:PORT")]
     grpc_advertise: Option<String>,
+    /// Where the clients of each Kafka listener reach this broker [default: the addresses of --kafka-listen].
+    #[arg(long, value_name = "HOST:PORT,…")]
+    kafka_advertise: Option<String>,
     /// Where other brokers reach this one [default: the address of --peer-listen].
     #[arg(long, value_name = "HOST:PORT")]
     peer_advertise: Option<String>,
@@ -96,10 +102,12 @@ pub(crate) struct Serve {
 
 impl Serve {
     /// Flags that set a configuration key: the flag, the key, and the value if given.
-    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 9] {
+    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 11] {
         [
             ("--data-dir", "broker.data_dir", self.data_dir.as_deref()),
             ("--grpc-listen", "grpc.listen", self.grpc_listen.as_deref()),
+            ("--kafka-listen", "kafka.listen", self.kafka_listen.as_deref()),
+            ("--kafka-advertise", "kafka.advertise", self.kafka_advertise.as_deref()),
             ("--peer-listen", "peer.listen", self.peer_listen.as_deref()),
             ("--grpc-advertise", "grpc.advertise", self.grpc_advertise.as_deref()),
             ("--peer-advertise", "peer.advertise", self.peer_advertise.as_deref()),

@@ -1,4 +1,4 @@
-//! A complete broker: starts the listeners, the broker, its gRPC API and the admin port, and stops them in the order
+//! A complete broker: starts the listeners, the broker, its front ends and the admin port, and stops them in the order
 //! that loses no request.
 
 use crate::admin::{self, Admin};
@@ -23,11 +23,12 @@ const CONNECTIONS_WAIT: Duration = Duration::from_secs(1);
 pub(crate) struct RunningBroker {
     broker: Broker,
     grpc_address: SocketAddr,
+    kafka_addresses: Vec<SocketAddr>,
     admin_address: SocketAddr,
     partition_count: usize,
     start_duration: Duration,
-    /// The gRPC API, which ends when the broker stops.
-    grpc: JoinHandle<()>,
+    /// The front ends, which end when the broker stops.
+    front_ends: JoinHandle<()>,
     /// Stops the admin port.
     admin_stop: CancellationToken,
     socket_file: Option<SocketFile>,
@@ -55,9 +56,16 @@ impl RunningBroker {
         // Bind the ports before recovery, which can take long: a port in use is the most frequent reason why a start
         // fails.
         let grpc_listener = bind("grpc.listen", config.grpc_listen).await?;
+        let mut kafka_listeners = Vec::new();
+        for address in &config.kafka.listen {
+            kafka_listeners.push(bind("kafka.listen", *address).await?);
+        }
         let peer_listener = bind("peer.listen", config.peer_listen).await?;
         let admin_listener = bind("admin.listen", config.admin_listen).await?;
         let grpc_address = grpc_listener.local_addr().context("the gRPC listener has no address")?;
+        let kafka_addresses: Result<Vec<_>, _> =
+            kafka_listeners.iter().map(TcpListener::local_addr).collect();
+        let kafka_addresses = kafka_addresses.context("a Kafka listener has no address")?;
         let peer_address = peer_listener.local_addr().context("the peer listener has no address")?;
         let admin_address = admin_listener.local_addr().context("the admin listener has no address")?;
         // The admin port already answers during recovery: alive, but not ready.
@@ -67,7 +75,7 @@ impl RunningBroker {
         tokio::spawn(admin::serve(admin_listener, Arc::clone(&admin), admin_stop.clone()));
 
         let begun = Instant::now();
-        let options = broker_options(config, grpc_address, peer_address, files, security);
+        let options = broker_options(config, grpc_address, &kafka_addresses, peer_address, files, security);
         crate::security::warn_of_missing_host(&options);
         let broker = Broker::start_listening(options, peer_listener).await?;
         let start_duration = begun.elapsed();
@@ -76,17 +84,24 @@ impl RunningBroker {
             tracing::warn!(%error, "there is no socket in the data directory, so mqctl --local does not work");
         });
         let (socket_file, socket) = bound.ok().unzip();
-        let server = mq_grpc::Server::new(broker.clone(), grpc_options).with_socket(socket);
-        let served = server.serve(grpc_listener, broker.stopping());
-        let grpc = tokio::spawn(served);
+        let pool = mq_port::Pool::new(broker.clone(), grpc_options.shared_limits());
+        let kafka = mq_kafka::Server::new(Arc::clone(&pool), kafka_options(config))
+            .serve(kafka_listeners, broker.stopping());
+        let grpc = mq_grpc::Server::in_pool(pool, grpc_options)
+            .with_socket(socket)
+            .serve(grpc_listener, broker.stopping());
+        let front_ends = tokio::spawn(async {
+            tokio::join!(grpc, kafka);
+        });
         stopping_admin.disarm();
         Ok(RunningBroker {
             partition_count: broker.partition_count(),
             broker,
             grpc_address,
+            kafka_addresses,
             admin_address,
             start_duration,
-            grpc,
+            front_ends,
             admin_stop,
             socket_file,
         })
@@ -95,6 +110,11 @@ impl RunningBroker {
     /// The address of the gRPC API.
     pub(crate) fn grpc_address(&self) -> SocketAddr {
         self.grpc_address
+    }
+
+    /// The addresses for Kafka's clients.
+    pub(crate) fn kafka_addresses(&self) -> &[SocketAddr] {
+        &self.kafka_addresses
     }
 
     /// The address of the admin port.
@@ -117,15 +137,15 @@ impl RunningBroker {
         self.broker.caught_up()
     }
 
-    /// Waits until the cluster expels this broker, or the gRPC API ends without having been stopped. Returns the reason.
+    /// Waits until the cluster expels this broker, or the front ends end without having been stopped. Returns the reason.
     pub(crate) async fn failed(&mut self) -> anyhow::Error {
         let ended = tokio::select! {
             why = self.broker.expelled() => return anyhow!(why),
-            ended = &mut self.grpc => ended,
+            ended = &mut self.front_ends => ended,
         };
         match ended {
-            Ok(()) => anyhow!("the gRPC front end ended by itself"),
-            Err(error) => anyhow!(error).context("the gRPC front end was ended"),
+            Ok(()) => anyhow!("the front ends ended by themselves"),
+            Err(error) => anyhow!(error).context("the front ends were ended"),
         }
     }
 
@@ -141,9 +161,10 @@ impl RunningBroker {
         let stopped = tokio::time::timeout_at(deadline, self.broker.stop(within / 2)).await;
         // The broker has answered all waiting calls. Connections that are still open belong to clients that do not
         // read.
-        let mut grpc = self.grpc;
-        if !grpc.is_finished() && tokio::time::timeout(CONNECTIONS_WAIT, &mut grpc).await.is_err() {
-            grpc.abort();
+        let mut front_ends = self.front_ends;
+        if !front_ends.is_finished() && tokio::time::timeout(CONNECTIONS_WAIT, &mut front_ends).await.is_err()
+        {
+            front_ends.abort();
         }
         self.admin_stop.cancel();
         match stopped {
@@ -178,6 +199,7 @@ fn shards(config: &Config) -> u16 {
 fn broker_options(
     config: &Config,
     grpc_address: SocketAddr,
+    kafka_addresses: &[SocketAddr],
     peer_address: SocketAddr,
     files: OpenFileLimits,
     Security { tls, auth }: Security,
@@ -190,6 +212,10 @@ fn broker_options(
     mq_broker::Options {
         shards: shards(config),
         grpc_endpoint: advertised(&config.grpc_advertise, grpc_address),
+        kafka_endpoints: match config.kafka.advertise.is_empty() {
+            true => kafka_addresses.iter().map(SocketAddr::to_string).collect(),
+            false => config.kafka.advertise.clone(),
+        },
         peer_endpoint: advertised(&config.peer_advertise, peer_address),
         seeds: config.seeds.clone(),
         catch_up_bytes_per_second: config.catch_up_bytes_per_second,
@@ -265,6 +291,16 @@ fn grpc_options(config: &Config) -> mq_grpc::Options {
         followed_partitions_max_count: config.followed_partitions_max_count as usize,
         responses_bytes_max: to_usize(config.responses_bytes_max),
         public_health_checks: config.public_health_checks,
+    }
+}
+
+fn kafka_options(config: &Config) -> mq_kafka::Options {
+    mq_kafka::Options {
+        auto_create_topics: config.kafka.auto_create_topics,
+        response_bytes_max: to_usize(config.response_bytes_max),
+        produce_timeout_ms_max: whole_ms(config.produce_timeout_max),
+        fetch_wait_ms_max: whole_ms(config.fetch_wait_max),
+        handshake_ms_max: whole_ms(config.handshake_timeout),
     }
 }
 

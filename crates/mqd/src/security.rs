@@ -29,7 +29,8 @@ impl Security {
             let (broker_id, allow_plaintext) = (config.broker_id, config.tls_allow_plaintext);
             Tls::open(tls::Options { dir, peer_dir, broker_id, allow_plaintext }).map(Arc::new)
         });
-        let is_exposed = [config.grpc_listen, config.admin_listen].iter().any(|at| !at.ip().is_loopback());
+        let listeners = [config.grpc_listen, config.admin_listen];
+        let is_exposed = listeners.iter().chain(&config.kafka.listen).any(|at| !at.ip().is_loopback());
         let auth = auth::Options {
             always_enforces: is_exposed && !config.allow_insecure_listeners,
             certificate_rules: config.tls_user_rules.parse().context("tls.user_rules")?,
@@ -42,14 +43,17 @@ impl Security {
 /// Warns if clients would refuse the broker at the endpoint that it advertises. Brokers check no host names, so the
 /// cluster looks healthy all the same.
 pub(crate) fn warn_of_missing_host(options: &mq_broker::Options) {
-    let (Some(tls), Some((host, _))) = (&options.tls, options.grpc_endpoint.rsplit_once(':')) else { return };
-    let host = host.trim_matches(['[', ']']);
-    if !tls.is_for_host(host) {
-        tracing::warn!(
-            "the certificate in tls.dir lacks the advertised host {host}, so clients that call this host refuse it; \
-             make one that has it (`mqctl generate certs` with --hosts {host}), or set grpc.advertise to a host that \
-             it has"
-        );
+    let Some(tls) = &options.tls else { return };
+    let kafka = options.kafka_endpoints.iter().map(|endpoint| ("kafka", endpoint));
+    for (section, endpoint) in kafka.chain([("grpc", &options.grpc_endpoint)]) {
+        let host = endpoint.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']));
+        if let Some(host) = host.filter(|host| !tls.is_for_host(host)) {
+            tracing::warn!(
+                "the certificate in tls.dir lacks the advertised host {host}, so clients that call this host refuse it; \
+                 make one that has it (`mqctl generate certs` with --hosts {host}), or set {section}.advertise to a \
+                 host that it has"
+            );
+        }
     }
 }
 

@@ -342,3 +342,20 @@ fn a_closed_stdout_is_no_error() {
     assert_eq!((output.status.code(), String::from_utf8(output.stderr).unwrap().as_str()), (Some(0), ""));
     drop(directory);
 }
+
+#[test]
+fn each_kafka_listener_is_checked_like_the_other_ports_and_needs_its_own_endpoint() {
+    let listen = |addresses| ConfigRun::check().flag("--kafka-listen", addresses);
+    listen("127.0.0.1:9092,[::1]:9092").flag("--kafka-advertise", "localhost:9092,[::1]:9092").accepted();
+    let insecure = |run: ConfigRun| run.env("MQ__SECURITY__ALLOW_INSECURE_LISTENERS", "true");
+    for (run, words) in [
+        (listen("localhost"), "IP addresses with ports"),
+        (listen("127.0.0.1:9092,0.0.0.0:9093"), "allow_insecure_listeners"),
+        (listen("127.0.0.1:9650"), "different ports"),
+        (insecure(listen("0.0.0.0:9092")), "set kafka.advertise"),
+        (listen("127.0.0.1:9092,[::1]:9092").flag("--kafka-advertise", "a:1"), "one for each listener"),
+    ] {
+        let said = run.refused();
+        assert!(said.contains(words), "{said}");
+    }
+}

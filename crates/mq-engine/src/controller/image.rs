@@ -62,6 +62,8 @@ pub struct BrokerInfo {
     pub directory: DirectoryId,
     /// The address for gRPC clients, as host:port.
     pub grpc_endpoint: String,
+    /// The addresses for Kafka clients, as host:port; one for each listener.
+    pub kafka_endpoints: Vec<String>,
     /// The address for other brokers, as host:port.
     pub peer_endpoint: String,
     /// The rack that the broker stands in; empty: unknown.

@@ -133,6 +133,8 @@ pub(super) struct BrokerWire {
     newest_level: Option<u32>,
     #[prost(bool, tag = "9")]
     disk_full: bool,
+    #[prost(string, repeated, tag = "10")]
+    kafka_endpoints: Vec<String>,
 }
 
 impl BrokerWire {
@@ -147,6 +149,7 @@ impl BrokerWire {
             oldest_level: level_to_wire(info.levels.oldest),
             newest_level: level_to_wire(info.levels.newest),
             disk_full: info.disk_full,
+            kafka_endpoints: info.kafka_endpoints.clone(),
         }
     }
 
@@ -162,6 +165,7 @@ impl BrokerWire {
                 newest: level_from_wire(self.newest_level),
             },
             disk_full: self.disk_full,
+            kafka_endpoints: self.kafka_endpoints,
         };
         Ok((BrokerId(self.broker), info))
     }

@@ -45,6 +45,7 @@ fn info() -> impl Strategy<Value = BrokerInfo> {
     (directory(), "[a-z]{0,3}").prop_map(|(directory, text)| BrokerInfo {
         directory,
         grpc_endpoint: format!("{text}:9650"),
+        kafka_endpoints: vec![format!("{text}:9092"), format!("{text}:9093")],
         peer_endpoint: format!("{text}:9651"),
         rack: text,
         version: "0.1.0".to_owned(),

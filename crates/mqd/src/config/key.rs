@@ -50,6 +50,8 @@ impl fmt::Display for RawValue {
 /// The field of [`Config`] that a key sets, with the type and range of its values.
 pub(super) enum Field {
     Address(fn(&mut Config) -> &mut SocketAddr),
+    /// A list, or a text with commas.
+    Addresses(fn(&mut Config) -> &mut Vec<SocketAddr>),
     /// A number of bytes.
     Size(fn(&mut Config) -> &mut u64, RangeInclusive<u64>),
     Duration(fn(&mut Config) -> &mut Duration, RangeInclusive<Duration>),
@@ -60,6 +62,9 @@ pub(super) enum Field {
     Endpoint(fn(&mut Config) -> &mut String),
     /// Different endpoints: a list, or a text with commas.
     Endpoints(fn(&mut Config) -> &mut Vec<String>),
+    /// The same as `Endpoints`, but not a single one: an only seed that had lost its disk would ask only itself, and
+    /// found a second cluster.
+    Seeds(fn(&mut Config) -> &mut Vec<String>),
     Path(fn(&mut Config) -> &mut PathBuf),
     LogLevel(fn(&mut Config) -> &mut LogLevel),
     LogFormat(fn(&mut Config) -> &mut LogFormat),
@@ -70,6 +75,10 @@ impl Field {
     pub(super) fn set(&self, config: &mut Config, raw: &RawValue) -> bool {
         match self {
             Field::Address(field) => fill(field(config), text(raw).and_then(|text| text.parse().ok())),
+            Field::Addresses(field) => fill(
+                field(config),
+                list(raw).and_then(|all| all.iter().map(|text| text.parse().ok()).collect()),
+            ),
             Field::Size(field, range) => fill(field(config), size(raw).filter(|size| range.contains(size))),
             Field::Duration(field, range) => {
                 let span = text(raw).and_then(|text| humantime::parse_duration(text).ok());
@@ -91,6 +100,7 @@ impl Field {
                 fill(field(config), text(raw).filter(good).map(str::to_owned))
             }
             Field::Endpoints(field) => fill(field(config), endpoints(raw)),
+            Field::Seeds(field) => fill(field(config), endpoints(raw).filter(|all| all.len() != 1)),
             Field::Path(field) => {
                 let good = |text: &&str| !text.is_empty() && !text.contains('\0');
                 fill(field(config), text(raw).filter(good).map(PathBuf::from))
@@ -106,6 +116,11 @@ impl Field {
             Field::Address(_) => {
                 "an IP address and a port, such as \"127.0.0.1:9650\" or \"[::1]:9650\"".to_owned()
             }
+            Field::Addresses(_) => {
+                format!(
+                    "up to {ENDPOINTS_MAX} IP addresses with ports, such as \"127.0.0.1:9092,[::1]:9092\""
+                )
+            }
             Field::Size(_, range) => {
                 let (from, to) = (show_size(*range.start()), show_size(*range.end()));
                 format!("a size from {from} to {to}, such as \"64KiB\", \"16MiB\" or a number of bytes")
@@ -120,7 +135,12 @@ impl Field {
                 format!("a string of at most {TEXT_BYTES_MAX} bytes without control characters")
             }
             Field::Endpoint(_) => "a host and a port, such as \"broker-1.example.org:9650\"".to_owned(),
-            Field::Endpoints(_) => format!(
+            Field::Endpoints(_) => {
+                format!(
+                    "up to {ENDPOINTS_MAX} different hosts with ports, such as \"localhost:9092,mq1:9093\""
+                )
+            }
+            Field::Seeds(_) => format!(
                 "2 to {ENDPOINTS_MAX} different addresses with ports, such as \"mq1:9651,mq2:9651,mq3:9651\""
             ),
             Field::Path(_) => "the path of a directory, such as \"/var/lib/mq\"".to_owned(),
@@ -138,7 +158,12 @@ impl Field {
             Field::Number(field, _) => field(config).to_string(),
             Field::Bool(field) => field(config).to_string(),
             Field::Text(field) | Field::Endpoint(field) => quoted(field(config)),
-            Field::Endpoints(field) => toml::Value::from(field(config).clone()).to_string(),
+            Field::Addresses(field) => {
+                toml::Value::from(Vec::from_iter(field(config).iter().map(SocketAddr::to_string))).to_string()
+            }
+            Field::Endpoints(field) | Field::Seeds(field) => {
+                toml::Value::from(field(config).clone()).to_string()
+            }
             Field::Path(field) => quoted(&field(config).to_string_lossy()),
             Field::LogLevel(field) => quoted(field(config).as_str()),
             Field::LogFormat(field) => quoted(match field(config) {
@@ -197,15 +222,18 @@ fn format(text: &str) -> Option<LogFormat> {
     }
 }
 
-fn endpoints(raw: &RawValue) -> Option<Vec<String>> {
+fn list(raw: &RawValue) -> Option<Vec<&str>> {
     let all: Vec<&str> = match raw {
         RawValue::List(values) => values.iter().map(text).collect::<Option<_>>()?,
         _ => text(raw)?.split_terminator(',').map(str::trim).collect(),
     };
+    (all.len() <= ENDPOINTS_MAX).then_some(all)
+}
+
+fn endpoints(raw: &RawValue) -> Option<Vec<String>> {
+    let all = list(raw)?;
     let is_good = |at: usize| is_endpoint(all[at]) && !all[..at].contains(&all[at]);
-    // An only seed that had lost its disk would ask only itself, and found a second cluster.
-    (all.len() != 1 && all.len() <= ENDPOINTS_MAX && (0..all.len()).all(is_good))
-        .then(|| all.into_iter().map(str::to_owned).collect())
+    (0..all.len()).all(is_good).then(|| all.into_iter().map(str::to_owned).collect())
 }
 
 /// Whether this is `host:port`. The host may be a name or an address; names are not resolved.

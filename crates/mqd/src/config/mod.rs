@@ -40,6 +40,7 @@ pub(crate) struct Config {
     pub(crate) grpc_listen: SocketAddr,
     /// Empty: the address of `grpc_listen`.
     pub(crate) grpc_advertise: String,
+    pub(crate) kafka: Kafka,
     pub(crate) peer_listen: SocketAddr,
     /// Empty: the address of `peer_listen`.
     pub(crate) peer_advertise: String,
@@ -101,6 +102,16 @@ pub(crate) struct Config {
     pub(crate) audit_file: String,
 }
 
+/// The keys under `kafka`.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Kafka {
+    /// Empty: there is no Kafka port.
+    pub(crate) listen: Vec<SocketAddr>,
+    /// One for each listener. Empty: the addresses of `listen`.
+    pub(crate) advertise: Vec<String>,
+    pub(crate) auto_create_topics: bool,
+}
+
 /// The keys under `oidc`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Oidc {
@@ -133,6 +144,7 @@ impl Default for Config {
             stop_timeout: Duration::from_secs(25),
             grpc_listen: loopback(9650),
             grpc_advertise: String::new(),
+            kafka: Kafka { listen: Vec::new(), advertise: Vec::new(), auto_create_topics: true },
             peer_listen: loopback(9651),
             peer_advertise: String::new(),
             seeds: Vec::new(),
@@ -354,11 +366,12 @@ impl LoadedConfig {
         let config = &self.config;
         let requires_tls = !config.tls_dir.is_empty() && !config.tls_allow_plaintext;
         let may_be_exposed = requires_tls || config.allow_insecure_listeners;
-        let listeners = [
+        let mut listeners = vec![
             ("grpc.listen", config.grpc_listen),
             ("peer.listen", config.peer_listen),
             ("admin.listen", config.admin_listen),
         ];
+        listeners.extend(config.kafka.listen.iter().map(|address| ("kafka.listen", *address)));
         for (number, &(key, address)) in listeners.iter().enumerate() {
             let source = self.source(key);
             if !address.ip().is_loopback() && !may_be_exposed {
@@ -380,11 +393,24 @@ impl LoadedConfig {
                 config.peer_advertise.is_empty() && !config.seeds.is_empty(),
             ),
         ];
-        for (section, callers, address, is_missing) in unadvertised {
+        let kafka = config
+            .kafka
+            .listen
+            .iter()
+            .map(|address| ("kafka", "clients", *address, config.kafka.advertise.is_empty()));
+        for (section, callers, address, is_missing) in unadvertised.into_iter().chain(kafka) {
             if is_missing && address.ip().is_unspecified() && may_be_exposed {
                 let at = self.source(&format!("{section}.listen"));
                 problems.push(Problem::NothingToAdvertise { at, section, callers, address });
             }
+        }
+        let (endpoints_count, listeners_count) = (config.kafka.advertise.len(), config.kafka.listen.len());
+        if endpoints_count != 0 && endpoints_count != listeners_count {
+            problems.push(Problem::KafkaEndpoints {
+                at: self.source("kafka.advertise"),
+                endpoints_count,
+                listeners_count,
+            });
         }
         if config.preallocate_bytes > config.segment_bytes {
             let [configured, _] = self.configured_first(["log.preallocate_bytes", "log.segment_bytes"]);

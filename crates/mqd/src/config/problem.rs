@@ -126,6 +126,19 @@ pub(crate) enum Problem {
         /// The address.
         address: SocketAddr,
     },
+    /// The Kafka listeners and their endpoints do not pair up.
+    #[error(
+        "{at}: kafka.advertise has {endpoints_count} addresses, and kafka.listen has {listeners_count}; give one for \
+         each listener, in the same order"
+    )]
+    KafkaEndpoints {
+        /// The source of the endpoints.
+        at: Source,
+        /// How many endpoints there are.
+        endpoints_count: usize,
+        /// How many listeners there are.
+        listeners_count: usize,
+    },
     /// A segment would reserve more disk space than it can hold.
     #[error(
         "{at}: log.preallocate_bytes is {preallocate_bytes} bytes, more than log.segment_bytes with \

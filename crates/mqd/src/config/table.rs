@@ -82,6 +82,23 @@ pub(super) const KEYS: &[Key] = &[
         field: Field::Endpoint(|config| &mut config.grpc_advertise),
     },
     Key {
+        name: "kafka.listen",
+        meaning: "The addresses for Kafka's clients, usually \"127.0.0.1:9092\". Empty: none. Each network that knows\n\
+                  the brokers by other names needs its own; all brokers list them in the same order.",
+        field: Field::Addresses(|config| &mut config.kafka.listen),
+    },
+    Key {
+        name: "kafka.advertise",
+        meaning: "For each address of kafka.listen, the host:port at which its clients are told to reach this\n\
+                  broker. Empty: the addresses of kafka.listen.",
+        field: Field::Endpoints(|config| &mut config.kafka.advertise),
+    },
+    Key {
+        name: "kafka.auto_create_topics",
+        meaning: "Whether a topic is created when a Kafka client first asks for it, if the client may create it.",
+        field: Field::Bool(|config| &mut config.kafka.auto_create_topics),
+    },
+    Key {
         name: "peer.listen",
         meaning: "The address for other brokers. Without TLS, whoever reaches it can read and change all data.",
         field: Field::Address(|config| &mut config.peer_listen),
@@ -96,7 +113,7 @@ pub(super) const KEYS: &[Key] = &[
         meaning: "The peer addresses of the cluster's first brokers, usually three; the same list on all brokers.\n\
                   They found the cluster once all of them run, and later brokers join through them. Empty: a\n\
                   single broker.",
-        field: Field::Endpoints(|config| &mut config.seeds),
+        field: Field::Seeds(|config| &mut config.seeds),
     },
     Key {
         name: "peer.catch_up_bytes_per_second",

@@ -1,6 +1,6 @@
 //! Every key of the configuration has an effect.
 
-use super::{Security, broker_options, grpc_options};
+use super::{Security, broker_options, grpc_options, kafka_options};
 use crate::config::{self, Config};
 use crate::open_files::OpenFileLimits;
 use std::collections::BTreeSet;
@@ -14,6 +14,8 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("broker.rack", "cellar"),
     ("broker.shards", "64"),
     ("grpc.advertise", "mq.example.org:9650"),
+    ("kafka.advertise", "mq.example.org:9092"),
+    ("kafka.auto_create_topics", "false"),
     ("peer.advertise", "mq.example.org:9651"),
     ("peer.seeds", "a:1,b:1"),
     ("peer.catch_up_bytes_per_second", "1MiB"),
@@ -68,9 +70,10 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("oidc.roles_claim", "roles"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 12] = [
+const USED_BY_MQD: [&str; 13] = [
     "broker.stop_timeout",
     "grpc.listen",
+    "kafka.listen",
     "peer.listen",
     "admin.listen",
     "telemetry.level",
@@ -93,6 +96,7 @@ fn handed_over(config: &Config) -> String {
         broker_id,
         shards,
         grpc_endpoint,
+        kafka_endpoints,
         peer_endpoint,
         seeds,
         catch_up_bytes_per_second,
@@ -114,8 +118,16 @@ fn handed_over(config: &Config) -> String {
         tls: _,
         admin_password_file,
         fatal: _,
-    } = broker_options(config, address, address, files, Security::open(config).expect("it is legal"));
-    let names = (data_dir, broker_id, shards, grpc_endpoint, peer_endpoint, seeds, rack, version);
+    } = broker_options(
+        config,
+        address,
+        &[address],
+        address,
+        files,
+        Security::open(config).expect("it is legal"),
+    );
+    let names =
+        (data_dir, broker_id, shards, grpc_endpoint, kafka_endpoints, peer_endpoint, seeds, rack, version);
     let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms);
     let access = (auth, admin_password_file);
@@ -132,19 +144,21 @@ fn handed_over(config: &Config) -> String {
             scrub,
             limits,
             access,
-            grpc_options(config)
+            grpc_options(config),
+            kafka_options(config)
         )
     )
 }
 
 #[test]
 fn every_key_has_an_effect() {
-    let [issuer, audience] = [("oidc.issuer", "https://id.example"), ("oidc.audience", "mq")]
-        .map(|(key, value)| ("--test", key, Some(value)));
-    let default = config::load(None, [], &[issuer, audience]).expect("it is legal");
+    let [issuer, audience, kafka] =
+        [("oidc.issuer", "https://id.example"), ("oidc.audience", "mq"), ("kafka.listen", "127.0.0.1:1")]
+            .map(|(key, value)| ("--test", key, Some(value)));
+    let default = config::load(None, [], &[issuer, audience, kafka]).expect("it is legal");
     for &(key, value) in PASSED_ON {
-        let changed =
-            config::load(None, [], &[issuer, audience, ("--test", key, Some(value))]).expect("it is legal");
+        let changed = config::load(None, [], &[issuer, audience, kafka, ("--test", key, Some(value))])
+            .expect("it is legal");
         assert_ne!(handed_over(&changed.config), handed_over(&default.config), "{key} does nothing");
     }
     let (mut section, mut keys) = ("", BTreeSet::new());

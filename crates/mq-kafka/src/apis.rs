@@ -1,0 +1,116 @@
+//! The APIs that are served, and the function that answers each.
+
+mod acls;
+mod classic_group;
+mod commits;
+mod configs;
+mod consumer_group;
+mod fetch;
+mod fetch_session;
+mod groups;
+mod metadata;
+mod offsets;
+pub(crate) mod produce;
+mod quotas;
+mod replicas;
+mod topics;
+mod users;
+
+pub(crate) use consumer_group::Membership;
+pub(crate) use fetch_session::FetchSession;
+
+use crate::call::Call;
+use crate::frames::PendingReply;
+use bytes::Bytes;
+use mq_kafka_wire::api_versions::{self, ApiVersion};
+use mq_kafka_wire::{self as wire, Api, ErrorCode, Frame, RequestHeader, write_response};
+
+/// The APIs that a connection handles while it reads.
+static HANDLED_AT_ONCE: [Api; 4] =
+    [wire::produce::API, api_versions::API, wire::sasl_handshake::API, wire::sasl_authenticate::API];
+
+macro_rules! apis {
+    ($($api:ident => $function:path,)*) => {
+        static HANDLED_IN_TURN: &[Api] = &[$(wire::$api::API),*];
+
+        /// The reply to a request of `HANDLED_IN_TURN`. Nothing is done until it is awaited.
+        pub(crate) fn answer(call: Call, body: Bytes) -> PendingReply {
+            match call.header.key {
+                $(wire::$api::KEY => Box::pin(async move {
+                    let (request, permit) = call.decode::<wire::$api::Request>(body).await?;
+                    let response = $function(&call, request).await;
+                    drop(permit);
+                    call.encode::<wire::$api::Request>(response).await.map(Some)
+                }),)*
+                key => unreachable!("the connection handles request {key} itself"),
+            }
+        }
+    };
+}
+
+apis! {
+    metadata => metadata::metadata,
+    describe_cluster => metadata::describe_cluster,
+    describe_topic_partitions => metadata::describe_topic_partitions,
+    init_producer_id => produce::init_producer_id,
+    fetch => fetch::fetch,
+    list_offsets => offsets::list_offsets,
+    offset_for_leader_epoch => offsets::offset_for_leader_epoch,
+    delete_records => offsets::delete_records,
+    find_coordinator => groups::find_coordinator,
+    list_groups => groups::list_groups,
+    describe_groups => groups::describe_groups,
+    delete_groups => groups::delete_groups,
+    join_group => classic_group::join_group,
+    sync_group => classic_group::sync_group,
+    heartbeat => classic_group::heartbeat,
+    leave_group => classic_group::leave_group,
+    consumer_group_heartbeat => consumer_group::heartbeat,
+    consumer_group_describe => consumer_group::describe,
+    offset_commit => commits::offset_commit,
+    offset_fetch => commits::offset_fetch,
+    offset_delete => commits::offset_delete,
+    create_topics => topics::create_topics,
+    create_partitions => topics::create_partitions,
+    delete_topics => topics::delete_topics,
+    describe_configs => configs::describe_configs,
+    alter_configs => configs::alter_configs,
+    incremental_alter_configs => configs::incremental_alter_configs,
+    list_config_resources => configs::list_config_resources,
+    describe_log_dirs => replicas::describe_log_dirs,
+    elect_leaders => replicas::elect_leaders,
+    alter_partition_reassignments => replicas::alter_reassignments,
+    list_partition_reassignments => replicas::list_reassignments,
+    describe_acls => acls::describe_acls,
+    create_acls => acls::create_acls,
+    delete_acls => acls::delete_acls,
+    describe_user_scram_credentials => users::describe_credentials,
+    alter_user_scram_credentials => users::alter_credentials,
+    describe_client_quotas => quotas::describe_quotas,
+    alter_client_quotas => quotas::alter_quotas,
+}
+
+fn served() -> impl Iterator<Item = &'static Api> {
+    HANDLED_AT_ONCE.iter().chain(HANDLED_IN_TURN)
+}
+
+/// The API of a request, if it is served in this version.
+pub(crate) fn find(key: i16, version: i16) -> Option<&'static Api> {
+    served().find(|api| api.key == key && api.versions.contains(&version))
+}
+
+/// Answers ApiVersions. A version that is too new gets an error in version 0, which every client can read.
+pub(crate) fn versions(header: &RequestHeader) -> Frame {
+    let (version, error_code) = match api_versions::API.versions.contains(&header.version) {
+        true => (header.version, ErrorCode::NONE),
+        false => (0, ErrorCode::UNSUPPORTED_VERSION),
+    };
+    let mut api_keys = Vec::from_iter(served().map(|api| ApiVersion {
+        api_key: api.key,
+        min_version: *api.versions.start(),
+        max_version: *api.versions.end(),
+    }));
+    api_keys.sort_by_key(|api| api.api_key);
+    let response = api_versions::Response { error_code, api_keys, ..Default::default() };
+    write_response::<api_versions::Request>(version, header.correlation_id, &response)
+}

@@ -1,0 +1,216 @@
+//! Kafka's ACLs as the cluster's rules: DescribeAcls, CreateAcls and DeleteAcls.
+//!
+//! The principal `User:alice` is the user `alice`, `User:*` is everybody who is logged in, and `Role:reader` is a role.
+
+use crate::call::Call;
+use crate::refusal::{Refusal, status_of};
+use mq_broker::access::{Change, Operation, Resource, ResourceType, Rule, Rules, Subject};
+use mq_broker::auth::Permission;
+use mq_kafka_wire::ErrorCode;
+use mq_kafka_wire::create_acls::{self, AclCreation as Acl, AclCreationResult};
+use mq_kafka_wire::delete_acls::{
+    self, DeleteAclsFilter as Filter, DeleteAclsFilterResult, DeleteAclsMatchingAcl,
+};
+use mq_kafka_wire::describe_acls::{self, AclDescription, DescribeAclsResource};
+use std::collections::BTreeMap;
+
+/// In every field of a filter that has a number.
+const ANY: i8 = 1;
+// The types of patterns. A filter with MATCH finds all patterns that apply to its name.
+const MATCH: i8 = 2;
+const LITERAL: i8 = 3;
+const PREFIXED: i8 = 4;
+// The types of permissions.
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
+/// As the name of a resource or as a host: all.
+const WILDCARD: &str = "*";
+const CLUSTER_NAME: &str = "kafka-cluster";
+
+const RESOURCE_TYPES: [(i8, ResourceType); 3] =
+    [(2, ResourceType::Topic), (3, ResourceType::Group), (4, ResourceType::Cluster)];
+
+/// Kafka's DescribeConfigs, 10, is a part of describing here.
+const OPERATIONS: [(i8, Operation); 9] = [
+    (2, Operation::All),
+    (3, Operation::Read),
+    (4, Operation::Write),
+    (5, Operation::Create),
+    (6, Operation::Delete),
+    (7, Operation::Alter),
+    (8, Operation::Describe),
+    (10, Operation::Describe),
+    (11, Operation::AlterConfigs),
+];
+
+fn from_kafka<T: Copy>(table: &[(i8, T)], number: i8) -> Option<T> {
+    table.iter().find(|(known, _)| *known == number).map(|(_, value)| *value)
+}
+
+fn to_kafka<T: PartialEq>(table: &[(i8, T)], value: &T) -> i8 {
+    table.iter().find(|(_, known)| known == value).map_or(0, |(number, _)| *number)
+}
+
+/// What the client may do with a resource, as one bit for each of Kafka's operations.
+pub(super) fn allowed_operations(call: &Call, kind: ResourceType, name: &str) -> i32 {
+    let resource = Resource { kind: kind.into(), name: name.to_owned(), is_prefix: false };
+    let is_allowed = |operation: Operation| {
+        operation != Operation::All
+            && kind.operations().contains(&operation)
+            && call.allows(Permission::on(operation, &resource))
+    };
+    OPERATIONS.iter().filter(|(_, operation)| is_allowed(*operation)).map(|(number, _)| 1_i32 << number).sum()
+}
+
+fn to_rule(acl: Acl) -> Result<Rule, Refusal> {
+    let invalid = |message: &str| Refusal::new(ErrorCode::INVALID_REQUEST, message);
+    let subject = match acl.principal.split_once(':') {
+        Some(("User", name)) if !name.starts_with("role:") => name.to_owned(),
+        Some(("Role", name)) => format!("role:{name}"),
+        _ => return Err(invalid("expected a principal such as User:alice, User:* or Role:reader")),
+    };
+    let kind = from_kafka(&RESOURCE_TYPES, acl.resource_type);
+    let kind = kind.ok_or_else(|| invalid("there are rules only for topics, groups and the cluster"))?;
+    let operation = from_kafka(&OPERATIONS, acl.operation);
+    let operation =
+        operation.ok_or_else(|| invalid("mq has no such operation; whoever may write can be idempotent"))?;
+    let (name, is_prefix) = match (kind, acl.resource_pattern_type) {
+        (ResourceType::Cluster, LITERAL) => (String::new(), false),
+        (_, LITERAL) if acl.resource_name == WILDCARD => (String::new(), true),
+        (_, pattern @ (LITERAL | PREFIXED)) if !acl.resource_name.is_empty() => {
+            (acl.resource_name, pattern == PREFIXED)
+        }
+        _ => return Err(invalid("expected a name with the pattern type literal or prefixed")),
+    };
+    if ![ALLOW, DENY].contains(&acl.permission_type) || acl.host.is_empty() {
+        return Err(invalid("expected the permission allow or deny, for a host or for *"));
+    }
+    Ok(Rule {
+        subject,
+        resource: Resource { kind: kind.into(), name, is_prefix },
+        operation: operation.into(),
+        deny: acl.permission_type == DENY,
+        host: if acl.host == WILDCARD { String::new() } else { acl.host },
+    })
+}
+
+fn to_acl(rule: &Rule) -> Acl {
+    let Resource { name, is_prefix, .. } = &rule.resource;
+    let (resource_name, resource_pattern_type) = match rule.resource.kind() {
+        ResourceType::Cluster => (CLUSTER_NAME, LITERAL),
+        _ if name.is_empty() => (WILDCARD, LITERAL),
+        _ => (name.as_str(), if *is_prefix { PREFIXED } else { LITERAL }),
+    };
+    Acl {
+        resource_type: to_kafka(&RESOURCE_TYPES, &rule.resource.kind()),
+        resource_name: resource_name.to_owned(),
+        resource_pattern_type,
+        principal: match rule.subject() {
+            Subject::Role(role) => format!("Role:{role}"),
+            Subject::User(_) | Subject::Everybody => format!("User:{}", rule.subject),
+        },
+        host: if rule.host.is_empty() { WILDCARD.to_owned() } else { rule.host.clone() },
+        operation: to_kafka(&OPERATIONS, &rule.operation()),
+        permission_type: if rule.deny { DENY } else { ALLOW },
+    }
+}
+
+fn passes(filter: &Filter, rule: &Rule) -> bool {
+    let acl = to_acl(rule);
+    let number_passes = |asked: i8, found: i8| asked == ANY || asked == found;
+    let text_passes = |asked: &Option<String>, found: &str| asked.as_ref().is_none_or(|asked| asked == found);
+    let name_passes = match (filter.pattern_type_filter, &filter.resource_name_filter) {
+        (MATCH, Some(name)) if rule.resource.is_prefix => name.starts_with(&rule.resource.name),
+        (MATCH, name) => text_passes(name, &acl.resource_name),
+        (pattern, name) => {
+            number_passes(pattern, acl.resource_pattern_type) && text_passes(name, &acl.resource_name)
+        }
+    };
+    name_passes
+        && number_passes(filter.resource_type_filter, acl.resource_type)
+        && text_passes(&filter.principal_filter, &acl.principal)
+        && text_passes(&filter.host_filter, &acl.host)
+        && (filter.operation == ANY || from_kafka(&OPERATIONS, filter.operation) == Some(rule.operation()))
+        && number_passes(filter.permission_type, acl.permission_type)
+}
+
+/// The rules that pass a filter, without those of the built-in roles.
+fn find(call: &Call, filter: &Filter) -> Result<Vec<Rule>, Refusal> {
+    Ok(call.broker.access()?.rules.iter().filter(|rule| passes(filter, rule)).cloned().collect())
+}
+
+pub(super) async fn describe_acls(call: &Call, request: describe_acls::Request) -> describe_acls::Response {
+    let filter = Filter {
+        resource_type_filter: request.resource_type_filter,
+        resource_name_filter: request.resource_name_filter,
+        pattern_type_filter: request.pattern_type_filter,
+        principal_filter: request.principal_filter,
+        host_filter: request.host_filter,
+        operation: request.operation,
+        permission_type: request.permission_type,
+    };
+    let found = find(call, &filter);
+    let ((error_code, error_message), mut resources) = (status_of(&found), BTreeMap::<_, Vec<_>>::new());
+    for acl in found.iter().flatten().map(to_acl) {
+        let Acl {
+            resource_type,
+            resource_name,
+            resource_pattern_type,
+            principal,
+            host,
+            operation,
+            permission_type,
+        } = acl;
+        let acls = resources.entry((resource_type, resource_name, resource_pattern_type)).or_default();
+        acls.push(AclDescription { principal, host, operation, permission_type });
+    }
+    let resources = resources.into_iter().map(|((resource_type, resource_name, pattern_type), acls)| {
+        DescribeAclsResource { resource_type, resource_name, pattern_type, acls }
+    });
+    describe_acls::Response { error_code, error_message, resources: resources.collect(), throttle_time_ms: 0 }
+}
+
+pub(super) async fn create_acls(call: &Call, request: create_acls::Request) -> create_acls::Response {
+    let mut results = Vec::new();
+    for acl in request.creations {
+        let created = async {
+            let rules = vec![to_rule(acl)?];
+            Ok(call.broker.change_access(Change::AddRules(Rules { rules }), false).await?)
+        };
+        let (error_code, error_message) = status_of(&created.await);
+        results.push(AclCreationResult { error_code, error_message });
+    }
+    create_acls::Response { results, ..Default::default() }
+}
+
+pub(super) async fn delete_acls(call: &Call, request: delete_acls::Request) -> delete_acls::Response {
+    let mut filter_results = Vec::new();
+    for filter in request.filters {
+        let deleted = delete(call, &filter).await;
+        let (error_code, error_message) = status_of(&deleted);
+        let matching = deleted.iter().flatten().map(to_acl).map(|acl| DeleteAclsMatchingAcl {
+            resource_type: acl.resource_type,
+            resource_name: acl.resource_name,
+            pattern_type: acl.resource_pattern_type,
+            principal: acl.principal,
+            host: acl.host,
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+            ..Default::default()
+        });
+        filter_results.push(DeleteAclsFilterResult {
+            error_code,
+            error_message,
+            matching_acls: matching.collect(),
+        });
+    }
+    delete_acls::Response { filter_results, ..Default::default() }
+}
+
+async fn delete(call: &Call, filter: &Filter) -> Result<Vec<Rule>, Refusal> {
+    let rules = find(call, filter)?;
+    if !rules.is_empty() {
+        call.broker.change_access(Change::RemoveRules(Rules { rules: rules.clone() }), false).await?;
+    }
+    Ok(rules)
+}

@@ -1,0 +1,291 @@
+//! The committed offsets of groups: OffsetCommit, OffsetFetch and OffsetDelete.
+
+use super::groups;
+use crate::call::{Call, partition_of, wrong_reply};
+use crate::refusal::{Refusal, code_of};
+use mq_broker::access::Operation;
+use mq_broker::auth::Permission;
+use mq_broker::controller::Topic;
+use mq_broker::groups::{
+    Commit, DeleteOffsets, FetchOffsets, GroupKind, METADATA_BYTES_MAX, PartitionOffset, Reply, Request,
+    TopicPartition,
+};
+use mq_kafka_wire::offset_commit::{
+    self, OffsetCommitRequestPartition, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use mq_kafka_wire::offset_delete::{self, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use mq_kafka_wire::offset_fetch::{
+    self, OffsetFetchRequestTopics, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
+    OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use mq_kafka_wire::{ErrorCode, Uuid};
+use mq_types::{Index, PartitionId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Clients commit a negative offset to have none, and a coordinator cannot store that. It gets the log start, from which
+/// members of gRPC skip nothing, with this leader epoch, by which Kafka's clients are told that there is no offset.
+const NO_OFFSET_EPOCH: i32 = i32::MIN;
+
+type FoundTopic = Result<Arc<Topic>, Refusal>;
+
+fn readable_topic(call: &Call, name: &str, id: Uuid) -> FoundTopic {
+    let topic = call.topic_by(name, id)?;
+    call.authorize(Permission::topic(Operation::Read, &topic.name)).map(|()| topic)
+}
+
+fn key_of(topic: &FoundTopic, number: i32) -> Result<TopicPartition, Refusal> {
+    partition_of(topic, number).map(|found| TopicPartition::new(found.topic.id, PartitionId(found.partition)))
+}
+
+/// Partitions that are wrong get their own errors. The others are committed together.
+pub(super) async fn offset_commit(call: &Call, request: offset_commit::Request) -> offset_commit::Response {
+    let (mut offsets, mut topics) = (BTreeMap::new(), Vec::new());
+    for asked in request.topics {
+        let (topic, mut keys) = (readable_topic(call, &asked.name, asked.topic_id), Vec::new());
+        for asked in asked.partitions {
+            let (number, position) = (asked.partition_index, position(call, &topic, asked).await);
+            keys.push((number, position.as_ref().map(|it| it.partition).map_err(|refusal| refusal.code)));
+            offsets.extend(position.map(|position| (position.partition, position)));
+        }
+        topics.push((asked.name, asked.topic_id, keys));
+    }
+    let (group, epoch) = (request.group_id, request.generation_id_or_member_epoch);
+    let mut commit = Commit { group, epoch, offsets: offsets.into_values().collect(), ..Default::default() };
+    // A client that is not a member may send an id all the same.
+    if epoch >= 0 {
+        (commit.member, commit.instance) = (request.member_id, request.group_instance_id.unwrap_or_default());
+    }
+    let (code, not_held) = self::commit(call, commit).await;
+    let topics = topics.into_iter().map(|(name, topic_id, keys)| {
+        let partitions = keys.into_iter().map(|(partition_index, key)| OffsetCommitResponsePartition {
+            partition_index,
+            error_code: match key {
+                Ok(key) if not_held.contains(&key) => ErrorCode::STALE_MEMBER_EPOCH,
+                Ok(_) => code,
+                Err(code) => code,
+            },
+        });
+        OffsetCommitResponseTopic { name, topic_id, partitions: partitions.collect() }
+    });
+    offset_commit::Response { topics: topics.collect(), ..Default::default() }
+}
+
+async fn position(
+    call: &Call,
+    topic: &FoundTopic,
+    asked: OffsetCommitRequestPartition,
+) -> Result<PartitionOffset, Refusal> {
+    let (partition, metadata) =
+        (key_of(topic, asked.partition_index)?, asked.committed_metadata.unwrap_or_default());
+    if metadata.len() > METADATA_BYTES_MAX {
+        return Err(Refusal::new(ErrorCode::OFFSET_METADATA_TOO_LARGE, "the metadata is too large"));
+    }
+    let (offset, leader_epoch) = match u64::try_from(asked.committed_offset) {
+        Ok(offset) => (offset, asked.committed_leader_epoch.max(0)),
+        Err(_) => {
+            let bounds = Box::pin(call.broker.bounds(&partition_of(topic, asked.partition_index)?)).await;
+            let bounds = bounds
+                .map_err(|error| Refusal::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, error.to_string()))?;
+            (bounds.log_start.0, NO_OFFSET_EPOCH)
+        }
+    };
+    Ok(PartitionOffset { partition, offset, leader_epoch, metadata })
+}
+
+/// Returns the result, and the partitions that were left out because their member of KIP-848 does not hold them. Programs
+/// commit what they have lost along with the rest, and would otherwise never store anything again.
+async fn commit(call: &Call, mut commit: Commit) -> (ErrorCode, BTreeSet<TopicPartition>) {
+    let mut not_held = BTreeSet::new();
+    let mut code = code_of(&call.group(Request::Commit(commit.clone())).await);
+    if code == ErrorCode::ILLEGAL_GENERATION {
+        let Ok(group) = groups::describe(call, &commit.group).await else {
+            return (ErrorCode::COORDINATOR_NOT_AVAILABLE, not_held);
+        };
+        if group.kind() == GroupKind::Consumer {
+            let member = group.members.iter().filter(|member| member.id == commit.member);
+            let held = member
+                .flat_map(|member| member.assignment.partitions.iter().chain(&member.assignment.revoking));
+            let held = BTreeSet::from_iter(held.map(|held| held.partition));
+            not_held.extend(
+                commit.offsets.extract_if(.., |it| !held.contains(&it.partition)).map(|it| it.partition),
+            );
+            let again = call.group(Request::Commit(commit)).await;
+            code =
+                code_of(&again.map_err(|it| {
+                    it.replacing(ErrorCode::ILLEGAL_GENERATION, ErrorCode::STALE_MEMBER_EPOCH)
+                }));
+        }
+    }
+    let is_unknown = [ErrorCode::NON_EMPTY_GROUP, ErrorCode::GROUP_ID_NOT_FOUND].contains(&code);
+    (if is_unknown { ErrorCode::UNKNOWN_MEMBER_ID } else { code }, not_held)
+}
+
+/// Before version 8, a request has one group, whose result is the response.
+pub(super) async fn offset_fetch(call: &Call, request: offset_fetch::Request) -> offset_fetch::Response {
+    let mut response = offset_fetch::Response::default();
+    for group in request.groups {
+        let found = committed(call, &group.group_id, group.topics).await;
+        let (group_id, error_code) = (group.group_id, code_of(&found));
+        response.groups.push(OffsetFetchResponseGroup {
+            group_id,
+            error_code,
+            topics: found.unwrap_or_default(),
+        });
+    }
+    if call.header.version >= 8 {
+        return response;
+    }
+    let asked: Option<Vec<_>> = request.topics.map(|topics| {
+        Vec::from_iter(topics.into_iter().map(|topic| OffsetFetchRequestTopics {
+            name: topic.name,
+            topic_id: Uuid::ZERO,
+            partition_indexes: topic.partition_indexes,
+        }))
+    });
+    let found = committed(call, &request.group_id, asked.clone()).await;
+    response.error_code = code_of(&found);
+    // Version 1 has errors only for partitions. Without one, its client would think that nothing is committed.
+    let topics = found.unwrap_or_else(|refusal| {
+        asked.into_iter().flatten().map(|topic| describe_topic(topic, |_| Err(refusal.code))).collect()
+    });
+    response.topics = topics.into_iter().map(before_version_8).collect();
+    response
+}
+
+/// The offsets of these partitions; `None`: of all that have one.
+async fn committed(
+    call: &Call,
+    group: &str,
+    asked: Option<Vec<OffsetFetchRequestTopics>>,
+) -> Result<Vec<OffsetFetchResponseTopics>, Refusal> {
+    let revision = call.broker.revision();
+    let topics =
+        Vec::from_iter(asked.iter().flatten().map(|topic| call.topic_by(&topic.name, topic.topic_id)));
+    let keys = asked.iter().flatten().zip(&topics);
+    let keys = keys
+        .flat_map(|(asked, topic)| asked.partition_indexes.iter().map(|number| key_of(topic, *number).ok()));
+    let keys = keys.collect::<Option<BTreeSet<_>>>();
+    let offsets = fetch(call, group, keys.map(Vec::from_iter).unwrap_or_default(), revision).await?;
+    let Some(asked) = asked else { return Ok(describe_all(call, &offsets)) };
+    let mut seen = BTreeSet::new();
+    Ok(Vec::from_iter(asked.into_iter().zip(topics).map(|(mut asked, topic)| {
+        // Each repetition of a partition would repeat its metadata.
+        asked
+            .partition_indexes
+            .retain(|number| key_of(&topic, *number).ok().is_none_or(|key| seen.insert(key)));
+        describe_topic(asked, |number| match key_of(&topic, number) {
+            Ok(key) => Ok(offsets.get(&key)),
+            Err(refusal) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Ok(None),
+            Err(refusal) => Err(refusal.code),
+        })
+    })))
+}
+
+/// Without `partitions`, fetches all offsets. Those must then be of partitions that this broker has known at `revision`.
+/// Otherwise its metadata is behind, and a client that is told "nothing committed" would skip or repeat records.
+async fn fetch(
+    call: &Call,
+    group: &str,
+    partitions: Vec<TopicPartition>,
+    revision: Index,
+) -> Result<BTreeMap<TopicPartition, PartitionOffset>, Refusal> {
+    let (loading, is_of_all) = (ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, partitions.is_empty());
+    let request =
+        Request::FetchOffsets(FetchOffsets { group: group.to_owned(), partitions, ..Default::default() });
+    // After COORDINATOR_NOT_AVAILABLE, librdkafka may take the request for answered.
+    let reply = call
+        .group(request)
+        .await
+        .map_err(|it| it.replacing(ErrorCode::COORDINATOR_NOT_AVAILABLE, loading))?;
+    let Reply::Offsets(found) = reply else { return Err(wrong_reply()) };
+    let offsets =
+        BTreeMap::from_iter(found.offsets.into_iter().map(|it| (it.position.partition, it.position)));
+    if is_of_all {
+        let image = call.broker.image();
+        let partition_count =
+            |key: &TopicPartition| image.topics.get(&key.topic()).map_or(0, |it| it.partitions.len());
+        if image.revision != revision
+            || offsets.keys().any(|key| key.partition().0 as usize >= partition_count(key))
+        {
+            return Err(Refusal::new(loading, "this broker does not know all topics of the group yet"));
+        }
+    }
+    Ok(offsets)
+}
+
+fn describe_all(
+    call: &Call,
+    offsets: &BTreeMap<TopicPartition, PartitionOffset>,
+) -> Vec<OffsetFetchResponseTopics> {
+    let keys = Vec::from_iter(offsets.keys().copied());
+    Vec::from_iter(keys.chunk_by(|one, next| one.topic() == next.topic()).filter_map(|keys| {
+        let topic = call.topic_by("", Uuid(keys[0].topic().0)).ok()?; // or it is in the trash
+        let partition_indexes = keys.iter().map(|key| key.partition().0 as i32).collect();
+        let asked = OffsetFetchRequestTopics {
+            name: topic.name.clone(),
+            topic_id: Uuid(topic.id.0),
+            partition_indexes,
+        };
+        Some(describe_topic(asked, |number| {
+            Ok(offsets.get(&TopicPartition::new(topic.id, PartitionId(number as u32))))
+        }))
+    }))
+}
+
+fn describe_topic<'offsets>(
+    asked: OffsetFetchRequestTopics,
+    find: impl Fn(i32) -> Result<Option<&'offsets PartitionOffset>, ErrorCode>,
+) -> OffsetFetchResponseTopics {
+    let partitions = asked.partition_indexes.into_iter().map(|partition_index| {
+        let found = find(partition_index);
+        let position = found.ok().flatten().filter(|position| position.leader_epoch != NO_OFFSET_EPOCH);
+        OffsetFetchResponsePartitions {
+            partition_index,
+            committed_offset: position.map_or(-1, |position| position.offset as i64),
+            // In gRPC, 0 means "unknown". A consumer that was told 0 would think that its records were truncated.
+            committed_leader_epoch: position
+                .map(|it| it.leader_epoch)
+                .filter(|epoch| *epoch > 0)
+                .unwrap_or(-1),
+            metadata: Some(position.map(|position| position.metadata.clone()).unwrap_or_default()),
+            error_code: found.err().unwrap_or(ErrorCode::NONE),
+        }
+    });
+    OffsetFetchResponseTopics { name: asked.name, topic_id: asked.topic_id, partitions: partitions.collect() }
+}
+
+fn before_version_8(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+    let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
+        partition_index: partition.partition_index,
+        committed_offset: partition.committed_offset,
+        committed_leader_epoch: partition.committed_leader_epoch,
+        metadata: partition.metadata,
+        error_code: partition.error_code,
+    });
+    OffsetFetchResponseTopic { name: topic.name, partitions: partitions.collect() }
+}
+
+pub(super) async fn offset_delete(call: &Call, request: offset_delete::Request) -> offset_delete::Response {
+    let mut response = offset_delete::Response::default();
+    for asked in request.topics {
+        let topic = readable_topic(call, &asked.name, Uuid::ZERO);
+        let keys = Vec::from_iter(asked.partitions.iter().map(|it| key_of(&topic, it.partition_index)));
+        let partitions = keys.iter().flatten().copied().collect();
+        let delete = Request::DeleteOffsets(DeleteOffsets { group: request.group_id.clone(), partitions });
+        let deleted = match code_of(&call.group(delete).await) {
+            ErrorCode::NONE => ErrorCode::NONE,
+            ErrorCode::NON_EMPTY_GROUP => ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC,
+            error_code => return offset_delete::Response { error_code, ..Default::default() },
+        };
+        let partitions =
+            asked.partitions.iter().zip(keys).map(|(asked, key)| OffsetDeleteResponsePartition {
+                partition_index: asked.partition_index,
+                error_code: key.map_or_else(|refusal| refusal.code, |_| deleted),
+            });
+        response
+            .topics
+            .push(OffsetDeleteResponseTopic { partitions: partitions.collect(), name: asked.name });
+    }
+    response
+}

@@ -1,0 +1,213 @@
+//! The protocol of groups in which the coordinator assigns the partitions (KIP-848): ConsumerGroupHeartbeat and
+//! ConsumerGroupDescribe. Its members share their groups with those that come through gRPC.
+
+use super::classic_group::new_member_id;
+use super::groups::{self, by_topic};
+use crate::call::{Call, wrong_reply};
+use crate::refusal::{Refusal, status_of};
+use mq_broker::groups::{
+    GroupKind, Heartbeat, HeartbeatReply, HeldPartition, Leave, MemberDescription, Owned, Profile, Reply,
+    Request, Subscription, TopicPartition,
+};
+use mq_kafka_wire::{
+    ErrorCode, Uuid, consumer_group_describe as describe, consumer_group_heartbeat as heartbeat,
+};
+use mq_types::{PartitionId, TopicId};
+use std::collections::BTreeSet;
+
+// The epochs with which a member leaves.
+const LEAVING: i32 = -1;
+const LEAVING_FOR_A_WHILE: i32 = -2;
+/// The longest rebalance timeout that coordinators take. Clients send their `max.poll.interval.ms`, which may be days.
+const REBALANCE_TIMEOUT_MS_MAX: u32 = 3_600_000;
+/// Kafka's default, which clients count on: they wait 30 s for a broker that hangs, and go on reading meanwhile.
+const SESSION_TIMEOUT_MS: u32 = 45_000;
+/// A connection remembers no larger subscription of its member, and no more partitions.
+const REMEMBERED_SUBSCRIPTION_BYTES_MAX: usize = 64 << 10;
+const REMEMBERED_PARTITIONS_MAX_COUNT: usize = 4_096;
+/// In the description of a member: it uses this protocol.
+const MEMBER_TYPE: i8 = 1;
+
+/// What a connection remembers of its member, because a heartbeat has only what has changed since the last. After an
+/// error or a reconnect, clients send everything.
+#[derive(Default)]
+pub(crate) struct Membership {
+    group: String,
+    member: String,
+    subscription: Subscription,
+    /// The partitions that the member was last told to read.
+    assigned: BTreeSet<TopicPartition>,
+    /// Those that it may be reading: what it has last reported, and all that it was assigned since. `None`: unknown.
+    may_own: Option<BTreeSet<TopicPartition>>,
+}
+
+impl Membership {
+    /// The whole subscription, if the request changes a part of it.
+    fn subscribe(&mut self, request: &mut heartbeat::Request) -> Option<Subscription> {
+        let (topics, pattern) =
+            (request.subscribed_topic_names.take(), request.subscribed_topic_regex.take());
+        let (has_changed, before) =
+            (topics.is_some() || pattern.is_some(), std::mem::take(&mut self.subscription));
+        self.subscription = Subscription {
+            topics: topics.unwrap_or(before.topics),
+            pattern: pattern.unwrap_or(before.pattern),
+            assignor: request.server_assignor.take().unwrap_or(before.assignor),
+        };
+        has_changed.then(|| self.subscription.clone())
+    }
+
+    /// What the coordinator is told that the member owns. A partition can be assigned and revoked again between two
+    /// heartbeats. The member then sees no change and reports nothing, and the partition would never be released.
+    fn own(&mut self, reported: Option<Vec<heartbeat::TopicPartitions>>) -> Option<Owned> {
+        let Some(reported) = reported else {
+            return self
+                .may_own
+                .as_ref()
+                .map(|may_own| Owned { partitions: may_own.iter().copied().collect() });
+        };
+        let partitions = Vec::from_iter(reported.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|number| TopicPartition::new(TopicId(topic.topic_id.0), PartitionId(*number as u32)))
+        }));
+        self.may_own = Some(partitions.iter().chain(&self.assigned).copied().collect());
+        Some(Owned { partitions })
+    }
+
+    fn is_small(&self) -> bool {
+        let Subscription { topics, pattern, assignor } = &self.subscription;
+        let bytes: usize =
+            topics.iter().chain([pattern, assignor]).map(|text| size_of::<String>() + text.len()).sum();
+        bytes <= REMEMBERED_SUBSCRIPTION_BYTES_MAX
+            && self.may_own.as_ref().unwrap_or(&self.assigned).len() <= REMEMBERED_PARTITIONS_MAX_COUNT
+    }
+
+    fn assign(&mut self, held: &[HeldPartition]) {
+        self.assigned = held.iter().map(|held| held.partition).collect();
+        self.may_own.iter_mut().for_each(|may_own| may_own.extend(&self.assigned));
+    }
+}
+
+pub(super) async fn heartbeat(call: &Call, mut request: heartbeat::Request) -> heartbeat::Response {
+    if request.member_id.is_empty() && request.member_epoch == 0 {
+        request.member_id = new_member_id(call);
+    }
+    let (member_id, epoch) = (Some(request.member_id.clone()), request.member_epoch);
+    let reply = beat(call, request).await.map_err(|refusal| {
+        refusal
+            .replacing(ErrorCode::ILLEGAL_GENERATION, ErrorCode::FENCED_MEMBER_EPOCH)
+            .replacing(ErrorCode::FENCED_INSTANCE_ID, ErrorCode::UNRELEASED_INSTANCE_ID)
+            .replacing(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, ErrorCode::GROUP_ID_NOT_FOUND)
+    });
+    let (error_code, error_message) = status_of(&reply);
+    let Ok(reply) = reply else {
+        return heartbeat::Response { error_code, error_message, ..Default::default() };
+    };
+    let assignment = reply.assignment.map(|assignment| {
+        let topics = by_topic(&assignment.partitions);
+        let topics =
+            topics.map(|(id, _, partitions)| heartbeat::TopicPartitions { topic_id: Uuid(id.0), partitions });
+        heartbeat::Assignment { topic_partitions: topics.collect() }
+    });
+    heartbeat::Response {
+        member_id,
+        member_epoch: if epoch < 0 { epoch } else { reply.epoch },
+        heartbeat_interval_ms: reply.interval_ms as i32,
+        assignment,
+        ..Default::default()
+    }
+}
+
+async fn beat(call: &Call, mut request: heartbeat::Request) -> Result<HeartbeatReply, Refusal> {
+    let (group, member, epoch) = (request.group_id.clone(), request.member_id.clone(), request.member_epoch);
+    let kept = call
+        .client
+        .membership
+        .take()
+        .filter(|kept| epoch != 0 && kept.group == group && kept.member == member);
+    let mut kept =
+        kept.unwrap_or(Membership { group: group.clone(), member: member.clone(), ..Default::default() });
+    let is_leaving = epoch == LEAVING || epoch == LEAVING_FOR_A_WHILE;
+    let heartbeat = Heartbeat {
+        group,
+        member,
+        epoch: if is_leaving { 0 } else { epoch },
+        subscription: kept.subscribe(&mut request),
+        owned: kept.own(request.topic_partitions),
+        leave: is_leaving.then_some(Leave { coming_back: epoch == LEAVING_FOR_A_WHILE }),
+        profile: Profile {
+            session_timeout_ms: SESSION_TIMEOUT_MS,
+            rack: request.rack_id.unwrap_or_default(),
+            rebalance_timeout_ms: u32::try_from(request.rebalance_timeout_ms)
+                .unwrap_or(0)
+                .min(REBALANCE_TIMEOUT_MS_MAX),
+            ..call.profile(request.instance_id)
+        },
+        ..Default::default()
+    };
+    let Reply::Heartbeat(reply) = call.group(Request::Heartbeat(heartbeat)).await? else {
+        return Err(wrong_reply());
+    };
+    if let Some(assignment) = &reply.assignment {
+        kept.assign(&assignment.partitions);
+    }
+    if kept.is_small() {
+        call.client.membership.put(kept);
+    }
+    Ok(reply)
+}
+
+/// A classic group counts as not found, after which clients ask with DescribeGroups.
+pub(super) async fn describe(call: &Call, request: describe::Request) -> describe::Response {
+    let mut described = Vec::new();
+    for group_id in request.group_ids {
+        let found = groups::describe(call, &group_id).await.and_then(|group| match group.kind() {
+            GroupKind::Consumer => Ok(group),
+            GroupKind::Classic => {
+                Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is a classic one"))
+            }
+        });
+        let (error_code, error_message) = status_of(&found);
+        let authorized_operations =
+            groups::operations(call, &group_id, request.include_authorized_operations);
+        let mut group = describe::DescribedGroup {
+            error_code,
+            error_message,
+            group_id,
+            authorized_operations,
+            ..Default::default()
+        };
+        if let Ok(found) = found {
+            group.group_state = groups::state(&found).to_owned();
+            (group.group_epoch, group.assignment_epoch, group.assignor_name) =
+                (found.epoch, found.epoch, found.assignor);
+            group.members = found.members.into_iter().map(describe_member).collect();
+        }
+        described.push(group);
+    }
+    describe::Response { groups: described, ..Default::default() }
+}
+
+fn describe_member(member: MemberDescription) -> describe::Member {
+    let MemberDescription { id, epoch, profile, subscription, assignment, .. } = member;
+    let describe = |held: &[HeldPartition]| describe::Assignment {
+        topic_partitions: Vec::from_iter(by_topic(held).map(|(id, topic_name, partitions)| {
+            describe::TopicPartitions { topic_id: Uuid(id.0), topic_name, partitions }
+        })),
+    };
+    let unless_empty = |text: String| Some(text).filter(|text| !text.is_empty());
+    describe::Member {
+        member_id: id,
+        member_epoch: epoch,
+        client_host: groups::host(&profile),
+        instance_id: unless_empty(profile.instance),
+        rack_id: unless_empty(profile.rack),
+        client_id: profile.client_id,
+        subscribed_topic_names: subscription.topics,
+        subscribed_topic_regex: unless_empty(subscription.pattern),
+        target_assignment: describe(&assignment.partitions),
+        assignment: describe(&[assignment.partitions, assignment.revoking].concat()),
+        member_type: MEMBER_TYPE,
+    }
+}

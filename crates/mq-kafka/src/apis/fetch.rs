@@ -1,0 +1,276 @@
+//! Fetch: reads until the response is large enough, or its time is over.
+//!
+//! The client's leader epoch is not checked. Every broker serves committed records only, whoever leads.
+
+use super::fetch_session::{Cursor, FetchSession};
+use super::produce::whole_ms;
+use crate::call::{Call, partition_of};
+use crate::connection::QUOTA_PAUSE_MAX;
+use crate::refusal::Refusal;
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use mq_broker::api::Error;
+use mq_broker::auth::Meter;
+use mq_broker::{Bounds, BrokerSession, ResolvedPartition};
+use mq_kafka_wire::fetch::{FetchableTopicResponse, PartitionData, Request, Response};
+use mq_kafka_wire::{ErrorCode, Records};
+use mq_types::Offset;
+use mq_types::batch::Batch;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+/// How long partitions without a leader may hold up the others. Then the client is told to look for their leaders.
+const LEADERS_WAIT: Duration = Duration::from_millis(250);
+
+/// How long a response with only errors is held back. Some clients ask again at once, for as long as the error lasts.
+const ERROR_PAUSE: Duration = Duration::from_millis(50);
+
+/// The records of one response, while they are collected.
+struct Fetch<'call> {
+    call: &'call Call,
+    /// One for each cursor of the session.
+    reads: Vec<Result<Read, ErrorCode>>,
+    bytes: usize,
+    bytes_max: usize,
+    /// Whether more records are there than fit.
+    is_full: bool,
+}
+
+/// What has been read of one partition.
+struct Read {
+    partition: ResolvedPartition,
+    next_offset: i64,
+    /// How much more the client takes.
+    room_bytes: usize,
+    bounds: Option<Bounds>,
+    batches: Vec<Batch>,
+}
+
+pub(super) async fn fetch(call: &Call, request: Request) -> Response {
+    let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(call.options().fetch_wait_ms_max);
+    let deadline = Instant::now() + Duration::from_millis(wait_ms);
+    let [bytes_min, bytes_max] =
+        [request.min_bytes, request.max_bytes].map(|it| usize::try_from(it).unwrap_or(0));
+    let mut session = match FetchSession::resume(call.client.fetch_session.take(), request, &call.budget) {
+        Ok(session) => session,
+        Err(error_code) => return Response { error_code, ..Default::default() },
+    };
+    let mut fetch = Fetch::new(call, &session.cursors, bytes_max);
+    // Otherwise a client could take all the memory for sessions with partitions that it has made up.
+    if fetch.reads.iter().any(Result::is_err) {
+        session.close();
+    }
+    let pause = call.broker.charge(Meter::BytesOut, 0);
+    if !pause.is_zero() {
+        sleep_until(deadline.min(Instant::now() + pause)).await;
+    }
+    // A client that is still over its quota gets no records. Held for longer, it would give up on the connection.
+    let pause = call.broker.charge(Meter::BytesOut, 0);
+    if pause.is_zero() {
+        fetch.collect(bytes_min, deadline, session.is_followed()).await;
+        call.broker.charge(Meter::BytesOut, fetch.bytes);
+    }
+    let (responses, session_id) = (respond(&mut session, fetch.reads), session.id());
+    if session_id.is_some() {
+        call.client.fetch_session.put(session);
+    }
+    Response {
+        responses,
+        session_id: session_id.unwrap_or(0),
+        throttle_time_ms: whole_ms(pause.min(QUOTA_PAUSE_MAX)),
+        ..Default::default()
+    }
+}
+
+impl<'call> Fetch<'call> {
+    fn new(call: &'call Call, cursors: &[Cursor], bytes_max: usize) -> Fetch<'call> {
+        let mut reads = Vec::with_capacity(cursors.len());
+        for cursors in cursors.chunk_by(|one, next| one.topic == next.topic) {
+            let topic = call.topic_by(&cursors[0].topic.name, cursors[0].topic.id);
+            reads.extend(cursors.iter().map(|cursor| {
+                let partition = partition_of(&topic, cursor.partition).map_err(|refusal| refusal.code)?;
+                let (next_offset, room_bytes) = (cursor.offset, cursor.bytes_max);
+                Ok(Read { partition, next_offset, room_bytes, bounds: None, batches: Vec::new() })
+            }));
+        }
+        Fetch {
+            call,
+            reads,
+            bytes: 0,
+            bytes_max: bytes_max.min(call.options().response_bytes_max),
+            is_full: false,
+        }
+    }
+
+    async fn collect(&mut self, bytes_min: usize, deadline: Instant, is_followed: bool) {
+        loop {
+            self.read_what_is_there().await;
+            let has_failed = self.reads.is_empty() || self.reads.iter().any(Result::is_err);
+            if has_failed && self.bytes == 0 {
+                sleep_until(deadline.min(Instant::now() + ERROR_PAUSE)).await;
+            }
+            if self.bytes >= bytes_min || self.is_full || has_failed || Instant::now() >= deadline {
+                return;
+            }
+            match is_followed {
+                true => self.wait_for_records(deadline).await,
+                false => sleep_until(deadline).await,
+            }
+        }
+    }
+
+    async fn read_what_is_there(&mut self) {
+        let (broker, budget) = (self.call.broker.waiting_for_leaders(LEADERS_WAIT), &self.call.budget);
+        let mut wanted_bytes = 0_usize;
+        for read in self.reads.iter_mut().flatten() {
+            read.bounds = broker.known_bounds(&read.partition);
+            if read.may_have_records() {
+                wanted_bytes = wanted_bytes.saturating_add(read.room_bytes.max(1));
+            }
+        }
+        if wanted_bytes == 0 {
+            return;
+        }
+        // A fetch that has records does not wait for more memory: two such fetches could wait for each other.
+        let room_bytes = wanted_bytes.min(self.bytes_max.saturating_sub(self.bytes)).max(1);
+        let permit = match self.bytes {
+            0 => budget.acquire_in_time(room_bytes).await.ok(),
+            _ => budget.try_acquire(room_bytes),
+        };
+        let Some(mut permit) = permit else {
+            self.is_full = true;
+            return;
+        };
+        let before_bytes = self.bytes;
+        for position in 0..self.reads.len() {
+            let left_bytes = (before_bytes + room_bytes).min(self.bytes_max).saturating_sub(self.bytes);
+            if let Err(error) = self.read(&broker, position, left_bytes).await {
+                self.reads[position] = Err(code_of(error));
+            }
+        }
+        if self.bytes > before_bytes {
+            permit.shrink(self.bytes - before_bytes);
+            budget.hand_over(permit);
+        }
+    }
+
+    /// Reads one partition. The first batch of a response may exceed all limits, or its client would never get past it.
+    async fn read(
+        &mut self,
+        broker: &BrokerSession,
+        position: usize,
+        left_bytes: usize,
+    ) -> Result<(), Error> {
+        let Some(read) = self.reads[position].as_mut().ok().filter(|read| read.may_have_records()) else {
+            return Ok(());
+        };
+        let (limit_bytes, is_first) = (read.room_bytes.min(left_bytes), self.bytes == 0);
+        if limit_bytes == 0 && !is_first {
+            self.is_full = true;
+            return Ok(());
+        }
+        let fetched = loop {
+            let fetched = broker.fetch(&read.partition, read.next_offset, limit_bytes.max(1)).await?;
+            if !fetched.batches.is_empty() || fetched.next_offset.0 as i64 <= read.next_offset {
+                break fetched;
+            }
+            // Compaction has removed what was here. Only a batch can tell the client where to go on.
+            read.next_offset = fetched.next_offset.0 as i64;
+        };
+        let (log_start, high_watermark, term) = (fetched.log_start, fetched.high_watermark, fetched.term);
+        read.bounds = Some(Bounds { log_start, high_watermark, term });
+        let bytes: usize = fetched.batches.iter().map(Batch::len_bytes).sum();
+        if bytes > limit_bytes {
+            let excess = is_first.then(|| self.call.budget.try_acquire(bytes.saturating_sub(left_bytes)));
+            // No further partition is read, or each might read a batch only to drop it.
+            (self.is_full, self.bytes_max) = (true, 0);
+            let Some(Some(permit)) = excess else { return Ok(()) };
+            self.call.budget.hand_over(permit);
+        }
+        self.is_full |= bytes > 0 && fetched.next_offset < high_watermark;
+        (read.next_offset, read.room_bytes) =
+            (fetched.next_offset.0 as i64, read.room_bytes.saturating_sub(bytes));
+        read.batches.extend(fetched.batches);
+        self.bytes += bytes;
+        Ok(())
+    }
+
+    async fn wait_for_records(&mut self, deadline: Instant) {
+        let (broker, wait) = (&self.call.broker, deadline.saturating_duration_since(Instant::now()));
+        let mut waits = FuturesUnordered::new();
+        for (position, read) in self.reads.iter().enumerate() {
+            let Ok(Read { partition, next_offset, .. }) = read else { continue };
+            waits.push(async move {
+                (position, broker.readable_after(partition, Offset(*next_offset as u64), wait).await)
+            });
+        }
+        let first = waits.next().await;
+        drop(waits);
+        if let Some((position, Err(error))) = first {
+            self.reads[position] = Err(code_of(error));
+        }
+    }
+}
+
+/// Consumers know fewer codes than producers, and give up on others.
+fn code_of(error: Error) -> ErrorCode {
+    match Refusal::from(error).code {
+        ErrorCode::REQUEST_TIMED_OUT => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::CORRUPT_MESSAGE,
+        code => code,
+    }
+}
+
+impl Read {
+    /// Also true for an offset that is out of range, or a client that may not read: the read then says so.
+    fn may_have_records(&self) -> bool {
+        self.bounds.is_none_or(|bounds| bounds.high_watermark.0 as i64 != self.next_offset)
+    }
+}
+
+/// Leaves out the partitions of a session that have no news. Those with records go to the end of the session, so that
+/// they cannot keep the others from ever getting room.
+fn respond(session: &mut FetchSession, reads: Vec<Result<Read, ErrorCode>>) -> Vec<FetchableTopicResponse> {
+    let (mut topics, mut served) = (Vec::<FetchableTopicResponse>::new(), Vec::new());
+    for (mut cursor, read) in std::mem::take(&mut session.cursors).into_iter().zip(reads) {
+        let has_records = read.as_ref().is_ok_and(|read| !read.batches.is_empty());
+        let data = partition_data(cursor.partition, read);
+        let bounds = (data.log_start_offset, data.high_watermark);
+        let is_news = cursor.told.replace(bounds) != Some(bounds);
+        if is_news || has_records || data.error_code != ErrorCode::NONE {
+            let (topic, topic_id) = (&cursor.topic.name, cursor.topic.id);
+            match topics.last_mut().filter(|last| last.topic == *topic && last.topic_id == topic_id) {
+                Some(last) => last.partitions.push(data),
+                None => topics.push(FetchableTopicResponse {
+                    topic: topic.clone(),
+                    topic_id,
+                    partitions: vec![data],
+                }),
+            }
+        }
+        if has_records { &mut served } else { &mut session.cursors }.push(cursor);
+    }
+    session.cursors.append(&mut served);
+    topics
+}
+
+fn partition_data(partition_index: i32, read: Result<Read, ErrorCode>) -> PartitionData {
+    let (error_code, bounds, batches) = match read {
+        Ok(read) => (ErrorCode::NONE, read.bounds, read.batches),
+        Err(code) => (code, None, Vec::new()),
+    };
+    let high_watermark = bounds.map_or(-1, |bounds| bounds.high_watermark.0 as i64);
+    let parts =
+        batches.iter().flat_map(|batch| [Bytes::copy_from_slice(batch.prefix()), batch.rest().clone()]);
+    PartitionData {
+        partition_index,
+        error_code,
+        high_watermark,
+        last_stable_offset: high_watermark,
+        log_start_offset: bounds.map_or(-1, |bounds| bounds.log_start.0 as i64),
+        aborted_transactions: Some(Vec::new()),
+        records: Some(Records(parts.collect())),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,212 @@
+//! The requests for groups of both kinds: FindCoordinator, ListGroups, DescribeGroups and DeleteGroups.
+
+use super::acls::allowed_operations;
+use super::produce::no_transactions;
+use crate::brokers::Brokers;
+use crate::call::{Call, wrong_reply};
+use crate::refusal::{Refusal, code_of, status_of};
+use mq_broker::access::{Operation, ResourceType};
+use mq_broker::auth::Permission;
+use mq_broker::groups::{
+    Delete, Describe, GroupDescription, GroupKind, HeldPartition, List, MemberDescription, Profile, Reply,
+    Request,
+};
+use mq_kafka_wire::delete_groups::{self, DeletableGroupResult};
+use mq_kafka_wire::describe_groups::{self, DescribedGroup, DescribedGroupMember};
+use mq_kafka_wire::find_coordinator::{self, Coordinator};
+use mq_kafka_wire::list_groups::{self, ListedGroup};
+use mq_kafka_wire::{ErrorCode, consumer_protocol};
+use mq_types::TopicId;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+// What FindCoordinator looks for.
+const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+
+/// Before version 4, a request has one key, whose result is the response.
+pub(super) async fn find_coordinator(
+    call: &Call,
+    request: find_coordinator::Request,
+) -> find_coordinator::Response {
+    let keys = if call.header.version < 4 { vec![request.key] } else { request.coordinator_keys };
+    let (brokers, mut coordinators) = (Brokers::of(call, &call.broker.image()), Vec::new());
+    for key in keys {
+        let allowed = match request.key_type {
+            GROUP => call.authorize(Permission::group(Operation::Describe, &key)),
+            TRANSACTION => Err(no_transactions()),
+            _ => Err(Refusal::new(
+                ErrorCode::INVALID_REQUEST,
+                "there are only coordinators of consumer groups",
+            )),
+        };
+        // Any broker will do, since each forwards. The leader saves a hop.
+        let leader = if allowed.is_ok() { call.broker.coordinator_leader(&key).await } else { None };
+        let node = leader.and_then(|leader| brokers.node_for(leader));
+        let node = node.or_else(|| brokers.node_for(call.broker.broker_id())).filter(|_| allowed.is_ok());
+        let (node_id, host, port) =
+            node.map_or((-1, String::new(), -1), |it| (it.node_id, it.host.clone(), it.port));
+        let (error_code, error_message) = status_of(&allowed);
+        coordinators.push(Coordinator { key, node_id, host, port, error_code, error_message });
+    }
+    let Coordinator { node_id, host, port, error_code, error_message, .. } =
+        coordinators.first().cloned().unwrap_or_default();
+    find_coordinator::Response {
+        error_code,
+        error_message,
+        node_id,
+        host,
+        port,
+        coordinators,
+        throttle_time_ms: 0,
+    }
+}
+
+pub(super) async fn list_groups(call: &Call, request: list_groups::Request) -> list_groups::Response {
+    let passes = |filter: &[String], value: &str| {
+        filter.is_empty() || filter.iter().any(|it| it.eq_ignore_ascii_case(value))
+    };
+    let (brokers, mut groups, mut after) =
+        (Brokers::of(call, &call.broker.image()), Vec::new(), String::new());
+    loop {
+        let page = match call.group(Request::List(List { after, ..Default::default() })).await {
+            Ok(Reply::Groups(page)) => page,
+            other => {
+                return list_groups::Response {
+                    error_code: other.err().unwrap_or_else(wrong_reply).code,
+                    ..Default::default()
+                };
+            }
+        };
+        let listed =
+            page.groups.iter().filter(|group| brokers.lists_group(&group.name)).map(|group| ListedGroup {
+                group_id: group.name.clone(),
+                protocol_type: protocol_type(group),
+                group_state: state(group).to_owned(),
+                group_type: if group.kind() == GroupKind::Classic { "classic" } else { "consumer" }
+                    .to_owned(),
+            });
+        groups.extend(listed.filter(|group| {
+            passes(&request.states_filter, &group.group_state)
+                && passes(&request.types_filter, &group.group_type)
+        }));
+        match page.groups.last().filter(|_| page.has_more) {
+            Some(last) => after = last.name.clone(),
+            None => return list_groups::Response { groups, ..Default::default() },
+        }
+    }
+}
+
+/// Describes every group as a classic one, so that older tools show all members.
+pub(super) async fn describe_groups(
+    call: &Call,
+    request: describe_groups::Request,
+) -> describe_groups::Response {
+    let mut groups = Vec::new();
+    for group_id in request.groups {
+        let found = describe(call, &group_id).await;
+        let (mut error_code, error_message) = status_of(&found);
+        let group_state = found.as_ref().map_or("Dead", state).to_owned();
+        if error_code == ErrorCode::GROUP_ID_NOT_FOUND && call.header.version < 6 {
+            error_code = ErrorCode::NONE;
+        }
+        let authorized_operations = operations(call, &group_id, request.include_authorized_operations);
+        let mut group = DescribedGroup {
+            error_code,
+            error_message,
+            group_id,
+            group_state,
+            authorized_operations,
+            ..Default::default()
+        };
+        if let Ok(found) = found {
+            let kind = found.kind();
+            (group.protocol_type, group.protocol_data) = (protocol_type(&found), found.assignor);
+            group.members = found.members.into_iter().map(|member| describe_member(kind, member)).collect();
+        }
+        groups.push(group);
+    }
+    describe_groups::Response { groups, ..Default::default() }
+}
+
+fn describe_member(kind: GroupKind, member: MemberDescription) -> DescribedGroupMember {
+    let (member_metadata, member_assignment) = match kind {
+        GroupKind::Classic => (member.metadata, member.assignment_bytes),
+        GroupKind::Consumer => {
+            let topics = by_topic(&member.assignment.partitions);
+            let topics =
+                topics.map(|(_, topic, partitions)| consumer_protocol::TopicPartition { topic, partitions });
+            let assignment =
+                consumer_protocol::Assignment { assigned_partitions: topics.collect(), ..Default::default() };
+            let subscription =
+                consumer_protocol::Subscription { topics: member.subscription.topics, ..Default::default() };
+            (subscription.to_bytes(), assignment.to_bytes())
+        }
+    };
+    DescribedGroupMember {
+        member_id: member.id,
+        client_host: host(&member.profile),
+        group_instance_id: Some(member.profile.instance).filter(|instance| !instance.is_empty()),
+        client_id: member.profile.client_id,
+        member_metadata,
+        member_assignment,
+    }
+}
+
+pub(super) async fn delete_groups(call: &Call, request: delete_groups::Request) -> delete_groups::Response {
+    let mut results = Vec::new();
+    for group_id in request.groups_names {
+        let deleted =
+            call.group(Request::Delete(Delete { group: group_id.clone(), validate_only: false })).await;
+        results.push(DeletableGroupResult { group_id, error_code: code_of(&deleted) });
+    }
+    delete_groups::Response { results, ..Default::default() }
+}
+
+pub(super) async fn describe(call: &Call, group: &str) -> Result<GroupDescription, Refusal> {
+    match call.group(Request::Describe(Describe { group: group.to_owned() })).await? {
+        Reply::Group(description) => Ok(description),
+        _ => Err(wrong_reply()),
+    }
+}
+
+/// Kafka's name for the state of a group.
+pub(super) fn state(group: &GroupDescription) -> &'static str {
+    match group.kind() {
+        _ if group.member_count == 0 => "Empty",
+        GroupKind::Classic if group.is_syncing => "CompletingRebalance",
+        GroupKind::Classic if group.is_rebalancing => "PreparingRebalance",
+        GroupKind::Consumer if group.is_rebalancing => "Reconciling",
+        GroupKind::Classic | GroupKind::Consumer => "Stable",
+    }
+}
+
+fn protocol_type(group: &GroupDescription) -> String {
+    match group.kind() {
+        GroupKind::Classic => group.protocol_type.clone(),
+        GroupKind::Consumer => "consumer".to_owned(),
+    }
+}
+
+/// A member's address as Kafka shows it.
+pub(super) fn host(profile: &Profile) -> String {
+    profile
+        .address
+        .parse()
+        .map_or_else(|_| profile.address.clone(), |address: SocketAddr| format!("/{}", address.ip()))
+}
+
+pub(super) fn operations(call: &Call, group: &str, is_asked: bool) -> i32 {
+    if is_asked { allowed_operations(call, ResourceType::Group, group) } else { i32::MIN }
+}
+
+/// The id, the name and the numbers of the partitions of each topic.
+pub(super) fn by_topic(held: &[HeldPartition]) -> impl Iterator<Item = (TopicId, String, Vec<i32>)> + use<> {
+    let mut topics = BTreeMap::new();
+    for HeldPartition { partition, topic_name, .. } in held {
+        let (_, numbers) =
+            topics.entry(partition.topic()).or_insert_with(|| (topic_name.clone(), Vec::new()));
+        numbers.push(partition.partition().0 as i32);
+    }
+    topics.into_iter().map(|(id, (name, numbers))| (id, name, numbers))
+}

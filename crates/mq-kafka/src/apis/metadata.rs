@@ -1,0 +1,248 @@
+//! The requests that describe brokers and topics: Metadata, DescribeCluster and DescribeTopicPartitions.
+
+use super::acls::allowed_operations;
+use super::offsets::leader_epoch;
+use crate::brokers::{Brokers, node_id};
+use crate::call::Call;
+use crate::refusal::{Refusal, code_of};
+use mq_broker::access::ResourceType;
+use mq_broker::controller::{self, PartitionInfo, Topic};
+use mq_broker::{ReplicaState, Survey};
+use mq_kafka_wire::describe_cluster::{self, DescribeClusterBroker};
+use mq_kafka_wire::describe_topic_partitions::{
+    self as pages, Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
+};
+use mq_kafka_wire::metadata::{self, MetadataResponsePartition, MetadataResponseTopic};
+use mq_kafka_wire::{ErrorCode, Uuid};
+use mq_types::QuorumId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const LEADERS_WAIT: Duration = Duration::from_millis(800);
+/// How many topics one request may have created. Its client asks again for the others.
+const CREATED_TOPICS_MAX_COUNT: usize = 16;
+/// Kafka's default for `max.request.partition.size.limit`.
+const PAGE_PARTITIONS_MAX_COUNT: usize = 2_000;
+/// The type of endpoint that clients use. The other is that of Kafka's controllers.
+const BROKER_ENDPOINTS: i8 = 1;
+
+pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadata::Response {
+    let image = call.broker.image();
+    let asked: BTreeSet<(Option<String>, Uuid)> = match request.topics {
+        // Version 0 has no null, and asks for all topics with an empty list.
+        Some(topics) if !topics.is_empty() || call.header.version > 0 => {
+            topics.into_iter().map(|topic| (topic.name, topic.topic_id)).collect()
+        }
+        _ => image.names.keys().map(|name| (Some(name.clone()), Uuid::ZERO)).collect(),
+    };
+    let may_create = request.allow_auto_topic_creation && call.options().auto_create_topics;
+    let (mut found, mut seen, mut created_count) = (Vec::new(), BTreeSet::new(), 0);
+    for (name, id) in asked {
+        let mut topic = call.topic_by(name.as_deref().unwrap_or_default(), id);
+        let is_listed = name.as_ref().is_some_and(|name| image.names.contains_key(name)); // and just deleted
+        if code_of(&topic) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION && may_create && !is_listed {
+            created_count += 1;
+            topic = create(call, name.as_deref().unwrap_or_default(), created_count).await;
+        }
+        // An id with many names would otherwise list its partitions once for each.
+        if topic.as_ref().ok().is_none_or(|topic| seen.insert(topic.id)) {
+            found.push((name, id, topic));
+        }
+    }
+    let survey = find_leaders(call, &Vec::from_iter(found.iter().flat_map(|(_, _, topic)| topic))).await;
+    let brokers = Brokers::of(call, &image);
+    let topics = found.into_iter().map(|(name, topic_id, topic)| match topic {
+        Err(refusal) => {
+            MetadataResponseTopic { error_code: refusal.code, name, topic_id, ..Default::default() }
+        }
+        Ok(topic) => MetadataResponseTopic {
+            name: Some(topic.name.clone()),
+            topic_id: Uuid(topic.id.0),
+            partitions: topic
+                .partitions
+                .iter()
+                .map(|partition| describe(&survey, &brokers, partition))
+                .collect(),
+            topic_authorized_operations: match request.include_topic_authorized_operations {
+                true => allowed_operations(call, ResourceType::Topic, &topic.name),
+                false => i32::MIN,
+            },
+            ..Default::default()
+        },
+    });
+    metadata::Response {
+        topics: topics.collect(),
+        cluster_id: Some(image.cluster_id.clone()),
+        controller_id: brokers.controller_id(),
+        cluster_authorized_operations: cluster_operations(
+            call,
+            request.include_cluster_authorized_operations,
+        ),
+        brokers: brokers.nodes,
+        ..Default::default()
+    }
+}
+
+/// Waits a moment for partitions without a leader. In Kafka a new partition has one at once, and some clients fail otherwise.
+async fn find_leaders(call: &Call, topics: &[&Arc<Topic>]) -> Survey {
+    let deadline = Instant::now() + LEADERS_WAIT;
+    loop {
+        let survey = call.broker.survey_leaders(quorums(topics.iter().copied())).await;
+        let has_leaders =
+            |topic: &&Arc<Topic>| topic.partitions.iter().all(|it| survey.partition(it).leader.is_some());
+        if topics.iter().all(has_leaders) || Instant::now() >= deadline {
+            return survey;
+        }
+        sleep(LEADERS_WAIT / 20).await;
+    }
+}
+
+/// Creates the `number`-th topic that a request has asked for.
+async fn create(call: &Call, name: &str, number: usize) -> Result<Arc<Topic>, Refusal> {
+    let not_yet = Refusal::new(ErrorCode::LEADER_NOT_AVAILABLE, "the topic is being created");
+    if number > CREATED_TOPICS_MAX_COUNT {
+        return Err(not_yet);
+    }
+    let request = controller::Request::CreateTopic {
+        name: name.to_owned(),
+        topic_id: call.broker.new_topic_id(),
+        partition_count: None,
+        replication_factor: None,
+        configs: BTreeMap::new(),
+        validate_only: false,
+    };
+    match call.broker.change_metadata(request).await {
+        Err(error) if !error.reason().retriable() && error.reason() != mq_types::ErrorReason::TopicExists => {
+            Err(error.into())
+        }
+        _ => call.topic(name).map_err(|_| not_yet),
+    }
+}
+
+pub(super) fn quorums<'topic>(topics: impl IntoIterator<Item = &'topic Arc<Topic>>) -> Vec<QuorumId> {
+    topics.into_iter().flat_map(|topic| &topic.partitions).map(|partition| partition.quorum).collect()
+}
+
+fn describe(survey: &Survey, brokers: &Brokers, partition: &PartitionInfo) -> MetadataResponsePartition {
+    let state = survey.partition(partition);
+    let leader = state.leader.and_then(|leader| brokers.node_for(leader));
+    let nodes = |is_wanted: &dyn Fn(&ReplicaState<'_>) -> bool| {
+        state
+            .replicas
+            .iter()
+            .filter(|replica| is_wanted(replica))
+            .map(|replica| node_id(replica.id.broker()))
+            .collect()
+    };
+    // Only the leader knows who keeps up, and a survey of leaders does not ask it.
+    let is_in_sync = |replica: &ReplicaState<'_>| match state.leader_view {
+        Some(_) => replica.is_voter && replica.is_in_sync,
+        None => replica.is_voter && brokers.is_up(replica.id.broker()),
+    };
+    MetadataResponsePartition {
+        error_code: if leader.is_some() { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE },
+        partition_index: partition.id.0 as i32,
+        leader_id: leader.map_or(-1, |node| node.node_id),
+        leader_epoch: leader_epoch(state.term),
+        replica_nodes: nodes(&|_| true),
+        isr_nodes: nodes(&is_in_sync),
+        offline_replicas: nodes(&|replica| !brokers.is_up(replica.id.broker())),
+    }
+}
+
+fn cluster_operations(call: &Call, is_asked: bool) -> i32 {
+    if is_asked { allowed_operations(call, ResourceType::Cluster, "") } else { i32::MIN }
+}
+
+pub(super) async fn describe_cluster(
+    call: &Call,
+    request: describe_cluster::Request,
+) -> describe_cluster::Response {
+    if request.endpoint_type != BROKER_ENDPOINTS {
+        return describe_cluster::Response {
+            error_code: ErrorCode::MISMATCHED_ENDPOINT_TYPE,
+            error_message: Some("mq has no separate controllers; use bootstrap.servers".to_owned()),
+            ..Default::default()
+        };
+    }
+    let image = call.broker.image();
+    let brokers = Brokers::of(call, &image);
+    describe_cluster::Response {
+        cluster_id: image.cluster_id.clone(),
+        controller_id: brokers.controller_id(),
+        cluster_authorized_operations: cluster_operations(
+            call,
+            request.include_cluster_authorized_operations,
+        ),
+        brokers: Vec::from_iter(brokers.nodes.into_iter().map(|node| DescribeClusterBroker {
+            broker_id: node.node_id,
+            host: node.host,
+            port: node.port,
+            rack: node.rack,
+            is_fenced: false,
+        })),
+        ..Default::default()
+    }
+}
+
+/// Tools ask this, so it asks the leaders which replicas are in sync.
+pub(super) async fn describe_topic_partitions(call: &Call, request: pages::Request) -> pages::Response {
+    let image = call.broker.image();
+    let names: BTreeSet<String> = match request.topics.is_empty() {
+        true => image.names.keys().cloned().collect(),
+        false => request.topics.into_iter().map(|topic| topic.name).collect(),
+    };
+    let cursor = request.cursor.unwrap_or_default();
+    let mut room =
+        usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, PAGE_PARTITIONS_MAX_COUNT);
+    let (mut page, mut next_cursor) = (Vec::new(), None);
+    for name in names.into_iter().filter(|name| *name >= cursor.topic_name) {
+        let topic = call.topic(&name);
+        let all = topic.as_ref().map_or(&[][..], |topic| &topic.partitions);
+        let first =
+            if name == cursor.topic_name { usize::try_from(cursor.partition_index).unwrap_or(0) } else { 0 };
+        let partitions = Vec::from_iter(all.iter().skip(first).take(room).cloned());
+        if first + partitions.len() < all.len() {
+            next_cursor =
+                Some(Cursor { topic_name: name.clone(), partition_index: (first + partitions.len()) as i32 });
+        }
+        if room > 0 || next_cursor.is_none() {
+            room -= partitions.len();
+            page.push((name, topic, partitions));
+        }
+        if next_cursor.is_some() {
+            break;
+        }
+    }
+    let quorums =
+        page.iter().flat_map(|(_, _, partitions)| partitions).map(|partition| partition.quorum).collect();
+    let (survey, brokers) = (call.broker.survey(quorums).await, Brokers::of(call, &image));
+    let topics = page.into_iter().map(|(name, topic, partitions)| DescribeTopicPartitionsResponseTopic {
+        error_code: code_of(&topic),
+        topic_id: topic.map_or(Uuid::ZERO, |topic| Uuid(topic.id.0)),
+        partitions: partitions
+            .iter()
+            .map(|partition| on_page(describe(&survey, &brokers, partition)))
+            .collect(),
+        topic_authorized_operations: allowed_operations(call, ResourceType::Topic, &name),
+        name: Some(name),
+        is_internal: false,
+    });
+    pages::Response { topics: topics.collect(), next_cursor, ..Default::default() }
+}
+
+fn on_page(partition: MetadataResponsePartition) -> DescribeTopicPartitionsResponsePartition {
+    DescribeTopicPartitionsResponsePartition {
+        error_code: ErrorCode::NONE,
+        partition_index: partition.partition_index,
+        leader_id: partition.leader_id,
+        leader_epoch: partition.leader_epoch,
+        replica_nodes: partition.replica_nodes,
+        isr_nodes: partition.isr_nodes,
+        eligible_leader_replicas: Some(Vec::new()),
+        last_known_elr: Some(Vec::new()),
+        offline_replicas: partition.offline_replicas,
+    }
+}

@@ -1,0 +1,155 @@
+//! The requests that find offsets in partitions: ListOffsets, OffsetForLeaderEpoch and DeleteRecords.
+
+use crate::call::{Call, partition_of};
+use crate::refusal::{Refusal, code_of};
+use mq_broker::{BrokerSession, FoundRecord, OffsetSpec, ResolvedPartition};
+use mq_kafka_wire::ErrorCode;
+use mq_kafka_wire::delete_records::{self, DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
+use mq_kafka_wire::list_offsets::{self, ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use mq_kafka_wire::offset_for_leader_epoch::{self as epochs, EpochEndOffset, OffsetForLeaderTopicResult};
+use mq_types::Term;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a request waits for the leaders of all its partitions together.
+const LEADERS_WAIT: Duration = Duration::from_secs(2);
+
+/// After this time, ListOffsets answers with what it has found. Its client asks again for the rest.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
+
+// What a negative timestamp asks for. The others concern tiered storage, and find nothing.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const HIGHEST_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+
+/// A leader epoch is a term, of which batches store the lower 32 bits too.
+pub(super) fn leader_epoch(term: Term) -> i32 {
+    term.0 as i32
+}
+
+pub(super) async fn list_offsets(call: &Call, request: list_offsets::Request) -> list_offsets::Response {
+    let (broker, mut topics) = (call.broker.waiting_for_leaders(LEADERS_WAIT), Vec::new());
+    let deadline = Instant::now() + SEARCH_TIME_MAX;
+    for asked in request.topics {
+        let (topic, mut partitions) = (call.topic(&asked.name), Vec::new());
+        for asked in asked.partitions {
+            let found = match Instant::now() < deadline {
+                true => find(&broker, partition_of(&topic, asked.partition_index), asked.timestamp).await,
+                false => Err(Refusal::new(ErrorCode::LEADER_NOT_AVAILABLE, "the request has taken too long")),
+            };
+            let (partition_index, error_code) = (asked.partition_index, code_of(&found));
+            let (offset, timestamp, leader_epoch) = found.ok().flatten().map_or((-1, -1, -1), |found| {
+                (found.offset.0 as i64, found.timestamp_ms, found.leader_epoch)
+            });
+            partitions.push(ListOffsetsPartitionResponse {
+                partition_index,
+                error_code,
+                timestamp,
+                offset,
+                leader_epoch,
+            });
+        }
+        topics.push(ListOffsetsTopicResponse { name: asked.name, partitions });
+    }
+    list_offsets::Response { topics, ..Default::default() }
+}
+
+async fn find(
+    broker: &BrokerSession,
+    partition: Result<ResolvedPartition, Refusal>,
+    timestamp: i64,
+) -> Result<Option<FoundRecord>, Refusal> {
+    let spec = match timestamp {
+        LATEST => OffsetSpec::Latest,
+        EARLIEST | EARLIEST_LOCAL => OffsetSpec::Earliest,
+        HIGHEST_TIMESTAMP => return Ok(broker.find_highest_timestamp(&partition?).await?),
+        0.. => return Ok(broker.find_timestamp(&partition?, timestamp).await?),
+        _ => return partition.map(|_| None),
+    };
+    let found = broker.find_offset(&partition?, spec).await?;
+    Ok(Some(FoundRecord { offset: found.offset, timestamp_ms: -1, leader_epoch: leader_epoch(found.term) }))
+}
+
+/// After a change of leaders, consumers ask this to learn whether records that they have read are gone. That happens
+/// only if an operator has given records up.
+pub(super) async fn offset_for_leader_epoch(call: &Call, request: epochs::Request) -> epochs::Response {
+    let (broker, mut topics) = (call.broker.waiting_for_leaders(LEADERS_WAIT), Vec::new());
+    for asked in request.topics {
+        let (topic, mut partitions) = (call.topic(&asked.topic), Vec::new());
+        for asked in asked.partitions {
+            let end = end_of_epoch(&broker, partition_of(&topic, asked.partition), asked.leader_epoch).await;
+            partitions.push(EpochEndOffset {
+                error_code: code_of(&end),
+                partition: asked.partition,
+                leader_epoch: if end.as_ref().is_ok_and(|end| *end >= 0) { asked.leader_epoch } else { -1 },
+                end_offset: end.unwrap_or(-1),
+            });
+        }
+        topics.push(OffsetForLeaderTopicResult { topic: asked.topic, partitions });
+    }
+    epochs::Response { topics, ..Default::default() }
+}
+
+/// The first offset of a later epoch, or the end of the log. -1: the epoch is yet to come, so it is that of an earlier
+/// topic of this name; told the end of the log, the consumer would skip all before it.
+async fn end_of_epoch(
+    broker: &BrokerSession,
+    partition: Result<ResolvedPartition, Refusal>,
+    epoch: i32,
+) -> Result<i64, Refusal> {
+    let partition = partition?;
+    let end = broker.find_offset(&partition, OffsetSpec::Latest).await?;
+    let (mut low, mut high) = (end.log_start.0 as i64, end.high_watermark.0 as i64);
+    if leader_epoch(end.term) <= epoch {
+        return Ok(if leader_epoch(end.term) == epoch { high } else { -1 });
+    }
+    while low < high {
+        let middle = low.midpoint(high);
+        match broker.find_offset(&partition, OffsetSpec::Offset(middle)).await {
+            Ok(found) if leader_epoch(found.term) > epoch => high = middle,
+            Err(error) if error.reason() != mq_types::ErrorReason::OffsetOutOfRange => {
+                return Err(error.into());
+            }
+            Ok(_) | Err(_) => low = middle + 1, // or trimmed meanwhile
+        }
+    }
+    Ok(low)
+}
+
+pub(super) async fn delete_records(
+    call: &Call,
+    request: delete_records::Request,
+) -> delete_records::Response {
+    let (broker, mut topics) = (call.broker.waiting_for_leaders(LEADERS_WAIT), Vec::new());
+    for asked in request.topics {
+        let (topic, mut partitions) = (call.topic(&asked.name), Vec::new());
+        for asked in asked.partitions {
+            let before =
+                if asked.offset == LATEST { OffsetSpec::Latest } else { OffsetSpec::Offset(asked.offset) };
+            let log_start = delete(&broker, partition_of(&topic, asked.partition_index), before).await;
+            partitions.push(DeleteRecordsPartitionResult {
+                partition_index: asked.partition_index,
+                error_code: code_of(&log_start),
+                low_watermark: log_start.unwrap_or(-1),
+            });
+        }
+        topics.push(DeleteRecordsTopicResult { name: asked.name, partitions });
+    }
+    delete_records::Response { topics, ..Default::default() }
+}
+
+async fn delete(
+    broker: &BrokerSession,
+    partition: Result<ResolvedPartition, Refusal>,
+    before: OffsetSpec,
+) -> Result<i64, Refusal> {
+    let partition = partition?;
+    let log_start = broker.bounds(&partition).await?.log_start.0 as i64;
+    // Kafka Streams asks again for what is deleted already, and Kafka calls that a success.
+    let before = match before {
+        OffsetSpec::Offset(offset) if (0..log_start).contains(&offset) => OffsetSpec::Earliest,
+        other => other,
+    };
+    Ok(broker.delete_records(&partition, before, false).await?.0 as i64)
+}

@@ -1,0 +1,271 @@
+//! Produce and InitProducerId.
+
+use crate::call::{Call, partition_of};
+use crate::connection::{Fault, QUOTA_PAUSE_MAX};
+use crate::frames::PendingReply;
+use crate::refusal::{Refusal, code_of};
+use bytes::Bytes;
+use mq_broker::api::{Acks, Error, Produced};
+use mq_broker::auth::Meter;
+use mq_broker::controller::TopicConfig;
+use mq_broker::{OffsetSpec, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
+use mq_kafka_wire::produce::{PartitionProduceResponse, Request, Response, TopicProduceResponse};
+use mq_kafka_wire::{ErrorCode, Records, init_producer_id};
+use mq_types::batch::Batch;
+use mq_types::{BrokerId, Compression, ErrorReason};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Where the version of the format stands in batches, and in the message sets from before Kafka 0.11.
+const MAGIC_AT: usize = 16;
+/// Some clients send a timeout of 0, or less.
+const TIMEOUT_MS_MIN: u64 = 1_000;
+/// A batch is copied if its request is so many times larger. The broker counts only the batch, and may keep it long.
+const PINNED_FACTOR_MAX_COUNT: usize = 16;
+/// For how long a refused batch explains a gap in the sequences that follow it.
+const REFUSAL_MEMORY: Duration = Duration::from_secs(30);
+
+/// What all batches of a request are appended with.
+struct Terms {
+    acks: Acks,
+    timeout: Duration,
+    request_bytes: usize,
+}
+
+/// `Err`: the batch has not reached the broker.
+type Submitted = Result<(ResolvedPartition, Result<QueuedBatch, Error>), Refusal>;
+
+/// Hands the batches of a request to the broker, in their order. Returns the reply, and the pause that the client's
+/// quota demands.
+pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Duration), Fault> {
+    let request_bytes = body.len();
+    let (request, permit) = call.decode::<Request>(body).await?;
+    let terms = terms(&call, &request, request_bytes);
+    let pause = call.broker.charge(Meter::BytesIn, if terms.is_ok() { request_bytes } else { 0 });
+    let mut topics = Vec::with_capacity(request.topic_data.len());
+    for data in request.topic_data {
+        let topic =
+            terms.as_ref().map_err(Refusal::clone).and_then(|_| call.topic_by(&data.name, data.topic_id));
+        let mut batches = Vec::with_capacity(data.partition_data.len());
+        for data in data.partition_data {
+            let submitted = match (partition_of(&topic, data.index), &terms) {
+                (Ok(partition), Ok(terms)) => submit_batch(&call, partition, data.records, terms).await,
+                (Err(refusal), _) => Err(refusal),
+                (_, Err(refusal)) => Err(refusal.clone()),
+            };
+            batches.push((data.index, submitted));
+        }
+        topics.push((
+            TopicProduceResponse { name: data.name, topic_id: data.topic_id, ..Default::default() },
+            batches,
+        ));
+    }
+    permit.into_iter().for_each(|permit| call.budget.hand_over(permit));
+    let (acks, throttle_time_ms) = (request.acks, whole_ms(pause.min(QUOTA_PAUSE_MAX)));
+    let reply = Box::pin(async move {
+        let mut responses = Vec::with_capacity(topics.len());
+        for (mut response, batches) in topics {
+            for (index, submitted) in batches {
+                response
+                    .partition_responses
+                    .push(PartitionProduceResponse { index, ..respond(&call, submitted).await });
+            }
+            responses.push(response);
+        }
+        if acks == 0 {
+            return check_topics_known(&responses).map(|()| None);
+        }
+        call.encode::<Request>(Response { responses, throttle_time_ms, ..Default::default() }).await.map(Some)
+    });
+    Ok((reply, pause))
+}
+
+fn terms(call: &Call, request: &Request, request_bytes: usize) -> Result<Terms, Refusal> {
+    let acks = match request.acks {
+        0 => Acks::None,
+        // 1 is the default of older clients, whose users have not chosen to lose records.
+        1 | -1 => Acks::Majority,
+        acks => {
+            return Err(Refusal::new(
+                ErrorCode::INVALID_REQUIRED_ACKS,
+                format!("acks is {acks}; expected all, 1 or 0"),
+            ));
+        }
+    };
+    // Pauses have a limit, and a new connection has none. Without this, a debt could grow for ever.
+    if call.broker.charge(Meter::BytesIn, 0) > QUOTA_PAUSE_MAX {
+        return Err(Refusal::new(
+            ErrorCode::NOT_ENOUGH_REPLICAS,
+            "the user is far over its quota; try again later",
+        ));
+    }
+    let timeout_ms = u64::try_from(request.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
+    let timeout = Duration::from_millis(timeout_ms.min(call.options().produce_timeout_ms_max));
+    Ok(Terms { acks, timeout, request_bytes })
+}
+
+/// A client without responses looks a topic up again only when it is disconnected.
+fn check_topics_known(responses: &[TopicProduceResponse]) -> Result<(), Fault> {
+    let unknown = [ErrorCode::UNKNOWN_TOPIC_ID, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION];
+    let mut partitions = responses.iter().flat_map(|topic| &topic.partition_responses);
+    match partitions.find(|partition| unknown.contains(&partition.error_code)) {
+        Some(partition) => Err(Fault::Unacknowledged(partition.error_message.clone().unwrap_or_default())),
+        None => Ok(()),
+    }
+}
+
+/// A client that can reach the leader is sent there. If this broker forwarded, a batch could overtake one that it has
+/// refused while the leader was changing.
+async fn submit_batch(
+    call: &Call,
+    partition: ResolvedPartition,
+    records: Option<Records>,
+    terms: &Terms,
+) -> Submitted {
+    let batch = decode_batch(records, terms.request_bytes).inspect_err(|refusal| {
+        call.broker.count_rejection(&Error::CorruptBatch { problem: refusal.message.clone() });
+    })?;
+    let produce = || {
+        let (topic, topic_id) = (partition.topic.name.clone(), Some(partition.topic.id));
+        let to = TopicPartition { topic, partition: partition.partition.into(), topic_id };
+        Produce {
+            to,
+            batch: batch.clone(),
+            acks: terms.acks,
+            expected_next_offset: None,
+            timeout: terms.timeout,
+        }
+    };
+    let queued = match call.broker.without_forwarding().produce(produce(), WhenFull::Wait).await {
+        Err(Error::NotLeader { leader, .. }) if terms.acks == Acks::None || !has_listener(call, leader) => {
+            Box::pin(call.broker.produce(produce(), WhenFull::Wait)).await
+        }
+        queued => queued,
+    };
+    // The broker has decompressed the batch to check it. Thousands in one request must not keep the thread to themselves.
+    if batch.compression().is_ok_and(|compression| compression != Compression::None) {
+        tokio::task::yield_now().await;
+    }
+    Ok((partition, queued))
+}
+
+fn has_listener(call: &Call, broker: BrokerId) -> bool {
+    call.broker
+        .image()
+        .brokers
+        .get(&broker)
+        .is_some_and(|info| info.kafka_endpoints.len() > call.client.listener)
+}
+
+fn decode_batch(records: Option<Records>, request_bytes: usize) -> Result<Batch, Refusal> {
+    let bytes = records.and_then(|Records(mut parts)| parts.pop()).unwrap_or_default();
+    if let Some(magic @ (0 | 1)) = bytes.get(MAGIC_AT) {
+        let message = format!("the records have format {magic}; use a client for Kafka 0.11 or later");
+        return Err(Refusal::new(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT, message));
+    }
+    let bytes = if bytes.len() * PINNED_FACTOR_MAX_COUNT < request_bytes {
+        Bytes::copy_from_slice(&bytes)
+    } else {
+        bytes
+    };
+    Batch::decode(bytes).map_err(|error| Refusal::new(ErrorCode::INVALID_RECORD, error.to_string()))
+}
+
+async fn respond(call: &Call, submitted: Submitted) -> PartitionProduceResponse {
+    let refused = |Refusal { code, message }| PartitionProduceResponse {
+        error_code: code,
+        error_message: Some(message),
+        base_offset: -1,
+        ..Default::default()
+    };
+    let (partition, outcome) = match submitted {
+        Ok((partition, Ok(batch))) => (partition, batch.outcome().await),
+        Ok((partition, Err(error))) => (partition, Err(error)),
+        Err(refusal) => {
+            call.client.refused_at.put(Instant::now());
+            return refused(refusal);
+        }
+    };
+    match outcome {
+        Ok(Produced { base_offset, log_start, .. }) => {
+            let base_offset = base_offset.map_or(-1, |offset| offset.0 as i64);
+            let log_append_time_ms =
+                match base_offset >= 0 && TopicConfig::of(&partition.topic).log_append_time {
+                    true => Box::pin(append_time_ms(call, &partition, base_offset)).await,
+                    false => -1,
+                };
+            PartitionProduceResponse {
+                base_offset,
+                log_append_time_ms,
+                log_start_offset: log_start.0 as i64,
+                ..Default::default()
+            }
+        }
+        // Without a log start, Java takes UNKNOWN_PRODUCER_ID for a passing error.
+        Err(error) => PartitionProduceResponse {
+            log_start_offset: call
+                .broker
+                .known_bounds(&partition)
+                .map_or(0, |bounds| bounds.log_start.0 as i64),
+            ..refused(refusal_of(call, error))
+        },
+    }
+}
+
+async fn append_time_ms(call: &Call, partition: &ResolvedPartition, offset: i64) -> i64 {
+    let found = call.broker.find_offset(partition, OffsetSpec::Offset(offset)).await;
+    found.ok().and_then(|found| found.appended_at_ms).unwrap_or(-1)
+}
+
+fn refusal_of(call: &Call, error: Error) -> Refusal {
+    let code = match error.reason() {
+        ErrorReason::OutOfOrderSequence => {
+            let refused_at = call.client.refused_at.take().filter(|at| at.elapsed() < REFUSAL_MEMORY);
+            refused_at.into_iter().for_each(|at| call.client.refused_at.put(at));
+            let is_first = error.metadata().get("expected_sequence").is_some_and(|sequence| sequence == "0");
+            // A gap after a refused batch closes when the client sends both again. Told OUT_OF_ORDER_SEQUENCE_NUMBER,
+            // librdkafka would raise its epoch instead, and write duplicates to other partitions. A gap at the beginning
+            // that no refusal explains never closes: the topic was created again, and the client must number anew.
+            match is_first && refused_at.is_none() {
+                true => ErrorCode::UNKNOWN_PRODUCER_ID,
+                false => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            }
+        }
+        ErrorReason::UnknownProducer => ErrorCode::UNKNOWN_PRODUCER_ID,
+        reason => {
+            call.client.refused_at.put(Instant::now());
+            if reason != ErrorReason::Overloaded {
+                return error.into();
+            }
+            ErrorCode::NOT_ENOUGH_REPLICAS // clients try again, and know that nothing was appended
+        }
+    };
+    Refusal::new(code, error.to_string())
+}
+
+/// A producer that asks again, to get a higher epoch, gets a new id, as from Kafka.
+pub(super) async fn init_producer_id(
+    call: &Call,
+    request: init_producer_id::Request,
+) -> init_producer_id::Response {
+    let id = match request.transactional_id {
+        Some(_) => Err(no_transactions()),
+        None => call.broker.new_producer_id().await.map_err(|error| {
+            Refusal::from(error)
+                .replacing(ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+        }),
+    };
+    init_producer_id::Response {
+        error_code: code_of(&id),
+        producer_id: id.unwrap_or(-1),
+        ..Default::default()
+    }
+}
+
+pub(super) fn no_transactions() -> Refusal {
+    Refusal::new(ErrorCode::UNSUPPORTED_VERSION, "mq has no transactions yet; leave transactional.id unset")
+}
+
+pub(super) fn whole_ms(span: Duration) -> i32 {
+    i32::try_from(span.as_millis()).unwrap_or(i32::MAX)
+}

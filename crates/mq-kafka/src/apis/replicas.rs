@@ -1,0 +1,204 @@
+//! The requests that concern replicas: their sizes, their leaders and their moves.
+
+use super::metadata::quorums;
+use super::topics::change;
+use crate::brokers::node_id;
+use crate::call::{Call, partition_of};
+use crate::refusal::{Refusal, status_of};
+use mq_broker::access::Operation;
+use mq_broker::auth::Permission;
+use mq_broker::controller::{Image, PartitionInfo, Request, Topic};
+use mq_broker::{MoveProgress, ResolvedPartition};
+use mq_kafka_wire::ErrorCode;
+use mq_kafka_wire::alter_partition_reassignments::{
+    self as alter, ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use mq_kafka_wire::describe_log_dirs::{
+    self, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use mq_kafka_wire::elect_leaders::{self, PartitionResult, ReplicaElectionResult, TopicPartitions};
+use mq_kafka_wire::list_partition_reassignments::{
+    self as list, OngoingPartitionReassignment, OngoingTopicReassignment,
+};
+use mq_types::BrokerId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The other type of election would choose a replica that lacks acknowledged records.
+const PREFERRED_ELECTION: i8 = 0;
+
+/// The partitions that a request names; `None`: all.
+struct Selection(Option<BTreeSet<(mq_types::TopicId, i32)>>);
+
+impl Selection {
+    fn new(image: &Image, asked: Option<impl Iterator<Item = (String, Vec<i32>)>>) -> Selection {
+        let with_id = |(name, numbers): (String, Vec<i32>)| {
+            let id = *image.names.get(&name)?;
+            Some(numbers.into_iter().map(move |number| (id, number)))
+        };
+        Selection(asked.map(|asked| asked.filter_map(with_id).flatten().collect()))
+    }
+
+    fn of<'topic>(&self, topic: &'topic Topic) -> impl Iterator<Item = &'topic PartitionInfo> {
+        let is_asked =
+            move |number: u32| self.0.as_ref().is_none_or(|asked| asked.contains(&(topic.id, number as i32)));
+        topic.partitions.iter().filter(move |partition| is_asked(partition.id.0))
+    }
+}
+
+fn live_topics(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
+    image.names.values().map(|id| &image.topics[id])
+}
+
+pub(super) async fn describe_log_dirs(
+    call: &Call,
+    request: describe_log_dirs::Request,
+) -> describe_log_dirs::Response {
+    if let Err(refusal) = call.authorize(Permission::cluster(Operation::Describe)) {
+        return describe_log_dirs::Response { error_code: refusal.code, ..Default::default() };
+    }
+    let image = call.broker.image();
+    let asked =
+        Selection::new(&image, request.topics.map(|all| all.into_iter().map(|it| (it.topic, it.partitions))));
+    let describe = |partition: &PartitionInfo| {
+        let (partition_index, partition_size) =
+            (partition.id.0 as i32, call.broker.view(partition.quorum)?.size_bytes as i64);
+        Some(DescribeLogDirsPartition { partition_index, partition_size, ..Default::default() })
+    };
+    let topics = live_topics(&image).map(|topic| DescribeLogDirsTopic {
+        name: topic.name.clone(),
+        partitions: asked.of(topic).filter_map(describe).collect(),
+    });
+    let topics = topics.filter(|topic| !topic.partitions.is_empty()).collect();
+    let directory = DescribeLogDirsResult { log_dir: "quorums".to_owned(), topics, ..Default::default() };
+    describe_log_dirs::Response { results: vec![directory], ..Default::default() }
+}
+
+pub(super) async fn elect_leaders(call: &Call, request: elect_leaders::Request) -> elect_leaders::Response {
+    if let Err(refusal) = call.authorize(Permission::cluster(Operation::Alter)) {
+        return elect_leaders::Response { error_code: refusal.code, ..Default::default() };
+    }
+    let is_of_all = request.topic_partitions.is_none();
+    let asked = request.topic_partitions.unwrap_or_else(|| {
+        let all = |topic: &Arc<Topic>| TopicPartitions {
+            topic: topic.name.clone(),
+            partitions: (0..topic.partitions.len() as i32).collect(),
+        };
+        live_topics(&call.broker.image()).map(all).collect()
+    });
+    let mut replica_election_results = Vec::new();
+    for asked in asked {
+        let (topic, mut partition_result) = (call.topic(&asked.topic), Vec::new());
+        for partition_id in asked.partitions {
+            let elected = elect(call, partition_of(&topic, partition_id), request.election_type).await;
+            let (error_code, error_message) = status_of(&elected);
+            if !is_of_all || error_code != ErrorCode::ELECTION_NOT_NEEDED {
+                partition_result.push(PartitionResult { partition_id, error_code, error_message });
+            }
+        }
+        replica_election_results.push(ReplicaElectionResult { topic: asked.topic, partition_result });
+    }
+    elect_leaders::Response { replica_election_results, ..Default::default() }
+}
+
+async fn elect(
+    call: &Call,
+    partition: Result<ResolvedPartition, Refusal>,
+    election_type: i8,
+) -> Result<(), Refusal> {
+    let partition = partition?;
+    let info = &partition.topic.partitions[partition.partition as usize];
+    let preferred = info.assignment.brokers().first().copied();
+    match call.broker.survey_leaders(vec![partition.quorum]).await.partition(info).leader {
+        Some(leader) if Some(leader) == preferred || election_type != PREFERRED_ELECTION => {
+            return Err(Refusal::new(ErrorCode::ELECTION_NOT_NEEDED, format!("broker {leader} leads")));
+        }
+        None if election_type != PREFERRED_ELECTION => {
+            let message = "a replica that may lack acknowledged records is never elected; see `mqd recover`";
+            return Err(Refusal::new(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, message));
+        }
+        _ => {}
+    }
+    let moved = call.broker.transfer_leader(&partition, preferred, false).await;
+    moved
+        .map(drop)
+        .map_err(|error| Refusal::new(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, error.to_string()))
+}
+
+pub(super) async fn alter_reassignments(call: &Call, request: alter::Request) -> alter::Response {
+    let (allow_replication_factor_change, mut responses) =
+        (request.allow_replication_factor_change, Vec::new());
+    for asked in request.topics {
+        let (topic, mut partitions) = (call.topic(&asked.name), Vec::new());
+        for alter::ReassignablePartition { partition_index, replicas } in asked.partitions {
+            let partition = partition_of(&topic, partition_index);
+            let moved = reassign(call, partition, replicas, allow_replication_factor_change).await;
+            let (error_code, error_message) = status_of(&moved);
+            partitions.push(ReassignablePartitionResponse { partition_index, error_code, error_message });
+        }
+        responses.push(ReassignableTopicResponse { name: asked.name, partitions });
+    }
+    alter::Response { responses, allow_replication_factor_change, ..Default::default() }
+}
+
+/// Without `replicas`, takes a move back.
+async fn reassign(
+    call: &Call,
+    partition: Result<ResolvedPartition, Refusal>,
+    replicas: Option<Vec<i32>>,
+    may_change_count: bool,
+) -> Result<(), Refusal> {
+    call.authorize(Permission::cluster(Operation::Alter))?;
+    let ResolvedPartition { topic, partition, quorum } = partition?;
+    let info = &topic.partitions[partition as usize];
+    let brokers: Vec<BrokerId> = match replicas {
+        Some(ids) if !may_change_count && ids.len() != info.assignment.replicas.len() => {
+            let message =
+                format!("the partition has {} replicas, not {}", info.assignment.replicas.len(), ids.len());
+            return Err(Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
+        }
+        Some(ids) => ids.into_iter().map(|id| BrokerId(id as u32)).collect(),
+        None => match call.broker.survey(vec![quorum]).await.partition(info).moving() {
+            Some(progress) => progress.from,
+            None => {
+                return Err(Refusal::new(
+                    ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
+                    "the partition is not moving",
+                ));
+            }
+        },
+    };
+    let request =
+        Request::ReassignPartition { topic: topic.name.clone(), partition, brokers, validate_only: false };
+    change(call, request).await.map(drop)
+}
+
+pub(super) async fn list_reassignments(call: &Call, request: list::Request) -> list::Response {
+    if let Err(Refusal { code, message }) = call.authorize(Permission::cluster(Operation::Describe)) {
+        return list::Response { error_code: code, error_message: Some(message), ..Default::default() };
+    }
+    let image = call.broker.image();
+    let survey = call.broker.survey(quorums(live_topics(&image))).await;
+    let asked = request.topics.map(|all| all.into_iter().map(|it| (it.name, it.partition_indexes)));
+    let asked = Selection::new(&image, asked);
+    let describe = |partition: &PartitionInfo| {
+        let MoveProgress { from, to, .. } = survey.partition(partition).moving()?;
+        let only_in = |these: &[BrokerId], others: &[BrokerId]| {
+            these.iter().filter(|broker| !others.contains(broker)).copied().map(node_id).collect()
+        };
+        Some(OngoingPartitionReassignment {
+            partition_index: partition.id.0 as i32,
+            replicas: partition.assignment.ids().map(|replica| node_id(replica.broker())).collect(),
+            adding_replicas: only_in(&to, &from),
+            removing_replicas: only_in(&from, &to),
+        })
+    };
+    let topics = live_topics(&image).map(|topic| OngoingTopicReassignment {
+        name: topic.name.clone(),
+        partitions: asked.of(topic).filter_map(describe).collect(),
+    });
+    list::Response {
+        topics: topics.filter(|topic| !topic.partitions.is_empty()).collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,112 @@
+//! Kafka's SCRAM credentials as the passwords of the cluster's users: DescribeUserScramCredentials and
+//! AlterUserScramCredentials.
+//!
+//! A user has one password, where Kafka has one for each mechanism. So a request that sets credentials replaces all that
+//! the user had, or a password that was changed for one mechanism would still work with the other.
+
+use crate::call::Call;
+use crate::refusal::{Refusal, status_of};
+use mq_broker::access::{AlterUser, Change, CreateUser, PasswordKeys};
+use mq_broker::auth::Hash;
+use mq_kafka_wire::ErrorCode;
+use mq_kafka_wire::alter_user_scram_credentials::{self as alter, AlterUserScramCredentialsResult};
+use mq_kafka_wire::describe_user_scram_credentials::{
+    self as describe, CredentialInfo, DescribeUserScramCredentialsResult,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+const MECHANISMS: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];
+
+fn hash_of(mechanism: i8) -> Result<Hash, Refusal> {
+    let found = MECHANISMS.iter().find(|(known, _)| *known == mechanism).map(|(_, hash)| *hash);
+    found.ok_or_else(|| {
+        Refusal::new(ErrorCode::UNSUPPORTED_SASL_MECHANISM, "expected SCRAM-SHA-256 or SCRAM-SHA-512")
+    })
+}
+
+fn credentials(password: Option<&PasswordKeys>) -> Vec<CredentialInfo> {
+    let describe = |(mechanism, hash): (i8, Hash)| {
+        Some(CredentialInfo { mechanism, iterations: hash.usable_keys(password?)?.iterations as i32 })
+    };
+    MECHANISMS.into_iter().filter_map(describe).collect()
+}
+
+fn no_credentials() -> Refusal {
+    Refusal::new(ErrorCode::RESOURCE_NOT_FOUND, "there is no such user, or it has no such password")
+}
+
+pub(super) async fn describe_credentials(call: &Call, request: describe::Request) -> describe::Response {
+    let access = call.broker.access().map_err(Refusal::from);
+    let (error_code, error_message) = status_of(&access);
+    let Ok(access) = access else {
+        return describe::Response { error_code, error_message, ..Default::default() };
+    };
+    let names: BTreeSet<String> = match request.users.filter(|users| !users.is_empty()) {
+        Some(users) => users.into_iter().map(|user| user.name).collect(),
+        None => access
+            .users
+            .iter()
+            .filter(|(_, user)| user.password.is_some())
+            .map(|(name, _)| name.clone())
+            .collect(),
+    };
+    let results = names.into_iter().map(|user| {
+        let password = access.users.get(&user).and_then(|user| user.password.as_ref());
+        let (error_code, error_message) = status_of(&password.ok_or_else(no_credentials));
+        DescribeUserScramCredentialsResult {
+            user,
+            error_code,
+            error_message,
+            credential_infos: credentials(password),
+        }
+    });
+    describe::Response { results: results.collect(), ..Default::default() }
+}
+
+pub(super) async fn alter_credentials(call: &Call, request: alter::Request) -> alter::Response {
+    let mut by_user = BTreeMap::<String, alter::Request>::new();
+    for deletion in request.deletions {
+        by_user.entry(deletion.name.clone()).or_default().deletions.push(deletion);
+    }
+    for upsertion in request.upsertions {
+        by_user.entry(upsertion.name.clone()).or_default().upsertions.push(upsertion);
+    }
+    let mut results = Vec::new();
+    for (user, changes) in by_user {
+        let (error_code, error_message) = status_of(&alter_user(call, user.clone(), changes).await);
+        results.push(AlterUserScramCredentialsResult { user, error_code, error_message });
+    }
+    alter::Response { results, ..Default::default() }
+}
+
+/// Creates the user if need be.
+async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Result<(), Refusal> {
+    let user = call.broker.access()?.users.get(&name).cloned();
+    let mut keys = match changes.upsertions.is_empty() {
+        true => user.as_ref().and_then(|user| user.password.clone()).ok_or_else(no_credentials)?,
+        false => PasswordKeys { sha256: Hash::Sha256.unusable_keys(), sha512: Hash::Sha512.unusable_keys() },
+    };
+    for deletion in changes.deletions {
+        let hash = hash_of(deletion.mechanism)?;
+        *hash.keys_mut(&mut keys) = hash.unusable_keys();
+    }
+    for new in changes.upsertions {
+        let (hash, iterations) = (hash_of(new.mechanism)?, u32::try_from(new.iterations).unwrap_or(0));
+        let new = hash.keys_of_salted(&new.salted_password, &new.salt, iterations)?;
+        // Sessions know their password by its salt, and would outlive the change.
+        let old = user.as_ref().and_then(|user| hash.usable_keys(user.password.as_ref()?));
+        if old.is_some_and(|old| old.salt == new.salt && *old != new) {
+            return Err(Refusal::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, "a new password needs a new salt"));
+        }
+        *hash.keys_mut(&mut keys) = new;
+    }
+    let password = Some(keys).filter(|keys| !credentials(Some(keys)).is_empty());
+    let change = match user {
+        None => Change::CreateUser(Box::new(CreateUser { name, password, ..Default::default() })),
+        Some(_) => {
+            let remove_password = password.is_none();
+            Change::AlterUser(Box::new(AlterUser { name, password, remove_password, ..Default::default() }))
+        }
+    };
+    Ok(call.broker.change_access(change, false).await?)
+}

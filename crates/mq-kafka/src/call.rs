@@ -1,0 +1,200 @@
+//! One request of a client: who has sent it, the memory that it may take, and how it names topics and groups.
+
+use crate::apis::{FetchSession, Membership};
+use crate::connection::Fault;
+use crate::frames::Reply;
+use crate::refusal::Refusal;
+use crate::server::{Options, Server, WAITING_RESPONSES_BYTES_MAX};
+use bytes::{Buf, Bytes};
+use mq_broker::access::Operation;
+use mq_broker::auth::Permission;
+use mq_broker::controller::Topic;
+use mq_broker::{BrokerSession, ResolvedPartition, TopicPartition, groups};
+use mq_kafka_wire::{DecodeError, ErrorCode, Request, RequestHeader, Uuid, read_request, write_response};
+use mq_port::{CallBudget, Connection, ResponsePermit};
+use mq_types::TopicId;
+use mq_types::name::check_topic_name;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::time::Instant;
+
+/// Requests with so few elements (topics, partitions, …) need none of the memory that all connections share.
+const FEW_ELEMENTS_COUNT: usize = 16;
+/// The most elements of a request.
+const ELEMENTS_MAX_COUNT: usize = 65_536;
+/// The memory of an element, with its part of the response.
+const ELEMENT_BYTES: usize = 256;
+/// Responses up to this size need none of the shared memory.
+const SMALL_RESPONSE_BYTES: usize = 64 << 10;
+/// When coordinators have replied with so much, the other groups of a request are refused for now.
+const GROUP_REPLIES_BYTES_MAX: usize = 8 << 20;
+
+/// What the requests of one connection share.
+pub(crate) struct Client {
+    pub(crate) server: Arc<Server>,
+    /// The number of the listener that the client has connected to.
+    pub(crate) listener: usize,
+    pub(crate) connection: Arc<Connection>,
+    pub(crate) fetch_session: Kept<FetchSession>,
+    pub(crate) membership: Kept<Membership>,
+    /// When a batch was last refused for something other than its sequence.
+    pub(crate) refused_at: Kept<Instant>,
+}
+
+/// What a request leaves for the next one of its kind. These never run at the same time.
+pub(crate) struct Kept<T>(Mutex<Option<T>>);
+
+impl<T> Kept<T> {
+    pub(crate) fn take(&self) -> Option<T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    pub(crate) fn put(&self, value: T) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
+    }
+}
+
+impl Client {
+    pub(crate) fn new(server: Arc<Server>, listener: usize, connection: Arc<Connection>) -> Client {
+        Client {
+            server,
+            listener,
+            connection,
+            fetch_session: Kept(Mutex::default()),
+            membership: Kept(Mutex::default()),
+            refused_at: Kept(Mutex::default()),
+        }
+    }
+}
+
+/// One request.
+pub(crate) struct Call {
+    pub(crate) client: Arc<Client>,
+    pub(crate) broker: BrokerSession,
+    pub(crate) header: RequestHeader,
+    /// Permits that are handed over to this are held until the response is sent.
+    pub(crate) budget: CallBudget,
+    group_replies_bytes: AtomicUsize,
+}
+
+impl Call {
+    pub(crate) fn new(client: Arc<Client>, broker: BrokerSession, header: RequestHeader) -> Call {
+        let budget =
+            CallBudget::new(Arc::clone(&client.server.pool.response_budget), Arc::clone(&client.connection));
+        Call { client, broker, header, budget, group_replies_bytes: AtomicUsize::new(0) }
+    }
+
+    pub(crate) fn options(&self) -> &Options {
+        &self.client.server.options
+    }
+
+    /// Decodes the request, with the memory that it takes. An element can be one byte on the wire, so the size of the
+    /// frame says little about that: decoding is tried with more and more.
+    pub(crate) async fn decode<R: Request>(
+        &self,
+        body: Bytes,
+    ) -> Result<(R, Option<ResponsePermit>), DecodeError> {
+        let (mut elements_max, mut permit) = (FEW_ELEMENTS_COUNT, None);
+        loop {
+            match read_request(self.header.version, body.clone(), elements_max) {
+                Err(error) if error.has_too_many_elements && elements_max < ELEMENTS_MAX_COUNT => {}
+                decoded => return Ok((decoded?, permit)),
+            }
+            drop(permit);
+            elements_max *= 8;
+            permit = Some(self.budget.acquire(elements_max * ELEMENT_BYTES).await);
+        }
+    }
+
+    /// Encodes the response. A large one waits for memory, unless the request has handed some over.
+    pub(crate) async fn encode<R: Request>(&self, response: R::Response) -> Result<Reply, Fault> {
+        let frame = write_response::<R>(self.header.version, self.header.correlation_id, &response);
+        drop(response);
+        let mut permits = self.budget.take_handed_over();
+        if permits.is_empty() && frame.remaining() > SMALL_RESPONSE_BYTES {
+            let waiting_bytes = frame.remaining().min(WAITING_RESPONSES_BYTES_MAX) as u32;
+            let _waiting = self
+                .client
+                .server
+                .waiting_responses
+                .try_acquire_many(waiting_bytes)
+                .or(Err(Fault::NoMemory))?;
+            permits.push(self.budget.acquire_in_time(frame.remaining()).await.or(Err(Fault::NoMemory))?);
+        }
+        Ok(Reply { frame, _permits: permits })
+    }
+
+    pub(crate) fn allows(&self, permission: Permission<'_>) -> bool {
+        self.broker.authority().allows(self.broker.session(), permission)
+    }
+
+    pub(crate) fn authorize(&self, permission: Permission<'_>) -> Result<(), Refusal> {
+        Ok(self.broker.authority().authorize(self.broker.session(), permission)?)
+    }
+
+    /// The topic of this name. A client that may not describe it is told so, whether it exists or not: told that it is
+    /// unknown, a producer would wait for it for a minute, and then report a timeout.
+    pub(crate) fn topic(&self, name: &str) -> Result<Arc<Topic>, Refusal> {
+        check_topic_name(name)
+            .map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))?;
+        self.authorize(Permission::topic(Operation::Describe, name))?;
+        Ok(self.broker.topic(name)?)
+    }
+
+    /// The topic that newer versions of a request name by its id, and older ones by its name.
+    pub(crate) fn topic_by(&self, name: &str, id: Uuid) -> Result<Arc<Topic>, Refusal> {
+        if id == Uuid::ZERO {
+            return self.topic(name);
+        }
+        let first = TopicPartition { topic: String::new(), partition: 0, topic_id: Some(TopicId(id.0)) };
+        self.broker.resolve_without_metrics(&first).map(|partition| partition.topic).map_err(|error| {
+            Refusal::from(error).replacing(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::UNKNOWN_TOPIC_ID)
+        })
+    }
+
+    /// Calls a group's coordinator.
+    pub(crate) async fn group(&self, request: groups::Request) -> Result<groups::Reply, Refusal> {
+        if self.group_replies_bytes.load(Ordering::Relaxed) > GROUP_REPLIES_BYTES_MAX {
+            return Err(Refusal::new(
+                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+                "ask for fewer groups at once",
+            ));
+        }
+        // COORDINATOR_NOT_AVAILABLE is the only code after which all clients repeat all requests of groups.
+        let reply = self.broker.call_group(request).await.map_err(|error| {
+            Refusal::from(error)
+                .replacing(ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::COORDINATOR_NOT_AVAILABLE)
+                .replacing(ErrorCode::REQUEST_TIMED_OUT, ErrorCode::COORDINATOR_NOT_AVAILABLE)
+                .replacing(ErrorCode::KAFKA_STORAGE_ERROR, ErrorCode::COORDINATOR_NOT_AVAILABLE)
+                .replacing(ErrorCode::INVALID_PRODUCER_EPOCH, ErrorCode::ILLEGAL_GENERATION)
+        })?;
+        self.group_replies_bytes.fetch_add(reply.encoded_len(), Ordering::Relaxed);
+        Ok(reply)
+    }
+
+    /// Who the client is, as the member of a group.
+    pub(crate) fn profile(&self, instance: Option<String>) -> groups::Profile {
+        // A coordinator refuses control characters and more than 255 bytes. Kafka takes any client id.
+        let client_id = self.header.client_id.chars().filter(|it| !it.is_control()).take(63).collect();
+        let address = self.broker.session().address.to_string();
+        groups::Profile { instance: instance.unwrap_or_default(), client_id, address, ..Default::default() }
+    }
+}
+
+/// A partition of a topic that may have been refused.
+pub(crate) fn partition_of(
+    topic: &Result<Arc<Topic>, Refusal>,
+    number: i32,
+) -> Result<ResolvedPartition, Refusal> {
+    let topic = topic.as_ref().map_err(Refusal::clone)?;
+    let info = usize::try_from(number).ok().and_then(|at| topic.partitions.get(at)).ok_or_else(|| {
+        let (topic, partition_count) = (topic.name.clone(), topic.partitions.len() as u32);
+        mq_broker::api::Error::UnknownPartition { topic, partition: number.into(), partition_count }
+    })?;
+    Ok(ResolvedPartition { topic: Arc::clone(topic), partition: info.id.0, quorum: info.quorum })
+}
+
+/// The refusal after a reply of the wrong kind, which only a faulty broker gives.
+pub(crate) fn wrong_reply() -> Refusal {
+    Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, "a request was answered by something else")
+}

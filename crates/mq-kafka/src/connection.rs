@@ -1,0 +1,195 @@
+//! One connection: reads requests, and answers them in their order.
+//!
+//! Batches are handed to the broker as soon as they are read, so those of many requests share a sync. Every other
+//! request has the connection to itself, as in Kafka: it begins when those before it are answered, and the next is read
+//! when it is.
+
+use crate::apis::{self, produce};
+use crate::call::{Call, Client};
+use crate::frames::{PendingReply, Reply, read_frame, write_replies};
+use crate::login::Login;
+use crate::server::Server;
+use bytes::Bytes;
+use futures::FutureExt;
+use mq_broker::auth::Meter;
+use mq_broker::tls::{Accepted, Port, Stream};
+use mq_kafka_wire::{self as wire, DecodeError, Frame, RequestHeader};
+use mq_port::Place;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{future, io};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+
+/// Requests of one connection that are read and not answered. Further ones wait in the socket.
+const REQUESTS_IN_FLIGHT_MAX_COUNT: usize = 64;
+/// How long requests are still carried out after the last was read. Clients commit or leave, and close without waiting.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
+/// The pause before a faulty connection is closed. Without it, some clients come back a thousand times a second.
+const CLOSE_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long the client gets to close its side. Closing on unread requests would destroy unsent responses.
+const LINGER_TIME_MAX: Duration = Duration::from_millis(250);
+/// The longest pause for a quota. After 30 s, clients give up on a connection.
+pub(crate) const QUOTA_PAUSE_MAX: Duration = Duration::from_secs(20);
+
+/// Why a connection is closed: what the client has sent cannot be answered with an error code.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Fault {
+    /// The connection has ended, as all do in the end.
+    #[error(transparent)]
+    Ended(#[from] io::Error),
+    #[error("it does not speak TLS, which this port needs; set security.protocol to SSL or SASL_SSL")]
+    NeedsTls,
+    #[error(
+        "it speaks TLS, and this broker has no certificates; set tls.dir here, or security.protocol there"
+    )]
+    UnexpectedTls,
+    #[error("it speaks HTTP or gRPC, and this port is for Kafka's protocol")]
+    Http,
+    #[error(
+        "a request has {size_bytes} bytes, and {max_bytes} are allowed (limits.request_bytes_max, after a login)"
+    )]
+    TooLarge { size_bytes: usize, max_bytes: usize },
+    #[error("a request was begun, and the rest did not arrive in time")]
+    Slow,
+    #[error("it does not read its responses")]
+    NotReading,
+    #[error("there is no memory for a large response (limits.responses_bytes_max)")]
+    NoMemory,
+    #[error("its records with acks=0 are refused: {0}")]
+    Unacknowledged(String),
+    #[error(transparent)]
+    Malformed(#[from] DecodeError),
+    #[error("it has sent version {version} of request {key}, which ApiVersions does not offer")]
+    Unsupported { key: i16, version: i16 },
+    #[error("{0}")]
+    NotLoggedIn(String),
+}
+
+/// Serves a connection of the listener with this number until it ends.
+pub(crate) async fn serve(server: Arc<Server>, listener: usize, place: Place, socket: std::net::TcpStream) {
+    let (pool, connection) = (&server.pool, &place.connection);
+    let handshake_max = Duration::from_millis(server.options.handshake_ms_max);
+    let served = async {
+        let opened = timeout(handshake_max, pool.open(Port::Kafka, socket, &connection.session));
+        let Some(Ok(Ok(accepted))) = server.stopping.run_until_cancelled(opened).await else { return };
+        let (mut stream, ended) = match accepted {
+            Accepted::NeedsTls(socket) => (Stream::Left(socket), Err(Fault::NeedsTls)),
+            Accepted::Allowed(mut stream) => {
+                let client = Arc::new(Client::new(Arc::clone(&server), listener, Arc::clone(connection)));
+                let ended = exchange(&client, &mut stream).await;
+                (stream, ended)
+            }
+        };
+        if let Some(fault) = ended.err().filter(|fault| !matches!(fault, Fault::Ended(_))) {
+            pool.warn(&format!(
+                "the Kafka client at {} is disconnected: {fault}",
+                connection.session.address
+            ));
+            server.stopping.run_until_cancelled(sleep(CLOSE_PAUSE)).await;
+        }
+        let lingering = async {
+            stream.shutdown().await?;
+            tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+        };
+        let _ = timeout(LINGER_TIME_MAX, lingering).await;
+    };
+    tokio::select! {
+        biased;
+        () = served => {}
+        () = connection.close.cancelled() => {}
+        () = pool.until_overstayed(connection, handshake_max) => {}
+    }
+}
+
+async fn exchange(client: &Arc<Client>, stream: &mut Stream) -> Result<(), Fault> {
+    let login = Login::begin(&client.server.pool.broker, &client.connection, stream).await;
+    let (input, output) = tokio::io::split(stream);
+    let (queue, replies) = mpsc::channel(REQUESTS_IN_FLIGHT_MAX_COUNT);
+    let reading = read_requests(client, login, BufReader::new(input), queue);
+    let mut writing = pin!(write_replies(output, replies));
+    let read = tokio::select! {
+        biased;
+        () = client.server.stopping.cancelled() => Ok(()),
+        read = reading => read,
+        written = &mut writing => return written,
+    };
+    timeout(DRAIN_TIME_MAX, writing).await.unwrap_or(Ok(())).and(read)
+}
+
+async fn read_requests(
+    client: &Arc<Client>,
+    mut login: Login,
+    mut input: impl AsyncBufRead + Unpin,
+    queue: mpsc::Sender<PendingReply>,
+) -> Result<(), Fault> {
+    while let Ok(slot) = queue.reserve().await {
+        login.check_not_failed()?;
+        let (frame, permit) = tokio::select! {
+            biased;
+            read = read_frame(&mut input, &client.server.pool, &client.connection) => read?,
+            fault = login.until_ended() => return Err(fault),
+        };
+        let (header, body) = match answer_at_once(&mut login, frame).await? {
+            Received::Answered(frame) => {
+                slot.send(future::ready(Ok(Some(Reply::from(frame)))).boxed());
+                continue;
+            }
+            Received::Call(header, body) => (header, body),
+        };
+        let (key, version) = (header.key, header.version);
+        let broker =
+            login.admit(apis::find(key, version).ok_or(Fault::Unsupported { key, version })?.name)?;
+        let mut pause = broker.charge(Meter::Requests, 1);
+        let call = Call::new(Arc::clone(client), broker, header);
+        if key == wire::produce::KEY {
+            let (reply, pause_for_bytes) = produce::submit(call, body).await?;
+            slot.send(reply.inspect(move |_| drop(permit)).boxed());
+            pause = pause.max(pause_for_bytes);
+        } else {
+            let (answering, answered) = oneshot::channel::<()>();
+            slot.send(apis::answer(call, body).inspect(move |_| drop((permit, answering))).boxed());
+            tokio::select! {
+                biased;
+                _ = answered => {}
+                ended = until_closed(&mut input) => return Err(ended.into()),
+            }
+        }
+        if !pause.is_zero() {
+            sleep(pause.min(QUOTA_PAUSE_MAX)).await;
+        }
+    }
+    Ok(())
+}
+
+enum Received {
+    Answered(Frame),
+    /// A request that needs a login, with its body.
+    Call(RequestHeader, Bytes),
+}
+
+/// Answers what a client may send before it is logged in.
+async fn answer_at_once(login: &mut Login, mut frame: Bytes) -> Result<Received, Fault> {
+    if login.expects_bare_message() {
+        return Ok(Received::Answered(login.bare_message(&frame).await?));
+    }
+    let header = RequestHeader::read(&mut frame)?;
+    Ok(Received::Answered(match header.key {
+        wire::api_versions::KEY => apis::versions(&header),
+        wire::sasl_handshake::KEY => login.handshake(&header, frame)?,
+        wire::sasl_authenticate::KEY => Box::pin(login.authenticate(&header, frame)).await?,
+        _ => return Ok(Received::Call(header, frame)),
+    }))
+}
+
+/// Completes if the client closes the connection without sending more. A member that has gone must not go on joining.
+async fn until_closed(input: &mut (impl AsyncBufRead + Unpin)) -> io::Error {
+    match input.fill_buf().await {
+        Ok([]) => io::ErrorKind::UnexpectedEof.into(),
+        Ok(_) => future::pending().await,
+        Err(error) => error,
+    }
+}

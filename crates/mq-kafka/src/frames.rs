@@ -1,0 +1,104 @@
+//! Reads frames from a client within the budget for requests, and writes replies in the order of the requests.
+
+use crate::connection::Fault;
+use bytes::{BufMut, Bytes};
+use futures::future::{BoxFuture, poll_immediate};
+use mq_kafka_wire::Frame;
+use mq_port::{Connection, Pool, RequestPermit, ResponsePermit};
+use std::io;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
+use tokio::sync::mpsc::Receiver;
+use tokio::time::timeout;
+
+/// The largest frame of a client that has yet to log in. It needs none of the memory that requests share.
+const STRANGER_FRAME_BYTES_MAX: usize = 64 << 10;
+/// Frames up to this size need none of it either, so heartbeats get through while large requests wait.
+const SMALL_FRAME_BYTES: usize = 1 << 10;
+/// How long a frame may hold shared memory while it arrives.
+const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// How long the socket may refuse a response. The requests behind it hold shared memory meanwhile.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// An encoded response, with the memory that it is charged with until it is sent.
+pub(crate) struct Reply {
+    pub(crate) frame: Frame,
+    pub(crate) _permits: Vec<ResponsePermit>,
+}
+
+/// The reply to a request that was read; `None`: the client expects none.
+pub(crate) type PendingReply = BoxFuture<'static, Result<Option<Reply>, Fault>>;
+
+impl From<Frame> for Reply {
+    fn from(frame: Frame) -> Reply {
+        Reply { frame, _permits: Vec::new() }
+    }
+}
+
+/// The next frame without its length, and the memory that it is charged with.
+pub(crate) async fn read_frame(
+    input: &mut (impl AsyncRead + Unpin),
+    pool: &Pool,
+    connection: &Connection,
+) -> Result<(Bytes, Option<RequestPermit>), Fault> {
+    let prefix = input.read_u32().await?;
+    let (size_bytes, is_stranger) = (prefix as usize, pool.is_stranger(connection));
+    let max_bytes =
+        if is_stranger { STRANGER_FRAME_BYTES_MAX } else { pool.request_budget.message_bytes_max() };
+    if size_bytes > max_bytes {
+        return Err(match prefix.to_be_bytes() {
+            first if mq_broker::tls::begins_like_tls(&first) => Fault::UnexpectedTls,
+            first if first.iter().all(|byte| byte.is_ascii_uppercase() || *byte == b' ') => Fault::Http,
+            _ => Fault::TooLarge { size_bytes, max_bytes },
+        });
+    }
+    if size_bytes <= SMALL_FRAME_BYTES || is_stranger {
+        return Ok((read_exactly(input, size_bytes).await?, None));
+    }
+    let permit = pool.request_budget.acquire(connection, size_bytes).await;
+    let frame =
+        timeout(ARRIVAL_TIME_MAX, read_exactly(input, size_bytes)).await.map_err(|_| Fault::Slow)??;
+    Ok((frame, Some(permit)))
+}
+
+async fn read_exactly(input: &mut (impl AsyncRead + Unpin), size_bytes: usize) -> io::Result<Bytes> {
+    let mut frame = Vec::with_capacity(size_bytes);
+    while let missing_bytes @ 1.. = size_bytes - frame.len() {
+        if input.read_buf(&mut (&mut frame).limit(missing_bytes)).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(frame.into())
+}
+
+/// Writes the replies as they become ready, until the queue ends. Replies that are ready together share one write.
+pub(crate) async fn write_replies(
+    output: impl AsyncWrite + Unpin,
+    mut queue: Receiver<PendingReply>,
+) -> Result<(), Fault> {
+    let mut output = BufWriter::new(output);
+    loop {
+        let mut next = pin!(async { Some(queue.recv().await?.await) });
+        let next = match poll_immediate(&mut next).await {
+            Some(next) => next,
+            // The reply goes on meanwhile. It may have its turn for something that other clients wait for.
+            None => {
+                let (flushed, next) = tokio::join!(in_time(output.flush()), next);
+                flushed?;
+                next
+            }
+        };
+        match next {
+            Some(Ok(Some(mut reply))) => in_time(output.write_all_buf(&mut reply.frame)).await?,
+            Some(Ok(None)) => {}
+            Some(Err(fault)) => return in_time(output.flush()).await.and(Err(fault)),
+            None => return in_time(output.flush()).await,
+        }
+    }
+}
+
+async fn in_time(writing: impl Future<Output = io::Result<()>>) -> Result<(), Fault> {
+    Ok(timeout(WRITE_TIME_MAX, writing).await.or(Err(Fault::NotReading))??)
+}

@@ -1,0 +1,18 @@
+//! The Kafka front end: translates Kafka's requests into calls of the broker, so that Kafka's clients work unmodified.
+//!
+//! Reading order: `server` (listeners), `connection` (requests in, responses out, in order), `frames`, `login` (SASL),
+//! `apis` (which function answers which request), `call` (what such a function gets), `refusal` (Kafka's error codes).
+//!
+//! Stored batches have Kafka's format, so records pass through as they are. Nothing is kept here but what a connection
+//! remembers, and a client can go on with a new connection to any broker.
+
+mod apis;
+mod brokers;
+mod call;
+mod connection;
+mod frames;
+mod login;
+mod refusal;
+mod server;
+
+pub use server::{Options, Server};

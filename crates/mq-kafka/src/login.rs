@@ -1,0 +1,156 @@
+//! Who the client of a connection is: the user of its certificate, or of its last SASL exchange.
+
+use crate::connection::Fault;
+use bytes::Bytes;
+use mq_broker::auth::sasl::{self, Scram, Step, Transport};
+use mq_broker::auth::{Credentials, Meter};
+use mq_broker::tls::{self, Stream};
+use mq_broker::{Broker, BrokerSession, Session};
+use mq_kafka_wire::{ErrorCode, Frame, RequestHeader, read_request, write_bare, write_response};
+use mq_kafka_wire::{sasl_authenticate, sasl_handshake};
+use mq_port::Connection;
+use std::sync::Arc;
+
+/// The login of one connection.
+pub(crate) struct Login {
+    broker: BrokerSession,
+    connection: Arc<Connection>,
+    transport: Transport,
+    phase: Phase,
+    /// After version 0 of the handshake, the messages of SASL come as frames without a header.
+    is_bare: bool,
+}
+
+enum Phase {
+    /// No exchange is going on. One may begin at any time, to renew a login before it expires.
+    Idle,
+    /// The client has chosen this mechanism.
+    Chosen(String),
+    Challenged(Box<Scram>),
+    /// The client was told why, and is disconnected.
+    Failed(String),
+}
+
+impl Login {
+    /// Logs in the user of the connection's certificate, if it has one.
+    pub(crate) async fn begin(broker: &Broker, connection: &Arc<Connection>, stream: &mut Stream) -> Login {
+        let certificate = tls::certificate_of(stream);
+        let mut login = Login {
+            broker: broker.with_session(connection.session.clone()),
+            connection: Arc::clone(connection),
+            transport: match stream {
+                Stream::Left(_) => Transport::Plain,
+                Stream::Right(_) => Transport::Tls(certificate.clone()),
+            },
+            phase: Phase::Idle,
+            is_bare: false,
+        };
+        if let Some(certificate) = certificate {
+            let credentials = Credentials::from_certificate(certificate);
+            login.adopt(Box::pin(broker.authority().log_in(&connection.session, credentials)).await).await;
+        }
+        login
+    }
+
+    /// The broker as this client may call it.
+    pub(crate) fn admit(&self, api: &str) -> Result<BrokerSession, Fault> {
+        if let Err(error) = self.broker.authority().admit_call(self.broker.session(), api) {
+            self.broker.count_rejection(&error);
+            return Err(Fault::NotLoggedIn(error.to_string()));
+        }
+        self.connection.admit();
+        Ok(self.broker.clone())
+    }
+
+    /// Completes when a client that was let in is not logged in any more, so that it cannot keep its connection.
+    pub(crate) async fn until_ended(&self) -> Fault {
+        if !self.connection.is_admitted() {
+            std::future::pending::<()>().await;
+        }
+        Fault::NotLoggedIn(self.broker.until_session_ends().await.to_string())
+    }
+
+    pub(crate) fn check_not_failed(&self) -> Result<(), Fault> {
+        match &self.phase {
+            Phase::Failed(why) => Err(Fault::NotLoggedIn(why.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn expects_bare_message(&self) -> bool {
+        self.is_bare && matches!(self.phase, Phase::Chosen(_) | Phase::Challenged(_))
+    }
+
+    /// Answers SaslHandshake.
+    pub(crate) fn handshake(&mut self, header: &RequestHeader, body: Bytes) -> Result<Frame, Fault> {
+        let sasl_handshake::Request { mechanism } = read_request(header.version, body, 0)?;
+        let offered = self.transport.mechanisms();
+        let error_code;
+        (self.phase, error_code) = if offered.contains(&mechanism.as_str()) {
+            (Phase::Chosen(mechanism), ErrorCode::NONE)
+        } else {
+            let why = format!("its SASL mechanism is none of {offered:?}; PLAIN and OAUTHBEARER need TLS");
+            (Phase::Failed(why), ErrorCode::UNSUPPORTED_SASL_MECHANISM)
+        };
+        self.is_bare = header.version == 0;
+        let mechanisms = offered.iter().map(|name| (*name).to_owned()).collect();
+        let response = sasl_handshake::Response { error_code, mechanisms };
+        Ok(write_response::<sasl_handshake::Request>(header.version, header.correlation_id, &response))
+    }
+
+    /// Answers SaslAuthenticate.
+    pub(crate) async fn authenticate(&mut self, header: &RequestHeader, body: Bytes) -> Result<Frame, Fault> {
+        let sasl_authenticate::Request { auth_bytes } = read_request(header.version, body, 0)?;
+        let response = match self.step(&auth_bytes).await {
+            Ok(auth_bytes) => {
+                let left_ms = |at_ms: i64| at_ms.saturating_sub(mq_broker::wall_ms()).max(1);
+                let session_lifetime_ms = self.broker.session().expires_at_ms().map_or(0, left_ms);
+                sasl_authenticate::Response { auth_bytes, session_lifetime_ms, ..Default::default() }
+            }
+            Err(why) => {
+                self.phase = Phase::Failed(why.clone());
+                let error_code = ErrorCode::SASL_AUTHENTICATION_FAILED;
+                sasl_authenticate::Response { error_code, error_message: Some(why), ..Default::default() }
+            }
+        };
+        Ok(write_response::<sasl_authenticate::Request>(header.version, header.correlation_id, &response))
+    }
+
+    /// Answers a message that came without a header. Such an answer has no room for an error.
+    pub(crate) async fn bare_message(&mut self, message: &[u8]) -> Result<Frame, Fault> {
+        Box::pin(self.step(message)).await.map(|answer| write_bare(&answer)).map_err(Fault::NotLoggedIn)
+    }
+
+    /// Takes the client's next message of SASL. Returns the answer, or why the login has failed.
+    async fn step(&mut self, message: &[u8]) -> Result<Bytes, String> {
+        let (authority, client) = (self.broker.authority(), &self.connection.session);
+        let (session, last) = match std::mem::replace(&mut self.phase, Phase::Idle) {
+            Phase::Chosen(name) => {
+                match sasl::begin(authority, client, self.transport.clone(), &name, message).await {
+                    Step::Done(session, last) => (session, last),
+                    Step::Challenge(challenge, scram) => {
+                        self.phase = Phase::Challenged(scram);
+                        return Ok(challenge.into());
+                    }
+                }
+            }
+            Phase::Challenged(scram) => scram.finish(authority, message),
+            Phase::Idle | Phase::Failed(_) => return Err("SaslHandshake must come first".to_owned()),
+        };
+        // Even where rules are not enforced: SCRAM cannot be completed without the right password.
+        if let Some(why) = session.login_error() {
+            return Err(why.to_owned());
+        }
+        self.adopt(session).await;
+        Ok(last.into())
+    }
+
+    async fn adopt(&mut self, session: Session) {
+        self.broker = self.broker.clone().logged_in(session);
+        self.broker.wait_for_quota(Meter::Connections).await;
+        self.broker.charge(Meter::Connections, 1);
+        if self.broker.session().logged_in_user().is_some() {
+            self.connection.admit();
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The listeners for Kafka's clients, and their options.
+
+use crate::connection;
+use mq_broker::Session;
+use mq_port::Pool;
+use socket2::{SockRef, TcpKeepalive};
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+/// After this much silence, the system checks whether a client's machine is still there. Kafka's protocol has no ping.
+const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
+
+/// How much of responses that are built already may wait for room in the budget.
+pub(crate) const WAITING_RESPONSES_BYTES_MAX: usize = 64 << 20;
+
+/// The options of the front end. The limits on connections and memory are those of its [`Pool`].
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Whether a client that asks for the metadata of a topic may have it created.
+    pub auto_create_topics: bool,
+    /// The most records in a response to a fetch, in bytes, unless one batch is larger.
+    pub response_bytes_max: usize,
+    /// How long a produce request may wait for its acknowledgement, in ms.
+    pub produce_timeout_ms_max: u64,
+    /// How long a fetch may wait for records, in ms.
+    pub fetch_wait_ms_max: u64,
+    /// How long a new connection may take for TLS, and then to log in, in ms.
+    pub handshake_ms_max: u64,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            auto_create_topics: true,
+            response_bytes_max: 3 << 20,
+            produce_timeout_ms_max: 30_000,
+            fetch_wait_ms_max: 60_000,
+            handshake_ms_max: 10_000,
+        }
+    }
+}
+
+/// The Kafka front end of one broker.
+pub struct Server {
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) options: Options,
+    /// One permit for each byte of [`WAITING_RESPONSES_BYTES_MAX`].
+    pub(crate) waiting_responses: Semaphore,
+    /// Cancelled when no more requests are to be read.
+    pub(crate) stopping: CancellationToken,
+}
+
+impl Server {
+    /// A front end for the broker of this pool.
+    pub fn new(pool: Arc<Pool>, options: Options) -> Server {
+        Server {
+            pool,
+            options,
+            waiting_responses: Semaphore::new(WAITING_RESPONSES_BYTES_MAX),
+            stopping: CancellationToken::new(),
+        }
+    }
+
+    /// Serves until `stopped` is ready, answers the requests that were read, and returns. Dropping the future closes
+    /// all connections.
+    ///
+    /// The listeners are in the order of the broker's `kafka_endpoints`. The clients of the n-th listener are told the
+    /// n-th endpoint of every broker.
+    pub async fn serve(self, listeners: Vec<TcpListener>, stopped: impl Future<Output = ()>) {
+        let server = Arc::new(self);
+        tokio::join!(
+            futures::future::join_all(
+                listeners.into_iter().enumerate().map(|(number, it)| server.listen(number, it))
+            ),
+            async {
+                stopped.await;
+                server.stopping.cancel();
+            }
+        );
+    }
+
+    async fn listen(self: &Arc<Self>, number: usize, listener: TcpListener) {
+        let mut open = JoinSet::new();
+        let mut stopping = pin!(self.stopping.cancelled());
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                () = &mut stopping => break,
+                Some(_) = open.join_next() => continue,
+                accepted = accept(&listener) => accepted,
+            };
+            match accepted {
+                Ok((socket, session)) => {
+                    let Some(place) = self.pool.admit(session).await else { continue };
+                    let runtime = place.runtime();
+                    open.spawn_on(connection::serve(Arc::clone(self), number, place, socket), &runtime);
+                }
+                Err(error) => self.pool.accept_failed(&error).await,
+            }
+        }
+        drop(listener);
+        while open.join_next().await.is_some() {}
+    }
+}
+
+async fn accept(listener: &TcpListener) -> io::Result<(std::net::TcpStream, Session)> {
+    let (socket, address) = listener.accept().await?;
+    // With Nagle's algorithm, a small response would wait until the previous one is acknowledged.
+    socket.set_nodelay(true)?;
+    SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
+    Ok((socket.into_std()?, Session::anonymous(address, "kafka")))
+}

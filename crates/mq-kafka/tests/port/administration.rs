@@ -1,0 +1,171 @@
+//! Topics and their configs.
+
+use crate::client::{Client, batch, produce_request};
+use crate::running::start;
+use mq_kafka_wire::create_topics::{CreatableTopic, CreatableTopicConfig};
+use mq_kafka_wire::describe_configs::DescribeConfigsResource;
+use mq_kafka_wire::incremental_alter_configs::{self as incremental, AlterConfigsResource, AlterableConfig};
+use mq_kafka_wire::metadata::MetadataRequestTopic;
+use mq_kafka_wire::{ErrorCode, Uuid, alter_configs, create_partitions, create_topics, delete_topics};
+use mq_kafka_wire::{describe_configs, describe_topic_partitions as pages, metadata};
+
+const TOPIC: i8 = 2;
+
+#[tokio::test]
+async fn metadata_creates_a_topic_only_if_it_may() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    for (name, allow_auto_topic_creation, code, partition_count) in [
+        ("new", false, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, 0),
+        ("new", true, ErrorCode::NONE, 1),
+        ("new", false, ErrorCode::NONE, 1),
+        ("not a name", true, ErrorCode::INVALID_TOPIC_EXCEPTION, 0),
+    ] {
+        let topics =
+            Some(vec![MetadataRequestTopic { name: Some(name.to_owned()), topic_id: Uuid::ZERO }; 2]);
+        let found = client
+            .call(&metadata::Request { topics, allow_auto_topic_creation, ..Default::default() })
+            .await
+            .topics;
+        assert_eq!(
+            (found.len(), found[0].error_code, found[0].partitions.len()),
+            (1, code, partition_count),
+            "{name}"
+        );
+        assert!(
+            found[0].partitions.iter().all(|it| (it.leader_id, &it.isr_nodes[..]) == (1, &[1][..])),
+            "{found:?}"
+        );
+    }
+    let empty = metadata::Request { topics: Some(Vec::new()), ..Default::default() };
+    assert_eq!(
+        [client.call_in(0, &empty).await.topics.len(), client.call_in(1, &empty).await.topics.len()],
+        [2, 0]
+    );
+}
+
+#[tokio::test]
+async fn topics_are_created_grown_and_deleted_with_kafkas_codes() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    for (name, num_partitions, replication_factor, config, code) in [
+        ("orders", 1, 1, None, ErrorCode::TOPIC_ALREADY_EXISTS),
+        ("a/b", 1, 1, None, ErrorCode::INVALID_TOPIC_EXCEPTION),
+        ("new", -2, 1, None, ErrorCode::INVALID_PARTITIONS),
+        ("new", 1, 2, None, ErrorCode::INVALID_REPLICATION_FACTOR),
+        ("new", 1, 1, Some(("retention.mx", "1")), ErrorCode::INVALID_CONFIG),
+        ("new", 1, 1, Some(("min.insync.replicas", "3")), ErrorCode::INVALID_CONFIG),
+        ("new", -1, -1, Some(("min.insync.replicas", "2")), ErrorCode::NONE),
+    ] {
+        let config = config.map(|(name, value)| CreatableTopicConfig {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+        });
+        let configs = Vec::from_iter(config);
+        let topic = CreatableTopic {
+            name: name.to_owned(),
+            num_partitions,
+            replication_factor,
+            configs,
+            ..Default::default()
+        };
+        let result = client
+            .call(&create_topics::Request { topics: vec![topic], ..Default::default() })
+            .await
+            .topics
+            .remove(0);
+        assert_eq!(result.error_code, code, "{result:?}");
+    }
+    for (count, code) in
+        [(3, ErrorCode::NONE), (3, ErrorCode::INVALID_PARTITIONS), (2, ErrorCode::INVALID_PARTITIONS)]
+    {
+        let topics = vec![create_partitions::CreatePartitionsTopic {
+            name: "new".to_owned(),
+            count,
+            assignments: None,
+        }];
+        assert_eq!(
+            client.call(&create_partitions::Request { topics, ..Default::default() }).await.results[0]
+                .error_code,
+            code
+        );
+    }
+    let topics = vec![delete_topics::DeleteTopicState { name: None, topic_id: running.topic_id("new") }];
+    let by_id = delete_topics::Request { topics, ..Default::default() };
+    assert_eq!(client.call(&by_id).await.responses[0].name.as_deref(), Some("new"));
+    assert_eq!(client.call(&by_id).await.responses[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
+    assert_eq!(running.local().image().topics.len(), 2, "the topic is in the trash");
+}
+
+#[tokio::test]
+async fn pages_of_any_size_have_each_partition_once() {
+    let running = start().await;
+    running.create("prices", 3).await;
+    let mut client = running.connect().await;
+    for response_partition_limit in 1..=6 {
+        let (mut request, mut seen) =
+            (pages::Request { response_partition_limit, ..Default::default() }, Vec::new());
+        for _ in 0..5 {
+            let page = client.call(&request).await;
+            seen.extend(page.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.partition_index));
+            request.cursor = page.next_cursor;
+            if request.cursor.is_none() {
+                break;
+            }
+        }
+        assert_eq!((seen, request.cursor), (vec![0, 1, 0, 1, 2], None), "{response_partition_limit}");
+    }
+}
+
+/// The configs that are set on "orders".
+async fn configs(client: &mut Client) -> Vec<String> {
+    let resource = DescribeConfigsResource {
+        resource_type: TOPIC,
+        resource_name: "orders".to_owned(),
+        configuration_keys: None,
+    };
+    let all = client
+        .call(&describe_configs::Request { resources: vec![resource], ..Default::default() })
+        .await
+        .results
+        .remove(0)
+        .configs;
+    let set = all.into_iter().filter(|config| config.config_source == 1);
+    set.map(|config| format!("{}={}", config.name, config.value.unwrap_or_default())).collect()
+}
+
+#[tokio::test]
+async fn configs_are_changed_one_by_one_or_replaced() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    for (config_operation, name, value, expected) in [
+        (2, "cleanup.policy", "compact", &["cleanup.policy=compact,delete"][..]),
+        (3, "cleanup.policy", "delete", &["cleanup.policy=compact"]),
+        (0, "compression.type", "uncompressed", &["cleanup.policy=compact", "compression.type=uncompressed"]),
+        (1, "cleanup.policy", "", &["compression.type=uncompressed"]),
+    ] {
+        let changes =
+            vec![AlterableConfig { name: name.to_owned(), config_operation, value: Some(value.to_owned()) }];
+        let resources = vec![AlterConfigsResource {
+            resource_type: TOPIC,
+            resource_name: "orders".to_owned(),
+            configs: changes,
+        }];
+        let response = client.call(&incremental::Request { resources, validate_only: false }).await;
+        assert_eq!(configs(&mut client).await, expected, "{response:?}");
+    }
+    let (name, value) = ("message.timestamp.type".to_owned(), Some("LogAppendTime".to_owned()));
+    let resource = alter_configs::AlterConfigsResource {
+        resource_type: TOPIC,
+        resource_name: "orders".to_owned(),
+        configs: vec![alter_configs::AlterableConfig { name, value }],
+    };
+    client.call(&alter_configs::Request { resources: vec![resource], validate_only: false }).await;
+    assert_eq!(configs(&mut client).await, ["message.timestamp.type=LogAppendTime"]);
+    let before_ms = mq_broker::wall_ms();
+    let produced = client.try_produce(&produce_request(0, batch(b"x").to_bytes())).await;
+    assert!(
+        (before_ms - 1_000..=mq_broker::wall_ms()).contains(&produced.log_append_time_ms),
+        "{produced:?}"
+    );
+}

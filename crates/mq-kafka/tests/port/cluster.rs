@@ -1,0 +1,128 @@
+//! Three brokers, of which the third lacks the second listener.
+
+use crate::client::{Client, base_offsets, batch, fetch_request, produce_request, within};
+use crate::groups::commit_request;
+use crate::running::{Running, start_cluster};
+use mq_kafka_wire::offset_for_leader_epoch::{
+    self as epochs, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use mq_kafka_wire::{ErrorCode, list_groups, metadata};
+use mq_types::BrokerId;
+use std::time::Duration;
+
+async fn start() -> Vec<Running> {
+    let brokers = start_cluster(&[2, 2, 1]).await;
+    brokers[0].create("orders", 1).await;
+    brokers
+}
+
+/// Returns when broker 1 names the new leader, with its epoch.
+async fn move_leader(brokers: &[Running], to: u32) -> i32 {
+    let mut client = brokers[0].connect().await;
+    within(async {
+        loop {
+            let _ =
+                brokers[0].local().transfer_leader(&brokers[0].partition(0), Some(BrokerId(to)), false).await;
+            let found =
+                client.call(&metadata::Request::default()).await.topics.remove(0).partitions.remove(0);
+            if found.leader_id == to as i32 {
+                return found.leader_epoch;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await
+}
+
+/// Tries again while the leader is changing, as clients do.
+async fn produce(client: &mut Client) -> i64 {
+    within(async {
+        loop {
+            let response = client.try_produce(&produce_request(0, batch(b"x").to_bytes())).await;
+            if response.error_code != ErrorCode::NOT_LEADER_OR_FOLLOWER {
+                return response.base_offset;
+            }
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn clients_are_told_the_addresses_of_their_listener_and_are_served_without_it() {
+    let brokers = start().await;
+    move_leader(&brokers, 3).await;
+    for (listener, broker_count, leader_id) in [(0, 3, 3), (1, 2, 1)] {
+        let response =
+            Client::connect(brokers[0].addresses[listener]).await.call(&metadata::Request::default()).await;
+        let told = Vec::from_iter(response.brokers.iter().map(|node| format!("{}:{}", node.host, node.port)));
+        assert_eq!(
+            told,
+            Vec::from_iter(brokers[..broker_count].iter().map(|it| it.addresses[listener].to_string()))
+        );
+        assert_eq!(
+            response.topics[0].partitions[0].leader_id, leader_id,
+            "broker 1 stands in for one out of reach"
+        );
+    }
+    let refused = brokers[0].connect().await.try_produce(&produce_request(0, batch(b"x").to_bytes())).await;
+    assert_eq!(refused.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER, "this client can reach the leader");
+    assert_eq!(produce(&mut Client::connect(brokers[0].addresses[1]).await).await, 0);
+    for running in &brokers {
+        let request = mq_kafka_wire::fetch::Request { max_wait_ms: 60_000, ..fetch_request(&[(0, 0)]) };
+        assert_eq!(base_offsets(&running.connect().await.fetch(&request).await[0]), [0]);
+    }
+}
+
+#[tokio::test]
+async fn an_epoch_ends_where_the_next_one_begins() {
+    let brokers = start().await;
+    let (mut client, mut ends) = (brokers[0].connect().await, Vec::new());
+    for (leader, count) in [(1, 3), (2, 0), (3, 2)] {
+        let epoch = move_leader(&brokers, leader).await;
+        for _ in 0..count {
+            produce(&mut brokers[leader as usize - 1].connect().await).await;
+        }
+        ends.push((epoch, ends.last().map_or(0, |(_, end)| *end) + count));
+    }
+    ends.push((1_000, -1));
+    for (leader_epoch, end) in ends {
+        let partitions = vec![OffsetForLeaderPartition { leader_epoch, ..Default::default() }];
+        let topics = vec![OffsetForLeaderTopic { topic: "orders".to_owned(), partitions }];
+        let found = client
+            .call(&epochs::Request { topics, ..Default::default() })
+            .await
+            .topics
+            .remove(0)
+            .partitions
+            .remove(0);
+        assert_eq!((found.error_code, found.end_offset), (ErrorCode::NONE, end), "epoch {leader_epoch}");
+    }
+}
+
+#[tokio::test]
+async fn all_brokers_together_list_each_group_once() {
+    let brokers = start().await;
+    let (names, mut client) =
+        (Vec::from_iter((0..10).map(|number| format!("group-{number}"))), brokers[0].connect().await);
+    for name in &names {
+        assert_eq!(
+            client.call_in(9, &commit_request(name, &[(0, 0)])).await.topics[0].partitions[0].error_code,
+            ErrorCode::NONE
+        );
+    }
+    let mut listed = Vec::new();
+    for running in &brokers {
+        listed.extend(
+            running
+                .connect()
+                .await
+                .call(&list_groups::Request::default())
+                .await
+                .groups
+                .into_iter()
+                .map(|it| it.group_id),
+        );
+    }
+    listed.sort();
+    assert_eq!(listed, names);
+}

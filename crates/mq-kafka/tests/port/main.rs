@@ -1,0 +1,10 @@
+//! The Kafka port of brokers in this process, request by request. `tests/clients/kafka` has Kafka's real clients.
+
+mod administration;
+mod client;
+mod cluster;
+mod connections;
+mod groups;
+mod logins;
+mod records;
+mod running;
