@@ -6,6 +6,7 @@ pub mod bench;
 pub mod cluster;
 pub mod group;
 pub mod log;
+pub mod mirror;
 
 use std::path::PathBuf;
 
@@ -114,6 +115,9 @@ pub enum Command {
     /// Remember brokers, certificates and a login under a name
     #[command(subcommand, after_help = examples::access::PROFILE)]
     Profile(access::Profile),
+    /// Copy topics and the offsets of groups from a Kafka cluster
+    #[command(after_help = examples::MIRROR)]
+    Mirror(mirror::Mirror),
     /// Read, check and repair the logs of a stopped broker
     #[command(subcommand, after_help = examples::LOG)]
     Log(log::Log),

@@ -28,6 +28,17 @@ Format: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %% a pe
 in C. Two times, both in ms since 1970: %d is the record's timestamp, which its producer chose; %a is when it was \
 appended, which is what -o @TIME looks for (looked up for each record: slow for many).";
 
+pub(crate) const MIRROR: &str = "\
+Examples:
+  mqctl mirror --from kafka://kafka1:9092,kafka2:9092 --dry-run
+  mqctl mirror --from kafka://kafka1:9092 --follow
+  mqctl mirror --from kafka://kafka1:9092 orders payments
+
+Each committed record is copied once, with its key, timestamp and headers, but gets another offset. After any \
+interruption the same command goes on; its place is kept in the group mqctl-mirror. Nobody else may write to the topics \
+in mq meanwhile. Groups go on at the first record that they had not read, unless they have members in mq or have moved \
+there. To move over: stop Kafka's producers and consumers, run this once more without --follow, and start them on mq.";
+
 pub(crate) const CLUSTER: &str = "\
 Examples:
   mqctl cluster info

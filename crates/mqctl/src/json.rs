@@ -4,6 +4,7 @@
 pub mod access;
 mod cluster;
 pub mod group;
+pub mod mirror;
 
 use std::collections::BTreeMap;
 

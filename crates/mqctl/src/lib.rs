@@ -12,6 +12,8 @@ pub mod exit;
 pub mod input_format;
 pub mod json;
 pub mod json_input;
+pub mod kafka;
+pub mod mirror;
 pub mod offset_range;
 pub mod output;
 pub mod profile;

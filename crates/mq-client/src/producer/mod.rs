@@ -27,7 +27,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use mq_proto::v1::{Acks, Compression, InitProducerRequest};
+use mq_proto::v1::{Acks, Compression, InitProducerRequest, ProduceRequest, ProduceResponse};
 use mq_types::batch::BatchBuilder;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
@@ -173,6 +173,12 @@ impl Client {
         };
         tokio::spawn(sender::Sender::new(self.clone(), described, options, shared, topic, sequences).run());
         Ok(producer)
+    }
+
+    /// Appends the records of one request, without a [`Producer`]. After an unknown outcome the request is not sent
+    /// again: only `producer` or `expected_next_offset` in it make that safe.
+    pub async fn produce(&self, request: ProduceRequest) -> Result<ProduceResponse, ClientError> {
+        self.call(request, |c, r| async move { c.producer().produce(r).await }).await
     }
 
     async fn new_producer_id(&self) -> Result<i64, ClientError> {

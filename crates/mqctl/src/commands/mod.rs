@@ -15,6 +15,7 @@ mod group_change;
 mod healthcheck;
 mod log;
 mod log_repair;
+mod mirror;
 mod partition;
 mod produce;
 mod produce_tally;
@@ -76,6 +77,9 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
         Command::Log(Log::Dump(args)) => log::dump(output(args.output), &args, globals.quiet),
         Command::Log(Log::Verify(args)) => log::verify(output(args.output), &args, globals.quiet),
         Command::Log(Log::Repair(args)) => log_repair::run(output(args.output), &args, globals.quiet),
+        Command::Mirror(args) => {
+            mirror::run(&Session::open(&globals, output(args.output)).await?, &args).await
+        }
         Command::Bench(command) => bench::run(&globals, format, command).await,
         Command::Generate(Generate::Completion { shell }) => completion::run(shell),
         Command::Healthcheck(args) => healthcheck::run(&globals, output(args.output), args).await,

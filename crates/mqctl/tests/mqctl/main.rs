@@ -3,6 +3,7 @@
 // What the tests run, and what they run it against.
 mod broker;
 mod data_directory;
+mod kafka;
 #[path = "../../../mq-client/tests/peer/mod.rs"]
 mod peer;
 mod program;
@@ -20,6 +21,7 @@ mod groups;
 mod json_shapes;
 mod log;
 mod log_repair;
+mod mirror;
 mod offset_range;
 mod operating;
 mod produce;

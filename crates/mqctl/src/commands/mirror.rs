@@ -1,0 +1,230 @@
+//! `mqctl mirror`: copies topics and the offsets of groups from Kafka, in passes. `--follow` repeats the pass.
+
+use std::{cell::Cell, time::Duration};
+
+use anyhow::Context;
+use futures::{StreamExt, TryStreamExt, stream};
+use tokio::time::Instant;
+
+use crate::{
+    cli::mirror::Mirror,
+    exit::Exit,
+    json::mirror::{self as json, GroupOutcome},
+    kafka::{GroupOffsets, Kafka},
+    mirror::{Partition, prepare},
+    output::{Spinner, counted, number_or_dash, table},
+    session::Session,
+};
+
+/// How many partitions are worked on at a time.
+const CONCURRENT_PARTITIONS_MAX: usize = 8;
+/// The pause between two passes.
+const FOLLOW_PAUSE: Duration = Duration::from_secs(1);
+/// The least time between two passes that include the groups.
+const GROUPS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// What the partitions of a run share.
+struct Run<'a> {
+    session: &'a Session,
+    args: &'a Mirror,
+    kafka: Kafka,
+    spinner: Option<Spinner>,
+    copied_count: Cell<i64>,
+    offsets_left: Cell<i64>,
+}
+
+/// Copies until the end, an error or ctrl-C. The work may be dropped at any point, as a kill would drop it.
+pub(super) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Exit> {
+    let kafka =
+        Kafka::connect(&args.from).await.context("--from needs a listener of Kafka without TLS and SASL")?;
+    let spinner = if session.quiet { None } else { Spinner::on_terminal() };
+    let run = Run { session, args, kafka, spinner, copied_count: Cell::new(0), offsets_left: Cell::new(0) };
+    let (mut topics, mut partitions) = (Vec::new(), Vec::new());
+    let interrupted = tokio::select! {
+        copied = run.copy(&mut topics, &mut partitions) => copied.map(|()| false)?,
+        pressed = tokio::signal::ctrl_c() => pressed.map(|()| true)?,
+    };
+    drop(run);
+    let summary = summary(args.dry_run, topics, &partitions);
+    session.output.print(&summary, |_| tables(&summary))?;
+    if args.dry_run {
+        session.say("nothing was copied: --dry-run");
+    } else if interrupted {
+        session
+            .say("interrupted: records and groups may be behind Kafka; the same command goes on from here");
+    }
+    Ok(if interrupted && !args.follow { Exit::Error } else { Exit::Ok })
+}
+
+impl Run<'_> {
+    async fn copy(
+        &self,
+        topics: &mut Vec<json::Topic>,
+        partitions: &mut Vec<Partition>,
+    ) -> anyhow::Result<()> {
+        let mut groups_due_at = Instant::now();
+        loop {
+            self.add_topics(topics, partitions).await?;
+            // Groups are read before the ends. Otherwise a group could have passed the end of the copy.
+            let has_groups = groups_due_at <= Instant::now();
+            let groups = if has_groups { self.kafka.group_offsets().await? } else { GroupOffsets::new() };
+            for_each(partitions, async |partition: &mut Partition| partition.find_end(&self.kafka).await)
+                .await?;
+            self.offsets_left.set(partitions.iter().map(Partition::offsets_left).sum());
+            for_each(partitions, async |partition: &mut Partition| {
+                self.copy_partition(partition, &groups).await
+            })
+            .await?;
+            if !self.args.follow {
+                return Ok(());
+            }
+            if has_groups {
+                groups_due_at = Instant::now() + GROUPS_INTERVAL;
+            }
+            tokio::time::sleep(FOLLOW_PAUSE).await;
+        }
+    }
+
+    /// Prepares the topics that are new to this run. A topic that has changed its id or its partitions is new again.
+    async fn add_topics(
+        &self,
+        topics: &mut Vec<json::Topic>,
+        partitions: &mut Vec<Partition>,
+    ) -> anyhow::Result<()> {
+        for topic in self.kafka.topics(&self.args.topics).await? {
+            if partitions.iter().any(|known| known.topic == topic) {
+                continue;
+            }
+            let name = &topic.name;
+            let prepared = prepare(self.session, &self.kafka, &topic, self.args.dry_run).await;
+            let (summary, mut added) = prepared.with_context(|| name.clone())?;
+            if summary.created {
+                let created = if self.args.dry_run { "would create" } else { "created" };
+                self.say(&format!("{created} {name} with {}", counted(topic.partition_count, "partition")));
+            } else {
+                for_each(&mut added, async |partition: &mut Partition| partition.target.resume().await)
+                    .await?;
+            }
+            if !summary.configs_left_out.is_empty() {
+                self.say(&format!("{name}: configs left out: {}", summary.configs_left_out.join(", ")));
+            }
+            topics.retain(|known| known.name != *name);
+            topics.push(summary);
+            partitions.retain(|known| known.topic.name != *name);
+            partitions.extend(added);
+        }
+        Ok(())
+    }
+
+    async fn copy_partition(&self, partition: &mut Partition, groups: &GroupOffsets) -> anyhow::Result<()> {
+        let key = (partition.topic.name.clone(), partition.index);
+        if !self.args.dry_run {
+            while partition.offsets_left() > 0 {
+                let (copied_before, left_before) = (partition.copied_count, partition.offsets_left());
+                let deleted = partition.copy_some(&self.kafka, self.args.skip_deleted).await?;
+                if deleted > 0 {
+                    self.say(&format!(
+                        "{}/{}: skipped {} that Kafka has deleted",
+                        key.0,
+                        key.1,
+                        counted(deleted, "offset")
+                    ));
+                }
+                self.copied_count.set(self.copied_count.get() + partition.copied_count - copied_before);
+                self.offsets_left.set(self.offsets_left.get() + partition.offsets_left() - left_before);
+                self.show_progress();
+            }
+            partition.target.save().await?;
+        }
+        self.show_progress();
+        match groups.get(&key) {
+            Some(offsets) => partition.mirror_groups(&self.kafka, offsets, self.args.dry_run).await,
+            None => Ok(()),
+        }
+    }
+
+    fn show_progress(&self) {
+        if let Some(spinner) = &self.spinner {
+            let (copied, left) = (counted(self.copied_count.get(), "record"), self.offsets_left.get());
+            spinner.show(format!("copied {copied}, at most {left} to go"));
+        }
+    }
+
+    fn say(&self, message: &str) {
+        match &self.spinner {
+            Some(spinner) => spinner.print_above(message),
+            None => self.session.say(message),
+        }
+    }
+}
+
+/// Works on several partitions at a time, until the first error, to which it adds the partition's name.
+async fn for_each(
+    partitions: &mut [Partition],
+    work: impl AsyncFn(&mut Partition) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let work = &work;
+    let works = partitions.iter_mut().map(|partition| async move {
+        let name = format!("{}/{}", partition.topic.name, partition.index);
+        work(partition).await.context(name)
+    });
+    stream::iter(works).buffer_unordered(CONCURRENT_PARTITIONS_MAX).try_collect::<()>().await
+}
+
+fn summary(dry_run: bool, topics: Vec<json::Topic>, partitions: &[Partition]) -> json::Mirror {
+    let mut summary = json::Mirror { dry_run, topics, partitions: Vec::new(), groups: Vec::new() };
+    for partition in partitions {
+        let position = partition.target.position();
+        summary.partitions.push(json::Partition {
+            topic: partition.topic.name.clone(),
+            partition: partition.index,
+            copied_records: partition.copied_count,
+            kafka_offset: position.kafka_offset,
+            kafka_end_offset: partition.end_offset,
+            mq_offset: position.mq_offset,
+        });
+        summary.groups.extend_from_slice(&partition.groups);
+    }
+    summary.topics.sort_by(|a, b| a.name.cmp(&b.name));
+    summary.partitions.sort_by_key(|one| (one.topic.clone(), one.partition));
+    summary.groups.sort_by_key(|one| (one.group.clone(), one.topic.clone(), one.partition));
+    summary
+}
+
+fn tables(summary: &json::Mirror) -> String {
+    let mut partitions = table(&["TOPIC", "PARTITION", "COPIED", "KAFKA OFFSET", "KAFKA END", "MQ OFFSET"]);
+    for one in &summary.partitions {
+        let numbers = [
+            i64::from(one.partition),
+            one.copied_records,
+            one.kafka_offset,
+            one.kafka_end_offset,
+            one.mq_offset,
+        ];
+        partitions.add_row([vec![one.topic.clone()], numbers.map(number_or_dash).to_vec()].concat());
+    }
+    if summary.groups.is_empty() {
+        return partitions.trim_fmt();
+    }
+    let mut groups = table(&["GROUP", "TOPIC", "PARTITION", "KAFKA OFFSET", "MQ OFFSET", "OUTCOME"]);
+    for one in &summary.groups {
+        let outcome = match one.outcome {
+            GroupOutcome::Set => "set",
+            GroupOutcome::SetEarlier => "set; may read some records again",
+            GroupOutcome::WouldSet => "would be set",
+            GroupOutcome::Unchanged => "unchanged",
+            GroupOutcome::MovedInMq => "left alone: it has moved in mq",
+            GroupOutcome::HasMembers => "left alone: it has members in mq",
+            GroupOutcome::InvalidName => "left out: mq does not allow the name",
+        };
+        groups.add_row([
+            one.group.escape_debug().to_string(),
+            one.topic.clone(),
+            one.partition.to_string(),
+            one.kafka_offset.to_string(),
+            number_or_dash(one.mq_offset.unwrap_or(-1)),
+            outcome.to_owned(),
+        ]);
+    }
+    format!("{}\n\n{}", partitions.trim_fmt(), groups.trim_fmt())
+}

@@ -1,0 +1,386 @@
+//! A client that reads a Kafka cluster and changes nothing in it: topics, configs, records, and the offsets of groups.
+//!
+//! It speaks plain TCP without a login, to Kafka 2.1 and later.
+
+mod chunk;
+mod connection;
+
+use std::{cell::RefCell, collections::BTreeMap, ops::Range, str::FromStr, time::Duration};
+
+use mq_kafka_wire::{
+    ErrorCode, Request, Uuid, describe_configs, fetch, list_groups, list_offsets, metadata, offset_fetch,
+};
+use tokio::time::Instant;
+
+pub use self::chunk::Chunk;
+use self::connection::Connection;
+use crate::{endpoint::endpoint, suggest::nearest};
+
+/// For how long a call is repeated after its first failure. Kafka takes less to replace a leader that has died.
+const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The size of a fetch. Kafka sends a larger batch too if it is the first.
+const FETCH_BYTES: i32 = 4 << 20;
+const READ_COMMITTED: i8 = 1;
+const RESOURCE_TOPIC: i8 = 2;
+/// The source of a config that is set on the topic itself.
+const CONFIG_SOURCE_TOPIC: i8 = 1;
+
+/// The addresses at which a cluster is first asked for its brokers: `kafka://HOST:PORT,HOST:PORT`.
+#[derive(Clone, Debug)]
+pub struct Bootstrap(Vec<String>);
+
+impl FromStr for Bootstrap {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Bootstrap, String> {
+        let is_address = |address: &str| endpoint(address).is_ok_and(|parsed| parsed == address);
+        let list = text.strip_prefix("kafka://").filter(|list| list.split(',').all(is_address));
+        let list = list.ok_or("write kafka://HOST:PORT[,HOST:PORT]; TLS and SASL are not supported")?;
+        Ok(Bootstrap(list.split(',').map(str::to_owned).collect()))
+    }
+}
+
+/// Why a call has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KafkaError {
+    /// The call may succeed later, perhaps at another broker. Only [`Kafka::connect`] returns this.
+    #[error("{0}")]
+    Retriable(String),
+    /// The partition does not have the offset: its log starts later, or ends earlier.
+    #[error("Kafka does not have the offset")]
+    OutOfRange,
+    /// Repeating the call does not help.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// A topic in Kafka.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Topic {
+    pub(crate) name: String,
+    /// Zero before Kafka 2.8.
+    pub(crate) id: Uuid,
+    pub(crate) partition_count: i32,
+}
+
+/// A config of a topic, with the value in force.
+pub(crate) struct Config {
+    pub(crate) key: String,
+    pub(crate) value: String,
+    /// Whether the config is set on the topic. Otherwise the value is the cluster's.
+    pub(crate) is_own: bool,
+}
+
+/// An end of a partition, with the timestamp that stands for it in ListOffsets.
+#[derive(Clone, Copy)]
+pub(crate) enum Bound {
+    LogStart = -2,
+    /// The end for `read_committed`: the first offset of the oldest open transaction, or else the high watermark.
+    LastStable = -1,
+}
+
+/// The committed offsets of groups: by topic and partition, then by group.
+pub(crate) type GroupOffsets = BTreeMap<(String, i32), BTreeMap<String, i64>>;
+
+/// A client of a cluster. Calls may run concurrently, each on a connection of its own.
+pub(crate) struct Kafka {
+    bootstrap: Vec<String>,
+    metadata: RefCell<metadata::Response>,
+    /// Connections without a request, by address.
+    idle: RefCell<BTreeMap<String, Vec<Connection>>>,
+}
+
+impl Kafka {
+    /// Asks the first address that answers for the cluster's metadata.
+    pub(crate) async fn connect(bootstrap: &Bootstrap) -> Result<Kafka, KafkaError> {
+        let kafka =
+            Kafka { bootstrap: bootstrap.0.clone(), metadata: RefCell::default(), idle: RefCell::default() };
+        kafka.refresh().await?;
+        Ok(kafka)
+    }
+
+    /// The id of the cluster.
+    pub(crate) fn cluster_id(&self) -> String {
+        self.metadata.borrow().cluster_id.clone().unwrap_or_default()
+    }
+
+    /// The named topics as they are now. Without names, all but Kafka's internal ones.
+    pub(crate) async fn topics(&self, names: &[String]) -> Result<Vec<Topic>, KafkaError> {
+        self.retry(async || {
+            self.refresh().await?;
+            self.known_topics(names)
+        })
+        .await
+    }
+
+    fn known_topics(&self, names: &[String]) -> Result<Vec<Topic>, KafkaError> {
+        let metadata = self.metadata.borrow();
+        let all = || metadata.topics.iter().filter_map(|topic| topic.name.as_deref());
+        if let Some(missing) = names.iter().find(|name| !all().any(|known| known == name.as_str())) {
+            let hint =
+                nearest(missing, all()).map(|near| format!("; did you mean {near:?}?")).unwrap_or_default();
+            return Err(KafkaError::Failed(format!("Kafka shows no topic {missing:?}{hint}")));
+        }
+        let mut topics = Vec::new();
+        for topic in &metadata.topics {
+            let name = topic.name.clone().unwrap_or_default();
+            if names.contains(&name) || (names.is_empty() && !topic.is_internal) {
+                check(topic.error_code, &name)?;
+                topics.push(Topic {
+                    name,
+                    id: topic.topic_id,
+                    partition_count: topic.partitions.len() as i32,
+                });
+            }
+        }
+        Ok(topics)
+    }
+
+    /// The configs of a topic.
+    pub(crate) async fn configs(&self, topic: &Topic) -> Result<Vec<Config>, KafkaError> {
+        let resource = describe_configs::DescribeConfigsResource {
+            resource_type: RESOURCE_TOPIC,
+            resource_name: topic.name.clone(),
+            configuration_keys: None,
+        };
+        let request = describe_configs::Request { resources: vec![resource], ..Default::default() };
+        self.retry(async || {
+            let result = only(self.call(&self.leader(topic, 0)?, 4, &request).await?.results)?;
+            check(result.error_code, &format!("the configs of {}", topic.name))?;
+            let configs = result.configs.into_iter().filter_map(|config| {
+                let is_own = config.config_source == CONFIG_SOURCE_TOPIC;
+                Some(Config { key: config.name, value: config.value?, is_own })
+            });
+            Ok(configs.collect::<Vec<Config>>())
+        })
+        .await
+    }
+
+    /// The offset at one end of a partition.
+    pub(crate) async fn offset(
+        &self,
+        topic: &Topic,
+        partition: i32,
+        bound: Bound,
+    ) -> Result<i64, KafkaError> {
+        let asked = list_offsets::ListOffsetsPartition {
+            partition_index: partition,
+            timestamp: bound as i64,
+            ..Default::default()
+        };
+        let request = list_offsets::Request {
+            replica_id: -1,
+            isolation_level: READ_COMMITTED,
+            topics: vec![list_offsets::ListOffsetsTopic {
+                name: topic.name.clone(),
+                partitions: vec![asked],
+            }],
+            ..Default::default()
+        };
+        self.retry(async || {
+            let response = self.call(&self.leader(topic, partition)?, 7, &request).await?;
+            let found = only(only(response.topics)?.partitions)?;
+            check(found.error_code, &topic.name)?;
+            Ok(found.offset)
+        })
+        .await
+    }
+
+    /// Reads the committed records of at least the first of `offsets`, which must lie before [`Bound::LastStable`].
+    pub(crate) async fn read(
+        &self,
+        topic: &Topic,
+        partition: i32,
+        offsets: Range<i64>,
+    ) -> Result<Chunk, KafkaError> {
+        let asked = fetch::FetchPartition {
+            partition,
+            fetch_offset: offsets.start,
+            partition_max_bytes: FETCH_BYTES,
+            ..Default::default()
+        };
+        let request = fetch::Request {
+            max_wait_ms: 500,
+            min_bytes: 1,
+            max_bytes: FETCH_BYTES,
+            isolation_level: READ_COMMITTED,
+            topics: vec![fetch::FetchTopic {
+                topic: topic.name.clone(),
+                topic_id: topic.id,
+                partitions: vec![asked],
+            }],
+            ..Default::default()
+        };
+        // Version 13 names the topic by its id, so that no record comes from a topic that was created again.
+        let version_max = if topic.id == Uuid::ZERO { 12 } else { 13 };
+        self.retry(async || {
+            let response = self.call(&self.leader(topic, partition)?, version_max, &request).await?;
+            check(response.error_code, &topic.name)?;
+            let found = only(only(response.responses)?.partitions)?;
+            check(found.error_code, &topic.name)?;
+            let batches = found.records.and_then(|mut records| records.0.pop()).unwrap_or_default();
+            let chunk =
+                Chunk::decode(batches, found.aborted_transactions.unwrap_or_default(), offsets.clone())
+                    .map_err(|error| KafkaError::Failed(format!("{error:#}")))?;
+            if chunk.next_offset == offsets.start {
+                return Err(KafkaError::Retriable(format!(
+                    "Kafka sends nothing from offset {} on",
+                    offsets.start
+                )));
+            }
+            Ok(chunk)
+        })
+        .await
+    }
+
+    /// The committed offsets of all groups.
+    pub(crate) async fn group_offsets(&self) -> Result<GroupOffsets, KafkaError> {
+        self.retry(async || {
+            let mut offsets = GroupOffsets::new();
+            for broker in self.brokers() {
+                self.add_group_offsets(&broker, &mut offsets).await?;
+            }
+            Ok(offsets)
+        })
+        .await
+    }
+
+    /// Adds the offsets of the groups that one broker coordinates.
+    async fn add_group_offsets(&self, broker: &str, offsets: &mut GroupOffsets) -> Result<(), KafkaError> {
+        let listed = self.call(broker, 4, &list_groups::Request::default()).await?;
+        check(listed.error_code, "the list of groups")?;
+        for group in listed.groups {
+            let request = offset_fetch::Request {
+                group_id: group.group_id.clone(),
+                topics: None,
+                ..Default::default()
+            };
+            let response = self.call(broker, 7, &request).await?;
+            if response.error_code == ErrorCode::GROUP_ID_NOT_FOUND {
+                continue; // deleted meanwhile, or a share group, which has no committed offsets
+            }
+            let subject = format!("the group {}", group.group_id);
+            check(response.error_code, &subject)?;
+            for topic in response.topics {
+                for found in topic.partitions {
+                    check(found.error_code, &subject)?;
+                    if found.committed_offset >= 0 {
+                        let groups = offsets.entry((topic.name.clone(), found.partition_index)).or_default();
+                        groups.insert(group.group_id.clone(), found.committed_offset);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats `attempt` with fresh metadata while its errors are retriable, for [`PATIENCE`] at most.
+    async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T, KafkaError>) -> Result<T, KafkaError> {
+        let mut first_failure: Option<Instant> = None;
+        loop {
+            let problem = match attempt().await {
+                Err(KafkaError::Retriable(problem)) => problem,
+                outcome => return outcome,
+            };
+            if first_failure.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
+                return Err(KafkaError::Failed(format!(
+                    "{problem}; given up after {} s",
+                    PATIENCE.as_secs()
+                )));
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+            // Without new metadata the next attempt uses the old, and reports its own error.
+            let _ = self.refresh().await;
+        }
+    }
+
+    async fn refresh(&self) -> Result<(), KafkaError> {
+        let request =
+            metadata::Request { topics: None, allow_auto_topic_creation: false, ..Default::default() };
+        let mut problems = Vec::new();
+        for address in self.bootstrap.iter().cloned().chain(self.brokers()) {
+            match self.call(&address, 12, &request).await {
+                Ok(metadata) => {
+                    *self.metadata.borrow_mut() = metadata;
+                    return Ok(());
+                }
+                Err(error) => problems.push(error.to_string()),
+            }
+        }
+        Err(KafkaError::Retriable(problems.join("; ")))
+    }
+
+    fn brokers(&self) -> Vec<String> {
+        self.metadata.borrow().brokers.iter().map(address_of).collect()
+    }
+
+    /// The address of a partition's leader.
+    fn leader(&self, topic: &Topic, partition: i32) -> Result<String, KafkaError> {
+        let metadata = self.metadata.borrow();
+        let known = metadata.topics.iter().find(|known| known.name.as_ref() == Some(&topic.name));
+        if known.is_some_and(|known| known.topic_id != topic.id && known.error_code == ErrorCode::NONE) {
+            return Err(KafkaError::Failed(format!("{} was deleted and created again in Kafka", topic.name)));
+        }
+        let leader = known
+            .and_then(|known| known.partitions.iter().find(|known| known.partition_index == partition))
+            .and_then(|known| metadata.brokers.iter().find(|broker| broker.node_id == known.leader_id));
+        leader.map(address_of).ok_or_else(|| {
+            KafkaError::Retriable(format!("Kafka has no leader of {}/{partition}", topic.name))
+        })
+    }
+
+    async fn call<R: Request>(
+        &self,
+        address: &str,
+        version_max: i16,
+        request: &R,
+    ) -> Result<R::Response, KafkaError> {
+        let idle = self.idle.borrow_mut().get_mut(address).and_then(Vec::pop);
+        let mut connection = match idle {
+            Some(connection) => connection,
+            None => Connection::open(address).await?,
+        };
+        let response = connection.call(version_max, request).await;
+        let mut idle = self.idle.borrow_mut();
+        if response.is_ok() {
+            idle.entry(address.to_owned()).or_default().push(connection);
+        } else {
+            idle.remove(address); // the other connections are probably broken too, and each would cost an attempt
+        }
+        response
+    }
+}
+
+fn address_of(broker: &metadata::MetadataResponseBroker) -> String {
+    let (host, port) = (&broker.host, broker.port);
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// The item of a response to a request for one. A broker that throttles a fetch answers without any.
+fn only<T>(mut items: Vec<T>) -> Result<T, KafkaError> {
+    items.pop().ok_or_else(|| KafkaError::Retriable("Kafka's response is empty".to_owned()))
+}
+
+fn check(code: ErrorCode, subject: &str) -> Result<(), KafkaError> {
+    let problem = || format!("Kafka answers {code} for {subject}");
+    match code {
+        ErrorCode::NONE => Ok(()),
+        ErrorCode::OFFSET_OUT_OF_RANGE => Err(KafkaError::OutOfRange),
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        | ErrorCode::UNKNOWN_TOPIC_ID
+        | ErrorCode::INCONSISTENT_TOPIC_ID
+        | ErrorCode::LEADER_NOT_AVAILABLE
+        | ErrorCode::NOT_LEADER_OR_FOLLOWER
+        | ErrorCode::FENCED_LEADER_EPOCH
+        | ErrorCode::UNKNOWN_LEADER_EPOCH
+        | ErrorCode::REPLICA_NOT_AVAILABLE
+        | ErrorCode::OFFSET_NOT_AVAILABLE
+        | ErrorCode::KAFKA_STORAGE_ERROR
+        | ErrorCode::REQUEST_TIMED_OUT
+        | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+        | ErrorCode::COORDINATOR_NOT_AVAILABLE
+        | ErrorCode::NOT_COORDINATOR => Err(KafkaError::Retriable(problem())),
+        _ => Err(KafkaError::Failed(problem())),
+    }
+}

@@ -1,0 +1,194 @@
+//! Translates the committed offsets of groups from Kafka to mq.
+//!
+//! No table of offsets is kept. A group's offset in mq is found by going back from a pair of offsets that is known, by
+//! the number of records that were copied in between. Kafka is read again to count them. An offset that Kafka has
+//! compacted or deleted since may or may not have been copied. It counts as copied, so an error can only make a group
+//! read records again.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use mq_client::v1::{CommittedOffset, ErrorReason};
+use mq_types::{batch::Record, name::check_group_name};
+
+use super::{GROUP, Partition};
+use crate::{
+    json::mirror::{GroupOffset, GroupOutcome},
+    kafka::{Kafka, KafkaError},
+};
+
+/// An offset in Kafka, with the offset in mq of the first copied record from there on.
+#[derive(Clone, Copy)]
+struct Pair {
+    kafka_offset: i64,
+    mq_offset: i64,
+    /// False: `mq_offset` may be too low.
+    is_exact: bool,
+}
+
+impl Partition {
+    /// Sets the offsets of groups in mq to what `offsets` are in Kafka.
+    pub(crate) async fn mirror_groups(
+        &mut self,
+        kafka: &Kafka,
+        offsets: &BTreeMap<String, i64>,
+        dry_run: bool,
+    ) -> anyhow::Result<()> {
+        let position = self.target.position();
+        let gapless = |kafka_offset: i64| Pair {
+            kafka_offset,
+            mq_offset: position.mq_offset - (position.kafka_offset - kafka_offset),
+            is_exact: true,
+        };
+        let mut known = gapless(position.gapless_from);
+        // The highest offset first: each count then ends where the one before began.
+        let mut offsets: Vec<(&String, &i64)> =
+            offsets.iter().filter(|(group, _)| group.as_str() != GROUP).collect();
+        offsets.sort_by_key(|(_, offset)| Reverse(**offset));
+        let mut groups = Vec::new();
+        for (group, &kafka_offset) in offsets {
+            // A group may be ahead of the copy, if it reads open transactions.
+            let copied = kafka_offset.min(position.kafka_offset);
+            let (outcome, mq_offset) = match self.reason_to_leave(group, copied, dry_run).await? {
+                Some(left) => left,
+                None => {
+                    let pair = if copied >= position.gapless_from {
+                        gapless(copied)
+                    } else {
+                        known = self.translate(kafka, copied, known).await?;
+                        known
+                    };
+                    let is_exact = pair.is_exact && copied == kafka_offset;
+                    self.set_group(group, Pair { kafka_offset: copied, mq_offset: pair.mq_offset, is_exact })
+                        .await?
+                }
+            };
+            let (topic, partition) = (self.topic.name.clone(), self.index);
+            groups.push(GroupOffset {
+                group: group.clone(),
+                topic,
+                partition,
+                kafka_offset,
+                mq_offset,
+                outcome,
+            });
+        }
+        self.groups = groups;
+        Ok(())
+    }
+
+    /// Why a group's offset in mq is not to be set, and that offset. `None`: it is to be set.
+    async fn reason_to_leave(
+        &self,
+        group: &str,
+        kafka_offset: i64,
+        dry_run: bool,
+    ) -> anyhow::Result<Option<(GroupOutcome, Option<i64>)>> {
+        if check_group_name(group).is_err() {
+            return Ok(Some((GroupOutcome::InvalidName, None)));
+        }
+        // Before anything is copied, a dry run may not have a topic in mq to ask about.
+        let has_topic = !dry_run || self.target.position().mq_offset > 0;
+        let committed = if has_topic { self.target.committed(group).await? } else { None };
+        let outcome = match &committed {
+            Some(committed) if !is_marked(committed) => GroupOutcome::MovedInMq,
+            Some(committed) if committed.metadata == mark(kafka_offset, committed.next_offset) => {
+                GroupOutcome::Unchanged
+            }
+            _ if dry_run => GroupOutcome::WouldSet,
+            _ => return Ok(None),
+        };
+        Ok(Some((outcome, committed.map(|committed| committed.next_offset))))
+    }
+
+    async fn set_group(&self, group: &str, pair: Pair) -> anyhow::Result<(GroupOutcome, Option<i64>)> {
+        // The count may have taken long enough for a member to come, commit and leave.
+        if let Some(left) = self.reason_to_leave(group, pair.kafka_offset, false).await? {
+            return Ok(left);
+        }
+        match self.target.commit(group, pair.mq_offset, mark(pair.kafka_offset, pair.mq_offset)).await {
+            Ok(()) if pair.is_exact => Ok((GroupOutcome::Set, Some(pair.mq_offset))),
+            Ok(()) => Ok((GroupOutcome::SetEarlier, Some(pair.mq_offset))),
+            Err(error)
+                if matches!(error.reason(), ErrorReason::GroupNotEmpty | ErrorReason::UnknownMember) =>
+            {
+                Ok((GroupOutcome::HasMembers, None))
+            }
+            Err(error) => Err(anyhow::Error::from(error).context(format!("the group {group}"))),
+        }
+    }
+
+    /// The pair at which a group goes on that has committed `kafka_offset`, which is at or before `known`.
+    async fn translate(&self, kafka: &Kafka, kafka_offset: i64, known: Pair) -> anyhow::Result<Pair> {
+        if known.mq_offset == 0 {
+            return Ok(known);
+        }
+        let (mut next, mut first) = (kafka_offset, None::<Record>);
+        let (mut record_count, mut skipped_count, mut is_trimmed) = (0, 0, false);
+        while next < known.kafka_offset {
+            next = match kafka.read(&self.topic, self.index, next..known.kafka_offset).await {
+                Ok(chunk) => {
+                    record_count += chunk.records.len() as i64;
+                    skipped_count += chunk.skipped_count;
+                    first = first.or(chunk.records.into_iter().next());
+                    chunk.next_offset
+                }
+                Err(KafkaError::OutOfRange) => {
+                    is_trimmed = true;
+                    self.log_start_after(kafka, next).await?
+                }
+                Err(error) => return Err(error.into()),
+            };
+        }
+        let copied_count_max = known.kafka_offset - kafka_offset - skipped_count;
+        let lowest = Pair {
+            kafka_offset,
+            mq_offset: (known.mq_offset - copied_count_max).max(0),
+            is_exact: known.is_exact && record_count == copied_count_max,
+        };
+        // What Kafka has deleted may be in mq, and the group has not read it.
+        if lowest.is_exact || is_trimmed {
+            return Ok(lowest);
+        }
+        // What Kafka has compacted, the group would not read there either: it goes on at the first record that is left.
+        match first {
+            Some(record) => self.find(&record, lowest.mq_offset).await,
+            None => Ok(known),
+        }
+    }
+
+    /// Looks for the copy of a record, from an offset in mq that is not after it. The search ends at the first offset
+    /// without a record, because mq may have compacted that copy, and an equal record may come later.
+    async fn find(&self, record: &Record, mut mq_offset: i64) -> anyhow::Result<Pair> {
+        let (kafka_offset, end) = (record.offset.as_i64(), self.target.position().mq_offset);
+        while mq_offset < end {
+            let chunk = self.target.read(mq_offset..end).await?;
+            for copy in chunk.records {
+                if copy.offset.as_i64() != mq_offset {
+                    break;
+                }
+                if *record == (Record { offset: record.offset, ..copy }) {
+                    return Ok(Pair { kafka_offset, mq_offset, is_exact: true });
+                }
+                mq_offset += 1;
+            }
+            if mq_offset != chunk.next_offset {
+                return Ok(Pair { kafka_offset, mq_offset, is_exact: false });
+            }
+        }
+        anyhow::bail!(
+            "Kafka's record at offset {kafka_offset} is not in the copy; {}",
+            self.target.how_to_start_over()
+        )
+    }
+}
+
+/// The metadata of an offset that the mirror commits. Any other commit or seek replaces it, and so shows that the group
+/// has moved in mq.
+fn mark(kafka_offset: i64, mq_offset: i64) -> String {
+    format!("mirrored {kafka_offset} as {mq_offset}")
+}
+
+fn is_marked(committed: &CommittedOffset) -> bool {
+    committed.metadata.starts_with("mirrored ")
+        && committed.metadata.ends_with(&format!(" as {}", committed.next_offset))
+}

@@ -1,0 +1,221 @@
+//! A Kafka broker with one partition, `t/0`, for the logs that mq's own brokers never have: transactions, and gaps
+//! wherever a test wants them. It serves the versions of Kafka 2.8.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::{Bytes, BytesMut};
+use mq_kafka_wire::{
+    ErrorCode, Frame, Records, Request, RequestHeader, Uuid, api_versions, describe_configs, fetch,
+    list_groups, list_offsets, metadata, offset_fetch, read_request, write_response,
+};
+use mq_types::{
+    Batch, Compression, Offset, Term,
+    batch::{BatchBuilder, NewRecord, PREFIX_BYTES, ProducerIdentity},
+    crc32c::crc32c,
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+};
+
+/// Attributes of batches.
+pub(crate) const TRANSACTIONAL: u8 = 1 << 4;
+pub(crate) const MARKER: u8 = TRANSACTIONAL | (1 << 5);
+
+/// A batch with one record for each letter of `values`.
+pub(crate) fn batch(base_offset: u64, values: &str) -> Batch {
+    let mut builder = BatchBuilder::new();
+    for value in values.as_bytes().chunks(1) {
+        builder.push(&NewRecord { value: Some(value), ..Default::default() }).expect("it fits");
+    }
+    let mut batch = builder.finish(Compression::None);
+    batch.stamp(Offset(base_offset), Term(1));
+    batch
+}
+
+/// A batch of a producer, with these attributes.
+pub(crate) fn batch_of(producer_id: i64, attributes: u8, base_offset: u64, values: &str) -> Batch {
+    let mut batch = batch(base_offset, values);
+    batch.set_producer(Some(ProducerIdentity { id: producer_id, epoch: 0, base_sequence: 0 }));
+    let (mut prefix, mut rest) = (*batch.prefix(), batch.rest().to_vec());
+    rest[1] |= attributes;
+    prefix[PREFIX_BYTES - 4..].copy_from_slice(&crc32c(&rest).to_be_bytes());
+    Batch::from_parts(prefix, rest.into()).expect("the header is well-formed")
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) topic_id: u8,
+    pub(crate) log_start: i64,
+    pub(crate) batches: Vec<Batch>,
+    /// The producer, the first offset and the marker's offset of each aborted transaction.
+    pub(crate) aborted: Vec<(i64, i64, i64)>,
+    pub(crate) groups: Vec<(&'static str, i64)>,
+    pub(crate) configs: Vec<(&'static str, &'static str)>,
+    /// The answer to the next fetch.
+    pub(crate) fetch_error: ErrorCode,
+}
+
+pub(crate) struct Kafka {
+    state: Arc<Mutex<State>>,
+    port: u16,
+}
+
+impl Kafka {
+    pub(crate) async fn start(state: State) -> Kafka {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback is there");
+        let port = listener.local_addr().expect("it is bound").port();
+        let state = Arc::new(Mutex::new(state));
+        let shared = Arc::clone(&state);
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(serve(stream, Arc::clone(&shared), port));
+            }
+        });
+        Kafka { state, port }
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("the broker has not panicked")
+    }
+
+    /// The command that mirrors this broker.
+    pub(crate) fn mirror(&self, options: &str) -> String {
+        format!("mirror --from kafka://127.0.0.1:{} {options}", self.port)
+    }
+}
+
+async fn serve(mut stream: TcpStream, state: Arc<Mutex<State>>, port: u16) -> std::io::Result<()> {
+    loop {
+        let mut request = vec![0; stream.read_u32().await? as usize];
+        stream.read_exact(&mut request).await?;
+        let mut response = state.lock().expect("the test has not panicked").answer(request.into(), port);
+        stream.write_all_buf(&mut response).await?;
+    }
+}
+
+fn respond<R: Request>(header: &RequestHeader, rest: Bytes, answer: impl FnOnce(R) -> R::Response) -> Frame {
+    let request = read_request::<R>(header.version, rest, 100).expect("the request is well-formed");
+    write_response::<R>(header.version, header.correlation_id, &answer(request))
+}
+
+impl State {
+    fn answer(&mut self, mut frame: Bytes, port: u16) -> Frame {
+        let header = RequestHeader::read(&mut frame).expect("the header is well-formed");
+        match header.key {
+            api_versions::KEY => respond(&header, frame, |_: api_versions::Request| versions()),
+            metadata::KEY => respond(&header, frame, |_: metadata::Request| self.metadata(port)),
+            describe_configs::KEY => {
+                respond(&header, frame, |_: describe_configs::Request| self.describe_configs())
+            }
+            list_offsets::KEY => {
+                respond(&header, frame, |request: list_offsets::Request| self.list_offsets(&request))
+            }
+            fetch::KEY => respond(&header, frame, |request: fetch::Request| self.fetch(&request)),
+            list_groups::KEY => respond(&header, frame, |_: list_groups::Request| self.list_groups()),
+            offset_fetch::KEY => {
+                respond(&header, frame, |request: offset_fetch::Request| self.offset_fetch(&request))
+            }
+            key => panic!("the mirror has no use for API {key}"),
+        }
+    }
+
+    fn metadata(&self, port: u16) -> metadata::Response {
+        let topic = |name: &str, is_internal: bool| metadata::MetadataResponseTopic {
+            name: Some(name.to_owned()),
+            topic_id: Uuid([self.topic_id; 16]),
+            is_internal,
+            partitions: vec![metadata::MetadataResponsePartition::default()],
+            ..Default::default()
+        };
+        let broker = metadata::MetadataResponseBroker {
+            host: "127.0.0.1".to_owned(),
+            port: port.into(),
+            ..Default::default()
+        };
+        let topics = vec![topic("t", false), topic("__consumer_offsets", true)];
+        metadata::Response { brokers: vec![broker], topics, ..Default::default() }
+    }
+
+    fn describe_configs(&self) -> describe_configs::Response {
+        let configs =
+            self.configs.iter().map(|&(name, value)| describe_configs::DescribeConfigsResourceResult {
+                name: name.to_owned(),
+                value: Some(value.to_owned()),
+                config_source: 1,
+                ..Default::default()
+            });
+        let result =
+            describe_configs::DescribeConfigsResult { configs: configs.collect(), ..Default::default() };
+        describe_configs::Response { results: vec![result], ..Default::default() }
+    }
+
+    fn list_offsets(&self, request: &list_offsets::Request) -> list_offsets::Response {
+        let end = self.batches.last().map_or(self.log_start, |last| last.end_offset().as_i64());
+        let offset = if request.topics[0].partitions[0].timestamp == -2 { self.log_start } else { end };
+        let partitions = vec![list_offsets::ListOffsetsPartitionResponse { offset, ..Default::default() }];
+        let topic = list_offsets::ListOffsetsTopicResponse { name: "t".to_owned(), partitions };
+        list_offsets::Response { topics: vec![topic], ..Default::default() }
+    }
+
+    /// Answers with two batches and half of the third.
+    fn fetch(&mut self, request: &fetch::Request) -> fetch::Response {
+        assert_eq!(request.isolation_level, 1);
+        let offset = request.topics[0].partitions[0].fetch_offset;
+        let mut bytes = BytesMut::new();
+        let unread = self.batches.iter().filter(|batch| batch.end_offset().as_i64() > offset);
+        for (batch, divisor) in unread.zip([1, 1, 2]) {
+            bytes.extend_from_slice(&batch.to_bytes()[..batch.len_bytes() / divisor]);
+        }
+        let aborted = self.aborted.iter().filter(|&&(_, _, marker)| marker >= offset);
+        let aborted = aborted
+            .map(|&(producer_id, first_offset, _)| fetch::AbortedTransaction { producer_id, first_offset });
+        let mut found = fetch::PartitionData {
+            aborted_transactions: Some(aborted.collect()),
+            records: Some(Records(vec![bytes.freeze()])),
+            error_code: std::mem::take(&mut self.fetch_error),
+            ..Default::default()
+        };
+        if offset < self.log_start {
+            found.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
+        }
+        let topic = fetch::FetchableTopicResponse { partitions: vec![found], ..Default::default() };
+        fetch::Response { responses: vec![topic], ..Default::default() }
+    }
+
+    fn list_groups(&self) -> list_groups::Response {
+        let groups = self
+            .groups
+            .iter()
+            .map(|&(group, _)| list_groups::ListedGroup { group_id: group.to_owned(), ..Default::default() });
+        list_groups::Response { groups: groups.collect(), ..Default::default() }
+    }
+
+    fn offset_fetch(&self, request: &offset_fetch::Request) -> offset_fetch::Response {
+        let found = self.groups.iter().filter(|&&(group, _)| request.group_id == group);
+        let partitions = found.map(|&(_, committed_offset)| offset_fetch::OffsetFetchResponsePartition {
+            committed_offset,
+            ..Default::default()
+        });
+        let topic =
+            offset_fetch::OffsetFetchResponseTopic { name: "t".to_owned(), partitions: partitions.collect() };
+        offset_fetch::Response { topics: vec![topic], ..Default::default() }
+    }
+}
+
+fn versions() -> api_versions::Response {
+    let served = [
+        (metadata::KEY, 11),
+        (describe_configs::KEY, 4),
+        (list_offsets::KEY, 6),
+        (fetch::KEY, 12),
+        (list_groups::KEY, 4),
+        (offset_fetch::KEY, 7),
+    ];
+    let api_keys = served.map(|(api_key, max_version)| api_versions::ApiVersion {
+        api_key,
+        min_version: 0,
+        max_version,
+    });
+    api_versions::Response { api_keys: api_keys.to_vec(), ..Default::default() }
+}
