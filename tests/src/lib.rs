@@ -10,6 +10,8 @@ pub mod network;
 pub mod process;
 pub mod recorded;
 pub mod secured;
+pub mod stored;
+pub mod toolchain;
 pub mod trace;
 
 /// Prints a line that is shown even if the test passes, such as why it was skipped or what it has measured. The test

@@ -120,6 +120,23 @@ impl Mqd {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Waits until the broker says that it is ready, and returns the address of the Kafka port that it names there.
+    pub fn kafka_address(&self) -> SocketAddr {
+        let begun = Instant::now();
+        loop {
+            let log = self.log();
+            let since_ready = log.rsplit_once(" is ready: ").and_then(|(_, rest)| rest.split_once('\n'));
+            if let Some((line, _)) = since_ready {
+                let port = line.split_once(", Kafka ").and_then(|(_, rest)| rest.split([' ', ',']).next());
+                return port
+                    .and_then(|port| port.parse().ok())
+                    .unwrap_or_else(|| panic!("no Kafka port: {line}"));
+            }
+            assert!(begun.elapsed() < START_LIMIT, "mqd does not get ready; its log:\n{log}");
+            pause();
+        }
+    }
+
     /// A new gRPC connection to the broker.
     pub async fn channel(&self) -> Channel {
         let endpoint =

@@ -102,7 +102,7 @@ const fn simulation(name: &'static str, arguments: &'static [&'static str]) -> S
 }
 
 /// All steps in the order in which they report, cheap ones first.
-const STEPS: [Step; 13] = [
+const STEPS: [Step; 14] = [
     cargo("fmt", Needs::Nothing, &["fmt", "--all", "--check"]),
     Step { name: "tidy", work: Work::Tidy, needs: Needs::Nothing },
     cargo(
@@ -141,6 +141,7 @@ const STEPS: [Step; 13] = [
         Needs::Step("build"),
         &["test", "--workspace", "--test", "languages", "python", "--", "node", "rust"],
     ),
+    cargo("kafka", Needs::Step("build"), &["test", "--workspace", "--test", "kafka", "all"]),
     Step { name: "mutants", work: Work::Mutants, needs: Needs::Step("build") },
     Step {
         name: "doc",

@@ -2,10 +2,10 @@
 
 use crate::language::Language;
 use crate::program::Program;
-use crate::scenario::show;
 use mq_client::{Client, ProducerRecord, v1};
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::process::scratch;
+use mq_tests::stored::{records, show};
 use tokio::runtime::Runtime;
 
 pub(crate) struct Driver {
@@ -84,21 +84,6 @@ impl Driver {
 
     /// All records of a partition, as the step `read` prints them.
     pub(crate) fn stored(&self, partition: i32) -> Vec<String> {
-        let stop =
-            Some(v1::OffsetSpec { spec: Some(v1::offset_spec::Spec::Anchor(v1::Anchor::Latest.into())) });
-        let request = v1::ReadRequest {
-            topic: self.topic.into(),
-            partitions: vec![partition],
-            stop,
-            ..Default::default()
-        };
-        self.runtime.block_on(async {
-            let mut stream = self.client.read(request).await.expect("the topic exists");
-            let mut records = Vec::new();
-            while let Some(response) = stream.message().await.expect("the partition can be read") {
-                records.extend(response.records.iter().map(show));
-            }
-            records
-        })
+        self.runtime.block_on(records(&self.client, self.topic, partition)).iter().map(show).collect()
     }
 }

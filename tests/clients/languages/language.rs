@@ -2,9 +2,10 @@
 //! of `proto` under the target directory.
 
 use mq_tests::process::program;
+use mq_tests::toolchain::{run_to_success, shell, why_skipped};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// The broker in the commands of the README.
 const README_BROKER: &str = "127.0.0.1:9650";
@@ -81,10 +82,9 @@ impl Language {
         paths.filter(|path| !blocks().any(|code| code == read(path))).collect()
     }
 
-    /// The command that shows that the language is not installed, if it is not.
-    pub(crate) fn failing_probe(&self) -> Option<&'static str> {
-        let succeeds = |probe| shell(probe).output().is_ok_and(|output| output.status.success());
-        self.tools.as_ref()?.probes.iter().copied().find(|probe| !succeeds(probe))
+    /// Why the language is skipped, if it is not installed.
+    pub(crate) fn why_skipped(&self) -> Option<String> {
+        why_skipped(self.tools.as_ref()?.probes)
     }
 
     /// Installs the packages, generates the stubs and compiles the programs. Panics if any of it fails.
@@ -100,9 +100,7 @@ impl Language {
         let lines = self.readme_commands();
         let lines = lines.iter().map(String::as_str).filter(|line| !line.contains(README_BROKER));
         for line in lines.chain(tools.scenario_install) {
-            let output = self.command(line).output().expect("there is a shell");
-            let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success(), "`{line}` has ended with {}:\n{printed}", output.status);
+            run_to_success(self.command(line));
         }
     }
 
@@ -150,25 +148,10 @@ impl Language {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = shell(line);
+        let mut command = shell(line, Path::new(env!("CARGO_TARGET_TMPDIR")));
         command.current_dir(self.copy_root().join(self.examples_dir()));
-        command.env("GOCACHE", Path::new(env!("CARGO_TARGET_TMPDIR")).join("go-build"));
-        // Optimising takes the compilers longer than these programs run.
-        let go_flags = std::env::var("GOFLAGS").unwrap_or_default();
-        command
-            .env("GOFLAGS", go_flags + " -buildvcs=false '-gcflags=all=-N -l -dwarf=false'")
-            .env("GOGC", "400");
-        let maven_options = std::env::var("MAVEN_OPTS").unwrap_or_default();
-        command.env("MAVEN_OPTS", maven_options + " -XX:TieredStopAtLevel=1");
         command
     }
-}
-
-/// A command line, to which arguments can be added. The shell becomes the program, so that a kill reaches it.
-fn shell(line: &str) -> Command {
-    let mut command = Command::new("sh");
-    command.args(["-c", &format!("exec {line} \"$@\""), "sh"]).stdin(Stdio::null());
-    command
 }
 
 fn root() -> &'static Path {

@@ -60,8 +60,8 @@ enum Build {
 }
 
 fn build(language: &Language) -> Build {
-    if let Some(probe) = language.failing_probe() {
-        return Build::Skipped(format!("skipped: not installed, `{probe}` fails"));
+    if let Some(why) = language.why_skipped() {
+        return Build::Skipped(why);
     }
     println!("{}: building", language.name);
     language.build();

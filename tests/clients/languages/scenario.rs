@@ -9,6 +9,7 @@ use mq_proto::v1::group_service_client::GroupServiceClient;
 use mq_proto::v1::offset_spec::Spec;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_proto::v1::*;
+use mq_tests::stored::{hex, show};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{Code, transport::Channel};
@@ -35,18 +36,6 @@ pub(crate) async fn run(brokers: &str, topic: &str, step: &[&str]) -> Outcome {
         ["retry"] => scenario.retry().await,
         _ => Err(format!("there is no step {step:?}").into()),
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// A record as the step `read` prints it.
-pub(crate) fn show(record: &Record) -> String {
-    let show =
-        |bytes: &Option<Bytes>| bytes.as_ref().map_or("null".into(), |bytes| format!("0x{}", hex(bytes)));
-    let headers = record.headers.iter().map(|header| format!(" {}={}", header.key, show(&header.value)));
-    format!("{} {} {}{}", record.offset, show(&record.key), show(&record.value), headers.collect::<String>())
 }
 
 struct Scenario<'a> {

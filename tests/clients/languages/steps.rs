@@ -5,11 +5,11 @@
 
 use crate::driver::Driver;
 use crate::program::Program;
-use crate::scenario::hex;
 use mq_client::{ProducerRecord, v1};
 use mq_tests::cluster::BROKERS;
 use mq_tests::process::{pause, scratch};
 use mq_tests::secured::Secured;
+use mq_tests::stored::hex;
 use std::time::UNIX_EPOCH;
 
 pub(crate) struct Step {

@@ -1,0 +1,50 @@
+<!-- Only the jars that the checks load. With all their dependencies, the tools would bring Kafka Connect and a web server. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>checks</groupId>
+  <artifactId>checks</artifactId>
+  <version>1</version>
+
+  <properties>
+    <kafka>4.3.0</kafka>
+  </properties>
+
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <version>3.8.1</version>
+        <configuration>
+          <artifactItems>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-clients</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-tools-api</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-server</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-server-common</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-storage</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-group-coordinator</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-group-coordinator-api</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-share-coordinator</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-transaction-coordinator</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka-raft</artifactId><version>${kafka}</version></item>
+            <item><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>${kafka}</version></item>
+            <item><groupId>commons-validator</groupId><artifactId>commons-validator</artifactId><version>1.10.1</version></item>
+            <item><groupId>com.github.luben</groupId><artifactId>zstd-jni</artifactId><version>1.5.6-10</version></item>
+            <item><groupId>at.yawk.lz4</groupId><artifactId>lz4-java</artifactId><version>1.10.2</version></item>
+            <item><groupId>org.xerial.snappy</groupId><artifactId>snappy-java</artifactId><version>1.1.10.7</version></item>
+            <item><groupId>org.slf4j</groupId><artifactId>slf4j-api</artifactId><version>1.7.36</version></item>
+            <item><groupId>org.slf4j</groupId><artifactId>slf4j-nop</artifactId><version>1.7.36</version></item>
+            <item><groupId>org.apache.logging.log4j</groupId><artifactId>log4j-api</artifactId><version>2.25.4</version></item>
+            <item><groupId>net.sf.jopt-simple</groupId><artifactId>jopt-simple</artifactId><version>5.0.4</version></item>
+            <item><groupId>com.google.re2j</groupId><artifactId>re2j</artifactId><version>1.8</version></item>
+            <item><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-annotations</artifactId><version>2.21</version></item>
+            <item><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-core</artifactId><version>2.21.2</version></item>
+            <item><groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>2.21.2</version></item>
+            <item><groupId>org.scala-lang</groupId><artifactId>scala-library</artifactId><version>2.13.18</version></item>
+            <item><groupId>com.typesafe.scala-logging</groupId><artifactId>scala-logging_2.13</artifactId><version>3.9.6</version></item>
+          </artifactItems>
+        </configuration>
+      </plugin>
+    </plugins>
+  </build>
+</project>
