@@ -90,7 +90,7 @@ impl Rejected {
         let rejected = match failure {
             Failure::Wrong => Rejected::because("wrong user or password"),
             Failure::MustWait(left) | Failure::AddressMustWait(left) => {
-                let whom = if failure == Failure::MustWait(left) { "this user" } else { "many users" };
+                let whom = if matches!(failure, Failure::MustWait(_)) { "this user" } else { "many users" };
                 let seconds = left.as_secs() + 1;
                 let why =
                     format!("too many failed logins as {whom} from this address; try again in {seconds} s");

@@ -59,6 +59,23 @@ pub struct ResolvedPartition {
     pub quorum: QuorumId,
 }
 
+impl ResolvedPartition {
+    /// The partition of `topic` with this number.
+    ///
+    /// # Errors
+    /// [`Error::UnknownPartition`], also for a negative number.
+    pub fn of(topic: &Arc<Topic>, number: i64) -> Result<ResolvedPartition, Error> {
+        let Some(found) = usize::try_from(number).ok().and_then(|at| topic.partitions.get(at)) else {
+            return Err(Error::UnknownPartition {
+                topic: topic.name.clone(),
+                partition: number,
+                partition_count: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+            });
+        };
+        Ok(ResolvedPartition { topic: Arc::clone(topic), partition: found.id.0, quorum: found.quorum })
+    }
+}
+
 /// As people name it: `orders/3`.
 impl std::fmt::Display for ResolvedPartition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -66,15 +66,7 @@ fn find_partition(topic: &Arc<Topic>, to: &TopicPartition) -> Result<ResolvedPar
     {
         return Err(Error::TopicIdMismatch { topic: to.topic.clone(), asked, found: topic.id });
     }
-    let partition = usize::try_from(to.partition).ok().and_then(|partition| topic.partitions.get(partition));
-    let Some(partition) = partition else {
-        return Err(Error::UnknownPartition {
-            topic: topic.name.clone(),
-            partition: to.partition,
-            partition_count: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
-        });
-    };
-    Ok(ResolvedPartition { topic: Arc::clone(topic), partition: partition.id.0, quorum: partition.quorum })
+    ResolvedPartition::of(topic, to.partition)
 }
 
 fn find_topic<'image>(image: &'image Image, to: &TopicPartition) -> Result<&'image Arc<Topic>, Error> {

@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 
 /// The brokers of the cluster, as this one sees them.
 pub(crate) struct Brokers {
-    /// Those that are up and have the client's listener, by id. This broker is always among them.
+    /// The brokers that are up and have the client's listener, by id. This broker is always among them. While it is cut
+    /// off, those that seem down are listed too.
     pub(crate) nodes: Vec<Node>,
     up: BTreeSet<BrokerId>,
     own_id: BrokerId,

@@ -124,12 +124,8 @@ impl Call {
         Ok(Reply { frame, _permits: permits })
     }
 
-    pub(crate) fn allows(&self, permission: Permission<'_>) -> bool {
-        self.broker.authority().allows(self.broker.session(), permission)
-    }
-
     pub(crate) fn authorize(&self, permission: Permission<'_>) -> Result<(), Refusal> {
-        Ok(self.broker.authority().authorize(self.broker.session(), permission)?)
+        Ok(self.broker.authorize(permission)?)
     }
 
     /// The topic of this name. A client that may not describe it is told so, whether it exists or not: told that it is
@@ -187,11 +183,7 @@ pub(crate) fn partition_of(
     number: i32,
 ) -> Result<ResolvedPartition, Refusal> {
     let topic = topic.as_ref().map_err(Refusal::clone)?;
-    let info = usize::try_from(number).ok().and_then(|at| topic.partitions.get(at)).ok_or_else(|| {
-        let (topic, partition_count) = (topic.name.clone(), topic.partitions.len() as u32);
-        mq_broker::api::Error::UnknownPartition { topic, partition: number.into(), partition_count }
-    })?;
-    Ok(ResolvedPartition { topic: Arc::clone(topic), partition: info.id.0, quorum: info.quorum })
+    Ok(ResolvedPartition::of(topic, number.into())?)
 }
 
 /// The refusal after a reply of the wrong kind, which only a faulty broker gives.

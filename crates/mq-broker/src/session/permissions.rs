@@ -18,11 +18,16 @@ use std::sync::Arc;
 const PATTERN_BYTES_MAX: usize = 1_024;
 
 impl BrokerSession {
-    pub(super) fn authorize(&self, permission: Permission<'_>) -> Result<(), Error> {
+    /// Checks that the caller has this permission.
+    ///
+    /// # Errors
+    /// As for [`Authority::authorize`](crate::auth::Authority::authorize).
+    pub fn authorize(&self, permission: Permission<'_>) -> Result<(), Error> {
         self.authority().authorize(self.session(), permission)
     }
 
-    pub(super) fn allows(&self, permission: Permission<'_>) -> bool {
+    /// Whether the caller has this permission.
+    pub fn allows(&self, permission: Permission<'_>) -> bool {
         self.authority().allows(self.session(), permission)
     }
 

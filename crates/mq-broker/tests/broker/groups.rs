@@ -5,7 +5,7 @@ use crate::running::{LONG, client};
 use futures::future::try_join_all;
 use mq_broker::api::Error;
 use mq_broker::groups::{self, Reply, Request};
-use mq_broker::{Broker, BrokerSession};
+use mq_broker::{Broker, BrokerSession, Limits};
 use mq_types::{ErrorReason, PartitionId};
 use std::time::Duration;
 
@@ -39,13 +39,14 @@ fn fetch_offsets() -> Request {
     Request::FetchOffsets(groups::FetchOffsets { group: "g".into(), ..Default::default() })
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn held_heartbeats_take_no_permits_of_the_shards_and_move_on_when_the_coordinator_is_killed() {
+/// Starts three brokers that share one coordinator, at which group "g" has committed offset 1 of topic "t". Also returns
+/// the id of the coordinator's leader.
+async fn with_one_coordinator(change: impl Fn(&mut Limits)) -> (Cluster, u32) {
     let mut cluster = Cluster::new();
     let options = [1, 2, 3].map(|id| {
         let mut options = cluster.options(id);
         options.controller.coordinators_count = 1;
-        options.limits.shard_requests_max = 8;
+        change(&mut options.limits);
         options.limits.leaders_wait_ms = LONG.as_millis() as u64;
         options
     });
@@ -53,9 +54,15 @@ async fn held_heartbeats_take_no_permits_of_the_shards_and_move_on_when_the_coor
     cluster.wait_for_voters(mq_types::QuorumId::CONTROLLER, 3).await;
     cluster.create("t", None).await;
     commit(&cluster[1], "g", "t", 1).await;
-    let quorum = client(&cluster[1]).image().coordinator_of("g").unwrap();
+    let quorum = client(&cluster[1]).image().coordinator_of("g").expect("the commit has made it");
     cluster.wait_for_voters(quorum, 3).await;
     let leader = cluster.leader(quorum).await;
+    (cluster, leader)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn held_heartbeats_take_no_permits_of_the_shards_and_move_on_when_the_coordinator_is_killed() {
+    let (mut cluster, leader) = with_one_coordinator(|limits| limits.shard_requests_max = 8).await;
     let (other, session) = (leader % 3 + 1, client(&cluster[leader % 3 + 1]));
     let beat = async |heartbeat: groups::Heartbeat| match session
         .call_group(Request::Heartbeat(heartbeat.clone()))
@@ -109,20 +116,7 @@ async fn a_broker_that_is_cut_off_does_not_claim_that_there_are_no_groups_or_off
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_sync_of_a_classic_member_waits_through_a_change_of_the_coordinators_leader() {
-    let mut cluster = Cluster::new();
-    let options = [1, 2, 3].map(|id| {
-        let mut options = cluster.options(id);
-        options.controller.coordinators_count = 1;
-        options.limits.leaders_wait_ms = LONG.as_millis() as u64;
-        options
-    });
-    cluster.start_with(options.into()).await;
-    cluster.wait_for_voters(mq_types::QuorumId::CONTROLLER, 3).await;
-    cluster.create("t", None).await;
-    commit(&cluster[1], "g", "t", 1).await;
-    let quorum = client(&cluster[1]).image().coordinator_of("g").unwrap();
-    cluster.wait_for_voters(quorum, 3).await;
-    let leader = cluster.leader(quorum).await;
+    let (mut cluster, leader) = with_one_coordinator(|_| {}).await;
     let (other, session) = (leader % 3 + 1, client(&cluster[leader % 3 + 1]));
     // In Kafka's consumer protocol: a subscription to "t", and its partition 0.
     let (metadata, assignment) = (

@@ -43,7 +43,7 @@ const OPERATIONS: [(i8, Operation); 9] = [
     (11, Operation::AlterConfigs),
 ];
 
-fn from_kafka<T: Copy>(table: &[(i8, T)], number: i8) -> Option<T> {
+pub(super) fn from_kafka<T: Copy>(table: &[(i8, T)], number: i8) -> Option<T> {
     table.iter().find(|(known, _)| *known == number).map(|(_, value)| *value)
 }
 
@@ -57,9 +57,14 @@ pub(super) fn allowed_operations(call: &Call, kind: ResourceType, name: &str) ->
     let is_allowed = |operation: Operation| {
         operation != Operation::All
             && kind.operations().contains(&operation)
-            && call.allows(Permission::on(operation, &resource))
+            && call.broker.allows(Permission::on(operation, &resource))
     };
     OPERATIONS.iter().filter(|(_, operation)| is_allowed(*operation)).map(|(number, _)| 1_i32 << number).sum()
+}
+
+/// The [`allowed_operations`], or the value by which Kafka says that the client has not asked for them.
+pub(super) fn operations_if_asked(call: &Call, kind: ResourceType, name: &str, is_asked: bool) -> i32 {
+    if is_asked { allowed_operations(call, kind, name) } else { i32::MIN }
 }
 
 fn to_rule(acl: Acl) -> Result<Rule, Refusal> {

@@ -1,10 +1,12 @@
 //! The protocol of groups in which the coordinator assigns the partitions (KIP-848): ConsumerGroupHeartbeat and
 //! ConsumerGroupDescribe. Its members share their groups with those that come through gRPC.
 
+use super::acls::operations_if_asked;
 use super::classic_group::new_member_id;
 use super::groups::{self, by_topic};
 use crate::call::{Call, wrong_reply};
 use crate::refusal::{Refusal, status_of};
+use mq_broker::access::ResourceType;
 use mq_broker::groups::{
     GroupKind, Heartbeat, HeartbeatReply, HeldPartition, Leave, MemberDescription, Owned, Profile, Reply,
     Request, Subscription, TopicPartition,
@@ -170,7 +172,7 @@ pub(super) async fn describe(call: &Call, request: describe::Request) -> describ
         });
         let (error_code, error_message) = status_of(&found);
         let authorized_operations =
-            groups::operations(call, &group_id, request.include_authorized_operations);
+            operations_if_asked(call, ResourceType::Group, &group_id, request.include_authorized_operations);
         let mut group = describe::DescribedGroup {
             error_code,
             error_message,

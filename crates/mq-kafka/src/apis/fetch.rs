@@ -146,7 +146,7 @@ impl<'call> Fetch<'call> {
         for position in 0..self.reads.len() {
             let left_bytes = (before_bytes + room_bytes).min(self.bytes_max).saturating_sub(self.bytes);
             if let Err(error) = self.read(&broker, position, left_bytes).await {
-                self.reads[position] = Err(code_of(error));
+                self.reads[position] = Err(code_for_consumers(error));
             }
         }
         if self.bytes > before_bytes {
@@ -208,13 +208,13 @@ impl<'call> Fetch<'call> {
         let first = waits.next().await;
         drop(waits);
         if let Some((position, Err(error))) = first {
-            self.reads[position] = Err(code_of(error));
+            self.reads[position] = Err(code_for_consumers(error));
         }
     }
 }
 
 /// Consumers know fewer codes than producers, and give up on others.
-fn code_of(error: Error) -> ErrorCode {
+fn code_for_consumers(error: Error) -> ErrorCode {
     match Refusal::from(error).code {
         ErrorCode::REQUEST_TIMED_OUT => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::CORRUPT_MESSAGE,

@@ -1,6 +1,6 @@
 //! The requests for groups of both kinds: FindCoordinator, ListGroups, DescribeGroups and DeleteGroups.
 
-use super::acls::allowed_operations;
+use super::acls::operations_if_asked;
 use super::produce::no_transactions;
 use crate::brokers::Brokers;
 use crate::call::{Call, wrong_reply};
@@ -81,7 +81,7 @@ pub(super) async fn list_groups(call: &Call, request: list_groups::Request) -> l
         let listed =
             page.groups.iter().filter(|group| brokers.lists_group(&group.name)).map(|group| ListedGroup {
                 group_id: group.name.clone(),
-                protocol_type: protocol_type(group),
+                protocol_type: group.protocol_type.clone(),
                 group_state: state(group).to_owned(),
                 group_type: if group.kind() == GroupKind::Classic { "classic" } else { "consumer" }
                     .to_owned(),
@@ -110,7 +110,8 @@ pub(super) async fn describe_groups(
         if error_code == ErrorCode::GROUP_ID_NOT_FOUND && call.header.version < 6 {
             error_code = ErrorCode::NONE;
         }
-        let authorized_operations = operations(call, &group_id, request.include_authorized_operations);
+        let authorized_operations =
+            operations_if_asked(call, ResourceType::Group, &group_id, request.include_authorized_operations);
         let mut group = DescribedGroup {
             error_code,
             error_message,
@@ -121,7 +122,7 @@ pub(super) async fn describe_groups(
         };
         if let Ok(found) = found {
             let kind = found.kind();
-            (group.protocol_type, group.protocol_data) = (protocol_type(&found), found.assignor);
+            (group.protocol_type, group.protocol_data) = (found.protocol_type, found.assignor);
             group.members = found.members.into_iter().map(|member| describe_member(kind, member)).collect();
         }
         groups.push(group);
@@ -181,23 +182,12 @@ pub(super) fn state(group: &GroupDescription) -> &'static str {
     }
 }
 
-fn protocol_type(group: &GroupDescription) -> String {
-    match group.kind() {
-        GroupKind::Classic => group.protocol_type.clone(),
-        GroupKind::Consumer => "consumer".to_owned(),
-    }
-}
-
 /// A member's address as Kafka shows it.
 pub(super) fn host(profile: &Profile) -> String {
     profile
         .address
         .parse()
         .map_or_else(|_| profile.address.clone(), |address: SocketAddr| format!("/{}", address.ip()))
-}
-
-pub(super) fn operations(call: &Call, group: &str, is_asked: bool) -> i32 {
-    if is_asked { allowed_operations(call, ResourceType::Group, group) } else { i32::MIN }
 }
 
 /// The id, the name and the numbers of the partitions of each topic.

@@ -1,6 +1,6 @@
 //! The requests that describe brokers and topics: Metadata, DescribeCluster and DescribeTopicPartitions.
 
-use super::acls::allowed_operations;
+use super::acls::{allowed_operations, operations_if_asked};
 use super::offsets::leader_epoch;
 use crate::brokers::{Brokers, node_id};
 use crate::call::Call;
@@ -65,10 +65,12 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
                 .iter()
                 .map(|partition| describe(&survey, &brokers, partition))
                 .collect(),
-            topic_authorized_operations: match request.include_topic_authorized_operations {
-                true => allowed_operations(call, ResourceType::Topic, &topic.name),
-                false => i32::MIN,
-            },
+            topic_authorized_operations: operations_if_asked(
+                call,
+                ResourceType::Topic,
+                &topic.name,
+                request.include_topic_authorized_operations,
+            ),
             ..Default::default()
         },
     });
@@ -76,8 +78,10 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
         topics: topics.collect(),
         cluster_id: Some(image.cluster_id.clone()),
         controller_id: brokers.controller_id(),
-        cluster_authorized_operations: cluster_operations(
+        cluster_authorized_operations: operations_if_asked(
             call,
+            ResourceType::Cluster,
+            "",
             request.include_cluster_authorized_operations,
         ),
         brokers: brokers.nodes,
@@ -152,10 +156,6 @@ fn describe(survey: &Survey, brokers: &Brokers, partition: &PartitionInfo) -> Me
     }
 }
 
-fn cluster_operations(call: &Call, is_asked: bool) -> i32 {
-    if is_asked { allowed_operations(call, ResourceType::Cluster, "") } else { i32::MIN }
-}
-
 pub(super) async fn describe_cluster(
     call: &Call,
     request: describe_cluster::Request,
@@ -172,8 +172,10 @@ pub(super) async fn describe_cluster(
     describe_cluster::Response {
         cluster_id: image.cluster_id.clone(),
         controller_id: brokers.controller_id(),
-        cluster_authorized_operations: cluster_operations(
+        cluster_authorized_operations: operations_if_asked(
             call,
+            ResourceType::Cluster,
+            "",
             request.include_cluster_authorized_operations,
         ),
         brokers: Vec::from_iter(brokers.nodes.into_iter().map(|node| DescribeClusterBroker {

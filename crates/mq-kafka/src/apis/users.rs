@@ -4,6 +4,7 @@
 //! A user has one password, where Kafka has one for each mechanism. So a request that sets credentials replaces all that
 //! the user had, or a password that was changed for one mechanism would still work with the other.
 
+use super::acls::from_kafka;
 use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
 use mq_broker::access::{AlterUser, Change, CreateUser, PasswordKeys};
@@ -18,8 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const MECHANISMS: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];
 
 fn hash_of(mechanism: i8) -> Result<Hash, Refusal> {
-    let found = MECHANISMS.iter().find(|(known, _)| *known == mechanism).map(|(_, hash)| *hash);
-    found.ok_or_else(|| {
+    from_kafka(&MECHANISMS, mechanism).ok_or_else(|| {
         Refusal::new(ErrorCode::UNSUPPORTED_SASL_MECHANISM, "expected SCRAM-SHA-256 or SCRAM-SHA-512")
     })
 }
