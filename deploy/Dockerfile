@@ -18,7 +18,7 @@ ENV MQ__BROKER__DATA_DIR=/data \
     MQ__ADMIN__LISTEN=0.0.0.0:9652 \
     MQ__SECURITY__ALLOW_INSECURE_LISTENERS=true
 VOLUME /data
-EXPOSE 9092 9650 9651 9652
+EXPOSE 5672 9092 9650 9651 9652
 
 HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["mqctl", "healthcheck", "--local", "/data"]
 ENTRYPOINT ["mqd"]

@@ -1,13 +1,11 @@
 //! Generates the Rust code of the public API from `proto/`. No installed protobuf compiler is needed.
-//!
-//! `queue_service.proto` is a draft that no broker serves, so it is not compiled.
 
 use std::{env, error::Error, fs, path::PathBuf};
 
 use protox::prost::Message;
 
 /// The files with services that brokers serve, and their imports.
-const FILES: [&str; 8] = [
+const FILES: [&str; 9] = [
     "mq/v1/access_service.proto",
     "mq/v1/admin_service.proto",
     "mq/v1/cluster_service.proto",
@@ -15,6 +13,7 @@ const FILES: [&str; 8] = [
     "mq/v1/error.proto",
     "mq/v1/group_service.proto",
     "mq/v1/producer_service.proto",
+    "mq/v1/queue_service.proto",
     "mq/v1/record.proto",
 ];
 

@@ -105,6 +105,22 @@ groups:
           summary: "Offsets of group {{ $labels.group }} lie outside the log of {{ $labels.topic }}."
           description: These partitions are not read until somebody seeks. mqctl explain group says how.
 
+      - alert: MqQueueWaits
+        expr: max by (group, topic) (mq_queue_oldest_age_seconds) > 900
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A record of queue {{ $labels.group }} on {{ $labels.topic }} is over 15 minutes old."
+          description: mqctl explain queue says who holds it, or why it is not delivered.
+
+      - alert: MqQueueHasDeadLetters
+        expr: sum by (group, topic) (mq_queue_dead_records) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.group }} on {{ $labels.topic }} has dead letters."
+          description: mqctl queue peek shows them with their reasons. Redrive or purge them.
+
       - alert: MqCertificateExpires
         expr: mq_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
         labels: {severity: warning}

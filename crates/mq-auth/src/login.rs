@@ -51,6 +51,11 @@ impl Credentials {
         Credentials(shown.unwrap_or(Shown::Unusable(expected)))
     }
 
+    /// A user's name and password.
+    pub fn from_password(user: &str, password: &str) -> Credentials {
+        Credentials(Shown::Password { user: user.to_owned(), password: Password(password.into()) })
+    }
+
     /// A client certificate that a TLS handshake has verified.
     pub fn from_certificate(certificate: Certificate) -> Credentials {
         Credentials(Shown::Certificate(certificate))

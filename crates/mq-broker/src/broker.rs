@@ -229,6 +229,8 @@ pub(crate) struct Inner {
     pub(crate) surveys: Semaphore,
     pub(crate) forwarding: Forwarding,
     pub(crate) coordinators: Coordinators,
+    pub(crate) owners: crate::amqp::Owners,
+    pub(crate) queues: crate::queueing::Queues,
     pub(crate) append_times: Arc<AppendTimeCache>,
     /// Decompressed records that a response had no room for.
     pub(crate) unsent_records: UnsentRecords,

@@ -9,14 +9,11 @@ use crate::broker::{Inner, NO_LEADER, WhenFull, acquire};
 use crate::classic_members::decode_members;
 use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
 use crate::inbox::Permits;
-use crate::survey::REPORT_WAIT;
-use futures::StreamExt;
 use futures::future::try_join_all;
-use mq_engine::controller::{self, Image};
+use mq_engine::controller;
 use mq_engine::groups::{self, GroupPage};
 use mq_types::name::check_group_name;
-use mq_types::{ErrorReason, Index, QuorumId, Term};
-use std::pin::pin;
+use mq_types::{ErrorReason, QuorumId, Term};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
@@ -196,21 +193,6 @@ impl Inner {
             }
         }
         Ok(())
-    }
-
-    /// An image that is at least as new as those of a majority of the controller's voters.
-    async fn confirmed_image(&self, caller: &Caller) -> Result<Arc<Image>, Error> {
-        let voters =
-            Vec::from_iter(self.images.current().controller_voters().iter().map(|voter| voter.broker()));
-        let others_count = voters.len() / 2 + 1 - usize::from(voters.contains(&self.meta.broker_id));
-        let (request, mut newest) = (Request::AwaitRevision(Index(0)), Index(0));
-        let mut replies = pin!(self.forwarding.ask(voters, &caller.session, &request, REPORT_WAIT));
-        for _ in 0..others_count {
-            let Some((_, Reply::Revision(revision))) = replies.next().await else { return Err(NO_LEADER) };
-            newest = newest.max(revision);
-        }
-        self.wait_for_image(|image| image.revision >= newest).await;
-        Some(self.images.current()).filter(|image| image.revision >= newest).ok_or(NO_LEADER)
     }
 
     async fn list_groups(&self, caller: &Caller, list: &groups::List) -> Result<GroupPage, Error> {

@@ -46,7 +46,7 @@ impl Inner {
             true => {
                 let read =
                     self.read(partition, from, move |reader| reader.read(from, until, bytes_max)).await?;
-                if let Some(appended_at_ms) = read.appended_at_ms {
+                if let Some(appended_at_ms) = read.appended_at_ms.first().copied() {
                     self.metrics.observe_delivery(clock::wall_ms().saturating_sub(appended_at_ms));
                 }
                 (isolation.filter(view, read.batches)?, read.next_offset)

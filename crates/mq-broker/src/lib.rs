@@ -3,10 +3,11 @@
 //! Reading order: [`BrokerSession`] (what a client can call), [`Broker`], `start` (recovery, threads, background
 //! tasks), `inbox` (what waits for a shard), `shard` (the thread that runs an engine), `writer` (persists what the
 //! engine wants written), `views` and `fetch` (reads, which bypass the engine), `peers` and `forward` (other brokers),
-//! `coordinators` and `group_lag` (consumer groups), `security` (certificates, and the authority of
+//! `coordinators` and `group_lag` (consumer groups), `queueing` and `amqp` (queues), `security` (certificates, and the authority of
 //! `mq-auth`), `shutdown`. The shell only carries out what
 //! the engine decides: the rules of the log, of replication and of topics are in `mq-engine`.
 
+pub mod amqp;
 mod broker;
 mod classic_members;
 mod clock;
@@ -29,6 +30,7 @@ mod options;
 mod peers;
 mod produce;
 mod producer_ids;
+mod queueing;
 mod read_pacer;
 mod readiness;
 mod reads;
@@ -60,13 +62,16 @@ pub use lost_majority::{RecoverError, SurvivingBroker};
 pub use metrics::Metrics;
 pub use mq_auth::{self as auth, Session};
 pub use mq_engine::fetch::Isolation;
-pub use mq_engine::{PartitionView, access, api, controller, groups};
+pub use mq_engine::{PartitionView, access, api, controller, groups, queues};
 pub use mq_log::ScrubOptions;
 pub use mq_peer::{BROKERS_MAX, RecoveryPlan};
 pub use mq_tls as tls;
 pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError};
 pub use peers::PeerStatus;
 pub use produce::QueuedBatch;
+pub use queueing::{
+    Credit, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions, Subscription,
+};
 pub use session::{BrokerSession, Enlisted, FoundRecord};
 pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 pub use unsent_records::FetchedRecords;

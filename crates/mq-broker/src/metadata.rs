@@ -1,11 +1,13 @@
 //! Changes of the cluster metadata. The controller makes them, and the call returns when clients can use the result.
 
 use crate::api::Error;
-use crate::broker::{Inner, ResolvedPartition};
+use crate::broker::{Inner, NO_LEADER, ResolvedPartition};
 use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
+use crate::survey::REPORT_WAIT;
 use futures::{StreamExt, stream};
 use mq_engine::controller::{self, Image, Topic};
-use mq_types::ErrorReason;
+use mq_types::{ErrorReason, Index};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -53,6 +55,21 @@ impl Inner {
             }
             reply => Ok(reply),
         }
+    }
+
+    /// An image that is at least as new as those of a majority of the controller's voters.
+    pub(crate) async fn confirmed_image(&self, caller: &Caller) -> Result<Arc<Image>, Error> {
+        let voters =
+            Vec::from_iter(self.images.current().controller_voters().iter().map(|voter| voter.broker()));
+        let others_count = voters.len() / 2 + 1 - usize::from(voters.contains(&self.meta.broker_id));
+        let (request, mut newest) = (Request::AwaitRevision(Index(0)), Index(0));
+        let mut replies = pin!(self.forwarding.ask(voters, &caller.session, &request, REPORT_WAIT));
+        for _ in 0..others_count {
+            let Some((_, Reply::Revision(revision))) = replies.next().await else { return Err(NO_LEADER) };
+            newest = newest.max(revision);
+        }
+        self.wait_for_image(|image| image.revision >= newest).await;
+        Some(self.images.current()).filter(|image| image.revision >= newest).ok_or(NO_LEADER)
     }
 
     /// Waits for an image that `is_wanted`, but no longer than for any request.

@@ -5,6 +5,7 @@ mod groups;
 mod open_files;
 mod partitions;
 mod peers;
+mod queues;
 mod security;
 
 use crate::peers::Peers;
@@ -109,6 +110,12 @@ impl Metrics {
         metrics.compaction.register(own);
         metrics.register_replication(own);
         metrics.register_scrub(own);
+        let (queue_views, queue_images) = (Arc::clone(&views), Arc::clone(&images));
+        own.register_collector(Box::new(queues::QueueMetrics {
+            views: queue_views,
+            images: queue_images,
+            queues_max: partitions_max,
+        }));
         own.register_collector(Box::new(Partitions { views, images, partitions_max }));
         own.register_collector(Box::new(metrics.groups.clone()));
         metrics.registry = registry;

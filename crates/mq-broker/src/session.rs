@@ -9,6 +9,7 @@
 mod access;
 mod groups;
 mod permissions;
+mod queues;
 mod timestamps;
 mod transactions;
 

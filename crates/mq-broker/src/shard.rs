@@ -37,6 +37,7 @@ pub(crate) struct Shard {
     pub(crate) compaction_orders: SyncSender<CompactionOrder>,
     /// Called when the disk has failed.
     pub(crate) fatal: FatalHook,
+    pub(crate) scans: Arc<crate::queueing::ScanReader>,
     pub(crate) views: Arc<Views>,
     pub(crate) images: Arc<Images>,
     pub(crate) metrics: Arc<Metrics>,
@@ -161,6 +162,10 @@ impl Shard {
                         compaction::tell_engine(&self.inboxes, &order, CompactionReport::Failed);
                     }
                 }
+                Effect::Scan(scan) => {
+                    self.scans.scan(scan, &self.inboxes[usize::from(self.shard.0)], &self.runtime);
+                }
+                Effect::Queues { quorum, summaries } => self.views.queues.publish(quorum, summaries),
                 Effect::Publish { quorum, view } => self.views.publish(quorum, view),
                 Effect::Reply { id, outcome } => self.reply(id, outcome),
                 Effect::Image(image) => {

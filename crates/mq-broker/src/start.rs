@@ -255,6 +255,8 @@ async fn assemble(
         surveys: Semaphore::new(crate::survey::SURVEYS_MAX),
         forwarding: Forwarding::new(&limits),
         coordinators: Default::default(),
+        queues: Default::default(),
+        owners: Default::default(),
         append_times: Arc::default(),
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
         caught_up: CancellationToken::new(),
@@ -310,6 +312,10 @@ fn start_tasks(options: &Options, broker: &Arc<Inner>) {
     );
     tokio::spawn(
         broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).end_overdue_transactions()),
+    );
+    tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).do_chores()));
+    tokio::spawn(
+        broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).sweep_exclusive_queues()),
     );
     broker.peers.start(broker);
 }
@@ -380,6 +386,13 @@ fn start_shard(
         read_pacer: Arc::clone(&context.read_pacer),
         compaction_orders: context.compaction_orders.clone(),
         fatal: Arc::clone(&options.fatal),
+        scans: Arc::new(crate::queueing::ScanReader {
+            cache: Arc::clone(&broker.queues.cache),
+            views: Arc::clone(&broker.views),
+            corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
+            reads: Arc::clone(&broker.fetch_reads),
+            decompressed_bytes_max: broker.limits.decompressed_bytes_max,
+        }),
         views: Arc::clone(&broker.views),
         images: Arc::clone(&broker.images),
         metrics: Arc::clone(&broker.metrics),
@@ -431,6 +444,7 @@ fn engine_options(
         clock: Some(context.clock),
         groups: options.groups,
         partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
+        queue_mark_ahead_count: 4_096,
         catch_up: mq_engine::CatchUpLimits::default(),
     }
 }

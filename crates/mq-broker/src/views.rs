@@ -15,11 +15,17 @@ pub(crate) struct Views {
     readers: RwLock<HashMap<QuorumId, Reader<OsDisk>>>,
     /// Changes when the first view of a quorum is published, and when a quorum's replica is deleted.
     quorum_changes: watch::Sender<u64>,
+    pub(crate) queues: crate::queueing::LedQueues,
 }
 
 impl Views {
     pub(crate) fn new() -> Views {
-        Views { views: RwLock::default(), readers: RwLock::default(), quorum_changes: watch::Sender::new(0) }
+        Views {
+            views: RwLock::default(),
+            readers: RwLock::default(),
+            quorum_changes: watch::Sender::new(0),
+            queues: Default::default(),
+        }
     }
 
     /// Replaces a quorum's view and wakes everybody who watches it.

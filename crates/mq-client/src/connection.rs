@@ -10,6 +10,7 @@ use mq_proto::v1::{
     access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
     cluster_service_client::ClusterServiceClient, consumer_service_client::ConsumerServiceClient,
     group_service_client::GroupServiceClient, producer_service_client::ProducerServiceClient,
+    queue_service_client::QueueServiceClient,
 };
 use tonic::{
     Request, Status,
@@ -157,6 +158,10 @@ impl Connection {
 
     pub(crate) fn group(&self) -> GroupServiceClient<Intercepted> {
         GroupServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
+    }
+
+    pub(crate) fn queue(&self) -> QueueServiceClient<Intercepted> {
+        QueueServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
     }
 
     pub(crate) fn producer(&self) -> ProducerServiceClient<Intercepted> {

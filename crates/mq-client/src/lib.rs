@@ -1,5 +1,6 @@
 //! The Rust client of mq: a [`Client`] for unary calls, a [`Producer`] that batches and pipelines records, a
-//! [`Consumer`] that reads as a member of a group, and a [`Reader`] that reads the partitions that it is told to.
+//! [`Consumer`] that reads as a member of a group, a [`Reader`] that reads the partitions that it is told to, and a
+//! [`QueueConsumer`] that acknowledges record by record.
 //!
 //! Requests and responses are the messages of `mq_proto::v1`, re-exported as [`v1`]. This crate adds the connection,
 //! batching, partitioning, credit, retries of requests that were certainly not carried out, and errors that say what a
@@ -57,6 +58,21 @@
 //! consumer.close().await?;
 //! # Ok(()) });
 //! ```
+//!
+//! # Working on a queue
+//!
+//! ```no_run
+//! use mq_client::{Client, ClientError, QueueOptions};
+//!
+//! # async fn work(client: Client) -> Result<(), ClientError> {
+//! let mut worker = client.queue_consumer("mailers", ["mails"], QueueOptions::default()).await?;
+//! for delivery in worker.next().await?.deliveries {
+//!     println!("attempt {} for {:?}", delivery.attempt, delivery.record);
+//!     worker.accept([delivery.lock_token]);
+//! }
+//! worker.close().await?; // waits until the acks are durable
+//! # Ok(()) }
+//! ```
 
 mod access;
 mod admin;
@@ -71,6 +87,8 @@ mod operations;
 mod options;
 pub mod partitioner;
 mod producer;
+mod queue_consumer;
+mod queues;
 mod reader;
 mod security;
 
@@ -81,5 +99,6 @@ pub use mq_proto::v1;
 pub use mq_types::batch::{BatchBuilder, NewRecord};
 pub use options::{DEFAULT_ENDPOINT, Options};
 pub use producer::{Ack, BatchAck, BatchDelivery, Delivery, Producer, ProducerOptions, ProducerRecord};
+pub use queue_consumer::{QueueConsumer, QueueEvent, QueueOptions};
 pub use reader::{Reader, ReaderOptions};
 pub use security::{Credentials, Tls};

@@ -131,10 +131,16 @@ impl ControllerDriver {
     /// Checks that there is room for the partitions that a command creates, and returns their brokers. The plan has
     /// checked the limit against the image alone, which many requests at the same time would all pass.
     fn admit(&self, command: &Command, turn: &Turn) -> Result<Vec<Vec<BrokerId>>, Error> {
-        let (Command::CreateTopic { placement, .. } | Command::AddPartitions { placement, .. }) = command
-        else {
-            return Ok(Vec::new());
+        let placement = match command {
+            Command::CreateTopic { placement, .. } | Command::AddPartitions { placement, .. } => {
+                placement.clone()
+            }
+            Command::Cluster(crate::controller::ClusterCommand::ChangeQueues(change)) => change.placement(),
+            _ => Vec::new(),
         };
+        if placement.is_empty() {
+            return Ok(placement);
+        }
         if turn.admission.disk_full {
             return Err(Error::DiskFull);
         }
@@ -147,7 +153,7 @@ impl ControllerDriver {
             );
             return Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS });
         }
-        Ok(placement.clone())
+        Ok(placement)
     }
 
     /// Whether the image mentions this replica of quorum 0. A replica that joins an existing cluster first applies old

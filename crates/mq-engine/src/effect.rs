@@ -55,6 +55,18 @@ pub enum Effect {
     /// Compact a log, away from the shard's thread, and report [`crate::Input::Compaction`]. A replica orders no other
     /// pass before this one has ended.
     Compact(CompactionOrder),
+    /// Read records for a queue, then report [`crate::Input::Scanned`], even if the read fails. A queue asks for one
+    /// scan at a time.
+    Scan(crate::queues::Scan),
+    /// The queues that this broker leads in a partition stand like this now; none: it leads them no more. The shell
+    /// shows them in its metrics, passes on their dead letters, copies records that pin the log, and deletes queues
+    /// that are abandoned.
+    Queues {
+        /// The partition.
+        quorum: QuorumId,
+        /// One summary for each queue.
+        summaries: Vec<crate::queues::Summary>,
+    },
     /// Serve reads of the quorum by this view from now on. Precedes all replies that depend on the view.
     Publish {
         /// The quorum.

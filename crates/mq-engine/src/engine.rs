@@ -4,19 +4,16 @@
 
 use crate::catch_up::{CatchUp, CatchUpLimits};
 use crate::clock::{ClockGuard, ClockJump};
-use crate::controller::{BrokerInfo, Command, Controller, Image, RecoverError};
+use crate::controller::{BrokerInfo, Image, RecoverError};
 use crate::controller_driver::ControllerDriver;
-use crate::partition::Partition;
+use crate::queues::{Scan, Scanned};
+use crate::recovery::recover_machine;
 use crate::replica::Replica;
-use crate::replica::membership::is_sole_voter;
-use crate::state_machine::Machine;
 use crate::turn::{Admission, NO_LEADER_RETRY_MS, Turn};
 use crate::{ClockNote, Effect, Event, Input, Now, PeerMessage, RequestId, api, controller, groups};
 use mq_raft::Priority;
-use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
-use mq_types::{
-    Body, BrokerId, DirectoryId, EntryMeta, Index, Level, Levels, Offset, QuorumId, ReplicaId, ShardId,
-};
+use mq_types::persist::{RecoveredReplica, ReplicaHealth};
+use mq_types::{BrokerId, DirectoryId, Level, Levels, QuorumId, ReplicaId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -66,6 +63,9 @@ pub struct Options {
     pub clock: Option<ClockNote>,
     /// How many bytes of records may wait to be committed in one partition. Beyond that, produces are refused.
     pub partition_inflight_bytes_max: usize,
+    /// How many offsets ahead of its deliveries a queue sets its mark. After a change of the leader, up to so many
+    /// records are called redelivered although they were not.
+    pub queue_mark_ahead_count: u64,
     /// The memory for followers that lag.
     pub catch_up: CatchUpLimits,
 }
@@ -178,6 +178,7 @@ impl Engine {
         let jump = self.clock.observe(now);
         let mut turn = Turn::new(now, options, Arc::clone(&self.image), self.admission);
         turn.expected_wall_ms = self.clock.expected_wall_ms();
+        turn.believed_wall_ms = self.clock.believed_ms().filter(|_| !self.is_clock_skewed);
         turn.plausible_time_ms_max = self.clock.plausible_time_ms_max(now);
         if !std::mem::replace(&mut self.is_started, true) {
             self.start(&mut turn);
@@ -294,6 +295,7 @@ impl Engine {
                     replica.compaction_reported(report, turn);
                 }
             }
+            Input::Scanned { scan, outcome } => self.scanned(scan, outcome),
             Input::Damaged { quorum, replica } => {
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
                     replica.mark_damaged();
@@ -339,6 +341,12 @@ impl Engine {
                 self.admission.stopping = true;
                 turn.admission = self.admission;
             }
+        }
+    }
+
+    fn scanned(&mut self, scan: Scan, outcome: Result<Scanned, String>) {
+        if let Some(partition) = self.touch(scan.quorum).and_then(|it| it.machine_mut().partition_mut()) {
+            partition.queues.scanned(scan, outcome);
         }
     }
 
@@ -410,76 +418,5 @@ impl Engine {
 
     fn controller(&mut self) -> Option<&mut ControllerDriver> {
         self.touch(QuorumId::CONTROLLER)?.machine_mut().controller_mut()
-    }
-}
-
-/// The state machine of a recovered replica, as of its newest snapshot.
-fn recover_machine(options: &Options, found: &RecoveredReplica) -> Result<Machine, OpenError> {
-    if found.quorum.is_coordinator() {
-        return recover_coordinator(found);
-    }
-    let (commit, high_watermark) = committed_end(found);
-    if found.quorum != QuorumId::CONTROLLER {
-        let partition = Partition::recover(found, high_watermark);
-        return Ok(Machine::Partition(Box::new(partition)));
-    }
-    let snapshot = found.snapshot.as_ref().ok_or(OpenError::NoImage)?;
-    let controller = Controller::recover(snapshot, options.controller)?;
-    check_level(controller.image(), found, options.info.levels)?;
-    let driver = if matches!(found.health, ReplicaHealth::Lost(_)) {
-        let known = found.tail.iter().filter(|entry| entry.meta.index <= commit);
-        let known: Vec<(EntryMeta, Body)> =
-            known.filter_map(|entry| Some((entry.meta, entry.body.clone()?))).collect();
-        ControllerDriver::new_read_only(controller, &known)
-    } else {
-        ControllerDriver::new(controller)
-    };
-    Ok(Machine::Controller(Box::new(driver)))
-}
-
-fn recover_coordinator(found: &RecoveredReplica) -> Result<Machine, OpenError> {
-    if matches!(found.health, ReplicaHealth::Lost(_)) {
-        return Ok(Machine::new_coordinator()); // it never serves, and its snapshot may be what is lost
-    }
-    let snapshot = found.snapshot.as_ref().ok_or(controller::DecodeError::Missing { field: "the snapshot" });
-    match snapshot.and_then(|snapshot| groups::Coordinator::recover(&snapshot.data)) {
-        Ok(coordinator) => Ok(Machine::Coordinator(Box::new(coordinator))),
-        Err(error) => Err(OpenError::Groups { quorum: found.quorum, error }),
-    }
-}
-
-/// Checks that this version supports the level at the end of the controller's log. The stored commit index lags behind,
-/// so all entries count.
-fn check_level(snapshot: &Image, found: &RecoveredReplica, levels: Levels) -> Result<(), OpenError> {
-    let mut image = snapshot.clone();
-    for entry in &found.tail {
-        // A command of a newer level cannot be decoded, and follows the one that has raised the level.
-        if let Some(Body::Command(bytes)) = &entry.body
-            && let Ok(command) = Command::decode(bytes)
-        {
-            _ = image.apply(&command, entry.meta.index, entry.meta.appended_at_ms);
-        }
-    }
-    match image.is_known() && !levels.contains(image.level) {
-        true => Err(OpenError::Level { level: image.level, levels }),
-        false => Ok(()),
-    }
-}
-
-/// The last index and the end offset known to be committed.
-///
-/// The stored commit index lags behind the true one by a round or more. A sound replica soon learns the true one from
-/// its quorum; a lost replica never does. But if a lost replica is the only voter, every entry was committed as soon as
-/// it was on this disk, so all entries that recovery could read count. Otherwise one bad frame at the end would hide
-/// sound records before it.
-fn committed_end(found: &RecoveredReplica) -> (Index, Offset) {
-    // With any other [`LostReason`], the stored members may be out of date: there may be other voters.
-    let are_members_known = matches!(
-        found.health,
-        ReplicaHealth::Lost(LostReason::CorruptEnd | LostReason::MissingSegment | LostReason::BadSnapshot)
-    );
-    match are_members_known && is_sole_voter(&found.membership, found.replica) {
-        true => (found.last_index, found.next_offset),
-        false => (found.commit, found.high_watermark),
     }
 }

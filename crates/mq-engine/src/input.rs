@@ -53,6 +53,13 @@ pub enum Input {
         /// could not be read, because they were trimmed or are corrupt.
         entries: Option<Vec<Entry>>,
     },
+    /// The result of a [`crate::Effect::Scan`].
+    Scanned {
+        /// The scan.
+        scan: crate::queues::Scan,
+        /// What it has found, or why it has failed.
+        outcome: Result<crate::queues::Scanned, String>,
+    },
     /// The progress of a [`crate::Effect::Compact`].
     Compaction {
         /// The quorum.

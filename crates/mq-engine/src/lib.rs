@@ -26,6 +26,8 @@ mod next_level;
 pub mod partition;
 mod partition_view;
 mod peer;
+pub mod queues;
+mod recovery;
 mod replica;
 mod replicas;
 mod segments;

@@ -427,6 +427,8 @@ impl Replica {
     pub(crate) fn tick(&mut self, missed_ticks: usize, turn: &mut Turn) {
         self.expire_deposed_requests(turn);
         self.ticks_since_desired_changed = self.ticks_since_desired_changed.saturating_add(1);
+        let serving = self.status().serving;
+        self.machine.partition_mut().into_iter().for_each(|partition| partition.check_queues(serving, turn));
         let Some(member) = &mut self.member else { return };
         member.missed_ticks(missed_ticks);
         member.tick();

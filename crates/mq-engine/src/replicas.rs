@@ -6,7 +6,8 @@
 //! mention it.
 
 use crate::controller::{
-    BrokerInfo, Command, Controller, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic, TopicConfig,
+    BrokerInfo, Command, Controller, Image, PartitionInfo, QueueConfig, QueueInfo, QueueOfTopic, ReplicaInfo,
+    ReportedHealth, Topic, TopicConfig,
 };
 use crate::controller_driver::ControllerDriver;
 use crate::partition::{Partition, TopicState};
@@ -123,10 +124,18 @@ impl Engine {
 
     fn topic_changed(&mut self, topic: &Topic, turn: &mut Turn) {
         let config = TopicConfig::of(topic);
+        let queue = |(name, info): (&String, &QueueInfo)| QueueOfTopic {
+            id: info.id,
+            name: name.clone(),
+            config: QueueConfig::of(&info.configs),
+            later_quorums_from: QuorumId(info.later_quorums_from),
+        };
         let state = TopicState {
             name: topic.name.clone(),
             in_trash: topic.deleted_at_ms.is_some(),
             config,
+            queues: topic.queues.iter().map(queue).collect(),
+            revision: self.image.revision,
             segment_bytes: config.segment_bytes.unwrap_or(self.options.segment_bytes_default),
         };
         for partition in &topic.partitions {
@@ -147,9 +156,11 @@ impl Engine {
                     Some(_) => replica.mark_lost(LostReason::AcceptedElsewhere),
                 }
                 replica.set_desired_members(DesiredMembers::all_voting(&partition.assignment));
+                let serving = replica.status().serving;
                 let (machine, writes) = replica.machine_and_writes();
                 if let Some(partition) = machine.partition_mut() {
                     partition.set_topic(state.clone(), writes);
+                    partition.check_queues(serving, turn);
                 }
             }
         }

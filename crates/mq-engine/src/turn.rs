@@ -33,6 +33,8 @@ pub(crate) struct Turn {
     /// If the wall clock was set back by more than a day: what it would show now if it had not been
     /// ([`crate::ClockNote::expected_ms`]).
     pub(crate) expected_wall_ms: Option<i64>,
+    /// The time by which records of queues expire; `None` while the wall clock is not believed.
+    pub(crate) believed_wall_ms: Option<i64>,
     /// The latest plausible append time, in ms since the Unix epoch.
     pub(crate) plausible_time_ms_max: i64,
     /// How the engine is set up.
@@ -59,6 +61,7 @@ impl Turn {
         Turn {
             now,
             expected_wall_ms,
+            believed_wall_ms: None,
             plausible_time_ms_max,
             options,
             image,

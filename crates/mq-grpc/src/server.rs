@@ -5,7 +5,9 @@ use crate::services::admin::Admin;
 use crate::services::cluster::Cluster;
 use crate::services::consumer::Consumer;
 use crate::services::group::Group;
+use crate::services::group::budget::WaitingRequests;
 use crate::services::producer::Producer;
+use crate::services::queue::Queue;
 use crate::transport::calls::{Call, Calls};
 use crate::transport::connections::{Connections, connection_of};
 use crate::transport::listeners::Listeners;
@@ -20,6 +22,7 @@ use mq_proto::v1::cluster_service_server::ClusterServiceServer;
 use mq_proto::v1::consumer_service_server::ConsumerServiceServer;
 use mq_proto::v1::group_service_server::GroupServiceServer;
 use mq_proto::v1::producer_service_server::ProducerServiceServer;
+use mq_proto::v1::queue_service_server::QueueServiceServer;
 use std::future::Future;
 use std::sync::Arc;
 use tokio::net::{TcpListener, UnixListener};
@@ -143,6 +146,7 @@ impl Server {
         let producer = Producer::new(options.clone(), stopping.clone());
         let producer = ProducerServiceServer::new(producer).max_decoding_message_size(decode_bytes_max);
         let consumer = || Consumer { options: options.clone(), stopping: stopping.clone() };
+        let waiting = WaitingRequests::default();
         let (reporter, health_service) = tonic_health::server::health_reporter();
         report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
             .await;
@@ -155,7 +159,8 @@ impl Server {
             .add_service(ConsumerServiceServer::new(consumer()))
             .add_service(AdminServiceServer::new(Admin { options: options.clone() }))
             .add_service(ClusterServiceServer::new(Cluster { options: options.clone() }))
-            .add_service(GroupServiceServer::new(Group { consumer: consumer(), waiting: Default::default() }))
+            .add_service(GroupServiceServer::new(Group { consumer: consumer(), waiting: waiting.clone() }))
+            .add_service(QueueServiceServer::new(Queue { consumer: consumer(), waiting }))
             .prepare();
         let request_budget = pool.request_budget.clone();
         let (calls_max, budget_of_calls) = (options.calls_max_count, Arc::clone(&pool.response_budget));
@@ -205,7 +210,7 @@ fn meter(
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
 
 /// The names whose health grpc.health.v1 reports: the whole server, and every service.
-const HEALTH_NAMES: [&str; 7] = [
+const HEALTH_NAMES: [&str; 8] = [
     "",
     AccessServiceServer::<Access>::NAME,
     ProducerServiceServer::<Producer>::NAME,
@@ -213,6 +218,7 @@ const HEALTH_NAMES: [&str; 7] = [
     AdminServiceServer::<Admin>::NAME,
     ClusterServiceServer::<Cluster>::NAME,
     GroupServiceServer::<Group>::NAME,
+    QueueServiceServer::<Queue>::NAME,
 ];
 
 async fn report(reporter: &HealthReporter, status: ServingStatus) {

@@ -206,7 +206,10 @@ fn grpc_code(reason: ErrorReason) -> Code {
         | ErrorReason::GroupKindMismatch
         | ErrorReason::InstanceInUse
         | ErrorReason::RebalanceInProgress
+        | ErrorReason::QueueInUse
         | ErrorReason::LockLost => Code::FailedPrecondition,
+        ErrorReason::QueueFull => Code::ResourceExhausted,
+        ErrorReason::UnknownQueue => Code::NotFound,
         ErrorReason::PartlyAppended => Code::Aborted,
         ErrorReason::OffsetOutOfRange => Code::OutOfRange,
     }

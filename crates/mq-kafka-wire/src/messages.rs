@@ -5,6 +5,7 @@ pub mod add_partitions_to_txn;
 pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
+pub mod alter_share_group_offsets;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
 pub mod consumer_group_describe;
@@ -15,6 +16,7 @@ pub mod create_topics;
 pub mod delete_acls;
 pub mod delete_groups;
 pub mod delete_records;
+pub mod delete_share_group_offsets;
 pub mod delete_topics;
 pub mod describe_acls;
 pub mod describe_client_quotas;
@@ -23,6 +25,7 @@ pub mod describe_configs;
 pub mod describe_groups;
 pub mod describe_log_dirs;
 pub mod describe_producers;
+pub mod describe_share_group_offsets;
 pub mod describe_topic_partitions;
 pub mod describe_transactions;
 pub mod describe_user_scram_credentials;
@@ -48,6 +51,10 @@ pub mod offset_for_leader_epoch;
 pub mod produce;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
+pub mod share_acknowledge;
+pub mod share_fetch;
+pub mod share_group_describe;
+pub mod share_group_heartbeat;
 pub mod sync_group;
 pub mod txn_offset_commit;
 pub mod write_txn_markers;
@@ -73,6 +80,8 @@ macro_rules! for_each_api {
             alter_client_quotas describe_user_scram_credentials alter_user_scram_credentials
             describe_cluster describe_producers describe_transactions list_transactions
             consumer_group_heartbeat consumer_group_describe list_config_resources describe_topic_partitions
+            share_group_heartbeat share_group_describe share_fetch share_acknowledge
+            describe_share_group_offsets alter_share_group_offsets delete_share_group_offsets
         }
     };
     ($api:ident => $body:expr; $($module:ident)*) => {{

@@ -7,6 +7,7 @@ mod configs;
 mod consumer_group;
 mod fetch;
 mod fetch_session;
+mod group_configs;
 mod groups;
 mod metadata;
 mod offsets;
@@ -14,12 +15,17 @@ pub(crate) mod produce;
 mod producers;
 mod quotas;
 mod replicas;
+mod share_fetch;
+mod share_group;
+mod share_offsets;
+mod share_session;
 mod topics;
 mod transactions;
 mod users;
 
 pub(crate) use consumer_group::Membership;
 pub(crate) use fetch_session::FetchSession;
+pub(crate) use share_session::ShareSession;
 
 use crate::call::Call;
 use crate::frames::PendingReply;
@@ -30,6 +36,9 @@ use mq_kafka_wire::{self as wire, Api, ErrorCode, Frame, RequestHeader, write_re
 /// The APIs that a connection handles while it reads.
 static HANDLED_AT_ONCE: [Api; 4] =
     [wire::produce::API, api_versions::API, wire::sasl_handshake::API, wire::sasl_authenticate::API];
+
+/// The features with their levels. Clients follow KIP-932 and KIP-890 only if they are told of these.
+const FEATURES: [(&str, i16); 2] = [("share.version", 1), ("transaction.version", 2)];
 
 macro_rules! apis {
     ($($api:ident => $function:path,)*) => {
@@ -77,6 +86,13 @@ apis! {
     leave_group => classic_group::leave_group,
     consumer_group_heartbeat => consumer_group::heartbeat,
     consumer_group_describe => consumer_group::describe,
+    share_group_heartbeat => share_group::heartbeat,
+    share_group_describe => share_group::describe,
+    share_fetch => share_fetch::fetch,
+    share_acknowledge => share_fetch::acknowledge,
+    describe_share_group_offsets => share_offsets::describe,
+    alter_share_group_offsets => share_offsets::alter,
+    delete_share_group_offsets => share_offsets::delete,
     offset_commit => commits::offset_commit,
     offset_fetch => commits::offset_fetch,
     offset_delete => commits::offset_delete,
@@ -121,17 +137,21 @@ pub(crate) fn versions(header: &RequestHeader) -> Frame {
         max_version: *api.versions.end(),
     }));
     api_keys.sort_by_key(|api| api.api_key);
-    // Clients follow KIP-890 only if they are told of this feature.
-    let name = || "transaction.version".to_owned();
+    let supported = FEATURES.map(|(name, level)| SupportedFeatureKey {
+        name: name.to_owned(),
+        min_version: 1,
+        max_version: level,
+    });
+    let finalized = FEATURES.map(|(name, level)| FinalizedFeatureKey {
+        name: name.to_owned(),
+        min_version_level: level,
+        max_version_level: level,
+    });
     let response = api_versions::Response {
         error_code,
         api_keys,
-        supported_features: vec![SupportedFeatureKey { name: name(), min_version: 1, max_version: 2 }],
-        finalized_features: vec![FinalizedFeatureKey {
-            name: name(),
-            min_version_level: 2,
-            max_version_level: 2,
-        }],
+        supported_features: supported.into(),
+        finalized_features: finalized.into(),
         finalized_features_epoch: 1,
         ..Default::default()
     };

@@ -1,6 +1,6 @@
 //! One request of a client: who has sent it, the memory that it may take, and how it names topics and groups.
 
-use crate::apis::{FetchSession, Membership};
+use crate::apis::{FetchSession, Membership, ShareSession};
 use crate::connection::Fault;
 use crate::frames::Reply;
 use crate::refusal::Refusal;
@@ -15,7 +15,7 @@ use mq_kafka_wire::{DecodeError, ErrorCode, Request, RequestHeader, Uuid, read_r
 use mq_port::{CallBudget, Connection, ResponsePermit};
 use mq_types::TopicId;
 use mq_types::name::check_topic_name;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::Instant;
 
@@ -37,7 +37,12 @@ pub(crate) struct Client {
     pub(crate) listener: usize,
     pub(crate) connection: Arc<Connection>,
     pub(crate) fetch_session: Kept<FetchSession>,
+    pub(crate) share_session: Kept<ShareSession>,
+    /// A hash of the assignment that the member of a share group was last told.
+    pub(crate) share_assignment: Kept<u64>,
     pub(crate) membership: Kept<Membership>,
+    /// Whether no more requests are read. Records that are locked for the client now would probably not reach it.
+    pub(crate) is_closing: AtomicBool,
     /// When a batch was last refused for something other than its sequence.
     pub(crate) refused_at: Kept<Instant>,
 }
@@ -62,7 +67,10 @@ impl Client {
             listener,
             connection,
             fetch_session: Kept(Mutex::default()),
+            share_session: Kept(Mutex::default()),
+            share_assignment: Kept(Mutex::default()),
             membership: Kept(Mutex::default()),
+            is_closing: AtomicBool::new(false),
             refused_at: Kept(Mutex::default()),
         }
     }

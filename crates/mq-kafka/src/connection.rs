@@ -17,6 +17,7 @@ use mq_kafka_wire::{self as wire, DecodeError, Frame, RequestHeader};
 use mq_port::Place;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{future, io};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -120,6 +121,7 @@ async fn exchange(client: &Arc<Client>, stream: &mut Stream) -> Result<(), Fault
         read = reading => read,
         written = &mut writing => return written,
     };
+    client.is_closing.store(true, Ordering::Relaxed);
     timeout(DRAIN_TIME_MAX, writing).await.unwrap_or(Ok(())).and(read)
 }
 

@@ -3,8 +3,8 @@
 //! Reading order: `server` (listeners), `connection` (requests in, responses out, in order), `frames`, `login` (SASL),
 //! `apis` (which function answers which request), `call` (what such a function gets), `refusal` (Kafka's error codes).
 //!
-//! Stored batches have Kafka's format, so records pass through as they are. Nothing is kept here but what a connection
-//! remembers, and a client can go on with a new connection to any broker.
+//! Stored batches have Kafka's format, so records pass through as they are, except to share groups. Nothing is kept here
+//! but what a connection remembers, and a client can go on with a new connection to any broker.
 
 mod apis;
 mod brokers;

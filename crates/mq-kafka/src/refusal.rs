@@ -65,6 +65,9 @@ impl From<Error> for Refusal {
             InstanceInUse => ErrorCode::FENCED_INSTANCE_ID,
             UnknownUser | UnknownRole => ErrorCode::RESOURCE_NOT_FOUND,
             UserExists | RoleExists => ErrorCode::DUPLICATE_RESOURCE,
+            QueueFull => ErrorCode::POLICY_VIOLATION,
+            UnknownQueue => ErrorCode::GROUP_ID_NOT_FOUND,
+            QueueInUse => ErrorCode::NON_EMPTY_GROUP,
             Internal | ResponsesNotRead | UnexpectedNextOffset | PartlyAppended | LockLost => {
                 ErrorCode::UNKNOWN_SERVER_ERROR
             }

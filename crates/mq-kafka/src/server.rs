@@ -1,20 +1,11 @@
 //! The listeners for Kafka's clients, and their options.
 
 use crate::connection;
-use mq_broker::Session;
 use mq_port::Pool;
-use socket2::{SockRef, TcpKeepalive};
-use std::io;
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-
-/// After this much silence, the system checks whether a client's machine is still there. Kafka's protocol has no ping.
-const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 
 /// How much of responses that are built already may wait for room in the budget.
 pub(crate) const WAITING_RESPONSES_BYTES_MAX: usize = 64 << 20;
@@ -73,46 +64,11 @@ impl Server {
     /// The listeners are in the order of the broker's `kafka_endpoints`. The clients of the n-th listener are told the
     /// n-th endpoint of every broker.
     pub async fn serve(self, listeners: Vec<TcpListener>, stopped: impl Future<Output = ()>) {
-        let server = Arc::new(self);
-        tokio::join!(
-            futures::future::join_all(
-                listeners.into_iter().enumerate().map(|(number, it)| server.listen(number, it))
-            ),
-            async {
-                stopped.await;
-                server.stopping.cancel();
-            }
-        );
+        let server = &Arc::new(self);
+        let serve = |number, place, socket| connection::serve(Arc::clone(server), number, place, socket);
+        tokio::join!(server.pool.listen("kafka", listeners, &server.stopping, serve), async {
+            stopped.await;
+            server.stopping.cancel();
+        });
     }
-
-    async fn listen(self: &Arc<Self>, number: usize, listener: TcpListener) {
-        let mut open = JoinSet::new();
-        let mut stopping = pin!(self.stopping.cancelled());
-        loop {
-            let accepted = tokio::select! {
-                biased;
-                () = &mut stopping => break,
-                Some(_) = open.join_next() => continue,
-                accepted = accept(&listener) => accepted,
-            };
-            match accepted {
-                Ok((socket, session)) => {
-                    let Some(place) = self.pool.admit(session).await else { continue };
-                    let runtime = place.runtime();
-                    open.spawn_on(connection::serve(Arc::clone(self), number, place, socket), &runtime);
-                }
-                Err(error) => self.pool.accept_failed(&error).await,
-            }
-        }
-        drop(listener);
-        while open.join_next().await.is_some() {}
-    }
-}
-
-async fn accept(listener: &TcpListener) -> io::Result<(std::net::TcpStream, Session)> {
-    let (socket, address) = listener.accept().await?;
-    // With Nagle's algorithm, a small response would wait until the previous one is acknowledged.
-    socket.set_nodelay(true)?;
-    SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
-    Ok((socket.into_std()?, Session::anonymous(address, "kafka")))
 }

@@ -1,4 +1,5 @@
-//! Reads the headers of a partition's committed entries, from which the engine rebuilds its producer table.
+//! Reads the headers of a partition's committed entries, from which the engine rebuilds its producer table and
+//! its queues. Control entries are read whole.
 //!
 //! Raft does not need these entries to go on. So a corrupt frame among them leaves a gap, and never makes the replica
 //! lost. Entries that compaction has emptied are left out too, since they do not name their producers.
@@ -7,8 +8,8 @@ use crate::disk::Disk;
 use crate::recovery::{OpenError, io_failed};
 use crate::segment::{Segment, Target};
 use crate::walk::{Depth, Step, Walker};
-use mq_types::Index;
 use mq_types::persist::ProducerReplay;
+use mq_types::{Body, Index};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -50,7 +51,12 @@ fn read_segment<F: crate::DiskFile>(
     loop {
         match walker.step()? {
             Step::Frame(frame) if frame.header.index < first || frame.header.is_emptied() => {}
-            Step::Frame(frame) if frame.header.index <= last => replay.entries.push(frame.meta()),
+            Step::Frame(frame) if frame.header.index <= last => {
+                replay.entries.push(frame.meta());
+                if let Some(Body::Control(bytes)) = frame.body {
+                    replay.controls.push(bytes.to_vec().into()); // a slice would keep all that was read ahead
+                }
+            }
             Step::Frame(_) | Step::End => return Ok(()),
             Step::Bad => {
                 replay.has_corrupt_frame = true;

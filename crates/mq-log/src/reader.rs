@@ -47,8 +47,8 @@ pub struct ReadBatches {
     /// The offset at which the next read continues. Compaction leaves gaps, so this may lie beyond the last batch,
     /// and beyond the requested offset even if there are no batches.
     pub next_offset: Offset,
-    /// When the first batch was appended, in ms since the Unix epoch.
-    pub appended_at_ms: Option<i64>,
+    /// When each batch was appended, in ms since the Unix epoch.
+    pub appended_at_ms: Vec<i64>,
 }
 
 /// Why a read failed.
@@ -132,7 +132,7 @@ impl<D: Disk> Reader<D> {
     /// Reads whole batches, from the one that holds `from` (or the next one) up to `until`: at most `max_bytes`, but
     /// at least one batch. All checksums are verified. Batches that compaction has emptied are left out.
     pub fn read(&self, from: Offset, until: Offset, max_bytes: usize) -> Result<ReadBatches, ReadError> {
-        let mut found = ReadBatches { batches: Vec::new(), next_offset: from, appended_at_ms: None };
+        let mut found = ReadBatches { batches: Vec::new(), next_offset: from, appended_at_ms: Vec::new() };
         for _ in 0..EMPTY_SCANS_MAX {
             let from = found.next_offset;
             if from >= until || !found.batches.is_empty() {
@@ -147,7 +147,7 @@ impl<D: Disk> Reader<D> {
                         return false;
                     }
                     found.batches.push(batch);
-                    found.appended_at_ms.get_or_insert(frame.header.appended_at_ms);
+                    found.appended_at_ms.push(frame.header.appended_at_ms);
                 }
                 found.next_offset = end.min(until);
                 end < until

@@ -1,9 +1,10 @@
 //! What the ports for clients share, whatever their protocol: a limit on connections, the threads that serve them, and
 //! the memory for requests and responses. So a further protocol does not raise what clients can make a broker hold.
 //!
-//! Reading order: `pool` (admits connections), `connection`, `request_budget`, `response_budget`, `workers`.
+//! Reading order: `listeners`, `pool` (admits connections), `connection`, `request_budget`, `response_budget`, `workers`.
 
 mod connection;
+mod listeners;
 mod pool;
 mod request_budget;
 mod response_budget;

@@ -21,7 +21,14 @@ pub struct RequestBudget {
 /// Memory that a request may take; given back when dropped.
 pub struct RequestPermit {
     _of_share: OwnedSemaphorePermit,
-    _of_budget: OwnedSemaphorePermit,
+    of_budget: Option<OwnedSemaphorePermit>,
+}
+
+impl RequestPermit {
+    /// Gives back what counts against all connections. The request goes on counting against its own.
+    pub fn keep_share_only(&mut self) {
+        self.of_budget.take();
+    }
 }
 
 impl RequestBudget {
@@ -56,7 +63,7 @@ impl RequestBudget {
         async move {
             let of_share = of_share.await.expect("the semaphore is never closed");
             let of_budget = of_budget.await.expect("the semaphore is never closed");
-            RequestPermit { _of_share: of_share, _of_budget: of_budget }
+            RequestPermit { _of_share: of_share, of_budget: Some(of_budget) }
         }
     }
 }

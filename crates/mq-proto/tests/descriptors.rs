@@ -9,7 +9,7 @@ fn descriptors() -> FileDescriptorSet {
 }
 
 #[test]
-fn the_descriptors_have_all_services_except_the_draft_for_queues() {
+fn the_descriptors_have_all_services() {
     let mut services: Vec<String> = descriptors()
         .file
         .iter()
@@ -25,6 +25,7 @@ fn the_descriptors_have_all_services_except_the_draft_for_queues() {
             "mq.v1.ConsumerService",
             "mq.v1.GroupService",
             "mq.v1.ProducerService",
+            "mq.v1.QueueService",
         ]
     );
 }

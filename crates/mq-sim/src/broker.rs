@@ -3,8 +3,7 @@
 //! A process does what `mq-broker` does with threads and sockets: it takes turns, persists rounds and carries out
 //! effects in the order given. `faults` decides when a broker fails.
 
-use crate::client_api::{ClientRequest, ClientResponse};
-use crate::context::{Outgoing, SimContext};
+use crate::context::SimContext;
 use crate::disk::BrokerDisk;
 use crate::event_queue::{BrokerIndex, CallId, Event, Incarnation};
 use crate::failover::StopPhase;
@@ -16,12 +15,11 @@ use crate::shard::Shard;
 use crate::sometimes;
 use crate::time::Clock;
 use crate::turn::EffectFault;
-use mq_engine::api::{Acks, Error, Outcome, Produce, Reply, Request};
 use mq_engine::controller::{BrokerInfo, Image};
 use mq_engine::{ClockNote, Engine, Input, PartitionView, RequestId, controller};
 use mq_log::{MemDisk, OpenError, PersistError, Reader, Scrubber};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{BrokerId, DirectoryId, QuorumId, ShardId, Term};
+use mq_types::{BrokerId, DirectoryId, QuorumId, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -46,7 +44,7 @@ pub(crate) struct Broker {
     pub(crate) clock: Clock,
     /// What the broker remembers of its wall clock while it does not run.
     pub(crate) clock_note: Option<ClockNote>,
-    config: Arc<RunConfig>,
+    pub(crate) config: Arc<RunConfig>,
     random: Random,
     pub(crate) shards: u16,
     /// Identifies the contents of the disk. A replacement disk gets a new id.
@@ -81,7 +79,7 @@ pub(crate) struct Process {
     /// `None`: the process was not asked to stop.
     pub(crate) stop: Option<StopPhase>,
     pub(crate) is_clock_skewed: bool,
-    last_request: u64,
+    pub(crate) last_request: u64,
 }
 
 /// The id of the broker with this index.
@@ -253,6 +251,7 @@ impl Broker {
             clock: self.clock_note,
             groups: self.config.groups.of_engine,
             partition_inflight_bytes_max: self.config.inflight_bytes_max,
+            queue_mark_ahead_count: self.config.jobs.map_or(1, |options| options.mark_ahead_count),
             catch_up: self.config.catch_up,
         }
     }
@@ -390,99 +389,5 @@ impl Broker {
         self.begin_round(shard, context);
         self.schedule_turn(shard, context);
         Ok(())
-    }
-}
-
-/// Requests from clients.
-impl Broker {
-    /// Serves a client's request.
-    pub(crate) fn call(&mut self, call: CallId, request: ClientRequest, context: &mut SimContext) {
-        if self.process.is_none() {
-            sometimes!("a client's request met a broker that was down");
-            return context
-                .outgoing
-                .push(Outgoing::ClientResponse(call, Box::new(ClientResponse::BrokerDown)));
-        }
-        match request {
-            ClientRequest::Produce(produce @ Produce { quorum, acks, .. }) => {
-                if acks == Acks::Leader {
-                    sometimes!("a produce was acknowledged by the leader alone");
-                }
-                self.request_engine(
-                    quorum,
-                    Request::Produce(produce),
-                    (call, ReplyTo::ClientWithTerm(quorum)),
-                    context,
-                );
-            }
-            ClientRequest::Fetch { quorum, from, bytes_max, from_any } => {
-                self.fetch(call, crate::fetch::Fetch { quorum, from, bytes_max, from_any }, context);
-            }
-            ClientRequest::Latest { quorum } => {
-                self.request_engine(quorum, Request::ReadIndex { quorum }, (call, ReplyTo::Client), context);
-            }
-            ClientRequest::DeleteRecords { quorum, before } => {
-                let request = Request::DeleteRecords { quorum, before, validate_only: false };
-                self.request_engine(quorum, request, (call, ReplyTo::ClientWithTerm(quorum)), context);
-            }
-            ClientRequest::TransferLeader { quorum, to } => {
-                let request = Request::TransferLeader { quorum, to, validate_only: false };
-                self.request_engine(quorum, request, (call, ReplyTo::Client), context);
-            }
-            ClientRequest::Group { quorum, request } => {
-                let request = Request::Group { quorum, request: *request };
-                self.request_engine(quorum, request, (call, ReplyTo::Client), context);
-            }
-            ClientRequest::Mark { quorum, marker } => {
-                self.request_engine(
-                    quorum,
-                    Request::Mark { quorum, marker },
-                    (call, ReplyTo::Client),
-                    context,
-                );
-            }
-            ClientRequest::Controller(request) => {
-                let request = Request::Controller(*request);
-                self.request_engine(QuorumId::CONTROLLER, request, (call, ReplyTo::Client), context);
-            }
-        }
-    }
-
-    /// Sends a request to the engine that is responsible for the quorum.
-    pub(crate) fn request_engine(
-        &mut self,
-        quorum: QuorumId,
-        request: Request,
-        waiter: (CallId, ReplyTo),
-        context: &mut SimContext,
-    ) {
-        let shard = usize::from(quorum.shard(self.shards).0);
-        let Some(process) = &mut self.process else { return };
-        process.last_request += 1;
-        let id = RequestId(process.last_request);
-        process.pending_replies.insert((shard, id), waiter);
-        self.deliver(shard, Input::Request { id, request }, context);
-    }
-
-    pub(crate) fn reply(&mut self, shard: usize, id: RequestId, outcome: Outcome, context: &mut SimContext) {
-        let Some(process) = &mut self.process else { return };
-        let waiter = process.pending_replies.remove(&(shard, id));
-        let (call, then) = waiter.unwrap_or_else(|| panic!("{id:?} is unknown or was answered before"));
-        match then {
-            ReplyTo::ClientWithTerm(quorum) => {
-                let term = process.views.get(&quorum).map_or(Term(0), |view| view.term);
-                let answer = match outcome {
-                    Ok(Reply::Deleted { log_start }) => ClientResponse::Deleted { log_start, term },
-                    Err(Error::OutOfOrderSequence { .. }) => ClientResponse::OutOfOrder(term),
-                    Err(Error::UnexpectedNextOffset { .. }) => ClientResponse::ConditionFailed(term),
-                    outcome => ClientResponse::Engine(outcome),
-                };
-                context.outgoing.push(Outgoing::ClientResponse(call, Box::new(answer)));
-            }
-            ReplyTo::Client => context
-                .outgoing
-                .push(Outgoing::ClientResponse(call, Box::new(ClientResponse::Engine(outcome)))),
-            ReplyTo::Fetch(fetch) => self.fetch_confirmed(call, fetch, outcome, context),
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! Requests of clients to a broker, and the responses.
 
 use mq_engine::api::{Error, Outcome, Produce};
-use mq_engine::{controller, groups};
+use mq_engine::{controller, groups, queues};
 use mq_types::{Batch, BrokerId, Offset, QuorumId, Term};
 
 /// A client's request.
@@ -52,6 +52,20 @@ pub(crate) enum ClientRequest {
         quorum: QuorumId,
         /// The marker.
         marker: groups::Marker,
+    },
+    /// Ask a partition about one of its queues.
+    Queue {
+        /// The partition's quorum.
+        quorum: QuorumId,
+        /// The request.
+        request: queues::Request,
+    },
+    /// Append records of a queue again.
+    Copy {
+        /// The partition's quorum.
+        quorum: QuorumId,
+        /// The offset and the location of each record.
+        records: Vec<(u64, u64)>,
     },
     /// Change the cluster metadata.
     Controller(Box<controller::Request>),

@@ -4,6 +4,7 @@ use crate::client_api::ClientResponse;
 use crate::disk_loss::DiskLossPolicy;
 use crate::event_queue::{CallId, Event, EventQueue};
 use crate::history::History;
+use crate::queue_judge::QueueJudge;
 use crate::run_stats::RunStats;
 use crate::transcript::Transcript;
 use mq_engine::{PeerMessage, Recipient};
@@ -23,6 +24,7 @@ pub(crate) struct SimContext {
     pub(crate) queue: EventQueue,
     pub(crate) transcript: Transcript,
     pub(crate) history: History,
+    pub(crate) queue_judge: Option<QueueJudge>,
     pub(crate) disk_loss: DiskLossPolicy,
     pub(crate) stats: RunStats,
     /// Messages that the current event has produced.

@@ -35,6 +35,8 @@ pub(crate) enum Event {
     RoundDone { broker: BrokerIndex, incarnation: Incarnation, shard: usize },
     /// The disk has the entries that an engine reads for a peer.
     PeerLogRead { broker: BrokerIndex, incarnation: Incarnation, shard: usize, log_read: Box<LogRead> },
+    /// The disk has the records that a queue scans.
+    Scan { broker: BrokerIndex, incarnation: Incarnation, shard: usize, scan: Box<mq_engine::queues::Scan> },
     /// A broker deletes the files that wait to be deleted.
     DeleteFiles { broker: BrokerIndex, incarnation: Incarnation },
     /// A frame of a peer arrives. It was sent while process `incarnation` was running.
@@ -59,6 +61,8 @@ pub(crate) enum Event {
     GroupsTurn,
     /// The transactional producers act.
     TransactionsTurn,
+    /// The users of queues act.
+    JobsTurn,
     /// The administrator refreshes the clients' metadata and may change topics.
     AdminTurn,
     /// A fault of this kind begins.

@@ -25,8 +25,8 @@ pub(crate) struct History {
     memberships: BTreeMap<(QuorumId, ReplicaId), Membership>,
     /// `None`: the topics of this run are not compacted.
     keys: Option<CommittedKeys>,
-    /// The partitions with transactions, whose keys `Books` judges in the place of the checker.
-    pub(crate) ledger: BTreeSet<QuorumId>,
+    /// The partitions with transactions or queues, whose keys their own judges look at in the place of the checker.
+    pub(crate) hidden: BTreeSet<QuorumId>,
     /// Whether to print every fact.
     is_printed: bool,
 }
@@ -41,7 +41,7 @@ impl History {
             committed: BTreeMap::new(),
             memberships: BTreeMap::new(),
             keys: is_compacted.then(CommittedKeys::default),
-            ledger: BTreeSet::new(),
+            hidden: BTreeSet::new(),
             is_printed,
         }
     }
@@ -182,7 +182,7 @@ impl History {
             Fact::Published { quorum, replica, term, leader, serving, log_start, high_watermark },
         );
         let committed = self.keys.as_mut().map(|keys| keys.published(quorum, view)).unwrap_or_default();
-        if !committed.is_empty() && !self.ledger.contains(&quorum) {
+        if !committed.is_empty() && !self.hidden.contains(&quorum) {
             self.fact(at_us, Fact::Compaction(quorum, CompactionFact::Committed(committed)));
         }
     }
@@ -195,7 +195,7 @@ impl History {
         range: Range<Offset>,
         offsets: Vec<Offset>,
     ) {
-        if self.ledger.contains(&quorum) {
+        if self.hidden.contains(&quorum) {
             return;
         }
         // A removed replica may keep old values until it is deleted.

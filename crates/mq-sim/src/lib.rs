@@ -6,12 +6,13 @@
 //!
 //! Reading order: `run_config` (what a run is like), `run` and `world` (how it proceeds), `broker` and `shard` (the
 //! counterpart of `mq-broker`), `faults`, `network`, `disk`, `bit_flips` and `time` (what goes wrong), `clients` (the
-//! users of the cluster), `liveness` (what must hold in the end), `runner` (many seeds), `mutants` (the hunt for
-//! planted bugs).
+//! users of the cluster), `queue_judge` (what queues promise), `liveness` (what must hold in the end), `runner` (many
+//! seeds), `mutants` (the hunt for planted bugs).
 
 mod bit_flips;
 mod broker;
 mod client_api;
+mod client_requests;
 mod clients;
 mod committed_keys;
 mod compaction;
@@ -26,6 +27,7 @@ mod fault_kind;
 mod faults;
 mod fetch;
 mod history;
+mod job;
 mod ledger;
 mod liveness;
 mod log_reads;
@@ -35,6 +37,8 @@ mod network;
 mod payload;
 mod peers;
 mod progress;
+mod queue_judge;
+mod queue_reads;
 mod random;
 mod redundancy;
 pub mod report;

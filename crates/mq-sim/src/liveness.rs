@@ -25,6 +25,8 @@ const MEMBERS_US_MAX: u64 = 30_000_000;
 const GROUPS_US_MAX: u64 = 30_000_000;
 /// The transactions' timeout, the pause between two searches for overdue ones, and the time for their markers.
 const TRANSACTIONS_US_MAX: u64 = 4_000_000;
+/// The lease of a consumer that has died, and then some locks and delays.
+const QUEUES_US_MAX: u64 = 40_000_000;
 /// How many bytes of a log to read at once.
 const READ_BYTES: usize = 1 << 20;
 
@@ -52,10 +54,16 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         wait(world, 0, "transactions hang", World::transactions_have_ended)?;
         world.read_whole_ledger()?;
     }
+    if world.config.jobs.is_some() {
+        let until_us = world.context.now_us() + QUEUES_US_MAX;
+        wait(world, until_us, "queues do not drain", |world| world.clients.queues_are_drained())?;
+    }
     let until_us = world.context.now_us() + EQUAL_US_MAX;
     wait(world, until_us, "replicas do not converge", replicas_are_equal)?;
     wait(world, until_us, "producer tables differ", producer_tables_are_equal)?;
+    world.judge_queues()?;
     for quorum in world.clients.partitions() {
+        world.compare_queue_states(quorum)?; // a queue may be opened on any topic
         if world.config.compaction.is_some() {
             for broker in &world.brokers {
                 broker.record_compacted_log(quorum, &mut world.context);

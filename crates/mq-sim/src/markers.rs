@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 73] = [
+pub const ALL: [&str; 80] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",
@@ -16,11 +16,13 @@ pub const ALL: [&str; 73] = [
     "a client's request met a broker that was down",
     "a clock jumped back",
     "a clock jumped by more than a day",
+    "a consumer named its locks to a new leader",
     "a consumer's position was above a replica's high watermark",
     "a consumer's position was out of range",
     "a coordinator installed a snapshot",
     "a damaged leader transferred its leadership",
     "a damaged replica led because nobody else could",
+    "a dead letter was redriven",
     "a deleted topic was restored",
     "a disk failed a write or a sync",
     "a disk was full while a write was due",
@@ -33,7 +35,9 @@ pub const ALL: [&str; 73] = [
     "a flipped bit was found by recovery",
     "a frame was damaged on its way",
     "a group's offset was set by a seek",
+    "a job was delivered from its copy",
     "a leader stepped down",
+    "a lock outlived its leader",
     "a log read for a peer was refused",
     "a member came back with a new session",
     "a member was expelled",
@@ -51,6 +55,7 @@ pub const ALL: [&str; 73] = [
     "a produce was acknowledged by the leader alone",
     "a produce's outcome was unknown",
     "a producer table was stored",
+    "a queue was purged",
     "a reader skipped an aborted transaction",
     "a replica could not rebuild its producer table",
     "a replica installed an install snapshot",
@@ -60,6 +65,7 @@ pub const ALL: [&str; 73] = [
     "a retry was recognised as a duplicate",
     "a revoked partition was given back",
     "a round merged several writes",
+    "a scan failed",
     "a segment was compacted",
     "a segment was rolled",
     "a static member waited for its predecessor",
@@ -68,6 +74,7 @@ pub const ALL: [&str; 73] = [
     "a transactional producer was fenced",
     "a write waited for room on a full disk",
     "all brokers were down",
+    "an ack came too late",
     "an open transaction held readers back",
     "an operator chose a leader",
     "an outbox was full",

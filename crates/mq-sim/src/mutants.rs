@@ -4,7 +4,7 @@
 //! must be found by its effects. The sources below `crates` are searched for planted bugs, so no list can omit one.
 //! One thread hunts one bug, seed by seed, which makes the table reproducible.
 
-use crate::run_config::RunConfig;
+use crate::run_config::{RunConfig, Scenario};
 use crate::runner::{self, Plan};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -186,6 +186,11 @@ fn hunt_one(
     bug: Option<&'static str>,
     planted_in: &[String],
 ) -> Row {
+    // Few runs have queues, and few of those have key order and a crash at the right moment.
+    let is_of_queues =
+        plan.scenario == Scenario::Swarm && planted_in.iter().any(|file| file.contains("/queues/"));
+    let plan =
+        &Plan { scenario: if is_of_queues { Scenario::Queues } else { plan.scenario }, ..plan.clone() };
     switch_on(bug);
     let mut row = Row {
         bug: bug.map(str::to_owned),
@@ -221,10 +226,11 @@ fn hunt_one(
     row
 }
 
-/// Whether a run can reach the code in this file. Most runs have no groups and no compaction.
+/// Whether a run can reach the code in this file. Most runs have no groups, no queues and no compaction.
 fn may_run(config: &RunConfig, file: &str) -> bool {
     (config.groups.members > 0 || !file.contains("/groups/"))
         && (config.groups.classic_members > 0 || !file.contains("/classic"))
+        && (config.jobs.is_some() || !file.contains("/queues/"))
         && (config.compaction.is_some() || !file.contains("/compaction"))
 }
 

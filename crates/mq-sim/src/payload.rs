@@ -4,8 +4,8 @@ use mq_checker::history::KeyedRecord;
 pub(crate) use mq_checker::payload::{identity, records, value};
 use mq_types::Batch;
 use mq_types::batch::{
-    BatchBuilder, NewRecord, ProducerIdentity, TransactionPart, ValidateOptions, ValidatedBatch, validate,
-    validate_in,
+    BatchBuilder, NewRecord, ProducerIdentity, Record, TransactionPart, ValidateOptions, ValidatedBatch,
+    validate, validate_in,
 };
 use mq_types::compression::Compression;
 
@@ -42,10 +42,26 @@ pub(crate) fn transactional(producer: ProducerIdentity, number: i32, key: u8) ->
     validate_in(Some(number), &batch, &LIMITS).expect("the builder makes valid batches")
 }
 
+/// A batch with these records, whatever their offsets.
+pub(crate) fn of_records(records: &[Record]) -> ValidatedBatch {
+    let mut builder = BatchBuilder::new();
+    for Record { timestamp_ms, key, value, headers, .. } in records {
+        let headers = &Vec::from_iter(headers.iter().map(|it| (it.key.as_str(), it.value.as_deref())));
+        let record =
+            NewRecord { timestamp_ms: *timestamp_ms, key: key.as_deref(), value: value.as_deref(), headers };
+        builder.push(&record).expect("the record is below the size limits");
+    }
+    validate(&builder.finish(Compression::None), &LIMITS).expect("the builder makes valid batches")
+}
+
+/// The records of a batch.
+pub(crate) fn decoded(batch: &Batch) -> impl Iterator<Item = Record> + use<> {
+    batch.records(LIMITS.decompressed_bytes_max).expect("the batch was validated").flatten()
+}
+
 /// The keys of a batch's records.
 pub(crate) fn keys(batch: &Batch) -> Vec<KeyedRecord> {
-    let records = batch.records(LIMITS.decompressed_bytes_max).expect("the batch was validated");
-    let keyed = records.flatten().map(|record| {
+    let keyed = decoded(batch).map(|record| {
         let key = record.key.expect("every simulated record has a key");
         KeyedRecord { key: u16::from_be_bytes([key[0], key[1]]), is_tombstone: record.value.is_none() }
     });

@@ -6,6 +6,7 @@
 use crate::clients::GroupOptions;
 use crate::compaction::CompactionOptions;
 use crate::fault_kind::FaultKind;
+use crate::job::JobOptions;
 use crate::random::Random;
 use mq_log::ScrubOptions;
 use std::collections::BTreeMap;
@@ -26,6 +27,8 @@ pub enum Scenario {
     Process,
     /// Faults of clocks.
     Time,
+    /// As `swarm`, and every run has queues.
+    Queues,
 }
 
 /// The options of the network. Rates are in millionths of all messages.
@@ -113,6 +116,8 @@ pub struct RunConfig {
     pub(crate) compaction: Option<CompactionOptions>,
     pub(crate) load: LoadOptions,
     pub(crate) groups: GroupOptions,
+    /// `None`: the run has no queues. A sixth of the runs have some, and take a quarter longer.
+    pub(crate) jobs: Option<JobOptions>,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
 }
@@ -166,6 +171,7 @@ impl RunConfig {
             compaction: CompactionOptions::draw(&mut Random::new(seed, "compaction")),
             load: draw_load(random),
             groups,
+            jobs: draw_jobs(&mut Random::new(seed, "queues"), scenario),
             faults: draw_faults(random, scenario, is_common)
                 .into_iter()
                 .chain(rot)
@@ -173,11 +179,20 @@ impl RunConfig {
                 .collect(),
         }
     }
+
+    /// Whether wall clocks may jump or drift.
+    pub(crate) fn has_wrong_clocks(&self) -> bool {
+        self.faults.keys().any(|kind| kind.is_of(Scenario::Time))
+    }
+}
+
+fn draw_jobs(random: &mut Random, scenario: Scenario) -> Option<JobOptions> {
+    (random.one_in(6) || scenario == Scenario::Queues).then(|| JobOptions::draw(random))
 }
 
 fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -> NetworkOptions {
     let delay_us_min = random.scaled(20..=1_000);
-    let is_faulty = matches!(scenario, Scenario::Swarm | Scenario::Network);
+    let is_faulty = matches!(scenario, Scenario::Swarm | Scenario::Queues | Scenario::Network);
     let mut rate = |most: u64| {
         let rate = random.scaled(1..=most) as u32;
         if is_faulty && random.one_in(2) { rate } else { 0 }

@@ -29,6 +29,10 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
         Effect::Image(image) => [broker, image.revision.0, image.topics.len() as u64, 0, 0, 6],
         Effect::ReplicaDeleted { quorum } => [broker, quorum.0, 0, 0, 0, 8],
         Effect::Compact(order) => [broker, order.quorum.0, order.through.0, order.tombstones_below.0, 0, 12],
+        Effect::Scan(scan) => {
+            [broker, scan.quorum.0, scan.queue, scan.locations.start, scan.locations.end, 13]
+        }
+        Effect::Queues { quorum, summaries } => [broker, quorum.0, summaries.len() as u64, 0, 0, 14],
         Effect::Event(_) => [broker, 0, 0, 0, 0, 9],
         Effect::NoteClock(note) => [broker, note.expected_ms as u64, note.shown_ms as u64, 0, 0, 11],
     }
@@ -126,6 +130,8 @@ pub(crate) fn event_numbers(event: &Event) -> [u64; 4] {
         Event::ConsumerTurn { number } => [14, *number as u64, 0, 0],
         Event::GroupsTurn => [40, 0, 0, 0],
         Event::TransactionsTurn => [41, 0, 0, 0],
+        Event::JobsTurn => [42, 0, 0, 0],
+        Event::Scan { broker, scan, .. } => [43, *broker as u64, scan.queue, scan.locations.start],
         Event::AdminTurn => [15, 0, 0, 0],
         Event::Unreachable { broker, to, .. } => [20, *broker as u64, *to as u64, 0],
         Event::PeerDown { broker, peer } => [30, *broker as u64, *peer as u64, 0],

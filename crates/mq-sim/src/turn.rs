@@ -2,8 +2,10 @@
 //! process or hold up the shard's thread between two effects.
 
 use crate::broker::{Broker, ExitReason};
+use crate::clients::HIDDEN_TOPICS;
 use crate::context::{Outgoing, SimContext};
 use crate::event_queue::{Event, LogRead};
+use crate::queue_judge::Scene;
 use crate::sometimes;
 use crate::trace;
 use mq_checker::history::Fact;
@@ -48,7 +50,19 @@ impl Broker {
         }
         let mut inputs = std::mem::take(&mut running.writer_inputs);
         inputs.append(&mut running.inputs);
-        let effects = running.engine.turn(now, inputs);
+        let now_us = context.now_us();
+        let judged = context.queue_judge.as_mut().and_then(|judge| Some((judge.quorum?, judge)));
+        let effects = match judged.filter(|(quorum, _)| usize::from(quorum.shard(self.shards).0) == shard) {
+            Some((quorum, judge)) => {
+                let (view, reader) = (process.views.get(&quorum), process.readers.get(&quorum));
+                let scene = Scene { process: (self.index, self.incarnation), now, now_us, view, reader };
+                judge.before_turn(&scene, &inputs);
+                let effects = running.engine.turn(now, inputs);
+                judge.after_turn(&scene, &running.engine, &effects);
+                effects
+            }
+            None => running.engine.turn(now, inputs),
+        };
         self.carry_out_all(shard, effects.into(), context)
     }
 
@@ -138,6 +152,8 @@ impl Broker {
                 let event = Event::PeerLogRead { broker, incarnation: self.incarnation, shard, log_read };
                 context.schedule_after(self.disk.read_us(), event);
             }
+            Effect::Scan(scan) => self.schedule_scan(shard, scan, context),
+            Effect::Queues { .. } => {}
             Effect::Compact(order) => {
                 process.compaction.as_mut().expect("this run compacts").waiting.push_back(order);
             }
@@ -151,9 +167,13 @@ impl Broker {
             Effect::Reply { id, outcome } => self.reply(shard, id, outcome, context),
             Effect::Image(image) => {
                 context.disk_loss.observe_image(&image);
-                let ledger =
-                    image.topic(crate::clients::LEDGER).into_iter().flat_map(|topic| &topic.partitions);
-                context.history.ledger.extend(ledger.map(|partition| partition.quorum));
+                let hidden = HIDDEN_TOPICS.iter().filter_map(|name| image.topic(name));
+                context.history.hidden.extend(hidden.flat_map(|topic| &topic.partitions).map(|it| it.quorum));
+                if let Some(quorum) =
+                    context.queue_judge.as_mut().and_then(|judge| judge.observe_image(&image))
+                {
+                    context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
+                }
                 self.creates_cluster &= image.cluster_id.is_empty();
                 process.image = Arc::clone(&image);
                 for other in 1..process.shards.len() {

@@ -11,6 +11,7 @@ use crate::failover::report_down;
 use crate::faults::{FaultInjector, Kill};
 use crate::history::History;
 use crate::network::Network;
+use crate::queue_judge::QueueJudge;
 use crate::random::Random;
 use crate::run_config::RunConfig;
 use crate::run_stats::RunStats;
@@ -42,6 +43,7 @@ impl World {
             queue: EventQueue::default(),
             transcript: Transcript::new(detail),
             history: History::new(is_printed, config.compaction.is_some()),
+            queue_judge: config.jobs.map(|options| QueueJudge::new(&config, options)),
             disk_loss: DiskLossPolicy::new(config.moves),
             stats: RunStats { seeds: 1, ..RunStats::default() },
             outgoing: Vec::new(),
@@ -98,6 +100,10 @@ impl World {
                 self.with_clients(Clients::run_transactions);
                 self.read_ledger_somewhere();
                 return self.clients.transactions.books.violation.clone().map_or(Ok(()), Err);
+            }
+            Event::JobsTurn => {
+                self.with_clients(Clients::run_jobs);
+                return self.judge_queues();
             }
             Event::AdminTurn => {
                 let broker = self.random.below(self.brokers.len() as u64) as BrokerIndex;
@@ -156,6 +162,7 @@ impl World {
             | Event::ResumeTurn { broker, incarnation, .. }
             | Event::RoundDone { broker, incarnation, .. }
             | Event::PeerLogRead { broker, incarnation, .. }
+            | Event::Scan { broker, incarnation, .. }
             | Event::DeleteFiles { broker, incarnation }
             | Event::ClientLogRead { broker, incarnation, .. } => (*broker, *incarnation),
             other => panic!("not an event of a process: {other:?}"),
@@ -176,6 +183,7 @@ impl World {
             }
             Event::DeleteFiles { .. } => broker.delete_files(),
             Event::PeerLogRead { shard, log_read, .. } => broker.read_for_peer(shard, &log_read, context),
+            Event::Scan { shard, scan, .. } => broker.scan(shard, *scan, context),
             Event::ClientLogRead { read, .. } => broker.read_for_client(*read, context),
             other => panic!("not an event of a process: {other:?}"),
         };

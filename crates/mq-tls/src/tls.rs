@@ -37,6 +37,8 @@ pub enum Port {
     Grpc,
     /// Kafka's protocol.
     Kafka,
+    /// AMQP 0-9-1.
+    Amqp,
     /// HTTP/1.1.
     Admin,
     /// Other brokers, which must show a certificate.
@@ -73,7 +75,8 @@ struct Loaded {
     directories: [Directory; 2],
     name: BrokerName,
     grpc: Arc<ServerConfig>,
-    kafka: Arc<ServerConfig>,
+    /// For protocols that have no name in the handshake (ALPN).
+    unnamed: Arc<ServerConfig>,
     admin: Arc<ServerConfig>,
     peer_port: Arc<ServerConfig>,
     to_peers: Arc<ClientConfig>,
@@ -85,13 +88,13 @@ impl Loaded {
         let [clients, peers] = &directories;
         let (grpc, admin) =
             (clients.for_clients(&[b"h2", b"http/1.1"])?, clients.for_clients(&[b"http/1.1"])?);
-        let kafka = clients.for_clients(&[])?;
+        let unnamed = clients.for_clients(&[])?;
         let (name, (peer_port, to_peers)) = (peers.broker_name(broker_id)?, peers.for_peers()?);
         let expiries = directories.iter().flat_map(Directory::expiries);
         let mut expiries = Vec::from_iter(expiries.map(|(path, at_ms)| Expiry { path, at_ms }));
         expiries.sort();
         expiries.dedup();
-        Ok(Loaded { directories, name, grpc, kafka, admin, peer_port, to_peers, expiries })
+        Ok(Loaded { directories, name, grpc, unnamed, admin, peer_port, to_peers, expiries })
     }
 }
 
@@ -166,7 +169,7 @@ impl Tls {
         let loaded = self.loaded.load_full();
         let config = match port {
             Port::Grpc => &loaded.grpc,
-            Port::Kafka => &loaded.kafka,
+            Port::Kafka | Port::Amqp => &loaded.unnamed,
             Port::Admin => &loaded.admin,
             Port::Peer => &loaded.peer_port,
         };

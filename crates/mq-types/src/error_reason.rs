@@ -103,8 +103,14 @@ reasons! {
     InstanceInUse = 54, "INSTANCE_IN_USE";
     /// The classic group is rebalancing, and the member must join it again.
     RebalanceInProgress = 55, "REBALANCE_IN_PROGRESS";
-    /// The lock on the record has expired, or the record was acknowledged.
+    /// The lock on the record has ended, and another consumer may hold it.
     LockLost = 60, "LOCK_LOST";
+    /// A queue of the topic is full, and refuses more records.
+    QueueFull = 61, "QUEUE_FULL";
+    /// The topic has no such queue.
+    UnknownQueue = 62, "UNKNOWN_QUEUE";
+    /// The queue's consumers are in the way.
+    QueueInUse = 63, "QUEUE_IN_USE";
     /// The user does not exist.
     UnknownUser = 70, "UNKNOWN_USER";
     /// A user with this name exists already.

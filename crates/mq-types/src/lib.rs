@@ -8,7 +8,8 @@
 //! - **batch**: records that are stored together, in the bytes of a Kafka RecordBatch v2. A batch is one entry.
 //! - **entry**: one element of a replicated log: a batch, a control entry, a command, a change of members, or a no-op
 //!   (see [`EntryKind`]).
-//! - **control entry**: an entry by which a partition's leader sets the log start (not Kafka's control batch).
+//! - **control entry**: an entry by which a partition's leader sets the log start or changes its queues (not Kafka's
+//!   control batch).
 //! - **index**: the number of an entry in its log, from 1 (Raft's log index).
 //! - **offset**: the number of a record in its partition, from 0. Appended records have no gaps between their offsets;
 //!   compaction may leave some.
@@ -60,7 +61,8 @@
 //! - **controller**: quorum 0, which keeps the cluster metadata (Kafka's KRaft controller).
 //! - **image**: the cluster metadata as of one index. Its **revision** is the index of the last command in it.
 //! - **assignment**: the replicas that the controller wants a quorum to have. The members follow step by step.
-//! - **snapshot**: a state machine as of one index: the image, a coordinator's groups, or a producer table.
+//! - **snapshot**: a state machine as of one index: the image, a coordinator's groups, or a partition's producer
+//!   table and queues.
 //! - **install snapshot**: a leader's message to a replica that needs trimmed entries (Raft's InstallSnapshot). It says
 //!   where the replica's log begins now and who the members are, and holds a snapshot. A
 //!   partition's records are not in it.
@@ -112,6 +114,16 @@
 //! - **lease**: the time after a heartbeat in which a member may read: two thirds of its session timeout.
 //! - **committed offset**: the next offset that a group is to read. Members **commit** it, operators **seek** it.
 //! - **lag**: how far a committed offset is behind the high watermark.
+//!
+//! Queues:
+//! - **queue**: a group that consumes a topic by record (Kafka's share group). Consumers **pull** records, hold a **lock**
+//!   on each, and **acknowledge** it by its **token**. **Credit** is how much a consumer may hold (AMQP's prefetch).
+//! - **settled** record: its queue never delivers it again. The others are the queue's **backlog**: **ready**, **locked**,
+//!   **parked** until they are due, or **dead** letters, which an operator can **redrive**.
+//! - **order**: a change of a backlog in the partition's log.
+//! - **mark**: no record at or above this offset has been delivered.
+//! - **scan**: a read by which the leader learns the sizes, keys, priorities and times of the next records.
+//! - **location**: the offset at which a record of a queue is read: its own, or that of its newest **copy**.
 //!
 //! Index, offset, position and term have a type each, so that they cannot be confused. This crate does no I/O and has
 //! neither clocks nor randomness.

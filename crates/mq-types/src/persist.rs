@@ -305,11 +305,13 @@ pub struct RecoveredEntry {
     pub body: Option<Body>,
 }
 
-/// The committed entries of a partition after its snapshot, from which its producer table is rebuilt.
+/// The committed entries of a partition after its snapshot, from which its producer table and its queues are rebuilt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerReplay {
     /// The entries, in order. Where batches could not be read, the offsets have a gap.
     pub entries: Vec<EntryMeta>,
+    /// The payloads of the control entries among them, in order.
+    pub controls: Vec<Bytes>,
     /// Whether a corrupt frame was met.
     pub has_corrupt_frame: bool,
 }

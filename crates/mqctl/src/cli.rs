@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod group;
 pub mod log;
 pub mod mirror;
+pub mod queue;
 
 use std::path::PathBuf;
 
@@ -88,13 +89,16 @@ pub enum Command {
     /// Show consumer groups and their lag; set their offsets
     #[command(subcommand, after_help = examples::GROUP)]
     Group(group::Group),
+    /// Show queues and their records; redrive, cancel and purge records
+    #[command(subcommand, after_help = examples::queue::QUEUE)]
+    Queue(queue::Queue),
     /// Show the cluster and its health; drain, remove and rebalance brokers
     #[command(subcommand, after_help = examples::CLUSTER)]
     Cluster(cluster::Cluster),
     /// List partitions; move their replicas and their leadership
     #[command(subcommand, after_help = examples::PARTITION)]
     Partition(cluster::Partition),
-    /// Say why a partition or a group is stuck, since when, and what to do
+    /// Say why a partition, a group or a queue is stuck, since when, and what to do
     #[command(subcommand, after_help = examples::EXPLAIN)]
     Explain(cluster::Explain),
     /// Show who you are; let the cluster observe or enforce its rules
@@ -406,6 +410,10 @@ pub struct Consume {
     /// json means the same as -f json; the short form -o is taken by the offset
     #[arg(long = "output", id = "leaf_output", value_name = "FORMAT", value_enum)]
     pub output: Option<OutputFormat>,
+    /// Take records from this group's queue, which is created if need be: each goes to one of its consumers. Records
+    /// are accepted after they were written to stdout: to take only a few, use -n, not `| head`
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "offset", "partitions"])]
+    pub queue: Option<String>,
     #[command(flatten)]
     pub member: Member,
 }

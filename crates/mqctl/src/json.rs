@@ -5,6 +5,7 @@ pub mod access;
 mod cluster;
 pub mod group;
 pub mod mirror;
+pub mod queue;
 
 use std::collections::BTreeMap;
 

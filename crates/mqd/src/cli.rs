@@ -68,6 +68,9 @@ pub(crate) struct Serve {
     /// The addresses for Kafka's clients, usually 127.0.0.1:9092 [default: none].
     #[arg(long, value_name = "ADDR,…")]
     kafka_listen: Option<String>,
+    /// The addresses for RabbitMQ's clients, usually 127.0.0.1:5672 [default: none].
+    #[arg(long, value_name = "ADDR,…")]
+    amqp_listen: Option<String>,
     /// The address for other brokers [default: 127.0.0.1:9651].
     #[arg(long, value_name = "ADDR")]
     peer_listen: Option<String>,
@@ -102,11 +105,12 @@ pub(crate) struct Serve {
 
 impl Serve {
     /// Flags that set a configuration key: the flag, the key, and the value if given.
-    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 11] {
+    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 12] {
         [
             ("--data-dir", "broker.data_dir", self.data_dir.as_deref()),
             ("--grpc-listen", "grpc.listen", self.grpc_listen.as_deref()),
             ("--kafka-listen", "kafka.listen", self.kafka_listen.as_deref()),
+            ("--amqp-listen", "amqp.listen", self.amqp_listen.as_deref()),
             ("--kafka-advertise", "kafka.advertise", self.kafka_advertise.as_deref()),
             ("--peer-listen", "peer.listen", self.peer_listen.as_deref()),
             ("--grpc-advertise", "grpc.advertise", self.grpc_advertise.as_deref()),

@@ -24,12 +24,14 @@ pub(crate) struct RunningBroker {
     broker: Broker,
     grpc_address: SocketAddr,
     kafka_addresses: Vec<SocketAddr>,
+    amqp_addresses: Vec<SocketAddr>,
     admin_address: SocketAddr,
     partition_count: usize,
     start_duration: Duration,
     /// The front ends, which end when the broker stops.
     front_ends: JoinHandle<()>,
     /// Stops the admin port.
+    amqp_stop: AmqpStop,
     admin_stop: CancellationToken,
     socket_file: Option<SocketFile>,
 }
@@ -56,16 +58,11 @@ impl RunningBroker {
         // Bind the ports before recovery, which can take long: a port in use is the most frequent reason why a start
         // fails.
         let grpc_listener = bind("grpc.listen", config.grpc_listen).await?;
-        let mut kafka_listeners = Vec::new();
-        for address in &config.kafka.listen {
-            kafka_listeners.push(bind("kafka.listen", *address).await?);
-        }
+        let (kafka_listeners, kafka_addresses) = bind_all("kafka.listen", &config.kafka.listen).await?;
+        let (amqp_listeners, amqp_addresses) = bind_all("amqp.listen", &config.amqp.listen).await?;
         let peer_listener = bind("peer.listen", config.peer_listen).await?;
         let admin_listener = bind("admin.listen", config.admin_listen).await?;
         let grpc_address = grpc_listener.local_addr().context("the gRPC listener has no address")?;
-        let kafka_addresses: Result<Vec<_>, _> =
-            kafka_listeners.iter().map(TcpListener::local_addr).collect();
-        let kafka_addresses = kafka_addresses.context("a Kafka listener has no address")?;
         let peer_address = peer_listener.local_addr().context("the peer listener has no address")?;
         let admin_address = admin_listener.local_addr().context("the admin listener has no address")?;
         // The admin port already answers during recovery: alive, but not ready.
@@ -87,11 +84,13 @@ impl RunningBroker {
         let pool = mq_port::Pool::new(broker.clone(), grpc_options.shared_limits());
         let kafka = mq_kafka::Server::new(Arc::clone(&pool), kafka_options(config))
             .serve(kafka_listeners, broker.stopping());
+        let (amqp, amqp_stop) =
+            serve_amqp(mq_amqp::Server::new(Arc::clone(&pool), amqp_options(config)), amqp_listeners);
         let grpc = mq_grpc::Server::in_pool(pool, grpc_options)
             .with_socket(socket)
             .serve(grpc_listener, broker.stopping());
         let front_ends = tokio::spawn(async {
-            tokio::join!(grpc, kafka);
+            tokio::join!(grpc, kafka, amqp);
         });
         stopping_admin.disarm();
         Ok(RunningBroker {
@@ -99,9 +98,11 @@ impl RunningBroker {
             broker,
             grpc_address,
             kafka_addresses,
+            amqp_addresses,
             admin_address,
             start_duration,
             front_ends,
+            amqp_stop,
             admin_stop,
             socket_file,
         })
@@ -115,6 +116,11 @@ impl RunningBroker {
     /// The addresses for Kafka's clients.
     pub(crate) fn kafka_addresses(&self) -> &[SocketAddr] {
         &self.kafka_addresses
+    }
+
+    /// The addresses for AMQP's clients.
+    pub(crate) fn amqp_addresses(&self) -> &[SocketAddr] {
+        &self.amqp_addresses
     }
 
     /// The address of the admin port.
@@ -157,6 +163,9 @@ impl RunningBroker {
     pub(crate) async fn stop(self, within: Duration) -> anyhow::Result<()> {
         let deadline = tokio::time::Instant::now() + within;
         drop(self.socket_file); // while the directory is locked, or it could be the file of the next broker
+        // AMQP's clients do not repeat acks, so theirs must be carried out while the broker still takes requests.
+        self.amqp_stop.ordered.cancel();
+        let _ = tokio::time::timeout(within / 8, self.amqp_stop.done.cancelled()).await;
         // Half of the time is for requests in flight, the rest for closing the logs and the connections.
         let stopped = tokio::time::timeout_at(deadline, self.broker.stop(within / 2)).await;
         // The broker has answered all waiting calls. Connections that are still open belong to clients that do not
@@ -176,6 +185,23 @@ impl RunningBroker {
     }
 }
 
+/// The stop of the AMQP port, which comes before that of the broker.
+#[derive(Default)]
+struct AmqpStop {
+    ordered: CancellationToken,
+    done: CancellationToken,
+}
+
+fn serve_amqp(server: mq_amqp::Server, listeners: Vec<TcpListener>) -> (impl Future<Output = ()>, AmqpStop) {
+    let stop = AmqpStop::default();
+    let (ordered, done) = (stop.ordered.clone().cancelled_owned(), stop.done.clone());
+    let serving = async move {
+        server.serve(listeners, ordered).await;
+        done.cancel();
+    };
+    (serving, stop)
+}
+
 async fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
     TcpListener::bind(address).await.map_err(|error| match error.kind() {
         std::io::ErrorKind::AddrInUse => anyhow!(
@@ -187,6 +213,20 @@ async fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
              this user may open"
         ),
     })
+}
+
+/// The listeners, and the addresses that they have got.
+async fn bind_all(
+    key: &str,
+    addresses: &[SocketAddr],
+) -> anyhow::Result<(Vec<TcpListener>, Vec<SocketAddr>)> {
+    let (mut listeners, mut bound) = (Vec::new(), Vec::new());
+    for address in addresses {
+        let listener = bind(key, *address).await?;
+        bound.push(listener.local_addr().with_context(|| format!("a listener of {key} has no address"))?);
+        listeners.push(listener);
+    }
+    Ok((listeners, bound))
 }
 
 fn shards(config: &Config) -> u16 {
@@ -301,6 +341,13 @@ fn kafka_options(config: &Config) -> mq_kafka::Options {
         response_bytes_max: to_usize(config.response_bytes_max),
         produce_timeout_ms_max: whole_ms(config.produce_timeout_max),
         fetch_wait_ms_max: whole_ms(config.fetch_wait_max),
+        handshake_ms_max: whole_ms(config.handshake_timeout),
+    }
+}
+
+fn amqp_options(config: &Config) -> mq_amqp::Options {
+    mq_amqp::Options {
+        virtual_hosts: config.amqp.vhosts.clone(),
         handshake_ms_max: whole_ms(config.handshake_timeout),
     }
 }

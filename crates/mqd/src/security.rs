@@ -30,7 +30,8 @@ impl Security {
             Tls::open(tls::Options { dir, peer_dir, broker_id, allow_plaintext }).map(Arc::new)
         });
         let listeners = [config.grpc_listen, config.admin_listen];
-        let is_exposed = listeners.iter().chain(&config.kafka.listen).any(|at| !at.ip().is_loopback());
+        let mut all = listeners.iter().chain(&config.kafka.listen).chain(&config.amqp.listen);
+        let is_exposed = all.any(|at| !at.ip().is_loopback());
         let auth = auth::Options {
             always_enforces: is_exposed && !config.allow_insecure_listeners,
             certificate_rules: config.tls_user_rules.parse().context("tls.user_rules")?,

@@ -84,11 +84,13 @@ fn announce(config: &Config, running: &RunningBroker) {
     let (version, broker) = (env!("CARGO_PKG_VERSION"), config.broker_id);
     let (grpc, admin, data) = (running.grpc_address(), running.admin_address(), config.data_dir.display());
     let (partitions, ms) = (running.partition_count(), running.start_duration().as_millis());
-    let kafka = Vec::from_iter(running.kafka_addresses().iter().map(ToString::to_string)).join(" ");
-    let kafka = Some(kafka).filter(|kafka| !kafka.is_empty());
+    let [kafka, amqp] = [running.kafka_addresses(), running.amqp_addresses()].map(|addresses| {
+        Some(Vec::from_iter(addresses.iter().map(ToString::to_string)).join(" "))
+            .filter(|all| !all.is_empty())
+    });
     match config.log_format {
         LogFormat::Json => {
-            tracing::info!(version, broker, %grpc, kafka, %admin, %data, partitions, start_ms = ms, "ready");
+            tracing::info!(version, broker, %grpc, kafka, amqp, %admin, %data, partitions, start_ms = ms, "ready");
         }
         LogFormat::Text => {
             let recovered = match partitions {
@@ -99,8 +101,9 @@ fn announce(config: &Config, running: &RunningBroker) {
             let (with_tls, scheme) =
                 if config.tls_dir.is_empty() { ("", "http") } else { (" (TLS)", "https") };
             let kafka = kafka.map_or(String::new(), |kafka| format!(", Kafka {kafka}{with_tls}"));
+            let amqp = amqp.map_or(String::new(), |amqp| format!(", AMQP {amqp}{with_tls}"));
             let line = format!(
-                "mqd {version} is ready: gRPC {grpc}{with_tls}{kafka}, admin {scheme}://{admin}, broker {broker}, data {data}, {recovered}"
+                "mqd {version} is ready: gRPC {grpc}{with_tls}{kafka}{amqp}, admin {scheme}://{admin}, broker {broker}, data {data}, {recovered}"
             );
             let _ = writeln!(std::io::stdout(), "{line}");
         }

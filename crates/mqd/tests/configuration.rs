@@ -344,6 +344,21 @@ fn a_closed_stdout_is_no_error() {
 }
 
 #[test]
+fn each_amqp_listener_is_checked_like_the_other_ports() {
+    let listen = |addresses| ConfigRun::check().flag("--amqp-listen", addresses);
+    listen("127.0.0.1:5672").env("MQ__AMQP__VHOSTS", "/,staging").accepted();
+    listen("0.0.0.0:5672").env("MQ__SECURITY__ALLOW_INSECURE_LISTENERS", "true").accepted();
+    for (run, words) in [
+        (listen("127.0.0.1:5672,0.0.0.0:5673"), "allow_insecure_listeners"),
+        (listen("127.0.0.1:9650"), "different ports"),
+        (listen("127.0.0.1:5672").env("MQ__AMQP__VHOSTS", "/,,staging"), "names of 1 to 255 bytes"),
+    ] {
+        let said = run.refused();
+        assert!(said.contains(words), "{said}");
+    }
+}
+
+#[test]
 fn each_kafka_listener_is_checked_like_the_other_ports_and_needs_its_own_endpoint() {
     let listen = |addresses| ConfigRun::check().flag("--kafka-listen", addresses);
     listen("127.0.0.1:9092,[::1]:9092").flag("--kafka-advertise", "localhost:9092,[::1]:9092").accepted();

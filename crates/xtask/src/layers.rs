@@ -29,6 +29,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (7, "mqd", Lower),
     (6, "mq-grpc", Only(&["mq-broker", "mq-port", "mq-types", "mq-proto"])),
     (6, "mq-kafka", Only(&["mq-broker", "mq-kafka-wire", "mq-port", "mq-types"])),
+    (6, "mq-amqp", Only(&["mq-amqp-wire", "mq-broker", "mq-port", "mq-types"])),
     (5, "mq-port", Only(&["mq-broker"])),
     (4, "mq-broker", Lower),
     (4, "mq-sim", Lower),
@@ -45,6 +46,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (0, "mq-tls", Lower),
     (0, "mq-proto", Lower),
     (0, "mq-kafka-wire", Lower),
+    (0, "mq-amqp-wire", Lower),
     (0, "xtask", Lower),
 ];
 

@@ -13,7 +13,7 @@ pub(crate) struct Brokers {
     pub(crate) cluster: Cluster,
     pub(crate) secured: Secured,
     /// The variables that tell a program about the brokers.
-    pub(crate) environment: [(&'static str, String); 5],
+    pub(crate) environment: [(&'static str, String); 7],
     _dir: tempfile::TempDir,
 }
 
@@ -23,9 +23,13 @@ impl Brokers {
         let dir = scratch();
         let listen = format!("{}:0", free_address().ip());
         let mut cluster = Cluster::new(dir.path());
-        for broker in 0..BROKERS {
-            cluster.hosts[broker].environment =
-                vec![("MQ__KAFKA__LISTEN", listen.clone()), ("MQ__TOPIC_DEFAULTS__PARTITIONS", "2".into())];
+        let amqp_ports = [(); BROKERS].map(|()| free_address().to_string());
+        for (broker, amqp_port) in amqp_ports.iter().enumerate() {
+            cluster.hosts[broker].environment = vec![
+                ("MQ__AMQP__LISTEN", amqp_port.clone()),
+                ("MQ__KAFKA__LISTEN", listen.clone()),
+                ("MQ__TOPIC_DEFAULTS__PARTITIONS", "2".into()),
+            ];
             cluster.start(broker);
         }
 
@@ -61,6 +65,8 @@ impl Brokers {
             ("PASSWORD", PASSWORD.to_owned()),
             ("CERTS", secured.certs.display().to_string()),
             ("TOKEN", key.sign(&claims(3600))),
+            ("AMQP_BROKERS", amqp_ports.join(",")),
+            ("EXAMPLES", concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/examples").to_owned()),
         ];
         Brokers { cluster, secured, environment, _dir: dir }
     }

@@ -65,3 +65,9 @@ pub(crate) fn committed(mqd: &Mqd, name: &str) {
     let offsets: Vec<_> = partitions.iter().map(|partition| partition["committed_offset"].as_i64()).collect();
     assert_eq!(offsets, [Some(4), Some(4)], "{printed}");
 }
+
+/// The record that an AMQP consumer has acknowledged in the check `kafka` is still in its topic.
+pub(crate) fn acked(mqd: &Mqd, name: &str) {
+    let printed = stdout(&mqctl(&format!("--brokers {} consume {name}-kafka -o start:end", mqd.grpc)));
+    assert_eq!(printed.trim_end(), "from Kafka");
+}

@@ -16,8 +16,8 @@ use std::thread;
 use std::time::Instant;
 use suites::{SUITES, Suite};
 
-const CHECKS: &str =
-    "snippet records codecs times group admin errors transactions login token cert access grpc mqctl";
+const CHECKS: &str = "snippet records codecs times group admin errors transactions share login token cert access grpc \
+                      mqctl routing dead kafka";
 /// Ends a program that hangs, although it gives up each of its checks after 30 s.
 const PROGRAM_SECONDS_MAX: u32 = 330;
 
@@ -99,10 +99,12 @@ fn cell(brokers: &Brokers, printed: &str, client: &str, checks: &str, check: &st
         return "-";
     }
     let mqd = brokers.cluster.process(0);
+    let says_ok = printed.lines().any(|line| line == format!("{client} {check} ok"));
     let has_passed = match check {
         "grpc" => catch_unwind(AssertUnwindSafe(|| interplay::grpc(mqd, client, has("codecs")))).is_ok(),
         "mqctl" => catch_unwind(AssertUnwindSafe(|| interplay::committed(mqd, client))).is_ok(),
-        _ => printed.lines().any(|line| line == format!("{client} {check} ok")),
+        "kafka" => says_ok && catch_unwind(AssertUnwindSafe(|| interplay::acked(mqd, client))).is_ok(),
+        _ => says_ok,
     };
     if has_passed {
         return "ok";

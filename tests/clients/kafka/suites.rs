@@ -34,6 +34,7 @@ pub(crate) const SUITES: [Suite; 5] = [
             ".venv/bin/python checks.py confluent",
             ".venv/bin/python checks.py confluent-848",
             ".venv/bin/python transactions.py",
+            ".venv/bin/python amqp.py",
         ],
         clients: &[
             ("kafka-python-2", "snippet records codecs times group admin errors login grpc mqctl"),
@@ -41,6 +42,7 @@ pub(crate) const SUITES: [Suite; 5] = [
             ("aiokafka", "records codecs times group errors login grpc mqctl"),
             ("confluent", "records codecs times group admin errors transactions login token cert grpc mqctl"),
             ("confluent-848", "group admin transactions mqctl"),
+            ("pika", "snippet errors routing dead kafka"),
         ],
     },
     Suite {
@@ -69,7 +71,7 @@ pub(crate) const SUITES: [Suite; 5] = [
         ],
         clients: &[
             ("java", "records codecs times group admin errors transactions login grpc mqctl"),
-            ("java-848", "records times group admin errors transactions grpc mqctl"),
+            ("java-848", "records times group admin errors transactions share grpc mqctl"),
             ("tools", "records times group admin access grpc mqctl"),
         ],
     },

@@ -74,6 +74,16 @@ impl Driver {
         })
     }
 
+    /// Waits until the group's queue has settled the records of partition 0 before this offset.
+    pub(crate) fn wait_until_settled(&mut self, group: &str, offset: i64) {
+        self.cluster.wait_for(|_| {
+            match self.runtime.block_on(self.client.describe_queue(self.topic, group)) {
+                Ok(queue) if queue.partitions[0].oldest_offset == offset => Ok(()),
+                other => Err(format!("the queue is {other:?}")),
+            }
+        });
+    }
+
     pub(crate) fn append(&self, partition: i32, record: ProducerRecord) {
         self.runtime.block_on(async {
             let producer = self.client.producer(self.topic, Default::default()).await.expect("it exists");

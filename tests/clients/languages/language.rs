@@ -114,7 +114,7 @@ impl Language {
         self.command(tools.scenario_command)
     }
 
-    /// The command that runs the example `producer` or `consumer`.
+    /// The command that runs the example `producer`, `consumer`, `worker` or `login`.
     pub(crate) fn example(&self, name: &str, broker: &str) -> Command {
         let ending = format!(" {README_BROKER}");
         let lines = self.readme_commands();

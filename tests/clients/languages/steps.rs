@@ -159,17 +159,22 @@ fn errors(driver: &mut Driver) {
     assert_eq!(driver.stored(0), ["0 null 0x61"]);
 }
 
-/// The consumer of `proto/examples` prints and commits an old record, and then the record of the producer.
+/// The consumer of `proto/examples` prints and commits an old record, and then the record of the producer. The worker
+/// prints and accepts the same records.
 fn examples(driver: &mut Driver) {
     driver.topic = "hello";
     driver.create_topic(1);
     driver.append(0, ProducerRecord::value("first words"));
     let consumer = Program::start(driver.language.example("consumer", &driver.endpoints[0]));
+    let worker = Program::start(driver.language.example("worker", &driver.endpoints[2]));
     consumer.assert_prints(&["0 first words"]);
+    worker.assert_prints(&["0 first words"]);
     let producer = Program::start(driver.language.example("producer", &driver.endpoints[1]));
     assert_eq!(producer.finish(), ["stored at offset 1"]);
     consumer.assert_prints(&[&format!("1 from {}", driver.language.name)]);
+    worker.assert_prints(&[&format!("1 from {}", driver.language.name)]);
     driver.wait_for_group("readers", |group| committed(group, 0) == Some(2));
+    driver.wait_until_settled("workers", 2);
 }
 
 /// The example `login` writes to a broker with TLS as a user with a password, and not with another password.
@@ -188,9 +193,9 @@ fn login(driver: &mut Driver) {
     assert_eq!(Program::start(example(password.trim())).finish(), ["stored at offset 0"]);
 }
 
-/// Prints the services that server reflection lists. The draft of `QueueService` is not served.
+/// Prints the services that server reflection lists.
 fn reflect(driver: &mut Driver) {
-    let expected = ["Access", "Admin", "Cluster", "Consumer", "Group", "Producer"]
+    let expected = ["Access", "Admin", "Cluster", "Consumer", "Group", "Producer", "Queue"]
         .map(|name| format!("mq.v1.{name}Service"));
     assert_eq!(driver.spawn(0, &["reflect"]).finish(), expected);
 }

@@ -3,6 +3,7 @@
 //!
 //! A target checks what holds for **any** input. The result of a particular input is checked by the crates' own tests.
 
+pub mod amqp_frames;
 pub mod batch_decoder;
 pub mod configuration;
 mod damage;
@@ -30,13 +31,14 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 7] = [
+pub const TARGETS: [Target; 8] = [
     Target { name: "batch_decoder", check: batch_decoder::check, seeds: batch_decoder::seeds },
     Target { name: "segment_recovery", check: segment_recovery::check, seeds: segment_recovery::seeds },
     Target { name: "state_log", check: state_log::check, seeds: state_log::seeds },
     Target { name: "configuration", check: configuration::check, seeds: configuration::seeds },
     Target { name: "log_operations", check: log_operations::check, seeds: log_operations::seeds },
     Target { name: "peer_message", check: peer_message::check, seeds: peer_message::seeds },
+    Target { name: "amqp_frames", check: amqp_frames::check, seeds: amqp_frames::seeds },
     Target { name: "kafka_request", check: kafka_request::check, seeds: kafka_request::seeds },
 ];
 

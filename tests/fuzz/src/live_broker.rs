@@ -130,6 +130,7 @@ fn options() -> Options {
         clock: None,
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
+        queue_mark_ahead_count: 4_096,
         catch_up: mq_engine::CatchUpLimits::default(),
     }
 }
@@ -155,6 +156,7 @@ fn image() -> Arc<Image> {
         replication_factor: 3,
         partitions: vec![partition],
         deleted_at_ms: None,
+        queues: Default::default(),
     };
     let info = |broker| (BrokerId(broker), BrokerInfo::default());
     Arc::new(Image {

@@ -69,6 +69,11 @@ fn the_corpus_of_the_peer_message_passes() {
 }
 
 #[test]
+fn the_corpus_of_the_amqp_frames_passes() {
+    run("amqp_frames");
+}
+
+#[test]
 fn the_corpus_of_the_kafka_request_passes() {
     run("kafka_request");
 }

@@ -37,7 +37,8 @@ impl GroupStatus {
     fn group_finding(&self) -> Option<Finding> {
         let members = &self.group.members;
         let lag: u64 = self.partitions.iter().filter_map(PartitionLag::lag_records).sum();
-        let idle_count = members.iter().filter(|member| member.assignment.partitions.is_empty()).count();
+        let assignable = members.iter().filter(|member| !member.subscription.is_sharing());
+        let idle_count = assignable.filter(|member| member.assignment.partitions.is_empty()).count();
         let (severity, code, message) = if members.is_empty() {
             let severity = if lag > 0 { Severity::Warning } else { Severity::Info };
             (

@@ -56,7 +56,7 @@ impl Forwarding {
         lock(&self.lines).get(&broker).filter(|line| !line.calls.is_closed()).cloned()
     }
 
-    pub(super) fn is_connected(&self, broker: BrokerId) -> bool {
+    pub(crate) fn is_connected(&self, broker: BrokerId) -> bool {
         self.line(broker).is_some()
     }
 

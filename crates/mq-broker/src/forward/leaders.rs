@@ -130,6 +130,7 @@ impl Inner {
             self.execute(request, leader.term).await
         } else {
             let (is_repeatable, is_of_group) = (request.is_repeatable(), quorum.is_coordinator());
+            let is_pull = matches!(&request, Request::Queue { request, .. } if request.is_pull());
             let answered = async { self.forwarding.send(leader, &caller.session, request).await?.await };
             // A leader whose disk hangs does not notice that it was replaced.
             let replaced = async {
@@ -137,12 +138,17 @@ impl Inner {
                 if is_repeatable {
                     return NO_LEADER;
                 }
+                if is_pull {
+                    return Error::OutcomeUnknown {
+                        why: "the leader was replaced before it answered a pull",
+                    };
+                }
                 sleep(REPLACED_WAIT).await;
                 Error::OutcomeUnknown { why: "the coordinator's leader was replaced before it answered" }
             };
             tokio::select! {
                 outcome = answered => outcome,
-                error = replaced, if is_repeatable || is_of_group => Err(error),
+                error = replaced, if is_repeatable || is_of_group || is_pull => Err(error),
             }
         };
         self.forwarding.leaders.note(quorum, leader, &outcome);

@@ -8,7 +8,7 @@ use crate::group_lag::{Position, Tail};
 use crate::produce::Append;
 use crate::reports::{BrokerReport, ReportRequest};
 use mq_engine::fetch::Isolation;
-use mq_engine::{controller, groups};
+use mq_engine::{controller, groups, queues};
 use mq_types::{BrokerId, Index, Offset, QuorumId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,6 +57,10 @@ pub(crate) enum Request {
         quorum: QuorumId,
         marker: groups::Marker,
     },
+    Queue {
+        partition: ResolvedPartition,
+        request: queues::Request,
+    },
 }
 
 /// The replies, in the order of their requests.
@@ -75,6 +79,7 @@ pub(crate) enum Reply {
     Group(groups::Reply),
     Tails(BTreeMap<Position, Tail>),
     Marked,
+    Queue(queues::Reply),
 }
 
 pub(crate) type Outcome = Result<Reply, Error>;
@@ -86,6 +91,7 @@ impl Request {
             Request::Produce(Append { partition, .. })
             | Request::Fetch { partition, .. }
             | Request::Bounds { partition, .. }
+            | Request::Queue { partition, .. }
             | Request::FindOffset { partition, .. }
             | Request::DeleteRecords { partition, .. }
             | Request::TransferLeader { partition, .. } => Some(partition),
@@ -122,6 +128,7 @@ impl Request {
             | Request::Report(_)
             | Request::Tails(_) => true,
             Request::Mark { marker, .. } => marker.number != groups::Marker::OF_OPERATOR,
+            Request::Queue { request, .. } => request.is_repeatable(),
             Request::Group { request, .. } => coordinators::is_repeatable(request),
         }
     }
@@ -178,6 +185,9 @@ impl Inner {
                 .submit_and_wait(quorum, api::Request::Mark { quorum, marker })
                 .await
                 .map(|_| Reply::Marked),
+            Request::Queue { partition, request } => {
+                self.call_queue_here(&partition, request).await.map(Reply::Queue)
+            }
             Request::Tails(positions) => Ok(Reply::Tails(self.tails(positions).await)),
         }
     }

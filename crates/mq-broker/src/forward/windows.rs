@@ -16,7 +16,7 @@ const PRODUCE_BYTES_MAX: u32 = 32 << 20;
 const PRODUCE_BYTES_MIN: u32 = 4 << 10;
 /// Fetches are few, because each answer may have `Limits::fetch_bytes_max`.
 const FETCHES_MAX_COUNT: u32 = 8;
-/// A broker has at most one long poll for each partition.
+/// A broker has one long poll for each partition that is read, and one pull for each partition of each consumer.
 const POLLS_MAX_COUNT: u32 = 32_768;
 /// Calls that wait for a quorum, which may take seconds.
 const SLOW_CALLS_MAX_COUNT: u32 = 1_024;
@@ -24,7 +24,7 @@ const SLOW_CALLS_MAX_COUNT: u32 = 1_024;
 const QUICK_CALLS_MAX_COUNT: u32 = 64;
 /// The window for heartbeats, joins and syncs of members, in bytes. Coordinators hold them for seconds.
 const HEARTBEAT_BYTES_MAX: u32 = 16 << 20;
-/// The window for commits and other changes of groups, in bytes.
+/// The window for commits, acks and other changes of groups and queues, in bytes.
 const GROUP_CHANGE_BYTES_MAX: u32 = 8 << 20;
 /// Reads of groups are few, because each answer may have megabytes.
 const GROUP_READS_MAX_COUNT: u32 = 64;
@@ -78,6 +78,10 @@ impl Windows {
             }
             Request::Fetch { .. } => (&self.fetches, 1),
             Request::Bounds { known: Some(_), .. } => (&self.polls, 1),
+            Request::Queue { request, .. } if request.is_pull() => (&self.polls, 1),
+            Request::Queue { request, .. } => {
+                (&self.group_change_bytes, crate::queueing::request_bytes(request, GROUP_CHANGE_BYTES_MAX))
+            }
             Request::Group { request, .. } if request.is_sign_of_life() => {
                 (&self.heartbeat_bytes, group_request_bytes(request, HEARTBEAT_BYTES_MAX))
             }

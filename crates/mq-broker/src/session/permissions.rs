@@ -91,6 +91,7 @@ impl BrokerSession {
             AlterTopicConfigs { name, .. } => self.authorize_topic(AlterConfigs, name),
             AddPartitions { name, topic_id, .. } => self.authorize_name_or_id(Alter, name, *topic_id),
             DeleteTopic { name, topic_id, .. } => self.authorize_name_or_id(Delete, name, *topic_id),
+            ChangeQueues(_) => Err(Error::Internal { what: "queues have calls of their own" }),
             ChangeAccess { .. } => self.authority().authorize_administrator(self.session()),
             ReassignPartition { .. }
             | DrainBroker { .. }

@@ -35,6 +35,7 @@ fn engine() -> Engine {
         clock: None,
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 1 << 20,
+        queue_mark_ahead_count: 4_096,
         catch_up: mq_engine::CatchUpLimits::default(),
     };
     Engine::new(options, Vec::new()).expect("there is no state to refuse")
@@ -56,6 +57,14 @@ fn shard() -> (TempDir, Shard) {
     };
     let store = mq_log::open(disk, mq_log::Options::new(1, [1; 32])).expect("it is writable").remove(0).store;
     let security = Security::new(Default::default(), None).expect("the system has a thread");
+    let corrupt_ranges = Arc::new(CorruptRanges {
+        data_dir: directory.path().to_owned(),
+        inboxes: Arc::clone(&inboxes),
+        views: Arc::clone(&views),
+        images: Arc::clone(&images),
+        metrics: Arc::clone(&metrics),
+        by_quorum: Default::default(),
+    });
     let mut shard = Shard {
         shard: ShardId(0),
         engine: engine(),
@@ -71,15 +80,15 @@ fn shard() -> (TempDir, Shard) {
         read_pacer: Arc::new(ReadPacer::new(1)),
         writer: Writer::new(ShardId(0), store, context),
         fatal: Arc::new(|error| panic!("{error}")),
-        corrupt_ranges: Arc::new(CorruptRanges {
-            data_dir: directory.path().to_owned(),
-            inboxes: Arc::clone(&inboxes),
-            views: Arc::clone(&views),
-            images: Arc::clone(&images),
-            metrics: Arc::clone(&metrics),
-            by_quorum: Default::default(),
-        }),
         inboxes,
+        scans: Arc::new(crate::queueing::ScanReader {
+            cache: Arc::default(),
+            views: Arc::clone(&views),
+            corrupt_ranges: Arc::clone(&corrupt_ranges),
+            reads: Arc::new(tokio::sync::Semaphore::new(1)),
+            decompressed_bytes_max: 1 << 20,
+        }),
+        corrupt_ranges,
         views,
         images,
         metrics,

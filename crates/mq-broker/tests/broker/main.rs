@@ -13,6 +13,7 @@ mod metrics;
 mod options;
 mod peers;
 mod produce;
+mod queues;
 mod read;
 mod running;
 mod stop;

@@ -231,6 +231,7 @@ async fn brokers_export_every_metric_that_the_dashboard_and_the_alerts_use() {
     let mut cluster = Cluster::of_three().await;
     cluster.create("t", None).await;
     commit(&cluster[1], "g", "t", 0).await;
+    client(&cluster[1]).open_queue("t", "q", mq_broker::QueueDefaults::Native).await.expect("it is created");
     // A reason has a series only after its first error.
     let refused =
         client(&cluster[1]).produce(request(partition("none", 0), batch(["a"])), WhenFull::Wait).await;
@@ -238,7 +239,7 @@ async fn brokers_export_every_metric_that_the_dashboard_and_the_alerts_use() {
     let series = eventually("a leader reports its followers, and a peer has told its time", || {
         let series = cluster.brokers.values().flat_map(|broker| metrics(broker).into_keys());
         let series = Vec::from_iter(series).join("\n");
-        ["mq_follower_", "mq_peer_clock_", "mq_group_lag_"]
+        ["mq_follower_", "mq_peer_clock_", "mq_group_lag_", "mq_queue_"]
             .iter()
             .all(|name| series.contains(name))
             .then_some(series)

@@ -332,6 +332,35 @@ pub enum Error {
         /// When the name is free if the member stays silent.
         retry_after_ms: u32,
     },
+    /// The lock of a delivery has ended.
+    #[error(
+        "the lock has ended, and another consumer may hold the record; renew locks, or ask for longer ones"
+    )]
+    LockLost,
+    /// A queue refuses what exceeds its length.
+    #[error(
+        "queue {group:?} has room for {room} more records (length.max, overflow=refuse); nothing was appended"
+    )]
+    QueueFull {
+        /// The queue's group.
+        group: String,
+        /// How many records it would take.
+        room: u64,
+    },
+    /// The topic has no such queue.
+    #[error("topic {topic:?} has no queue {group:?}")]
+    UnknownQueue {
+        /// The queue's group.
+        group: String,
+        /// The topic.
+        topic: String,
+    },
+    /// The request needs a queue without consumers, or an exclusive consumer has the queue.
+    #[error("queue {group:?} is in use; stop its consumers first")]
+    QueueInUse {
+        /// The queue's group.
+        group: String,
+    },
     /// The error of another broker, to which the request was forwarded. It may have any reason, so callers of a broker
     /// tell errors apart by [`Error::reason`], not by their variant.
     #[error("{message}")]
@@ -351,114 +380,4 @@ pub enum Error {
         /// What should not have happened.
         what: &'static str,
     },
-}
-
-impl Error {
-    /// The error for a request that the shell has sent to the wrong quorum.
-    pub(crate) const MISROUTED: Error = Error::Internal { what: "a request was routed to the wrong quorum" };
-
-    /// The error's reason in the public API.
-    pub fn reason(&self) -> ErrorReason {
-        match self {
-            Error::InvalidRequest { .. } => ErrorReason::InvalidRequest,
-            Error::Unauthenticated { .. } => ErrorReason::Unauthenticated,
-            Error::SessionExpired { .. } => ErrorReason::SessionExpired,
-            Error::Forbidden { .. } => ErrorReason::Forbidden,
-            Error::UnknownUser { .. } => ErrorReason::UnknownUser,
-            Error::UserExists { .. } => ErrorReason::UserExists,
-            Error::UnknownRole { .. } => ErrorReason::UnknownRole,
-            Error::RoleExists { .. } => ErrorReason::RoleExists,
-            Error::Unimplemented { .. } => ErrorReason::Unimplemented,
-            Error::Overloaded { .. } => ErrorReason::Overloaded,
-            Error::ResponsesNotRead { .. } => ErrorReason::ResponsesNotRead,
-            Error::NotLeader { .. } => ErrorReason::NotLeader,
-            Error::NoLeader { .. } => ErrorReason::NoLeader,
-            Error::OutcomeUnknown { .. } => ErrorReason::OutcomeUnknown,
-            Error::DiskFull => ErrorReason::DiskFull,
-            Error::CorruptLog { .. } => ErrorReason::CorruptLog,
-            Error::UnknownTopic { .. } => ErrorReason::UnknownTopic,
-            Error::UnknownPartition { .. } => ErrorReason::UnknownPartition,
-            Error::TopicIdMismatch { .. } => ErrorReason::TopicIdMismatch,
-            Error::TopicExists { .. } => ErrorReason::TopicExists,
-            Error::UnknownBroker { .. } => ErrorReason::UnknownBroker,
-            Error::BatchTooLarge { .. } => ErrorReason::BatchTooLarge,
-            Error::CorruptBatch { .. } => ErrorReason::CorruptBatch,
-            Error::DuplicateSequence { .. } => ErrorReason::DuplicateSequence,
-            Error::OutOfOrderSequence { .. } => ErrorReason::OutOfOrderSequence,
-            Error::UnknownProducer { .. } => ErrorReason::UnknownProducer,
-            Error::FencedProducer { .. } | Error::FencedTransaction { .. } => ErrorReason::FencedEpoch,
-            Error::TransactionNotOpen { .. } => ErrorReason::TransactionNotOpen,
-            Error::UnexpectedNextOffset { .. } => ErrorReason::UnexpectedNextOffset,
-            Error::OffsetOutOfRange { .. } => ErrorReason::OffsetOutOfRange,
-            Error::OffsetNotAvailable { .. } => ErrorReason::OffsetNotAvailable,
-            Error::PartlyAppended { .. } => ErrorReason::PartlyAppended,
-            Error::UnknownGroup { .. } => ErrorReason::UnknownGroup,
-            Error::UnknownMember { .. } => ErrorReason::UnknownMember,
-            Error::FencedMember { .. } => ErrorReason::FencedEpoch,
-            Error::GroupNotEmpty { .. } => ErrorReason::GroupNotEmpty,
-            Error::GroupKindMismatch { .. } => ErrorReason::GroupKindMismatch,
-            Error::RebalanceInProgress { .. } => ErrorReason::RebalanceInProgress,
-            Error::InstanceInUse { .. } => ErrorReason::InstanceInUse,
-            Error::Remote { reason, .. } => *reason,
-            Error::Internal { .. } => ErrorReason::Internal,
-        }
-    }
-
-    /// After how many ms the client should try again. 0: at once, or never (see [`ErrorReason::retriable`]).
-    pub fn retry_after_ms(&self) -> u32 {
-        match self {
-            Error::Overloaded { retry_after_ms, .. }
-            | Error::Remote { retry_after_ms, .. }
-            | Error::InstanceInUse { retry_after_ms, .. }
-            | Error::NoLeader { retry_after_ms }
-            | Error::OffsetNotAvailable { retry_after_ms, .. } => *retry_after_ms,
-            Error::DiskFull => 1_000,
-            _ => 0,
-        }
-    }
-
-    /// The details of the error, under the keys that the public API defines for its reason.
-    pub fn metadata(&self) -> BTreeMap<&str, String> {
-        let pairs: Vec<(&str, String)> = match self {
-            Error::InvalidRequest { field, .. } => vec![("field", (*field).to_owned())],
-            Error::Forbidden { permission, .. } => vec![("permission", permission.clone())],
-            Error::UnknownUser { user } => vec![("user", user.clone())],
-            Error::UnknownRole { role } => vec![("role", role.clone())],
-            Error::NotLeader { leader, endpoint, term } => vec![
-                ("leader_id", leader.to_string()),
-                ("leader_endpoint", endpoint.clone()),
-                ("leader_epoch", term.to_string()),
-            ],
-            Error::UnknownTopic { topic } => vec![("topic", topic.clone())],
-            Error::UnknownPartition { partition_count, .. } => {
-                vec![("partition_count", partition_count.to_string())]
-            }
-            Error::TopicIdMismatch { found, .. } => vec![("topic_id", found.to_string())],
-            Error::TopicExists { topic_id, .. } => vec![("topic_id", topic_id.to_string())],
-            Error::UnknownBroker { broker } => vec![("broker_id", broker.to_string())],
-            Error::BatchTooLarge { size_bytes, max_bytes, .. } => {
-                let size_bytes = size_bytes.map(|bytes| ("size_bytes", bytes.to_string()));
-                size_bytes.into_iter().chain([("max_bytes", max_bytes.to_string())]).collect()
-            }
-            Error::OutOfOrderSequence { expected_sequence, .. } => {
-                vec![("expected_sequence", expected_sequence.to_string())]
-            }
-            Error::FencedProducer { current_epoch, .. } => vec![("current_epoch", current_epoch.to_string())],
-            Error::UnexpectedNextOffset { next_offset, .. } => vec![("next_offset", next_offset.to_string())],
-            Error::OffsetOutOfRange { log_start, high_watermark, .. } => vec![
-                ("log_start_offset", log_start.to_string()),
-                ("high_watermark", high_watermark.to_string()),
-            ],
-            Error::FencedMember { current_epoch, .. } | Error::FencedTransaction { current_epoch, .. } => {
-                vec![("current_epoch", current_epoch.to_string())]
-            }
-            Error::GroupNotEmpty { member_count, .. } => vec![("member_count", member_count.to_string())],
-            Error::InstanceInUse { member, .. } => vec![("member_id", member.clone())],
-            Error::Remote { metadata, .. } => {
-                metadata.iter().map(|(key, value)| (key.as_str(), value.clone())).collect()
-            }
-            _ => Vec::new(),
-        };
-        pairs.into_iter().collect()
-    }
 }

@@ -3,12 +3,13 @@
 //! The shell has already translated names into ids, and sends each request to the shard that holds the quorum.
 
 mod error;
+mod error_details;
 mod size_limit;
 
 pub use error::Error;
 pub use size_limit::SizeLimit;
 
-use crate::{controller, groups};
+use crate::{controller, groups, queues};
 use mq_types::batch::ValidatedBatch;
 use mq_types::{BrokerId, Offset, QuorumId, Term};
 
@@ -76,6 +77,23 @@ pub enum Request {
         /// Only check the request.
         validate_only: bool,
     },
+    /// Ask a partition about one of its queues.
+    Queue {
+        /// The partition's quorum.
+        quorum: QuorumId,
+        /// The request.
+        request: queues::Request,
+    },
+    /// Append records again, so that their old place in the log can be trimmed. Queues go on knowing them by their old
+    /// offsets. The reply is a [`queues::Reply::Changed`].
+    Copy {
+        /// The partition's quorum.
+        quorum: QuorumId,
+        /// The records' offsets, ascending.
+        originals: Vec<u64>,
+        /// One copy of each, in that order, without a producer.
+        batch: ValidatedBatch,
+    },
     /// Change the cluster's metadata (shard 0 only).
     Controller(controller::Request),
     /// Ask a coordinator of consumer groups.
@@ -97,6 +115,8 @@ impl Request {
             | Request::Producers { quorum }
             | Request::DeleteRecords { quorum, .. }
             | Request::Group { quorum, .. }
+            | Request::Queue { quorum, .. }
+            | Request::Copy { quorum, .. }
             | Request::TransferLeader { quorum, .. } => *quorum,
             Request::Controller(_) => QuorumId::CONTROLLER,
         }
@@ -151,6 +171,8 @@ pub enum Reply {
     Controller(controller::Reply),
     /// The reply to [`Request::Group`].
     Group(groups::Reply),
+    /// The reply to [`Request::Queue`] and [`Request::Copy`].
+    Queue(queues::Reply),
 }
 
 /// The result of a produce request.

@@ -72,7 +72,7 @@ impl Image {
         applied
     }
 
-    fn create_topic(
+    pub(super) fn create_topic(
         &mut self,
         topic_id: TopicId,
         name: &str,
@@ -93,6 +93,7 @@ impl Image {
             replication_factor,
             partitions: self.allocate_partitions(0, replication_factor, placement),
             deleted_at_ms: None,
+            queues: Default::default(),
         });
         self.names.insert(name.to_owned(), topic_id);
         self.topics.insert(topic_id, Arc::clone(&topic));
@@ -140,6 +141,7 @@ impl Image {
     }
 
     fn delete_topic(&mut self, topic_id: TopicId, at_ms: i64) -> Result<Reply, Rejection> {
+        self.undeclare_queue(topic_id);
         let topic = self.live_topic_mut(topic_id)?;
         topic.deleted_at_ms = Some(at_ms);
         let name = topic.name.clone();
@@ -160,11 +162,16 @@ impl Image {
         Ok(self.current_topic(topic_id))
     }
 
-    fn purge_topic(&mut self, topic_id: TopicId, in_trash_since_ms: Option<i64>) -> Result<Reply, Rejection> {
+    pub(super) fn purge_topic(
+        &mut self,
+        topic_id: TopicId,
+        in_trash_since_ms: Option<i64>,
+    ) -> Result<Reply, Rejection> {
         let topic = self.topics.get(&topic_id).ok_or(Rejection::UnknownTopic { topic_id })?;
         if in_trash_since_ms.is_some() && topic.deleted_at_ms != in_trash_since_ms {
             return Err(Rejection::Restored { name: topic.name.clone(), topic_id });
         }
+        self.undeclare_queue(topic_id);
         let topic = self.topics.remove(&topic_id).expect("it was found just now");
         if topic.deleted_at_ms.is_none() {
             let named = self.names.remove(&topic.name);
@@ -410,7 +417,7 @@ impl Image {
         ReplicaInfo { replica, accepted_directory: None, begins_empty: false, health: ReportedHealth::Sound }
     }
 
-    fn live_topic_mut(&mut self, topic_id: TopicId) -> Result<&mut Topic, Rejection> {
+    pub(super) fn live_topic_mut(&mut self, topic_id: TopicId) -> Result<&mut Topic, Rejection> {
         let topic = self.topics.get_mut(&topic_id).ok_or(Rejection::UnknownTopic { topic_id })?;
         if topic.deleted_at_ms.is_some() {
             return Err(Rejection::InTrash { name: topic.name.clone(), topic_id });

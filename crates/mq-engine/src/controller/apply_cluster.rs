@@ -32,6 +32,7 @@ impl Image {
             ClusterCommand::Greeting(broker) => Ok(self.add_greeting(*broker)),
             ClusterCommand::AllocateProducerIds { count } => Ok(self.allocate_producer_ids(*count)),
             ClusterCommand::RaiseLevel { level } => self.raise_level(*level),
+            ClusterCommand::ChangeQueues(change) => self.change_queues(change),
             ClusterCommand::ChangeAccess(change) => {
                 self.access = self.access.changed(change).map_err(Rejection::Access)?.into();
                 Ok(Reply::Done)

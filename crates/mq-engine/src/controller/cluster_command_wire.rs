@@ -13,8 +13,8 @@ use prost::Message;
 pub(super) struct ClusterCommandWire {
     #[prost(message, repeated, tag = "1")]
     moves: Vec<PlannedMoveWire>,
-    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10"))]
-    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 100"))]
+    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11"))]
+    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 100"))]
     kind: Option<Kind>,
 }
 
@@ -38,6 +38,8 @@ enum Kind {
     CreateCoordinators(CreateCoordinators),
     #[prost(message, tag = "10")]
     ChangeAccess(AccessChangeWire),
+    #[prost(message, tag = "11")]
+    ChangeQueues(super::QueueChange),
     #[cfg(mq_next_level)]
     #[prost(uint32, tag = "100")]
     Greeting(u32),
@@ -105,6 +107,7 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             ClusterCommand::Greeting(broker) => (Kind::Greeting(broker.0), &[]),
             ClusterCommand::AllocateProducerIds { count } => (Kind::AllocateProducerIds(*count), &[]),
             ClusterCommand::RaiseLevel { level } => (Kind::RaiseLevel(level.0), &[]),
+            ClusterCommand::ChangeQueues(change) => (Kind::ChangeQueues(change.clone()), &[]),
             ClusterCommand::ChangeAccess(change) => (Kind::ChangeAccess(change.clone().into()), &[]),
         };
         let moves = moves.iter().map(|planned| PlannedMoveWire {
@@ -145,6 +148,10 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
             Kind::Greeting(broker) => ClusterCommand::Greeting(BrokerId(broker)),
             Kind::AllocateProducerIds(count) => ClusterCommand::AllocateProducerIds { count },
             Kind::RaiseLevel(level) => ClusterCommand::RaiseLevel { level: Level(level) },
+            Kind::ChangeQueues(change) if change.action.is_none() => {
+                return Err(DecodeError::Missing { field: "the change of queues" });
+            }
+            Kind::ChangeQueues(change) => ClusterCommand::ChangeQueues(change),
             Kind::ChangeAccess(wire) => ClusterCommand::ChangeAccess(wire.try_into()?),
         })
     }

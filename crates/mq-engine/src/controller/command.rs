@@ -212,6 +212,8 @@ pub enum ClusterCommand {
     },
     /// Change users, roles, rules or quotas.
     ChangeAccess(access::Change),
+    /// Change the queues of topics, or AMQP's topology.
+    ChangeQueues(super::QueueChange),
     /// See `next_level`.
     #[cfg(mq_next_level)]
     Greeting(BrokerId),

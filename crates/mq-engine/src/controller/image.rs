@@ -53,6 +53,10 @@ pub struct Image {
     pub next_allocation: BTreeMap<BrokerId, u32>,
     /// Who may do what. Images share it until it changes.
     pub access: Arc<Access>,
+    /// AMQP's exchanges, queues and bindings. Images share them until they change.
+    pub topology: Arc<super::Topology>,
+    /// The configs for the queues of groups, by group. Images share them until they change.
+    pub group_configs: Arc<BTreeMap<String, super::GroupConfigs>>,
 }
 
 /// What a broker has registered with the controller.
@@ -100,6 +104,8 @@ pub struct Topic {
     pub partitions: Vec<PartitionInfo>,
     /// When the topic was moved to the trash, in ms since the Unix epoch; `None`: it is live.
     pub deleted_at_ms: Option<i64>,
+    /// The topic's queues, by their groups.
+    pub queues: BTreeMap<String, super::QueueInfo>,
 }
 
 /// A partition of a topic.
@@ -152,6 +158,8 @@ impl Default for Image {
             next_producer_id: 0,
             next_allocation: BTreeMap::new(),
             access: Arc::default(),
+            topology: Arc::default(),
+            group_configs: Arc::default(),
         }
     }
 }

@@ -70,6 +70,10 @@ struct ImageWire {
     next_producer_id: i64,
     #[prost(message, optional, tag = "16")]
     access: Option<Access>,
+    #[prost(message, optional, tag = "17")]
+    topology: Option<super::Topology>,
+    #[prost(btree_map = "string, message", tag = "18")]
+    group_configs: BTreeMap<String, super::GroupConfigs>,
     #[cfg(mq_next_level)]
     #[prost(uint32, repeated, tag = "100")]
     greetings: Vec<u32>,
@@ -90,6 +94,8 @@ pub(super) struct TopicWire {
     partitions: Vec<PartitionWire>,
     #[prost(int64, optional, tag = "6")]
     deleted_at_ms: Option<i64>,
+    #[prost(btree_map = "string, message", tag = "7")]
+    queues: BTreeMap<String, super::QueueInfo>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -148,6 +154,8 @@ impl From<&Image> for ImageWire {
             replicas_to_delete: replicas_to_delete.collect(),
             next_quorum: image.next_quorum,
             next_producer_id: image.next_producer_id,
+            topology: (!image.topology.hosts.is_empty()).then(|| (*image.topology).clone()),
+            group_configs: (*image.group_configs).clone(),
             access: (!image.access.users.is_empty()).then(|| Access::clone(&image.access)),
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
             controller_assignment: (image.controller_assignment != Assignment::default())
@@ -183,6 +191,8 @@ impl TryFrom<ImageWire> for Image {
                 .transpose()?
                 .unwrap_or_default(),
             level: level_from_wire(wire.level),
+            topology: Arc::new(wire.topology.unwrap_or_default()),
+            group_configs: Arc::new(wire.group_configs),
             access: Arc::new(wire.access.unwrap_or_default()),
             #[cfg(mq_next_level)]
             greetings: brokers_from_wire(wire.greetings),
@@ -272,6 +282,7 @@ impl From<&Topic> for TopicWire {
             replication_factor: topic.replication_factor,
             partitions: topic.partitions.iter().map(partition).collect(),
             deleted_at_ms: topic.deleted_at_ms,
+            queues: topic.queues.clone(),
         }
     }
 }
@@ -294,6 +305,7 @@ impl TryFrom<TopicWire> for Topic {
             replication_factor: wire.replication_factor,
             partitions,
             deleted_at_ms: wire.deleted_at_ms,
+            queues: wire.queues,
         })
     }
 }

@@ -78,6 +78,9 @@ pub(super) fn plan(
             image.access.validate(&change)?;
             propose(ClusterCommand::ChangeAccess(change))
         }
+        Request::ChangeQueues(change) => {
+            propose(ClusterCommand::ChangeQueues(change.plan(image, view, options)?))
+        }
         Request::AllocateProducerIds => {
             propose(ClusterCommand::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK_COUNT })
         }
@@ -280,7 +283,12 @@ fn live_topic<'a>(
 }
 
 /// Checks that a topic may have `total` partitions, and that the cluster may have `added` more than now.
-fn check_partition_count(image: &Image, options: &Options, total: u32, added: u32) -> Result<(), api::Error> {
+pub(super) fn check_partition_count(
+    image: &Image,
+    options: &Options,
+    total: u32,
+    added: u32,
+) -> Result<(), api::Error> {
     let field = "partition_count";
     if total == 0 {
         return Err(invalid(field, "0 partitions keep nothing; ask for at least 1"));

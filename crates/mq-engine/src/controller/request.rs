@@ -116,6 +116,8 @@ pub enum Request {
         /// Only check the request.
         validate_only: bool,
     },
+    /// Change the queues of topics, or AMQP's topology.
+    ChangeQueues(super::QueueChange),
     /// Get a block of ids for idempotent producers. A repeated request gets another block.
     AllocateProducerIds,
     /// Raise the cluster's level. That cannot be undone.
@@ -142,9 +144,10 @@ impl Request {
             | Request::Rebalance { validate_only, .. }
             | Request::ChangeAccess { validate_only, .. }
             | Request::RaiseLevel { validate_only, .. } => *validate_only,
-            Request::RestoreTopic { .. } | Request::AllocateProducerIds | Request::CreateCoordinators => {
-                false
-            }
+            Request::RestoreTopic { .. }
+            | Request::ChangeQueues(_)
+            | Request::AllocateProducerIds
+            | Request::CreateCoordinators => false,
         }
     }
 
@@ -189,6 +192,7 @@ impl fmt::Display for Request {
             Request::RemoveBroker { broker, .. } => write!(f, "remove broker {broker}"),
             Request::Rebalance { .. } => f.write_str("rebalance the cluster"),
             Request::ChangeAccess { change, .. } => change.fmt(f),
+            Request::ChangeQueues(change) => change.fmt(f),
             Request::AllocateProducerIds => f.write_str("allocate producer ids"),
             Request::RaiseLevel { .. } => f.write_str("raise the cluster's level"),
         }

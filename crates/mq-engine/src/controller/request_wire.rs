@@ -44,6 +44,8 @@ struct RequestWire {
     level: Option<u32>,
     #[prost(message, optional, tag = "15")]
     access_change: Option<AccessChangeWire>,
+    #[prost(message, optional, tag = "16")]
+    queue_change: Option<super::QueueChange>,
 }
 
 #[derive(Clone, Copy, Debug, prost::Enumeration)]
@@ -62,6 +64,7 @@ enum Kind {
     AllocateProducerIds = 12,
     CreateCoordinators = 13,
     ChangeAccess = 14,
+    ChangeQueues = 15,
 }
 
 impl Request {
@@ -111,6 +114,9 @@ impl Request {
             Request::AllocateProducerIds => of(Kind::AllocateProducerIds),
             Request::ChangeAccess { change, .. } => {
                 RequestWire { access_change: Some(change.into()), ..of(Kind::ChangeAccess) }
+            }
+            Request::ChangeQueues(change) => {
+                RequestWire { queue_change: Some(change), ..of(Kind::ChangeQueues) }
             }
             Request::Rebalance { .. } => of(Kind::Rebalance),
             Request::RaiseLevel { level, .. } => {
@@ -163,6 +169,7 @@ impl Request {
                 change: wire.access_change.unwrap_or_default().try_into()?,
                 validate_only,
             },
+            Kind::ChangeQueues => Request::ChangeQueues(wire.queue_change.unwrap_or_default()),
             Kind::Rebalance => Request::Rebalance { validate_only },
             Kind::RaiseLevel => Request::RaiseLevel { level: wire.level.map(Level), validate_only },
         })

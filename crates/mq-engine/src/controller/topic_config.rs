@@ -3,36 +3,18 @@
 //! Only the values are checked here. The code that uses a config decides what the value means.
 
 use super::Topic;
+use super::config_def::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, ValueType, truncated};
 use mq_types::compression::Compression;
 use std::collections::BTreeMap;
 
-/// How long the value of a config may be, in bytes.
-const VALUE_BYTES_MAX: usize = 64;
-/// The value that means "no limit", as in Kafka.
-const UNLIMITED: i64 = -1;
-
-/// The definition of a config that can be set on topics.
-struct ConfigDef {
-    name: &'static str,
-    value_type: ValueType,
-    documentation: &'static str,
-}
-
-/// Which values a config may have.
-enum ValueType {
-    /// An integer. The name of the config says its unit, as far as Kafka's name does.
-    Number { default: i64, smallest: i64, largest: i64 },
-    /// A decimal number from 0 to 1.
-    Ratio { default: f64 },
-    /// One of these words. The first is the default.
-    Choice { choices: &'static [&'static str] },
-}
-
 const CLEANUP_POLICY: ConfigDef = ConfigDef {
     name: "cleanup.policy",
-    value_type: ValueType::Choice { choices: &["delete", "compact", "compact,delete", "delete,compact"] },
+    value_type: ValueType::Choice {
+        choices: &["delete", "compact", "compact,delete", "delete,compact", "acked", "acked,delete"],
+    },
     documentation: "How old records are removed. delete: they are deleted as retention.ms and retention.bytes say. \
-                    compact: the newest record of each key is kept, and records must have keys. compact,delete: both.",
+                    compact: the newest record of each key is kept, and records must have keys. \
+                    acked: they are deleted when all queues of the topic have settled them. Two words: both.",
 };
 const COMPRESSION_TYPE: ConfigDef = ConfigDef {
     name: "compression.type",
@@ -126,55 +108,6 @@ const UNSUPPORTED: [(&str, &str); 2] = [
     ("unclean.leader.election.enable", "a replica that lacks acknowledged records is never elected"),
 ];
 
-/// Why a config cannot be set.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigError {
-    /// There is no config of this name.
-    #[error("there is no topic config {key:?}; there are {}", config_names())]
-    UnknownKey {
-        /// The name, shortened if it is long.
-        key: String,
-    },
-    /// The config exists in Kafka, but would weaken a guarantee of mq.
-    #[error("{key} cannot be set: {why}")]
-    Unsupported {
-        /// The name of the config.
-        key: &'static str,
-        /// The guarantee.
-        why: &'static str,
-    },
-    /// The value is not an integer, or out of bounds.
-    #[error("{key}={value:?} is not an integer from {smallest} to {largest}")]
-    NotInBounds {
-        /// The name of the config.
-        key: &'static str,
-        /// The refused value, shortened if it is long.
-        value: String,
-        /// The smallest valid value.
-        smallest: i64,
-        /// The largest valid value.
-        largest: i64,
-    },
-    /// The value is not a number from 0 to 1.
-    #[error("{key}={value:?} is not a number from 0 to 1")]
-    NotARatio {
-        /// The name of the config.
-        key: &'static str,
-        /// The refused value, shortened if it is long.
-        value: String,
-    },
-    /// The value is none of the valid words.
-    #[error("{key}={value:?} is not possible; choose {}", choices.join(", "))]
-    NotAChoice {
-        /// The name of the config.
-        key: &'static str,
-        /// The refused value, shortened if it is long.
-        value: String,
-        /// The valid words.
-        choices: &'static [&'static str],
-    },
-}
-
 /// The values in force for a topic, parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
@@ -194,6 +127,8 @@ pub struct TopicConfig {
     pub segment_ms: i64,
     /// `None`: the topic is not compacted.
     pub compaction: Option<CompactionConfig>,
+    /// Whether records are deleted when all queues have settled them.
+    pub deletes_acked: bool,
 }
 
 /// The values in force for a compacted topic.
@@ -207,21 +142,6 @@ pub struct CompactionConfig {
     pub lag_ms_max: i64,
     /// The dirty share of a log at which it is compacted.
     pub dirty_millionths_min: u32,
-}
-
-/// A config of a topic as it is shown to users, like Kafka's `ConfigEntry`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigEntry {
-    /// The config's name.
-    pub key: &'static str,
-    /// The value in force.
-    pub value: String,
-    /// The value that is in force if the config is not set.
-    pub default_value: String,
-    /// Whether the value is set on the topic; otherwise it is the default.
-    pub source_is_topic: bool,
-    /// What the config does, with the unit of its value.
-    pub documentation: &'static str,
 }
 
 impl Default for TopicConfig {
@@ -240,7 +160,7 @@ impl TopicConfig {
     /// The first config that cannot be set.
     pub fn parse(configs: &BTreeMap<String, String>) -> Result<TopicConfig, ConfigError> {
         for (name, value) in configs {
-            ConfigDef::find(name)?.check(value)?;
+            find(name)?.check(value)?;
         }
         Ok(TopicConfig::read(configs))
     }
@@ -250,7 +170,7 @@ impl TopicConfig {
     /// # Errors
     /// There is none, or it is not supported.
     pub fn check_key(name: &str) -> Result<(), ConfigError> {
-        ConfigDef::find(name).map(|_| ())
+        find(name).map(|_| ())
     }
 
     /// Parses a topic's configs. Another version may have checked and set them; a value that is not valid in this
@@ -265,18 +185,8 @@ impl TopicConfig {
         CONFIGS
             .iter()
             .map(|key| {
-                let own = key.topic_value(&topic.configs);
-                let default_value = match key.name == SEGMENT_BYTES.name {
-                    true => segment_bytes_default.to_string(),
-                    false => key.default_value(),
-                };
-                ConfigEntry {
-                    key: key.name,
-                    value: own.cloned().unwrap_or_else(|| default_value.clone()),
-                    default_value,
-                    source_is_topic: own.is_some(),
-                    documentation: key.documentation,
-                }
+                let own_default = (key.name == SEGMENT_BYTES.name).then(|| segment_bytes_default.to_string());
+                key.describe(&topic.configs, own_default)
             })
             .collect()
     }
@@ -291,8 +201,9 @@ impl TopicConfig {
             log_append_time: MESSAGE_TIMESTAMP_TYPE.choice(configs) == "LogAppendTime",
             retention_bytes: unsigned(&RETENTION_BYTES).filter(|_| deletes),
             retention_ms: Some(RETENTION_MS.number(configs)).filter(|ms| deletes && *ms != UNLIMITED),
-            segment_bytes: SEGMENT_BYTES.topic_value(configs).and_then(|value| value.parse().ok()),
+            segment_bytes: SEGMENT_BYTES.own_value(configs).and_then(|value| value.parse().ok()),
             segment_ms: SEGMENT_MS.number(configs),
+            deletes_acked: policy.contains("acked"),
             compaction: policy.contains("compact").then(|| CompactionConfig {
                 delete_retention_ms: DELETE_RETENTION_MS.number(configs),
                 lag_ms_min: MIN_COMPACTION_LAG_MS.number(configs),
@@ -303,81 +214,14 @@ impl TopicConfig {
     }
 }
 
-impl ConfigDef {
-    fn find(name: &str) -> Result<&'static ConfigDef, ConfigError> {
-        if let Some((key, why)) = UNSUPPORTED.iter().find(|(refused, _)| *refused == name) {
-            return Err(ConfigError::Unsupported { key, why });
-        }
-        let found = CONFIGS.into_iter().find(|key| key.name == name);
-        found.ok_or_else(|| ConfigError::UnknownKey { key: truncated(name) })
+fn find(name: &str) -> Result<&'static ConfigDef, ConfigError> {
+    if let Some((key, why)) = UNSUPPORTED.iter().find(|(refused, _)| *refused == name) {
+        return Err(ConfigError::Unsupported { key, why });
     }
-
-    fn check(&self, value: &str) -> Result<(), ConfigError> {
-        let short = value.len() <= VALUE_BYTES_MAX;
-        match self.value_type {
-            ValueType::Number { smallest, largest, .. } => {
-                let legal =
-                    short && value.parse().is_ok_and(|number: i64| (smallest..=largest).contains(&number));
-                let error = || ConfigError::NotInBounds {
-                    key: self.name,
-                    value: truncated(value),
-                    smallest,
-                    largest,
-                };
-                if legal { Ok(()) } else { Err(error()) }
-            }
-            ValueType::Ratio { .. } => match value.parse::<f64>() {
-                Ok(0.0..=1.0) if short => Ok(()),
-                _ => Err(ConfigError::NotARatio { key: self.name, value: truncated(value) }),
-            },
-            ValueType::Choice { choices } => {
-                let legal = choices.contains(&value);
-                let error = || ConfigError::NotAChoice { key: self.name, value: truncated(value), choices };
-                if legal { Ok(()) } else { Err(error()) }
-            }
-        }
-    }
-
-    fn default_value(&self) -> String {
-        match self.value_type {
-            ValueType::Number { default, .. } => default.to_string(),
-            ValueType::Ratio { default } => default.to_string(),
-            ValueType::Choice { choices } => choices[0].to_owned(),
-        }
-    }
-
-    /// The value that is set on the topic, if this version considers it valid.
-    fn topic_value<'a>(&self, configs: &'a BTreeMap<String, String>) -> Option<&'a String> {
-        configs.get(self.name).filter(|value| self.check(value).is_ok())
-    }
-
-    /// The value in force of a config with numbers.
-    fn number(&self, configs: &BTreeMap<String, String>) -> i64 {
-        let ValueType::Number { default, .. } = self.value_type else {
-            panic!("{} is not a number", self.name)
-        };
-        self.topic_value(configs).and_then(|value| value.parse().ok()).unwrap_or(default)
-    }
-
-    /// The value in force of a config with ratios.
-    fn ratio(&self, configs: &BTreeMap<String, String>) -> f64 {
-        let ValueType::Ratio { default } = self.value_type else { panic!("{} is not a ratio", self.name) };
-        self.topic_value(configs).and_then(|value| value.parse().ok()).unwrap_or(default)
-    }
-
-    /// The value in force of a config with a choice of words.
-    fn choice(&self, configs: &BTreeMap<String, String>) -> &'static str {
-        let ValueType::Choice { choices } = self.value_type else { panic!("{} is not a choice", self.name) };
-        let own = configs.get(self.name);
-        choices.iter().find(|choice| own.is_some_and(|own| own == **choice)).unwrap_or(&choices[0])
-    }
+    let found = CONFIGS.into_iter().find(|key| key.name == name);
+    found.ok_or_else(|| ConfigError::UnknownKey { key: truncated(name) })
 }
 
-fn config_names() -> String {
+pub(super) fn config_names() -> String {
     CONFIGS.map(|key| key.name).join(", ")
-}
-
-/// The beginning of a client's text, short enough to be repeated in an error.
-fn truncated(text: &str) -> String {
-    text.chars().take(VALUE_BYTES_MAX).collect()
 }

@@ -99,6 +99,7 @@ pub struct HeartbeatReply {
     #[prost(message, optional, tag = "5")]
     pub assignment: Option<Assignment>,
     /// For a user's member without a stream: its subscription, so that the broker can check the user's rights again.
+    /// Also for the member of a share group, whose partitions the broker assigns.
     #[prost(message, optional, tag = "6")]
     pub subscription: Option<Subscription>,
 }
@@ -244,6 +245,11 @@ pub struct GroupDescription {
 impl GroupDescription {
     /// The protocol type of groups whose members share partitions.
     pub const CONSUMER: &'static str = "consumer";
+
+    /// Whether the members are those of a share group.
+    pub fn is_sharing(&self) -> bool {
+        self.kind() == GroupKind::Consumer && self.assignor == Subscription::SHARING
+    }
 }
 
 /// A member as operators see it.

@@ -256,6 +256,7 @@ pub struct Subscription {
     #[prost(string, tag = "2")]
     pub pattern: String,
     /// `uniform` or `range`; empty: no preference. The group uses `range` if more members ask for that.
+    /// See also [`Subscription::SHARING`].
     #[prost(string, tag = "3")]
     pub assignor: String,
 }

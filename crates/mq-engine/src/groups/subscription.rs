@@ -30,6 +30,14 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, regex::Error> {
 }
 
 impl Subscription {
+    /// The assignor of share groups. Their members consume the group's queues, so the coordinator assigns them nothing.
+    pub const SHARING: &str = "share";
+
+    /// Whether this is the subscription of a share group's member.
+    pub fn is_sharing(&self) -> bool {
+        self.assignor == Subscription::SHARING
+    }
+
     /// The keys of this subscription in [`Group::first_subscribed`].
     pub(super) fn keys(&self) -> impl Iterator<Item = String> {
         self.topics.iter().cloned().chain((!self.pattern.is_empty()).then(|| self.pattern_key()))
@@ -55,10 +63,13 @@ impl Group {
                 .map(|(_, count)| count)
                 .sum()
         };
+        if votes(Subscription::SHARING) > 0 {
+            return Subscription::SHARING;
+        }
         if votes(RANGE) > votes(UNIFORM) { RANGE } else { UNIFORM }
     }
 
-    /// The topics that any member subscribes to, by name.
+    /// The topics whose partitions the members want to be assigned, by name.
     pub(super) fn subscribed_topics<'image>(
         &self,
         image: &'image Image,
@@ -71,7 +82,7 @@ impl Group {
             self.patterns().into_iter().filter_map(matching).collect();
         let first_subscribed = |key: &str| self.first_subscribed.get(key).copied().unwrap_or(u64::MAX);
         let mut topics = BTreeMap::new();
-        for (at, subscription) in self.subscriptions.keys().enumerate() {
+        for (at, subscription) in self.subscriptions.keys().enumerate().filter(|(_, it)| !it.is_sharing()) {
             let of_pattern = first_subscribed(&subscription.pattern_key());
             let matched = matches.get(subscription.pattern.as_str()).into_iter().flatten();
             let named = subscription.topics.iter().map(|name| (name, u64::MAX));

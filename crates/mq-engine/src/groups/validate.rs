@@ -142,7 +142,7 @@ fn check_subscription(subscription: &Subscription) -> Result<(), Error> {
     for topic in topics {
         check_topic_name(topic).map_err(|error| invalid("topics", error.to_string()))?;
     }
-    if !["", UNIFORM, RANGE].contains(&assignor.as_str()) {
+    if !["", UNIFORM, RANGE, Subscription::SHARING].contains(&assignor.as_str()) {
         return Err(invalid("assignor", format!("there is no such assignor; expected {UNIFORM} or {RANGE}")));
     }
     check_text("topic_pattern", pattern, PATTERN_BYTES_MAX)

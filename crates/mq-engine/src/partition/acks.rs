@@ -41,6 +41,8 @@ pub(super) enum ProposalKind {
     LogStart,
     /// The marker of a transaction.
     Marker,
+    /// So many copies of records.
+    Copies(u32),
 }
 
 /// The waiting requests of one partition. Each list is in the order of the entries: by term, then by index.
@@ -60,7 +62,7 @@ impl PendingRequests {
     pub(super) fn add(&mut self, pending: PendingRequest) {
         let list = match pending.kind {
             ProposalKind::Records { acks: Acks::Leader, .. } => &mut self.sync,
-            ProposalKind::Records { .. } | ProposalKind::LogStart | ProposalKind::Marker => &mut self.commit,
+            _ => &mut self.commit,
         };
         let at = list.partition_point(|other| (other.term, other.index) <= (pending.term, pending.index));
         list.insert(at, pending);

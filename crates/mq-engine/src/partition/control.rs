@@ -4,22 +4,25 @@
 //! The layout is that of a Protobuf message:
 //!
 //! ```text
-//! message Control { oneof kind { SetLogStart set_log_start = 1; } }
+//! message Control { oneof kind { SetLogStart set_log_start = 1; Orders queues = 2; } }
 //! message SetLogStart { uint64 offset = 1; }
 //! ```
 
+use crate::queues::Orders;
 use bytes::Bytes;
 use mq_types::{Body, Offset};
 use prost::Message;
 
 /// The content of a control entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Control {
     /// Records below this offset are deleted. Never above the high watermark at the time of the proposal.
     SetLogStart {
         /// The new log start.
         offset: Offset,
     },
+    /// Changes of the partition's queues.
+    Queues(Orders),
 }
 
 /// The bytes of a control entry cannot be decoded by this version.
@@ -35,7 +38,7 @@ pub enum ControlError {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlWire {
-    #[prost(oneof = "ControlKindWire", tags = "1")]
+    #[prost(oneof = "ControlKindWire", tags = "1, 2")]
     kind: Option<ControlKindWire>,
 }
 
@@ -43,6 +46,8 @@ struct ControlWire {
 enum ControlKindWire {
     #[prost(message, tag = "1")]
     SetLogStart(SetLogStartWire),
+    #[prost(message, tag = "2")]
+    Queues(Orders),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -74,11 +79,12 @@ pub(super) fn check_payload(message: &mq_types::Message) -> Result<(), String> {
 
 impl Control {
     /// The bytes to store.
-    pub fn encode(&self) -> Bytes {
+    pub fn encode(self) -> Bytes {
         let kind = match self {
             Control::SetLogStart { offset } => {
                 ControlKindWire::SetLogStart(SetLogStartWire { offset: offset.0 })
             }
+            Control::Queues(orders) => ControlKindWire::Queues(orders),
         };
         ControlWire { kind: Some(kind) }.encode_to_vec().into()
     }
@@ -93,7 +99,8 @@ impl Control {
             Some(ControlKindWire::SetLogStart(wire)) => {
                 Ok(Control::SetLogStart { offset: Offset(wire.offset) })
             }
-            None => Err(ControlError::UnknownControl),
+            Some(ControlKindWire::Queues(orders)) if orders.are_known() => Ok(Control::Queues(orders)),
+            _ => Err(ControlError::UnknownControl),
         }
     }
 }

@@ -33,20 +33,23 @@ impl Partition {
         }
     }
 
+    /// Refuses a request that only a serving leader of a live topic can take.
+    pub(super) fn check_serving(&self, status: &ReplicaStatus, turn: &Turn) -> Result<(), Error> {
+        if turn.admission.stopping && status.serving {
+            return Err(Error::NoLeader { retry_after_ms: STOPPING_RETRY_MS });
+        }
+        self.check_health(status)?;
+        self.check_topic(status, turn)?;
+        status.serving.then_some(()).ok_or_else(|| turn.not_leader(status.leadership))
+    }
+
     fn check_delete(
         &self,
         before: Option<Offset>,
         status: &ReplicaStatus,
         turn: &Turn,
     ) -> Result<Offset, Error> {
-        if turn.admission.stopping && status.serving {
-            return Err(Error::NoLeader { retry_after_ms: STOPPING_RETRY_MS });
-        }
-        self.check_health(status)?;
-        self.check_topic(status, turn)?;
-        if !status.serving {
-            return Err(turn.not_leader(status.leadership));
-        }
+        self.check_serving(status, turn)?;
         let offset = before.unwrap_or(self.high_watermark);
         if offset > self.high_watermark {
             let (log_start, high_watermark) = (self.log_start, self.high_watermark);
@@ -65,9 +68,14 @@ impl Partition {
         turn: &mut Turn,
     ) {
         if !status.is_installing && writes.is_quiet() {
-            let control = Control::SetLogStart { offset: log_start.min(self.high_watermark) };
             // The control entry may be the very next one. It will find nothing to do, and rely on this trim.
-            self.apply_control(control, status.applied.next(), status, writes, turn);
+            self.apply_log_start(
+                log_start.min(self.high_watermark),
+                status.applied.next(),
+                status,
+                writes,
+                turn,
+            );
         }
     }
 
@@ -121,7 +129,9 @@ impl Partition {
         }
         let (start, end) = (self.log_start, self.high_watermark);
         let new_start = retention::new_log_start(segments, start, end, &config, wall_ms);
-        if let Some(offset) = new_start {
+        let acked = self.topic.as_ref().filter(|_| config.deletes_acked);
+        let unneeded_until = acked.and_then(|topic| self.queues.unneeded_until(topic, segments, end));
+        if let Some(offset) = new_start.max(unneeded_until.filter(|until| *until > start)) {
             self.controls.push((None, Control::SetLogStart { offset }));
         }
         if wall_ms.is_some_and(|now| retention::has_wrong_end(segments, now)) {

@@ -3,18 +3,21 @@
 
 pub(crate) mod acks;
 pub mod control;
+mod copies;
 mod delete;
 mod markers;
 mod produce;
 mod producers;
 pub(crate) mod reads;
 pub(crate) mod retention;
+mod snapshots;
 
 pub use control::{Control, ControlError};
 pub use producers::ProducerTable;
 
-use crate::controller::TopicConfig;
+use crate::controller::{QueueOfTopic, TopicConfig};
 use crate::groups::Marker;
+use crate::queues::Queues;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::state_machine::StateMachine;
 use crate::turn::Turn;
@@ -22,10 +25,12 @@ use crate::writes::Writes;
 use crate::{Event, RequestId, WriteNumber, api};
 use acks::{PendingRequest, PendingRequests, ProposalKind};
 use mq_raft::{Kind, Limits, PayloadCheck};
+use mq_types::batch::ValidatedBatch;
 use mq_types::persist::{InstallSnapshot, RecoveredReplica, ReplicaHealth, Trim};
 use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
 use producers::Producers;
 use reads::ReadIndexes;
+use std::sync::Arc;
 
 /// The name, state and configuration of a partition's topic.
 #[derive(Clone, Debug)]
@@ -36,6 +41,10 @@ pub(crate) struct TopicState {
     pub(crate) in_trash: bool,
     /// The topic's configuration.
     pub(crate) config: TopicConfig,
+    /// The topic's queues.
+    pub(crate) queues: Arc<[QueueOfTopic]>,
+    /// The revision of the image that all this is from.
+    pub(crate) revision: Index,
     /// The size at which a segment is full, in bytes.
     pub(crate) segment_bytes: u64,
 }
@@ -52,12 +61,15 @@ pub(crate) struct Partition {
     produces: Vec<(RequestId, api::Produce)>,
     /// Markers to propose in this turn.
     markers: Vec<(RequestId, Marker)>,
+    /// Copies of records to propose in this turn, with the offsets of their originals.
+    copies: Vec<(RequestId, Vec<u64>, ValidatedBatch)>,
     /// Control entries to propose in this turn, with the request to reply to. Those of retention have no request.
     controls: Vec<(Option<RequestId>, Control)>,
     /// Entries built in this turn that Raft has not accepted yet.
     proposals: Vec<produce::Proposal>,
     in_flight: produce::InFlight,
     pub(crate) producers: Producers,
+    pub(crate) queues: Queues,
     /// Whether this leader has appended an entry with the time that the wall clock should show, since the clock was
     /// set back. See [`Partition::note_set_back`].
     has_noted_set_back: bool,
@@ -76,6 +88,8 @@ impl Partition {
             log_start,
             produces: Vec::new(),
             markers: Vec::new(),
+            copies: Vec::new(),
+            queues: Queues::default(),
             controls: Vec::new(),
             proposals: Vec::new(),
             in_flight: produce::InFlight::default(),
@@ -90,8 +104,14 @@ impl Partition {
     /// The partition of a recovered replica.
     pub(crate) fn recover(found: &RecoveredReplica, high_watermark: Offset) -> Partition {
         let is_lost = matches!(found.health, ReplicaHealth::Lost(_));
-        let producers = if is_lost { Producers::lost(high_watermark) } else { Producers::recover(found) };
-        Partition { producers, ..Partition::new(found.start.log_start, high_watermark) }
+        let mut partition = Partition::new(found.start.log_start, high_watermark);
+        if is_lost {
+            partition.producers = Producers::lost(high_watermark);
+        } else {
+            partition.producers = Producers::recover(found);
+            partition.recover_queues(found);
+        }
+        partition
     }
 
     /// Takes the topic's name, state and configuration from new metadata.
@@ -108,22 +128,26 @@ impl Partition {
         self.topic.as_ref().filter(|topic| !topic.in_trash)
     }
 
+    /// Makes the queues run in this turn if time alone has given them something to do.
+    pub(crate) fn check_queues(&mut self, serving: bool, turn: &Turn) {
+        self.queues.check(self.topic.as_ref().filter(|topic| !topic.in_trash), serving, turn);
+    }
+
     /// The metadata no longer lists the topic.
     pub(crate) fn clear_topic(&mut self) {
         self.topic = None;
     }
 
-    /// Applies a control entry. Returns the number of the write that makes the new log start durable; `None`: the log
+    /// Applies a new log start. Returns the number of the write that makes the new log start durable; `None`: the log
     /// start is that high already.
-    fn apply_control(
+    fn apply_log_start(
         &mut self,
-        control: Control,
+        offset: Offset,
         index: Index,
         status: &ReplicaStatus,
         writes: &mut Writes,
         turn: &mut Turn,
     ) -> Option<WriteNumber> {
-        let Control::SetLogStart { offset } = control;
         assert!(
             offset <= self.high_watermark,
             "a control entry lets the log start at {offset}, beyond the high watermark {}",
@@ -147,7 +171,9 @@ impl Partition {
     }
 
     fn trim(&mut self, log_start: Offset, status: &ReplicaStatus, writes: &mut Writes) {
-        self.producers.ensure_snapshot(log_start, status, writes);
+        self.ensure_snapshot(log_start, status, writes);
+        // Segments without records go with the trim too. Those that are not applied yet may hold orders, and must stay.
+        writes.hold_commit_until_next(status.applied.next());
         writes.trim(Trim::Offset(log_start));
     }
 
@@ -175,7 +201,7 @@ impl Partition {
 impl StateMachine for Partition {
     fn raft_options(&self) -> (Kind, Limits, PayloadCheck) {
         (Kind::Records, Limits::PARTITION, |message| {
-            control::check_payload(message).and(producers::check_payload(message))
+            control::check_payload(message).and(snapshots::check_payload(message))
         })
     }
 
@@ -183,6 +209,7 @@ impl StateMachine for Partition {
         self.pending_requests.is_empty()
             && self.reads.is_empty()
             && self.ready_replies.is_empty()
+            && self.queues.is_quiet()
             && !self.has_proposals()
     }
 
@@ -190,6 +217,11 @@ impl StateMachine for Partition {
         match request {
             api::Request::Produce(produce) => self.produces.push((id, produce)),
             api::Request::Mark { marker, .. } => self.markers.push((id, marker)),
+            api::Request::Queue { request, .. } => match self.check_serving(status, turn) {
+                Ok(()) => self.queues.request(id, request),
+                Err(error) => turn.reply(id, Err(error)),
+            },
+            api::Request::Copy { originals, batch, .. } => self.copies.push((id, originals, batch)),
             api::Request::Producers { .. } => {
                 turn.reply(id, self.producer_states(status, turn).map(api::Reply::Producers));
             }
@@ -206,14 +238,24 @@ impl StateMachine for Partition {
     }
 
     fn has_proposals(&self) -> bool {
-        !self.produces.is_empty() || !self.markers.is_empty() || !self.controls.is_empty()
+        !(self.produces.is_empty()
+            && self.markers.is_empty()
+            && self.copies.is_empty()
+            && self.controls.is_empty())
+            || self.queues.has_work()
     }
 
     fn build_entries(&mut self, status: &ReplicaStatus, builder: &mut Option<EntryBuilder>, turn: &mut Turn) {
+        let (offsets, topic) =
+            (self.log_start..self.last_stable(), self.topic.as_ref().filter(|it| !it.in_trash));
+        self.queues.run(topic, offsets, status, builder.as_mut(), turn);
         self.build_all(status, builder, turn);
     }
 
     fn proposed(&mut self, taken: bool, status: &ReplicaStatus, turn: &mut Turn) {
+        if !taken {
+            self.queues.abandon(status.quorum, turn);
+        }
         self.entries_proposed(taken, status, turn);
     }
 
@@ -237,14 +279,15 @@ impl StateMachine for Partition {
         self.high_watermark = self.high_watermark.max(meta.end_offset());
         self.in_flight.committed(meta.index);
         self.producers.apply(meta);
-        let trim_write = match body {
-            Some(Body::Control(bytes)) => {
-                // `check_payload` has refused entries that do not decode. Skipping one would let replicas diverge.
-                let control = Control::decode(bytes).expect("every control entry in the log was checked");
-                self.apply_control(control, meta.index, status, writes, turn)
+        let trim_write = match self.apply_to_queues(meta, body) {
+            Some(Control::SetLogStart { offset }) => {
+                self.apply_log_start(offset, meta.index, status, writes, turn)
             }
             _ => None,
         };
+        if meta.kind == mq_types::EntryKind::NoOp {
+            self.check_queues(status.serving, turn); // a new leader takes no batch before it knows their lengths
+        }
         while let Some(pending) = self.pending_requests.settled_by(meta) {
             let is_own_entry =
                 pending.term == meta.term || mq_types::planted!("pending_request_ignores_term");
@@ -272,6 +315,7 @@ impl StateMachine for Partition {
     fn snapshot_installed(&mut self, snapshot: InstallSnapshot, turn: &mut Turn) {
         self.give_up_pending(None, turn); // the snapshot does not tell which entries it stands for
         self.producers = Producers::from_snapshot(snapshot.image.as_deref());
+        self.restore_queues(snapshot.image.as_deref());
         let start = snapshot.start;
         if mq_types::planted!("install_snapshot_ignores_log_start") {
             self.high_watermark = self.high_watermark.max(start.base_offset);
@@ -296,6 +340,7 @@ impl StateMachine for Partition {
             self.has_noted_set_back = false;
         }
         self.reply_to_reads(status, turn);
+        self.queues.end_turn(self.topic.as_ref().filter(|topic| !topic.in_trash), status, turn);
         self.producers.handle_missed_batches(status, turn);
     }
 
@@ -310,6 +355,8 @@ impl StateMachine for Partition {
             true => api::Error::NoLeader { retry_after_ms: crate::turn::NO_LEADER_RETRY_MS },
             false => api::Error::UnknownTopic { topic: name },
         };
+        self.queues.abandon(quorum, turn);
+        self.copies.drain(..).for_each(|(id, ..)| turn.reply(id, Err(refusal.clone())));
         let produces =
             self.produces.drain(..).map(|(id, _)| id).chain(self.markers.drain(..).map(|(id, _)| id));
         let controls = self.controls.drain(..).filter_map(|(id, _)| id);
@@ -344,26 +391,28 @@ impl StateMachine for Partition {
     }
 
     fn tick(&mut self, turn: &mut Turn) -> Vec<u64> {
-        if self.reads.is_empty() {
-            return Vec::new();
+        let mut contexts = Vec::from_iter(self.queues.read_index_to_ask(true));
+        if !self.reads.is_empty() {
+            for id in self.reads.take_expired(turn.now.monotonic_ms) {
+                let retry_after_ms = crate::turn::NO_LEADER_RETRY_MS;
+                turn.reply(id, Err(api::Error::NoLeader { retry_after_ms }));
+            }
+            contexts.extend(self.reads.ask_again(turn.now.monotonic_ms));
         }
-        for id in self.reads.take_expired(turn.now.monotonic_ms) {
-            let retry_after_ms = crate::turn::NO_LEADER_RETRY_MS;
-            turn.reply(id, Err(api::Error::NoLeader { retry_after_ms }));
-        }
-        self.reads.ask_again(turn.now.monotonic_ms)
+        contexts
     }
 
     fn read_index_to_ask(&mut self, now_ms: u64) -> Option<u64> {
         let context = self.reads.ask(now_ms);
         if let Some(context) = context.filter(|_| mq_types::planted!("read_index_unconfirmed")) {
             self.reads.confirm(context, Index(0));
-            return None;
+            return self.queues.read_index_to_ask(false);
         }
-        context
+        context.or_else(|| self.queues.read_index_to_ask(false))
     }
 
     fn read_index_confirmed(&mut self, context: u64, index: Index) {
         self.reads.confirm(context, index);
+        self.queues.read_index_confirmed(context);
     }
 }

@@ -92,6 +92,7 @@ impl Partition {
             }
         }
         self.build_markers(status, builder, turn);
+        self.build_copies(status, builder, turn);
         for (id, control) in std::mem::take(&mut self.controls) {
             let Some(builder) = builder else {
                 if let Some(id) = id {
@@ -171,6 +172,11 @@ impl Partition {
         }
         if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
+        }
+        if let Some((room, group)) = self.queues.room(builder.next_offset())
+            && room < u64::from(batch.record_count())
+        {
+            return Err(Error::QueueFull { group: group.to_owned(), room });
         }
         check_in_flight(in_flight_bytes, size_bytes, turn)?;
         check_condition(produce, builder)?;
@@ -265,6 +271,7 @@ impl Partition {
     pub(super) fn reply(&self, pending: PendingRequest, status: &ReplicaStatus, turn: &mut Turn) {
         let reply = match pending.kind {
             ProposalKind::Marker => Reply::Marked,
+            ProposalKind::Copies(count) => Reply::Queue(crate::queues::Reply::Changed(count.into())),
             ProposalKind::LogStart => Reply::Deleted { log_start: self.log_start },
             ProposalKind::Records { acks, base_offset, record_count, is_duplicate } => {
                 Reply::Produced(Produced {

@@ -1,7 +1,4 @@
-//! The idempotent producers of a partition on one replica: keeps their table in step with the log, and stores it.
-//!
-//! After a restart the table is rebuilt from its snapshot and the headers of the entries after that. So records may
-//! leave the log only together with a snapshot that covers them. All other snapshots only shorten recovery.
+//! The idempotent producers of a partition on one replica: keeps their table in step with the log.
 
 mod sequences;
 mod table;
@@ -16,9 +13,8 @@ use crate::api::Error;
 use crate::controller::Command;
 use crate::replica::ReplicaStatus;
 use crate::turn::Turn;
-use crate::writes::Writes;
-use mq_types::persist::{RecoveredReplica, Snapshot};
-use mq_types::{Batch, EntryKind, EntryMeta, Message, Offset};
+use mq_types::persist::RecoveredReplica;
+use mq_types::{Batch, EntryKind, EntryMeta, Offset};
 use sequences::SequencesInFlight;
 use transactions::Transactions;
 
@@ -114,36 +110,24 @@ impl Producers {
         self.in_flight.check(&self.table, identity, batch.record_count(), appended_at_ms)
     }
 
-    /// How many entries a snapshot would spare recovery; `None`: too few.
-    pub(crate) fn snapshot_backlog(&self) -> Option<usize> {
+    /// How many entries a snapshot would spare recovery; `None`: too few. The queues count for `spared_count` more, and
+    /// make a snapshot as costly as `cost_count` of them.
+    pub(super) fn snapshot_backlog(&self, spared_count: usize, cost_count: usize) -> Option<usize> {
         let entries_min =
             BACKLOG_ENTRIES_MIN.max(self.table.producers_count() * BACKLOG_ENTRIES_PER_PRODUCER_MIN);
-        (self.backlog_entries >= entries_min).then_some(self.backlog_entries)
+        Some(self.backlog_entries.saturating_add(spared_count))
+            .filter(|count| *count >= entries_min + cost_count)
     }
 
-    /// Adds a snapshot to the next write, unless the log is being replaced or given up.
-    pub(crate) fn take_snapshot(&mut self, status: &ReplicaStatus, writes: &mut Writes) {
-        if !status.is_installing && !writes.is_marking_lost() {
-            writes.next_write().snapshot =
-                Some(Snapshot { index: status.applied, data: self.table.encode() });
-            (self.snapshot_end, self.backlog_entries) = (self.table.end_offset(), 0);
-        }
+    /// The table for a snapshot, which is durable before any later write.
+    pub(super) fn save(&mut self) -> bytes::Bytes {
+        (self.snapshot_end, self.backlog_entries) = (self.table.end_offset(), 0);
+        self.table.encode()
     }
 
-    /// Makes sure that the next write, or any later one, may remove the committed records below `end`.
-    pub(crate) fn ensure_snapshot(&mut self, end: Offset, status: &ReplicaStatus, writes: &mut Writes) {
-        if self.snapshot_end < end && !mq_types::planted!("records_removed_without_snapshot") {
-            self.take_snapshot(status, writes);
-        }
-    }
-
-    /// Adds the table to the message if that is an install snapshot.
-    pub(crate) fn attach_table(&self, message: &mut Message) {
-        if let Some(offered) = &mut message.snapshot
-            && !mq_types::planted!("install_snapshot_without_producers")
-        {
-            offered.image = Some(self.table.encode());
-        }
+    /// Whether the newest snapshot covers the records below `end`.
+    pub(super) fn is_saved_until(&self, end: Offset) -> bool {
+        self.snapshot_end >= end
     }
 
     /// Reports that the table has missed batches. A leader also finds out which producers are too new to have sent
@@ -165,17 +149,6 @@ impl Producers {
             self.next_announcement_ms = turn.now.monotonic_ms + ANNOUNCE_INTERVAL_MS;
             turn.command(Command::AnnounceLeader { quorum, term });
         }
-    }
-}
-
-/// Refuses a peer's install snapshot if its producer table cannot be used.
-pub(super) fn check_payload(message: &Message) -> Result<(), String> {
-    let Some(data) = message.snapshot.as_ref().and_then(|offered| offered.image.as_ref()) else {
-        return Ok(());
-    };
-    match ProducerTable::decode(data) {
-        Some(table) if table.term() <= message.term => Ok(()),
-        _ => Err("the install snapshot has no valid producer table".to_owned()),
     }
 }
 

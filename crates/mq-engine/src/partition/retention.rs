@@ -16,6 +16,11 @@ pub(crate) const SEGMENT_AGE_MS_MIN: i64 = 10_000;
 /// A segment is not sealed because of its size before it has this many bytes, however small the retention is.
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 
+/// With `cleanup.policy=acked`, the largest segment in bytes and the oldest active one in ms. Records that are settled
+/// stay until their whole segment is.
+const ACKED_SEGMENT_BYTES_MAX: u64 = 32 << 20;
+const ACKED_SEGMENT_MS_MAX: i64 = 3_600_000;
+
 /// The new log start that follows from the topic's retention; `None`: nothing is to be deleted. `wall_ms`: the time by
 /// which age is judged; `None` while the clock is not believed.
 ///
@@ -70,6 +75,7 @@ pub(crate) fn has_wrong_end(segments: &Segments, wall_ms: i64) -> bool {
 /// is never sealed.
 pub(crate) fn should_roll(segments: &Segments, config: &TopicConfig, wall_ms: i64) -> bool {
     let age_ms_max = config.segment_ms.min(segment_ms_max(config));
+    let age_ms_max = if config.deletes_acked { age_ms_max.min(ACKED_SEGMENT_MS_MAX) } else { age_ms_max };
     let active = segments.list().last().filter(|active| active.base_offset < active.end_offset);
     let first = active.and_then(|active| active.first_appended_at_ms);
     first.is_some_and(|first| wall_ms.saturating_sub(first) > age_ms_max)
@@ -82,6 +88,8 @@ pub(crate) fn segment_ms_max(config: &TopicConfig) -> i64 {
 
 /// The size at which a topic's segments are full, in bytes. `segment_bytes`: the configured size.
 pub(crate) fn segment_bytes_max(config: &TopicConfig, segment_bytes: u64) -> u64 {
+    let segment_bytes =
+        if config.deletes_acked { segment_bytes.min(ACKED_SEGMENT_BYTES_MAX) } else { segment_bytes };
     let part_bytes = |keep_bytes: u64| (keep_bytes / SEGMENTS_PER_RETENTION as u64).max(SEGMENT_BYTES_MIN);
     config.retention_bytes.map_or(segment_bytes, |keep| segment_bytes.min(part_bytes(keep)))
 }

@@ -135,7 +135,7 @@ impl Replica {
             Plan::Roll | Plan::Wait => {}
             Plan::Pass { through, end_offset } => {
                 // Writes become durable in order, so the producer table is stored before the first swap.
-                partition.producers.ensure_snapshot(end_offset, &status, &mut self.writes);
+                partition.ensure_snapshot(end_offset, &status, &mut self.writes);
                 compaction.is_running = true;
                 turn.push(Effect::Compact(CompactionOrder {
                     quorum: self.quorum,

@@ -37,6 +37,11 @@ impl EntryBuilder {
         self.has_majority_with_room
     }
 
+    /// The index that the next entry will have.
+    pub(crate) fn next_index(&self) -> Index {
+        self.last_index.next()
+    }
+
     /// The offset that the next record will have.
     pub(crate) fn next_offset(&self) -> Offset {
         self.next_offset

@@ -85,6 +85,7 @@ impl Replica {
 
     /// This broker is probably down. If it has led, the other voters campaign in the order of the metadata.
     pub(crate) fn peer_down(&mut self, broker: BrokerId) {
+        self.machine.partition_mut().into_iter().for_each(|partition| partition.queues.peer_down(broker));
         let Some(member) = &mut self.member else { return };
         let (down, mut up): (Vec<_>, Vec<_>) =
             member.voters().into_iter().partition(|id| id.broker() == broker);

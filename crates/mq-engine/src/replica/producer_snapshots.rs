@@ -1,4 +1,4 @@
-//! Which partitions of a shard store their producer table to shorten recovery, and when.
+//! Which partitions of a shard store their producer table and queues to shorten recovery, and when.
 //!
 //! A snapshot costs up to four syncs, and recovery one read for each entry after it. So snapshots go by time and
 //! entries, not by bytes, and are taken in one round, whose syncs they share. Idle partitions take none, not even at a
@@ -20,6 +20,11 @@ impl Engine {
         Some(self.replicas.get(&quorum)?.machine.partition()?.producers.table())
     }
 
+    /// The queues of this shard's replica of a partition.
+    pub fn queue_state(&self, quorum: QuorumId) -> Option<&crate::queues::QueueState> {
+        Some(self.replicas.get(&quorum)?.machine.partition()?.queues.state())
+    }
+
     /// Takes snapshots of the partitions for which recovery would read most, if this is the tick for it.
     pub(crate) fn snapshot_producers(&mut self, tick_count: u64) {
         if !tick_count.is_multiple_of(INTERVAL_TICKS) {
@@ -27,13 +32,13 @@ impl Engine {
         }
         let working = self.replicas.values_mut().filter(|replica| replica.member.is_some());
         let mut due: Vec<(usize, &mut Replica)> = working
-            .filter_map(|replica| Some((replica.machine.partition()?.producers.snapshot_backlog()?, replica)))
+            .filter_map(|replica| Some((replica.machine.partition()?.snapshot_backlog()?, replica)))
             .collect();
         due.sort_by_key(|(backlog, _)| Reverse(*backlog));
         for (_, replica) in due.into_iter().take(SNAPSHOTS_AT_ONCE_MAX) {
             let status = replica.status();
             let partition = replica.machine.partition_mut().expect("only partitions have a backlog");
-            partition.producers.take_snapshot(&status, &mut replica.writes);
+            partition.take_snapshot(&status, &mut replica.writes);
             self.touched.insert(status.quorum);
         }
     }

@@ -61,7 +61,7 @@ impl Replica {
 
     fn ask_read_index(&mut self, turn: &Turn) {
         let Some(member) = &mut self.member else { return };
-        if let Some(context) = self.machine.read_index_to_ask(turn.now.monotonic_ms) {
+        while let Some(context) = self.machine.read_index_to_ask(turn.now.monotonic_ms) {
             member.read_index(context);
         }
     }
@@ -84,7 +84,7 @@ impl Replica {
             assert!(works <= WORKS_PER_TURN_MAX, "quorum {} does not come to rest", self.quorum);
             self.carry_out(work, turn);
             if self.quorum.is_partition() && self.machine.has_proposals() && self.status().serving {
-                self.propose(turn); // batches of idempotent producers have waited for this leader to serve
+                self.propose(turn); // batches have waited for this leader to serve, and queues for a commit
             }
         }
         if works == 0 && !std::mem::take(&mut self.needs_publish) && self.writes.is_quiet() {
@@ -154,7 +154,7 @@ impl Replica {
         if let Some(partition) = self.machine.partition() {
             let held = work.send_after_persist.iter_mut().flat_map(|send| &mut send.messages);
             for message in held.chain(&mut work.send_now) {
-                partition.producers.attach_table(message);
+                partition.attach_snapshot(message);
                 self.compaction.attach_bounds(message);
             }
         }

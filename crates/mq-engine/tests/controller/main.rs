@@ -7,6 +7,7 @@ mod assignments;
 mod commands;
 mod coordinators;
 mod formats;
+mod group_configs;
 mod images;
 mod log;
 mod machine;

@@ -13,6 +13,7 @@ fn topic(pairs: &[(&str, &str)]) -> Topic {
         replication_factor: 1,
         partitions: Vec::new(),
         deleted_at_ms: None,
+        queues: Default::default(),
     }
 }
 
@@ -30,6 +31,7 @@ fn the_defaults_are_those_of_kafka() {
         retention_ms: Some(604_800_000),
         segment_bytes: None,
         segment_ms: 604_800_000,
+        deletes_acked: false,
         compaction: None,
     };
     assert_eq!(TopicConfig::default(), defaults);
@@ -89,6 +91,7 @@ fn every_config_sets_its_field() {
         retention_ms: None,
         segment_bytes: Some(65_536),
         segment_ms: 1_000,
+        deletes_acked: false,
         compaction: Some(CompactionConfig {
             delete_retention_ms: 1,
             lag_ms_min: 2,

@@ -239,6 +239,12 @@ impl Stored {
             commit,
             high_watermark: self.end_offset(commit),
             producer_replay: ProducerReplay {
+                controls: replayed
+                    .clone()
+                    .filter_map(|entry| {
+                        if let Body::Control(bytes) = &entry.body { Some(bytes.clone()) } else { None }
+                    })
+                    .collect(),
                 entries: replayed.map(Entry::meta).collect(),
                 has_corrupt_frame: false,
             },

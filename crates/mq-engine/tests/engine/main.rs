@@ -21,6 +21,7 @@ mod operations;
 mod power_cuts;
 mod produce;
 mod producers;
+mod queues;
 mod real_log;
 mod retention;
 mod shell;

@@ -99,6 +99,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         clock: None,
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
+        queue_mark_ahead_count: 4_096,
         catch_up: mq_engine::CatchUpLimits { cached_bytes_max: 8_192, window_bytes_max: 4_096 },
     }
 }
@@ -208,6 +209,13 @@ impl Broker {
                 }
                 Effect::Event(event) => self.events.push(event),
                 Effect::Compact(order) => panic!("these tests have no compacted topics: {order:?}"),
+                Effect::Scan(scan) => {
+                    let (view, shard) = (&self.views[&scan.quorum], &mut self.shards[shard]);
+                    let outcome =
+                        Ok(crate::queues::scan(&scan, &shard.disk.replicas[&scan.quorum].entries, view));
+                    shard.inputs.push(Input::Scanned { scan, outcome });
+                }
+                Effect::Queues { .. } => {}
                 Effect::NoteClock(note) => self.options.clock = Some(note),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     let shard = &mut self.shards[shard];

@@ -66,7 +66,7 @@ impl AdminService for Admin {
         let mut found: Vec<&Arc<Topic>> = image
             .topics
             .values()
-            .filter(|topic| topic.deleted_at_ms.is_some() == request.deleted)
+            .filter(|topic| topic.deleted_at_ms.is_some() == request.deleted && !image.is_exclusive(topic))
             .filter(|topic| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&topic.name)))
             .filter(|topic| page_key(topic) > request.page_token)
             .collect();
@@ -203,7 +203,12 @@ fn find_topic(broker: &BrokerSession, name: &str) -> Result<Arc<Topic>, Status> 
 
 /// All configs of a topic.
 fn configs(broker: &BrokerSession, topic: &Topic) -> Vec<v1::Config> {
-    let config = |described: ConfigEntry| v1::Config {
+    broker.describe_configs(topic).into_iter().map(config).collect()
+}
+
+/// A config of a topic or of a queue.
+pub(crate) fn config(described: ConfigEntry) -> v1::Config {
+    v1::Config {
         key: described.key.to_owned(),
         source: if described.source_is_topic { v1::ConfigSource::Self_ } else { v1::ConfigSource::Default }
             .into(),
@@ -212,8 +217,7 @@ fn configs(broker: &BrokerSession, topic: &Topic) -> Vec<v1::Config> {
         documentation: described.documentation.to_owned(),
         read_only: false,
         sensitive: false,
-    };
-    broker.describe_configs(topic).into_iter().map(config).collect()
+    }
 }
 
 /// Lets the controller change a topic, and describes the result.

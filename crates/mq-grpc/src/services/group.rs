@@ -1,6 +1,6 @@
 //! GroupService: members, committed offsets, and what operators do with groups.
 
-mod budget;
+pub(crate) mod budget;
 pub(super) mod messages;
 
 use super::admin::{page_size, pattern};

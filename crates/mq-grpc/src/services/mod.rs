@@ -17,6 +17,7 @@ pub(crate) mod group;
 mod paced_requests;
 mod produce_stream;
 pub(crate) mod producer;
+pub(crate) mod queue;
 mod read;
 mod readers;
 mod record;

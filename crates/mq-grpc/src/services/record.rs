@@ -64,7 +64,7 @@ impl Decoded {
     /// takes until it is sent, in bytes: for the records as they were read, and as they are sent.
     pub(crate) fn release_large_buffers(&mut self) -> usize {
         if self.buffers_bytes > self.size_bytes * WASTE_FACTOR_MAX {
-            copy_out(&mut self.records);
+            copy_out(self.records.iter_mut());
             self.buffers_bytes = 0;
         }
         self.size_bytes + self.buffers_bytes.max(self.size_bytes)
@@ -72,7 +72,7 @@ impl Decoded {
 }
 
 /// Copies keys, values and headers into buffers of their own.
-fn copy_out(records: &mut [v1::Record]) {
+pub(crate) fn copy_out<'a>(records: impl Iterator<Item = &'a mut v1::Record>) {
     let fields = |record: &mut v1::Record, act: &mut dyn FnMut(&mut Bytes)| {
         let values = record.headers.iter_mut().filter_map(|header| header.value.as_mut());
         record.key.as_mut().into_iter().chain(record.value.as_mut()).chain(values).for_each(act);
@@ -123,7 +123,7 @@ pub(crate) fn size_bytes(record: &v1::Record) -> usize {
     record.encoded_len() + FRAMING_BYTES
 }
 
-fn message(record: Record) -> v1::Record {
+pub(crate) fn message(record: Record) -> v1::Record {
     v1::Record {
         key: record.key,
         value: record.value,

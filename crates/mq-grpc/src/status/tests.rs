@@ -54,9 +54,18 @@ fn every_error() -> Vec<Error> {
         Error::InstanceInUse { instance: "i".to_owned(), member: "m".to_owned(), retry_after_ms: 5 },
         Error::GroupKindMismatch { group: "g".to_owned(), problem: "it is classic" },
         Error::RebalanceInProgress { group: "g".to_owned() },
+        Error::LockLost,
+        Error::QueueFull { group: "g".to_owned(), room: 2 },
+        Error::UnknownQueue { group: "g".to_owned(), topic: topic() },
+        Error::QueueInUse { group: "g".to_owned() },
         Error::Internal { what: "a test" },
     ];
-    for error in &all {
+    assert_one_of_each(&all);
+    all
+}
+
+fn assert_one_of_each(all: &[Error]) {
+    for error in all {
         match error {
             Error::InvalidRequest { .. }
             | Error::Unauthenticated { .. }
@@ -98,6 +107,10 @@ fn every_error() -> Vec<Error> {
             | Error::InstanceInUse { .. }
             | Error::GroupKindMismatch { .. }
             | Error::RebalanceInProgress { .. }
+            | Error::LockLost
+            | Error::QueueFull { .. }
+            | Error::UnknownQueue { .. }
+            | Error::QueueInUse { .. }
             | Error::Remote { .. }
             | Error::Internal { .. } => {}
         }
@@ -107,7 +120,6 @@ fn every_error() -> Vec<Error> {
         all.len(),
         "one of each"
     );
-    all
 }
 
 fn detail<M: Message + Default>(status: &Status, name: &str) -> Option<M> {

@@ -12,7 +12,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 50] = [
+const SERVED: [&str; 61] = [
     "AccessService/AddRules",
     "AccessService/AlterUser",
     "AccessService/CreateRole",
@@ -63,6 +63,17 @@ const SERVED: [&str; 50] = [
     "ProducerService/InitProducer",
     "ProducerService/Produce",
     "ProducerService/ProduceStream",
+    "QueueService/Acknowledge",
+    "QueueService/Cancel",
+    "QueueService/ConfigureQueue",
+    "QueueService/DeleteQueue",
+    "QueueService/DescribeQueue",
+    "QueueService/ListQueues",
+    "QueueService/Peek",
+    "QueueService/Pull",
+    "QueueService/Purge",
+    "QueueService/Redrive",
+    "QueueService/StreamingPull",
 ];
 
 fn services() -> Vec<(String, Vec<String>)> {
@@ -104,7 +115,7 @@ async fn every_call_is_served_or_says_that_it_is_not() {
 #[tokio::test]
 async fn an_unknown_call_is_refused_with_a_reason_of_the_broker() {
     let running = start().await;
-    for path in ["/mq.v1.AdminService/Newer", "/mq.v1.QueueService/Pull"] {
+    for path in ["/mq.v1.AdminService/Newer", "/mq.v1.NewerService/Call"] {
         let refused = call(running.channel(), path.to_owned(), ()).await.expect_err("there is no such call");
         assert_eq!((refused.code(), reason(&refused)), (Code::Unimplemented, "UNIMPLEMENTED"));
     }
@@ -154,7 +165,7 @@ async fn both_versions_of_reflection_list_every_service() {
     }
     for listed in [listed!(v1), listed!(v1alpha)] {
         assert!(listed.is_superset(&expected), "{listed:?}");
-        assert!(listed.contains("grpc.health.v1.Health") && !listed.contains("mq.v1.QueueService"));
+        assert!(listed.contains("grpc.health.v1.Health"));
     }
     running.stop().await;
 }

@@ -16,7 +16,11 @@ fn no_forward<T>(message: T) -> Request<T> {
 }
 
 /// Creates a topic with the record "a". Returns its partition, and the position of its leader in `brokers`.
-async fn create(brokers: &[Running], topic: &str, replication_factor: i32) -> (ResolvedPartition, usize) {
+pub(crate) async fn create(
+    brokers: &[Running],
+    topic: &str,
+    replication_factor: i32,
+) -> (ResolvedPartition, usize) {
     let request = v1::CreateTopicRequest {
         topic: topic.to_owned(),
         partition_count: 1,

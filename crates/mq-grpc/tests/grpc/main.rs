@@ -18,6 +18,8 @@ mod list_offsets;
 mod permissions;
 mod produce;
 mod produce_stream;
+mod queue_streams;
+mod queues;
 mod read;
 mod running;
 mod stop;

@@ -3,6 +3,7 @@
 
 use crate::running::{Running, at_anchor, at_offset, from, partition_of, start, to_partition};
 use crate::users::rules;
+use mq_broker::QueueDefaults;
 use mq_broker::access::{Change, ResourceType, Rules};
 use mq_proto::{FILE_DESCRIPTOR_SET, v1};
 use prost::Message;
@@ -73,7 +74,7 @@ macro_rules! request {
 
 /// A request about the topic `t` and the group `g` that gets as far as the check of its permission, and changes
 /// nothing that a later one needs.
-fn request(method: &str, topic_id: &Bytes) -> Option<Vec<u8>> {
+fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>> {
     let t = || Some(partition_of("t", 0));
     let first = || vec![v1::PartitionOffsetSpec { topic_partition: t(), spec: Some(at_offset(0)) }];
     let all = || vec![from("t", 0, at_anchor(v1::Anchor::Earliest))];
@@ -115,8 +116,35 @@ fn request(method: &str, topic_id: &Bytes) -> Option<Vec<u8>> {
         }
         "Produce" => to_partition("t", 0, &["a"]).encode_to_vec(),
         "ProduceStream" => request!(ProduceStreamRequest { request: to_partition("t", 0, &["a"]) }),
+        _ => return queue_request(method, lock_token),
+    })
+}
+
+fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
+    let topics = || vec!["t".to_owned()];
+    let start = v1::StreamingPullStart { group: "g".into(), topics: topics(), ..Default::default() };
+    let renew = v1::Ack {
+        lock_tokens: vec![lock_token.clone()],
+        action: v1::AckAction::Renew.into(),
+        ..Default::default()
+    };
+    Some(match method {
+        "Pull" => request!(PullRequest { group: "g", topics: topics(), max_wait_ms: 0 }),
+        "Acknowledge" => request!(AcknowledgeRequest { group: "g", acks: vec![renew] }),
+        "StreamingPull" => {
+            request!(StreamingPullRequest { action: v1::streaming_pull_request::Action::Start(start) })
+        }
+        "Cancel" => request!(CancelRequest { topic: "t", group: "g", offsets: vec![9] }),
+        "Peek" | "Redrive" | "Purge" | "DescribeQueue" | "ConfigureQueue" | "DeleteQueue" => {
+            request!(DescribeQueueRequest { topic: "t", group: "g" })
+        }
         _ => return None,
     })
+}
+
+/// Creates the queue of `g` on `t` again, if a call has deleted it.
+async fn restore_queue(running: &Running) {
+    running.administrator().open_queue("t", "g", QueueDefaults::Native).await.expect("it may");
 }
 
 /// Whether a call fails for want of a permission, as a whole or in an item of its first response.
@@ -160,6 +188,7 @@ async fn every_call_works_with_what_it_declares_and_not_with_all_the_rest() {
     let running = start().await;
     let topic_id = running.create("t", 1).await.topic_id;
     running.append("t", 0, &["a"]).await;
+    let lock_token = running.pull("t", 1).await.remove(0).lock_token;
     running.enforce().await;
     running.create_user("u", &[]).await;
     running.create_user("almost", &["reader", "writer", "operator"]).await;
@@ -173,13 +202,14 @@ async fn every_call_works_with_what_it_declares_and_not_with_all_the_rest() {
             continue;
         }
         let method = call.split_once('/').expect("a service and a method").1;
-        let request =
-            request(method, &topic_id).unwrap_or_else(|| panic!("{call} needs a request in this test"));
+        let request = request(method, &topic_id, &lock_token)
+            .unwrap_or_else(|| panic!("{call} needs a request in this test"));
         let needs = Vec::from_iter(
             needs.split(", ").map(|need| need.replace("topic", "topic:t").replace("group", "group:g")),
         );
         set_rules(&running, &needs).await;
         assert!(!is_refused(&running, "u", &call, &request).await, "{call} is refused with {needs:?}");
+        restore_queue(&running).await;
         for missing in &needs {
             set_rules(&running, &all_but(missing)).await;
             assert!(is_refused(&running, "u", &call, &request).await, "{call} works without {missing}");

@@ -23,12 +23,18 @@ const NOT_COMPARED: [&str; 5] = [
     "ongoing_txn_producer_epoch",
 ];
 
-/// Fields of versions that only the oracle has, with the keys of their APIs.
-const OF_LATER_VERSIONS: [(i16, &str); 4] = [
+/// Fields of versions that only one side has, with the keys of their APIs.
+const OF_OTHER_VERSIONS: [(i16, &str); 10] = [
     (24, "transactions"),
     (24, "error_code"),
     (24, "results_by_transaction"),
     (66, "transactional_id_pattern"),
+    (78, "partition_max_bytes"),
+    (78, "share_acquire_mode"),
+    (78, "is_renew_ack"),
+    (79, "is_renew_ack"),
+    (79, "acquisition_lock_timeout_ms"),
+    (90, "lag"),
 ];
 
 #[test]
@@ -85,6 +91,13 @@ fn the_oracle_agrees_on_every_api() {
         compare::<crate::consumer_group_describe::Request, ConsumerGroupDescribeRequest>(),
         compare::<crate::list_config_resources::Request, ListConfigResourcesRequest>(),
         compare::<crate::describe_topic_partitions::Request, DescribeTopicPartitionsRequest>(),
+        compare::<crate::share_group_heartbeat::Request, ShareGroupHeartbeatRequest>(),
+        compare::<crate::share_group_describe::Request, ShareGroupDescribeRequest>(),
+        compare::<crate::share_fetch::Request, ShareFetchRequest>(),
+        compare::<crate::share_acknowledge::Request, ShareAcknowledgeRequest>(),
+        compare::<crate::describe_share_group_offsets::Request, DescribeShareGroupOffsetsRequest>(),
+        compare::<crate::alter_share_group_offsets::Request, AlterShareGroupOffsetsRequest>(),
+        compare::<crate::delete_share_group_offsets::Request, DeleteShareGroupOffsetsRequest>(),
     ];
     let mut all = Vec::new();
     for_each_api!(api => all.push(api::KEY));
@@ -99,7 +112,7 @@ where
 {
     let fields = |message: &dyn Debug| {
         let mut all = fields(message);
-        all.retain(|(name, _)| !OF_LATER_VERSIONS.contains(&(Theirs::KEY, name.as_str())));
+        all.retain(|(name, _)| !OF_OTHER_VERSIONS.contains(&(Theirs::KEY, name.as_str())));
         all
     };
     let known = Theirs::VERSIONS.min..=Theirs::VERSIONS.max;

@@ -1,6 +1,8 @@
 //! The requests that show and change configs. Those of topics have Kafka's names already. Those of brokers are in their
 //! files; only the few that tools look for are shown.
 
+use super::group_configs;
+use super::metadata::listed_topics;
 use super::topics::change;
 use crate::brokers::{Brokers, node_id};
 use crate::call::Call;
@@ -20,10 +22,12 @@ use std::sync::Arc;
 // The types of resources.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 // Where a value comes from.
 const SET_ON_TOPIC: i8 = 1;
 const SET_ON_BROKER: i8 = 4;
-const DEFAULT: i8 = 5;
+pub(super) const DEFAULT: i8 = 5;
+pub(super) const SET_ON_GROUP: i8 = 8;
 // The types of values.
 const BOOLEAN: i8 = 1;
 const STRING: i8 = 2;
@@ -82,7 +86,7 @@ pub(super) fn of_topic(call: &Call, topic: &Topic) -> Vec<Config> {
 }
 
 /// Kafka's type of a config that may have this value.
-fn type_of(value: &str) -> i8 {
+pub(super) fn type_of(value: &str) -> i8 {
     match value {
         "true" | "false" => BOOLEAN,
         _ if value.parse::<i64>().is_ok() => LONG,
@@ -124,6 +128,7 @@ pub(super) async fn describe_configs(
         let found = match resource_type {
             TOPIC => call.topic(&resource_name).map(|topic| of_topic(call, &topic)),
             BROKER => of_broker(call, &resource_name),
+            GROUP => group_configs::describe(call, &resource_name),
             _ => Ok(Vec::new()),
         };
         let ((error_code, error_message), mut configs) = (status_of(&found), found.unwrap_or_default());
@@ -178,6 +183,9 @@ pub(super) async fn incremental_alter_configs(
     let mut responses = Vec::new();
     for incremental::AlterConfigsResource { resource_type, resource_name, configs } in request.resources {
         let altered = async {
+            if resource_type == GROUP {
+                return group_configs::alter(call, &resource_name, &configs, request.validate_only).await;
+            }
             let (topic, mut changes) =
                 (topic_to_alter(call, resource_type, &resource_name)?, Changes::default());
             let present = of_topic(call, &topic);
@@ -199,14 +207,17 @@ pub(super) async fn incremental_alter_configs(
 
 fn topic_to_alter(call: &Call, resource_type: i8, name: &str) -> Result<Arc<Topic>, Refusal> {
     if resource_type != TOPIC {
-        let message = "only the configs of topics can be altered; a broker reads its own from its file";
+        let message = "only topics and, by IncrementalAlterConfigs, groups have configs to alter; a broker reads its own from its file";
         return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
     }
     call.topic(name)
 }
 
 /// A config's value after an operation; `None`: its default.
-fn value_after(config: &incremental::AlterableConfig, present: &[Config]) -> Result<Option<String>, Refusal> {
+pub(super) fn value_after(
+    config: &incremental::AlterableConfig,
+    present: &[Config],
+) -> Result<Option<String>, Refusal> {
     let value = match (config.config_operation, &config.value) {
         (DELETE, _) => return Ok(None),
         (SET, Some(value)) => return Ok(Some(value.clone())),
@@ -236,7 +247,7 @@ pub(super) async fn list_config_resources(
         return list_config_resources::Response { error_code: refusal.code, ..Default::default() };
     }
     let (image, types) = (call.broker.image(), request.resource_types);
-    let topics = image.names.keys().map(|name| (TOPIC, name.clone()));
+    let topics = listed_topics(&image).map(|name| (TOPIC, name));
     let brokers = Brokers::of(call, &image).nodes.into_iter().map(|node| (BROKER, node.node_id.to_string()));
     // Version 0 asks only for subscriptions to the metrics of clients.
     let is_asked = |kind: i8| call.header.version > 0 && (types.is_empty() || types.contains(&kind));

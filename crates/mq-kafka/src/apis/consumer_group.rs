@@ -18,12 +18,12 @@ use mq_types::{PartitionId, TopicId};
 use std::collections::BTreeSet;
 
 // The epochs with which a member leaves.
-const LEAVING: i32 = -1;
+pub(super) const LEAVING: i32 = -1;
 const LEAVING_FOR_A_WHILE: i32 = -2;
 /// The longest rebalance timeout that coordinators take. Clients send their `max.poll.interval.ms`, which may be days.
 const REBALANCE_TIMEOUT_MS_MAX: u32 = 3_600_000;
 /// Kafka's default, which clients count on: they wait 30 s for a broker that hangs, and go on reading meanwhile.
-const SESSION_TIMEOUT_MS: u32 = 45_000;
+pub(super) const SESSION_TIMEOUT_MS: u32 = 45_000;
 /// A connection remembers no larger subscription of its member, and no more partitions.
 const REMEMBERED_SUBSCRIPTION_BYTES_MAX: usize = 64 << 10;
 const REMEMBERED_PARTITIONS_MAX_COUNT: usize = 4_096;
@@ -167,6 +167,9 @@ pub(super) async fn describe(call: &Call, request: describe::Request) -> describ
     let mut described = Vec::new();
     for group_id in request.group_ids {
         let found = groups::describe(call, &group_id).await.and_then(|group| match group.kind() {
+            _ if group.is_sharing() => {
+                Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is a share group"))
+            }
             GroupKind::Consumer => Ok(group),
             GroupKind::Classic => {
                 Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is a classic one"))

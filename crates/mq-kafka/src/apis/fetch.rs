@@ -23,10 +23,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// How long partitions without a leader may hold up the others. Then the client is told to look for their leaders.
-const LEADERS_WAIT: Duration = Duration::from_millis(250);
+pub(super) const LEADERS_WAIT: Duration = Duration::from_millis(250);
 
 /// How long a response with only errors is held back. Some clients ask again at once, for as long as the error lasts.
-const ERROR_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// The records of one response, while they are collected.
 struct Fetch<'call> {
@@ -66,12 +66,7 @@ pub(super) async fn fetch(call: &Call, request: Request) -> Response {
     if fetch.reads.iter().any(Result::is_err) {
         session.close();
     }
-    let pause = call.broker.charge(Meter::BytesOut, 0);
-    if !pause.is_zero() {
-        sleep_until(deadline.min(Instant::now() + pause)).await;
-    }
-    // A client that is still over its quota gets no records. Held for longer, it would give up on the connection.
-    let pause = call.broker.charge(Meter::BytesOut, 0);
+    let pause = wait_for_quota(call, deadline).await;
     if pause.is_zero() {
         fetch.collect(bytes_min, deadline, session.is_followed()).await;
         call.broker.charge(Meter::BytesOut, fetch.bytes);
@@ -86,6 +81,16 @@ pub(super) async fn fetch(call: &Call, request: Request) -> Response {
         throttle_time_ms: whole_ms(pause.min(QUOTA_PAUSE_MAX)),
         ..Default::default()
     }
+}
+
+/// Waits until the client is within its quota, or until the deadline. Returns the pause that is left. A client with
+/// one gets no records: held for longer, it would give up on the connection.
+pub(super) async fn wait_for_quota(call: &Call, deadline: Instant) -> Duration {
+    let pause = call.broker.charge(Meter::BytesOut, 0);
+    if !pause.is_zero() {
+        sleep_until(deadline.min(Instant::now() + pause)).await;
+    }
+    call.broker.charge(Meter::BytesOut, 0)
 }
 
 impl<'call> Fetch<'call> {

@@ -1,9 +1,12 @@
-//! The requests for groups of both kinds: FindCoordinator, ListGroups, DescribeGroups and DeleteGroups.
+//! The requests for groups of all kinds: FindCoordinator, ListGroups, DescribeGroups and DeleteGroups.
 
 use super::acls::operations_if_asked;
+use super::share_group::Queues;
+use super::share_offsets::delete_queues;
 use crate::brokers::Brokers;
 use crate::call::{Call, wrong_reply};
 use crate::refusal::{Refusal, code_of, status_of};
+use mq_broker::ResolvedQueue;
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::auth::Permission;
 use mq_broker::groups::{
@@ -22,6 +25,8 @@ use std::net::SocketAddr;
 // What FindCoordinator looks for.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+/// The type and the protocol type of share groups.
+const SHARE: &str = "share";
 
 /// Before version 4, a request has one key, whose result is the response.
 pub(super) async fn find_coordinator(
@@ -65,35 +70,45 @@ pub(super) async fn list_groups(call: &Call, request: list_groups::Request) -> l
     let passes = |filter: &[String], value: &str| {
         filter.is_empty() || filter.iter().any(|it| it.eq_ignore_ascii_case(value))
     };
-    let (brokers, mut groups, mut after) =
-        (Brokers::of(call, &call.broker.image()), Vec::new(), String::new());
-    loop {
-        let page = match call.group(Request::List(List { after, ..Default::default() })).await {
-            Ok(Reply::Groups(page)) => page,
-            other => {
-                return list_groups::Response {
-                    error_code: other.err().unwrap_or_else(wrong_reply).code,
-                    ..Default::default()
-                };
-            }
+    let listed = listed_here(call).await;
+    let (error_code, mut groups) = (code_of(&listed), listed.unwrap_or_default());
+    groups.retain(|group| {
+        passes(&request.states_filter, &group.group_state) && passes(&request.types_filter, &group.group_type)
+    });
+    list_groups::Response { error_code, groups, ..Default::default() }
+}
+
+/// The groups that this broker lists: those of the coordinators, and those that have nothing but queues.
+async fn listed_here(call: &Call) -> Result<Vec<ListedGroup>, Refusal> {
+    let (brokers, mut queues) = (Brokers::of(call, &call.broker.image()), Queues::of(call));
+    let list = |group: &GroupDescription, is_share_group: bool| {
+        let (group_type, protocol_type) = match group.kind() {
+            _ if is_share_group => (SHARE, SHARE),
+            GroupKind::Classic => ("classic", group.protocol_type.as_str()),
+            GroupKind::Consumer => ("consumer", group.protocol_type.as_str()),
         };
-        let listed =
-            page.groups.iter().filter(|group| brokers.lists_group(&group.name)).map(|group| ListedGroup {
-                group_id: group.name.clone(),
-                protocol_type: group.protocol_type.clone(),
-                group_state: state(group).to_owned(),
-                group_type: if group.kind() == GroupKind::Classic { "classic" } else { "consumer" }
-                    .to_owned(),
-            });
-        groups.extend(listed.filter(|group| {
-            passes(&request.states_filter, &group.group_state)
-                && passes(&request.types_filter, &group.group_type)
-        }));
-        match page.groups.last().filter(|_| page.has_more) {
-            Some(last) => after = last.name.clone(),
-            None => return list_groups::Response { groups, ..Default::default() },
+        brokers.lists_group(&group.name).then(|| ListedGroup {
+            group_id: group.name.clone(),
+            protocol_type: protocol_type.to_owned(),
+            group_state: state(group).to_owned(),
+            group_type: group_type.to_owned(),
+        })
+    };
+    let (mut groups, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(after) = next {
+        let Reply::Groups(page) = call.group(Request::List(List { after, ..Default::default() })).await?
+        else {
+            return Err(wrong_reply());
+        };
+        for group in &page.groups {
+            groups.extend(list(group, queues.is_share_group(group)));
+            queues.0.remove(&group.name);
         }
+        next = page.groups.last().filter(|_| page.has_more).map(|last| last.name.clone());
     }
+    let rest = queues.0.into_keys().map(|name| GroupDescription { name, ..Default::default() });
+    groups.extend(rest.filter_map(|group| list(&group, true)));
+    Ok(groups)
 }
 
 /// Describes every group as a classic one, so that older tools show all members.
@@ -153,14 +168,33 @@ fn describe_member(kind: GroupKind, member: MemberDescription) -> DescribedGroup
     }
 }
 
+/// Deletes groups with their queues. Their configs stay, as in Kafka.
 pub(super) async fn delete_groups(call: &Call, request: delete_groups::Request) -> delete_groups::Response {
-    let mut results = Vec::new();
+    let (mut queues, mut results) = (Queues::of(call), Vec::new());
     for group_id in request.groups_names {
-        let deleted =
-            call.group(Request::Delete(Delete { group: group_id.clone(), validate_only: false })).await;
-        results.push(DeletableGroupResult { group_id, error_code: code_of(&deleted) });
+        let of_group = queues.0.remove(&group_id).unwrap_or_default();
+        results.push(DeletableGroupResult {
+            error_code: code_of(&delete(call, &group_id, &of_group).await),
+            group_id,
+        });
     }
     delete_groups::Response { results, ..Default::default() }
+}
+
+/// The coordinator's part goes last, so that a refusal because of a queue leaves the committed offsets.
+async fn delete(call: &Call, group: &str, queues: &[ResolvedQueue]) -> Result<(), Refusal> {
+    let at_coordinator = async |validate_only| match call
+        .group(Request::Delete(Delete { group: group.to_owned(), validate_only }))
+        .await
+    {
+        Err(unknown) if unknown.code == ErrorCode::GROUP_ID_NOT_FOUND && !queues.is_empty() => Ok(()),
+        other => other.map(drop),
+    };
+    if !queues.is_empty() {
+        at_coordinator(true).await?;
+        delete_queues(call, queues).await?;
+    }
+    at_coordinator(false).await
 }
 
 pub(super) async fn describe(call: &Call, group: &str) -> Result<GroupDescription, Refusal> {
@@ -174,6 +208,7 @@ pub(super) async fn describe(call: &Call, group: &str) -> Result<GroupDescriptio
 pub(super) fn state(group: &GroupDescription) -> &'static str {
     match group.kind() {
         _ if group.member_count == 0 => "Empty",
+        _ if group.is_sharing() => "Stable",
         GroupKind::Classic if group.is_syncing => "CompletingRebalance",
         GroupKind::Classic if group.is_rebalancing => "PreparingRebalance",
         GroupKind::Consumer if group.is_rebalancing => "Reconciling",

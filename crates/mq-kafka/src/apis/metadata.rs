@@ -6,7 +6,7 @@ use crate::brokers::{Brokers, node_id};
 use crate::call::Call;
 use crate::refusal::{Refusal, code_of};
 use mq_broker::access::ResourceType;
-use mq_broker::controller::{self, PartitionInfo, Topic};
+use mq_broker::controller::{self, Image, PartitionInfo, Topic};
 use mq_broker::{ReplicaState, Survey};
 use mq_kafka_wire::describe_cluster::{self, DescribeClusterBroker};
 use mq_kafka_wire::describe_topic_partitions::{
@@ -35,7 +35,7 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
         Some(topics) if !topics.is_empty() || call.header.version > 0 => {
             topics.into_iter().map(|topic| (topic.name, topic.topic_id)).collect()
         }
-        _ => image.names.keys().map(|name| (Some(name.clone()), Uuid::ZERO)).collect(),
+        _ => listed_topics(&image).map(|name| (Some(name), Uuid::ZERO)).collect(),
     };
     let may_create = request.allow_auto_topic_creation && call.options().auto_create_topics;
     let (mut found, mut seen, mut created_count) = (Vec::new(), BTreeSet::new(), 0);
@@ -87,6 +87,11 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
         brokers: brokers.nodes,
         ..Default::default()
     }
+}
+
+/// The names that a request for all topics gets. The topic of an exclusive AMQP queue is private to one connection.
+pub(super) fn listed_topics(image: &Image) -> impl Iterator<Item = String> {
+    image.names.iter().filter(|(_, id)| !image.is_exclusive(&image.topics[id])).map(|(name, _)| name.clone())
 }
 
 /// Waits a moment for partitions without a leader. In Kafka a new partition has one at once, and some clients fail otherwise.
@@ -193,7 +198,7 @@ pub(super) async fn describe_cluster(
 pub(super) async fn describe_topic_partitions(call: &Call, request: pages::Request) -> pages::Response {
     let image = call.broker.image();
     let names: BTreeSet<String> = match request.topics.is_empty() {
-        true => image.names.keys().cloned().collect(),
+        true => listed_topics(&image).collect(),
         false => request.topics.into_iter().map(|topic| topic.name).collect(),
     };
     let cursor = request.cursor.unwrap_or_default();

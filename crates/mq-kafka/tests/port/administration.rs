@@ -2,12 +2,13 @@
 
 use crate::client::{Client, batch, produce_request};
 use crate::running::start;
+use mq_broker::amqp::QueueDeclaration;
 use mq_kafka_wire::create_topics::{CreatableTopic, CreatableTopicConfig};
 use mq_kafka_wire::describe_configs::DescribeConfigsResource;
 use mq_kafka_wire::incremental_alter_configs::{self as incremental, AlterConfigsResource, AlterableConfig};
 use mq_kafka_wire::metadata::MetadataRequestTopic;
 use mq_kafka_wire::{ErrorCode, Uuid, alter_configs, create_partitions, create_topics, delete_topics};
-use mq_kafka_wire::{describe_configs, describe_topic_partitions as pages, metadata};
+use mq_kafka_wire::{delete_groups, describe_configs, describe_topic_partitions as pages, metadata};
 
 const TOPIC: i8 = 2;
 
@@ -168,4 +169,28 @@ async fn configs_are_changed_one_by_one_or_replaced() {
         (before_ms - 1_000..=mq_broker::wall_ms()).contains(&produced.log_append_time_ms),
         "{produced:?}"
     );
+}
+
+#[tokio::test]
+async fn the_topic_of_an_exclusive_queue_is_not_listed() {
+    let running = start().await;
+    let (mut client, host) = (running.connect().await, running.local().virtual_host("/"));
+    for (name, is_exclusive) in [("private", true), ("public", false)] {
+        let declared = QueueDeclaration {
+            is_durable: false,
+            is_exclusive,
+            is_auto_delete: false,
+            arguments: Default::default(),
+        };
+        assert!(host.declare_queue(name, Some(declared)).await.is_ok());
+    }
+    let topics = client.call(&metadata::Request::default()).await.topics;
+    assert_eq!(Vec::from_iter(topics.iter().flat_map(|topic| topic.name.as_deref())), ["orders", "public"]);
+    let deleting = delete_groups::Request { groups_names: vec!["amqp".to_owned()] };
+    assert_eq!(
+        client.call(&deleting).await.results[0].error_code,
+        ErrorCode::GROUP_ID_NOT_FOUND,
+        "it is no share group"
+    );
+    assert_eq!(running.local().queues().len(), 2);
 }

@@ -22,11 +22,11 @@ use ring::{digest, hmac, pbkdf2};
 
 const PASSWORD: &str = "correct horse";
 // Kafka's numbers of operations.
-const READ: i8 = 3;
+pub(crate) const READ: i8 = 3;
 const WRITE: i8 = 4;
 
 /// A broker that enforces its rules, a connection of its administrator, and one of "ada", who has no rules.
-async fn start_secured() -> (Running, Client, Client) {
+pub(crate) async fn start_secured() -> (Running, Client, Client) {
     let running = start().await;
     let password = Some(running.local().password_keys(PASSWORD.to_owned()).await.expect("it is valid"));
     let (name, roles, initial_mode) =
@@ -94,9 +94,14 @@ async fn log_in(running: &Running, version: i16, user: &str, password: &str) -> 
 }
 
 async fn allow(admin: &mut Client, operation: i8) {
+    allow_on(admin, operation, 2, "ord").await;
+}
+
+/// Gives "ada" a rule for the resources of this type whose names begin so.
+pub(crate) async fn allow_on(admin: &mut Client, operation: i8, resource_type: i8, prefix: &str) {
     let acl = AclCreation {
-        resource_type: 2,
-        resource_name: "ord".to_owned(),
+        resource_type,
+        resource_name: prefix.to_owned(),
         resource_pattern_type: 4,
         principal: "User:ada".to_owned(),
         host: "*".to_owned(),

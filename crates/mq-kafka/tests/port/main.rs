@@ -8,4 +8,5 @@ mod groups;
 mod logins;
 mod records;
 mod running;
+mod share_groups;
 mod transactions;

@@ -66,13 +66,13 @@ impl Metadata {
         self.brokers = image.brokers.len();
         self.drained = image.drained.clone();
         self.names = image.names.clone();
-        self.names.remove(super::LEDGER);
+        self.names.retain(|name, _| !super::HIDDEN_TOPICS.contains(&name.as_str()));
         let in_trash = image.topics.values().filter(|topic| topic.deleted_at_ms.is_some());
         self.trash = in_trash.map(|topic| topic.id).collect();
         let mut partitions = BTreeMap::new();
-        for topic in
-            image.topics.values().filter(|topic| topic.deleted_at_ms.is_none() && topic.name != super::LEDGER)
-        {
+        for topic in image.topics.values().filter(|topic| {
+            topic.deleted_at_ms.is_none() && !super::HIDDEN_TOPICS.contains(&topic.name.as_str())
+        }) {
             let config = TopicConfig::of(topic);
             let retention = config.retention_bytes.is_some();
             for partition in &topic.partitions {

@@ -1,4 +1,4 @@
-//! The simulated users of a cluster: producers, consumers, groups, and an administrator.
+//! The simulated users of a cluster: producers, consumers, groups, workers of queues, and an administrator.
 //!
 //! Clients know only what responses tell them. Responses may be late or lost, and hints about leaders may be
 //! outdated. The history records what clients send and receive.
@@ -6,6 +6,7 @@
 mod admin;
 mod consumer;
 mod groups;
+mod jobs;
 mod metadata;
 mod producer;
 mod transactions;
@@ -21,6 +22,7 @@ use admin::{Admin, AdminAction};
 use consumer::{Consumer, PendingFetch};
 pub(crate) use groups::GroupOptions;
 use groups::{ClassicGroup, GroupCall, Groups};
+use jobs::{JobCall, Jobs};
 use metadata::Metadata;
 use mq_checker::history::{self, Fact};
 use mq_engine::api::{Error, Reply};
@@ -29,8 +31,10 @@ use mq_types::QuorumId;
 use producer::{ProduceAttempt, Producer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-pub(crate) use transactions::LEDGER;
-use transactions::{TransactionCall, Transactions};
+use transactions::{LEDGER, TransactionCall, Transactions};
+
+/// The topics that have clients and judges of their own. All other clients leave them alone.
+pub(crate) const HIDDEN_TOPICS: [&str; 2] = [LEDGER, crate::job::JOBS];
 
 /// A request without a response yet.
 #[derive(Debug)]
@@ -59,6 +63,7 @@ enum Purpose {
     Transfer,
     Group(GroupCall),
     Transaction(TransactionCall),
+    Job(JobCall),
     Controller(AdminAction),
 }
 
@@ -72,6 +77,7 @@ pub(crate) struct Clients {
     groups: Groups,
     classic: ClassicGroup,
     pub(crate) transactions: Transactions,
+    pub(crate) jobs: Option<Jobs>,
     admin: Admin,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
@@ -103,6 +109,7 @@ impl Clients {
             groups: Groups::default(),
             classic: ClassicGroup::new(config.seed),
             transactions: Transactions::new(config.seed, config.compaction.is_some()),
+            jobs: config.jobs.map(|options| Jobs::new(config.seed, options)),
             admin: Admin::default(),
             calls: BTreeMap::new(),
             last_call: 0,
@@ -120,6 +127,9 @@ impl Clients {
         }
         if self.config.groups.has_transactions {
             context.schedule_after(0, Event::TransactionsTurn);
+        }
+        if self.jobs.is_some() {
+            context.schedule_after(0, Event::JobsTurn);
         }
         for number in 0..self.producers.len() {
             context.schedule_after(self.random.below(50_000), Event::ProducerTurn { number });
@@ -236,6 +246,7 @@ impl Clients {
             Purpose::Transaction(call) => {
                 self.transaction_answered(call, broker, Some(answer), context.now_us());
             }
+            Purpose::Job(call) => self.job_answered(call, broker, Some(answer), context.now_us()),
             Purpose::Transfer => {
                 if matches!(answer, ClientResponse::Engine(Ok(_))) {
                     crate::sometimes!("an operator chose a leader");
@@ -270,6 +281,7 @@ impl Clients {
             }
             Purpose::Group(pending) => self.redirect_group(&pending, broker, None),
             Purpose::Transaction(call) => self.transaction_answered(call, broker, None, context.now_us()),
+            Purpose::Job(call) => self.job_answered(call, broker, None, context.now_us()),
             Purpose::Latest { is_hinted: false, .. } | Purpose::Transfer => {}
             Purpose::Controller(order) => {
                 self.metadata.controller = None;

@@ -29,6 +29,9 @@ pub enum Bench {
     /// Send and read at the same time; measure the latency from sending a record to reading it
     #[command(name = "e2e", after_help = examples::BENCH_END_TO_END)]
     EndToEnd(BenchEndToEnd),
+    /// Send records and take them from a queue; measure throughput and the latency until each is durably settled
+    #[command(after_help = examples::queue::BENCH)]
+    Queue(BenchQueue),
 }
 
 /// `bench produce`.
@@ -69,6 +72,25 @@ pub struct BenchEndToEnd {
     /// How long a batch waits for more records
     #[arg(long, value_name = "DURATION", default_value = "0ms", value_parser = humantime::parse_duration)]
     pub linger: Duration,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `bench queue`.
+#[derive(Debug, Args)]
+pub struct BenchQueue {
+    #[command(flatten)]
+    pub load: BenchLoad,
+    /// Records per second. They are sent on schedule even if the consumer falls behind, and latency counts from the
+    /// scheduled time (no coordinated omission) [default: as fast as the consumer takes them]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=RATE_RECORDS_PER_SECOND_MAX))]
+    pub rate: Option<u32>,
+    /// Most records that the consumer holds at once
+    #[arg(long, value_name = "COUNT", default_value_t = 8_192, value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    pub prefetch: u32,
+    /// Most bytes that are sent and not yet settled
+    #[arg(long, value_name = "SIZE", default_value = "16MiB", value_parser = window_size, conflicts_with = "rate")]
+    pub backlog: usize,
     #[command(flatten)]
     pub output: OutputArgs,
 }

@@ -212,6 +212,9 @@ pub enum Explain {
     /// Say who holds what in a group, who is stuck, since when, and what to do; exit with 10 if there is an error
     #[command(after_help = examples::EXPLAIN_GROUP)]
     Group(OneGroup),
+    /// Say why a queue delivers nothing, who holds what, and what pins the log; exit with 10 if there is an error
+    #[command(after_help = examples::queue::EXPLAIN)]
+    Queue(super::queue::OneQueue),
 }
 
 /// `explain partition`.

@@ -3,6 +3,7 @@
 mod member;
 mod offsets;
 mod printer;
+mod worker;
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
@@ -50,6 +51,9 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> any
             .await;
     }
     let session = Session::open(globals, output).await?;
+    if let Some(group) = &args.queue {
+        return worker::run(&session, group, &args, &mut printer).await;
+    }
     let mut plan = ReadPlan::default();
     for topic in &args.topics {
         plan.add(&session, topic, &args).await?;

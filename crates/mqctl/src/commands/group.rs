@@ -165,7 +165,7 @@ pub(super) fn members_text(members: &[Member], wide: bool) -> String {
 }
 
 /// A table of the first `columns_max` columns; `None`: of all.
-fn table_text<const N: usize>(
+pub(super) fn table_text<const N: usize>(
     headings: [&str; N],
     columns_max: Option<usize>,
     rows: impl Iterator<Item = [Cell; N]>,
@@ -185,6 +185,6 @@ fn time_cell(time_ms: Option<i64>) -> Cell {
     or_dash(time_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok()).map(|time| format!("{time:.0}")))
 }
 
-fn or_dash(value: Option<impl ToString>) -> Cell {
+pub(super) fn or_dash(value: Option<impl ToString>) -> Cell {
     value.map_or_else(|| Cell::new("-"), Cell::new)
 }

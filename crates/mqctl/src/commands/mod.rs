@@ -20,6 +20,9 @@ mod partition;
 mod produce;
 mod produce_tally;
 mod profile;
+mod queue;
+mod queue_change;
+mod queue_explain;
 mod quota;
 mod topic;
 mod topic_alter;
@@ -38,6 +41,7 @@ use crate::{
         cluster::{Cluster, Explain, Partition},
         group::Group,
         log::Log,
+        queue::Queue,
     },
     exit::Exit,
     output::{Output, OutputFormat},
@@ -56,6 +60,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
             consume::run(&globals, output, args).await
         }
         Command::Group(command) => group(&globals, format, command).await,
+        Command::Queue(command) => queue(&globals, format, command).await,
         Command::Cluster(command) => cluster(&globals, format, command).await,
         Command::Partition(command) => partition(&globals, format, command).await,
         Command::Explain(Explain::Partition(args)) => {
@@ -63,6 +68,9 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
         }
         Command::Explain(Explain::Group(args)) => {
             explain::group(&Session::open(&globals, output(args.output)).await?, &args.group).await
+        }
+        Command::Explain(Explain::Queue(args)) => {
+            queue_explain::run(&Session::open(&globals, output(args.output)).await?, args).await
         }
         Command::Auth(command) => auth(&globals, format, command).await,
         Command::User(command) => user(&globals, format, command).await,
@@ -116,6 +124,20 @@ async fn group(globals: &Globals, before: Option<OutputFormat>, command: Group) 
             group_change::remove_member(&open(args.change.output).await?, args).await
         }
         Group::Delete(args) => group_change::delete(&open(args.change.output).await?, args).await,
+    }
+}
+
+async fn queue(globals: &Globals, before: Option<OutputFormat>, command: Queue) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        Queue::List(args) => queue::list(&open(args.output).await?, args).await,
+        Queue::Describe(args) => queue::describe(&open(args.output).await?, args).await,
+        Queue::Peek(args) => queue::peek(&open(args.queue.output).await?, args).await,
+        Queue::Alter(args) => queue_change::alter(&open(args.queue.output).await?, args).await,
+        Queue::Redrive(args) => queue_change::redrive(&open(args.queue.output).await?, args).await,
+        Queue::Cancel(args) => queue_change::cancel(&open(args.queue.output).await?, args).await,
+        Queue::Purge(args) => queue_change::purge(&open(args.delete.queue.output).await?, args).await,
+        Queue::Delete(args) => queue_change::delete(&open(args.queue.output).await?, args).await,
     }
 }
 

@@ -25,6 +25,7 @@ mod mirror;
 mod offset_range;
 mod operating;
 mod produce;
+mod queues;
 #[cfg(target_os = "linux")]
 mod terminal;
 mod times;

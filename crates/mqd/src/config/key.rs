@@ -14,7 +14,9 @@ use std::time::Duration;
 const TEXT_BYTES_MAX: usize = 4096;
 /// The longest `host:port`, in bytes.
 const ENDPOINT_BYTES_MAX: usize = 255;
-/// The longest list of endpoints.
+/// The longest name in a list of names, in bytes.
+const NAME_BYTES_MAX: usize = 255;
+/// The longest list.
 const ENDPOINTS_MAX: usize = 16;
 
 /// A value as it was written, not yet interpreted by its key.
@@ -58,6 +60,8 @@ pub(super) enum Field {
     Number(fn(&mut Config) -> &mut u32, RangeInclusive<u32>),
     Bool(fn(&mut Config) -> &mut bool),
     Text(fn(&mut Config) -> &mut String),
+    /// At least one name: a list, or a text with commas.
+    Names(fn(&mut Config) -> &mut Vec<String>),
     /// `host:port`, or empty.
     Endpoint(fn(&mut Config) -> &mut String),
     /// Different endpoints: a list, or a text with commas.
@@ -99,6 +103,7 @@ impl Field {
                 let good = |text: &&str| text.is_empty() || is_endpoint(text);
                 fill(field(config), text(raw).filter(good).map(str::to_owned))
             }
+            Field::Names(field) => fill(field(config), names(raw)),
             Field::Endpoints(field) => fill(field(config), endpoints(raw)),
             Field::Seeds(field) => fill(field(config), endpoints(raw).filter(|all| all.len() != 1)),
             Field::Path(field) => {
@@ -134,6 +139,9 @@ impl Field {
             Field::Text(_) => {
                 format!("a string of at most {TEXT_BYTES_MAX} bytes without control characters")
             }
+            Field::Names(_) => {
+                format!("1 to {ENDPOINTS_MAX} names of 1 to {NAME_BYTES_MAX} bytes, such as \"/,staging\"")
+            }
             Field::Endpoint(_) => "a host and a port, such as \"broker-1.example.org:9650\"".to_owned(),
             Field::Endpoints(_) => {
                 format!(
@@ -161,7 +169,7 @@ impl Field {
             Field::Addresses(field) => {
                 toml::Value::from(Vec::from_iter(field(config).iter().map(SocketAddr::to_string))).to_string()
             }
-            Field::Endpoints(field) | Field::Seeds(field) => {
+            Field::Names(field) | Field::Endpoints(field) | Field::Seeds(field) => {
                 toml::Value::from(field(config).clone()).to_string()
             }
             Field::Path(field) => quoted(&field(config).to_string_lossy()),
@@ -228,6 +236,13 @@ fn list(raw: &RawValue) -> Option<Vec<&str>> {
         _ => text(raw)?.split_terminator(',').map(str::trim).collect(),
     };
     (all.len() <= ENDPOINTS_MAX).then_some(all)
+}
+
+fn names(raw: &RawValue) -> Option<Vec<String>> {
+    let all = list(raw).filter(|all| !all.is_empty())?;
+    let is_good =
+        |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control);
+    all.iter().all(is_good).then(|| all.into_iter().map(str::to_owned).collect())
 }
 
 fn endpoints(raw: &RawValue) -> Option<Vec<String>> {

@@ -41,6 +41,7 @@ pub(crate) struct Config {
     /// Empty: the address of `grpc_listen`.
     pub(crate) grpc_advertise: String,
     pub(crate) kafka: Kafka,
+    pub(crate) amqp: Amqp,
     pub(crate) peer_listen: SocketAddr,
     /// Empty: the address of `peer_listen`.
     pub(crate) peer_advertise: String,
@@ -113,6 +114,14 @@ pub(crate) struct Kafka {
     pub(crate) auto_create_topics: bool,
 }
 
+/// The keys under `amqp`.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Amqp {
+    /// Empty: there is no AMQP port.
+    pub(crate) listen: Vec<SocketAddr>,
+    pub(crate) vhosts: Vec<String>,
+}
+
 /// The keys under `oidc`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Oidc {
@@ -134,9 +143,12 @@ pub(crate) enum LogFormat {
     Json,
 }
 
+fn loopback(port: u16) -> SocketAddr {
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
+}
+
 impl Default for Config {
     fn default() -> Config {
-        let loopback = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
         Config {
             broker_id: 1,
             data_dir: PathBuf::from("./mq-data"),
@@ -146,6 +158,7 @@ impl Default for Config {
             grpc_listen: loopback(9650),
             grpc_advertise: String::new(),
             kafka: Kafka { listen: Vec::new(), advertise: Vec::new(), auto_create_topics: true },
+            amqp: Amqp { listen: Vec::new(), vhosts: vec!["/".to_owned()] },
             peer_listen: loopback(9651),
             peer_advertise: String::new(),
             seeds: Vec::new(),
@@ -374,6 +387,7 @@ impl LoadedConfig {
             ("admin.listen", config.admin_listen),
         ];
         listeners.extend(config.kafka.listen.iter().map(|address| ("kafka.listen", *address)));
+        listeners.extend(config.amqp.listen.iter().map(|address| ("amqp.listen", *address)));
         for (number, &(key, address)) in listeners.iter().enumerate() {
             let source = self.source(key);
             if !address.ip().is_loopback() && !may_be_exposed {

@@ -99,6 +99,16 @@ pub(super) const KEYS: &[Key] = &[
         field: Field::Bool(|config| &mut config.kafka.auto_create_topics),
     },
     Key {
+        name: "amqp.listen",
+        meaning: "The addresses for RabbitMQ's clients (AMQP 0-9-1), usually \"127.0.0.1:5672\". Empty: none.",
+        field: Field::Addresses(|config| &mut config.amqp.listen),
+    },
+    Key {
+        name: "amqp.vhosts",
+        meaning: "The virtual hosts that AMQP's clients may open; the same list on all brokers.",
+        field: Field::Names(|config| &mut config.amqp.vhosts),
+    },
+    Key {
         name: "peer.listen",
         meaning: "The address for other brokers. Without TLS, whoever reaches it can read and change all data.",
         field: Field::Address(|config| &mut config.peer_listen),

@@ -1,6 +1,6 @@
 //! Every key of the configuration has an effect.
 
-use super::{Security, broker_options, grpc_options, kafka_options};
+use super::{Security, amqp_options, broker_options, grpc_options, kafka_options};
 use crate::config::{self, Config};
 use crate::open_files::OpenFileLimits;
 use std::collections::BTreeSet;
@@ -16,6 +16,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("grpc.advertise", "mq.example.org:9650"),
     ("kafka.advertise", "mq.example.org:9092"),
     ("kafka.auto_create_topics", "false"),
+    ("amqp.vhosts", "/,staging"),
     ("peer.advertise", "mq.example.org:9651"),
     ("peer.seeds", "a:1,b:1"),
     ("peer.catch_up_bytes_per_second", "1MiB"),
@@ -71,10 +72,11 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("oidc.roles_claim", "roles"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 13] = [
+const USED_BY_MQD: [&str; 14] = [
     "broker.stop_timeout",
     "grpc.listen",
     "kafka.listen",
+    "amqp.listen",
     "peer.listen",
     "admin.listen",
     "telemetry.level",
@@ -146,7 +148,7 @@ fn handed_over(config: &Config) -> String {
             limits,
             access,
             grpc_options(config),
-            kafka_options(config)
+            (kafka_options(config), amqp_options(config))
         )
     )
 }

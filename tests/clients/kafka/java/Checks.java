@@ -112,7 +112,10 @@ public class Checks {
         check(name, "admin", this::admin);
         check(name, "errors", this::errors);
         check(name, "transactions", this::transactions);
-        if (protocol == GroupType.CONSUMER) return; // the rest is the producer's
+        if (protocol == GroupType.CONSUMER) {
+            check(name, "share", this::share);
+            return; // the rest is the producer's
+        }
         check(name, "codecs", this::codecs);
         check(name, "login", this::login);
     }
@@ -298,6 +301,32 @@ public class Checks {
             eventually(poll, List.of("first", "second"));
             equal(consumer.committed(Set.of(partition)).get(partition).offset(), 3L);
         }
+    }
+
+    void share() throws Exception {
+        String topic = name + "-share";
+        var earliest = new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
+        admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, topic), List.of(earliest))).all().get();
+        send(Map.of(), plain(topic, 0, 3, "job"));
+        Map<String, Object> config = Map.of("bootstrap.servers", BROKERS, "group.id", topic, "share.acknowledgement.mode", "explicit");
+        var verdicts = Map.of("1/1", AcknowledgeType.RELEASE, "2/1", AcknowledgeType.REJECT);
+        var seen = new TreeSet<String>();
+        try (var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(topic));
+            eventually(() -> {
+                for (var record : consumer.poll(Duration.ofMillis(100))) {
+                    String delivery = record.offset() + "/" + record.deliveryCount().get();
+                    seen.add(delivery);
+                    consumer.acknowledge(record, verdicts.getOrDefault(delivery, AcknowledgeType.ACCEPT));
+                }
+                consumer.commitSync().values().forEach(error -> equal(error, Optional.empty()));
+                return seen;
+            }, Set.of("0/1", "1/1", "1/2", "2/1"));
+            equal(admin.describeShareGroups(List.of(topic)).all().get().get(topic).members().size(), 1);
+        }
+        var offsets = admin.listShareGroupOffsets(Map.of(topic, new ListShareGroupOffsetsSpec())).all().get().get(topic);
+        equal(offsets.get(new TopicPartition(topic, 0)).startOffset(), 3L);
+        admin.deleteShareGroups(List.of(topic)).all().get();
     }
 
     void login() throws Exception {

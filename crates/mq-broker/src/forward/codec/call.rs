@@ -66,6 +66,7 @@ pub(crate) fn encode_call(id: u64, Call { session, term, request }: Call) -> Fra
             let Producer { id: producer_id, epoch: producer_epoch } = producer;
             Wire::Mark(call::Mark { quorum: quorum.0, producer_id, producer_epoch, number, is_commit })
         }
+        Request::Queue { request, .. } => Wire::Queue(prost::Message::encode_to_vec(&request)),
         Request::Tails(positions) => {
             Wire::Tails(call::Tails { positions: positions.into_iter().map(encode_position).collect() })
         }
@@ -153,6 +154,9 @@ fn decode_request(
                 quorum: QuorumId(quorum),
                 marker: Marker { producer: Producer { id, epoch }, number, is_commit },
             }
+        }
+        Wire::Queue(bytes) => {
+            Request::Queue { partition: partition?, request: prost::Message::decode(&*bytes).ok()? }
         }
         Wire::Tails(asked) => Request::Tails(asked.positions.into_iter().map(decode_position).collect()),
         Wire::Report(call::Report { quorums, findings }) => {

@@ -210,8 +210,9 @@ impl Leader {
             lease_ms: member.profile.session_timeout_ms / 3 * 2,
             rebalance_timeout_ms: member.profile.rebalance_timeout_ms,
             assignment: (member.epoch != epoch || is_revoking).then(|| group.assignment(state)),
-            subscription: (session == 0 && !member.profile.user.is_empty())
-                .then(|| member.subscription.clone()),
+            subscription: (member.subscription.is_sharing()
+                || session == 0 && !member.profile.user.is_empty())
+            .then(|| member.subscription.clone()),
         };
         let since_ms = &mut self.sessions.get_mut(name, id).revoking_since_ms;
         *since_ms = is_revoking.then(|| since_ms.unwrap_or(self.clock_ms));

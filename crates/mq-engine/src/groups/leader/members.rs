@@ -1,6 +1,7 @@
 //! Members join, change their subscription, leave and are removed.
 
 use super::Leader;
+use super::classic::mismatch;
 use crate::api::Error;
 use crate::groups::command::{Fact, FirstSubscribed, Member, Removal};
 use crate::groups::group::{Group, NAME_BYTES};
@@ -83,6 +84,9 @@ impl Leader {
         let group = self.group(name).unwrap_or(&no_group);
         let old = group.members.get(predecessor.unwrap_or(&member.id)).map(|state| &state.member);
         self.check_member_limits(group, old.is_none())?;
+        if group.subscriptions.keys().any(|other| other.is_sharing() != member.subscription.is_sharing()) {
+            return Err(mismatch(name, "a share group and a consumer group cannot have the same name"));
+        }
         admit_subscription(group, &member.subscription)?;
         let keys = member.subscription.keys().filter(|key| !group.first_subscribed.contains_key(key));
         let new_keys: BTreeSet<String> = keys.collect();

@@ -133,8 +133,13 @@ impl ProducerTable {
         self.missed == Missed::None
     }
 
+    /// The last entry that the table covers.
+    pub(crate) fn index(&self) -> Index {
+        self.index
+    }
+
     /// The term of the last entry that the table covers.
-    pub(super) fn term(&self) -> Term {
+    pub(crate) fn term(&self) -> Term {
         self.term
     }
 

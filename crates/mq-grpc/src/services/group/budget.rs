@@ -1,18 +1,19 @@
-//! The memory of the unary calls of groups. They may wait for seconds, and a small request can ask for megabytes.
+//! The memory of the calls of groups and queues. They may wait for seconds, and a small request can ask for megabytes.
 
 use crate::status::rejection_status;
 use crate::transport::calls::Call;
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
 use mq_port::{COPIES, CallBudget, RETRY_AFTER_MS, ResponsePermit};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status};
 
 /// A request or response of up to this many bytes is part of the memory of its call. So ordinary heartbeats and commits
 /// go on while the budgets are used up.
-const SMALL_BYTES: usize = 16 << 10;
+pub(crate) const SMALL_BYTES: usize = 16 << 10;
 /// The memory that is reserved for a response before its size is known, in bytes.
-pub(super) const RESPONSE_ESTIMATE_BYTES: usize = 1 << 20;
+pub(crate) const RESPONSE_ESTIMATE_BYTES: usize = 1 << 20;
 /// The memory of all larger requests that wait for their answers, in bytes.
 const REQUESTS_BYTES_MAX: usize = 128 << 20;
 /// Each layer that may repeat a request keeps a copy.
@@ -21,35 +22,47 @@ const REQUEST_COPIES: usize = 3;
 const ITEM_BYTES: usize = 64;
 
 /// The memory of requests that have arrived. The transport counts them only until then.
-pub(crate) struct WaitingRequests(Semaphore);
+#[derive(Clone)]
+pub(crate) struct WaitingRequests(Arc<Semaphore>);
 
 impl Default for WaitingRequests {
     fn default() -> WaitingRequests {
-        WaitingRequests(Semaphore::new(REQUESTS_BYTES_MAX))
+        WaitingRequests(Arc::new(Semaphore::new(REQUESTS_BYTES_MAX)))
     }
 }
 
 impl WaitingRequests {
     /// Takes the memory for a request with this many partitions and names, or refuses the request.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &self,
         request: &Request<impl prost::Message>,
         item_count: usize,
-    ) -> Result<SemaphorePermit<'_>, Status> {
-        let bytes = (request.get_ref().encoded_len() + item_count * ITEM_BYTES) * REQUEST_COPIES;
-        self.0.try_acquire_many(bytes.saturating_sub(SMALL_BYTES).min(REQUESTS_BYTES_MAX) as u32).map_err(
-            |_| {
-                let problem =
-                    format!("no more than {REQUESTS_BYTES_MAX} bytes of requests of groups may wait");
-                let error = Error::Overloaded { problem, retry_after_ms: RETRY_AFTER_MS };
-                rejection_status(&Call::of(request.extensions()).broker, &error)
-            },
-        )
+    ) -> Result<OwnedSemaphorePermit, Status> {
+        let taken = self.take_for(request.get_ref(), item_count);
+        taken.map_err(|error| rejection_status(&Call::of(request.extensions()).broker, &error))
+    }
+
+    /// The same as [`WaitingRequests::admit`], for a message of a stream.
+    pub(crate) fn take_for(
+        &self,
+        message: &impl prost::Message,
+        item_count: usize,
+    ) -> Result<OwnedSemaphorePermit, Error> {
+        let bytes = (message.encoded_len() + item_count * ITEM_BYTES) * REQUEST_COPIES;
+        self.take(bytes.saturating_sub(SMALL_BYTES))
+    }
+
+    /// Takes this much memory, or refuses the request that needs it.
+    pub(crate) fn take(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Error> {
+        Arc::clone(&self.0).try_acquire_many_owned(bytes.min(REQUESTS_BYTES_MAX) as u32).map_err(|_| {
+            let problem = format!("no more than {REQUESTS_BYTES_MAX} bytes of requests of groups may wait");
+            Error::Overloaded { problem, retry_after_ms: RETRY_AFTER_MS }
+        })
     }
 }
 
 /// Answers a call that may be repeated within the memory for responses.
-pub(super) async fn within_budget<
+pub(crate) async fn within_budget<
     Message: prost::Message,
     Answer: Future<Output = Result<Message, Status>>,
 >(

@@ -26,6 +26,9 @@ impl Connection {
                 break;
             }
             let Some(batch) = self.fill(stamp, &mut value) else { break };
+            if !self.load.wait_for_room(batch.record_count()).await {
+                break;
+            }
             let records = u64::from(batch.record_count());
             let delivery = tokio::select! {
                 biased;

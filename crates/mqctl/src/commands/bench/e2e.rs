@@ -47,6 +47,7 @@ pub(super) async fn run(session: &Session, args: BenchEndToEnd) -> anyhow::Resul
         outstanding: None,
         linger: args.linger,
         window_bytes: WINDOW_BYTES,
+        backlog: None,
         args: args.load,
         tally: tally.clone(),
         stop: stop.clone(),
@@ -160,7 +161,7 @@ impl Receiver {
             if let Verification::Intact(stamp) = value {
                 let mut counts = self.tally.lock();
                 let due = counts.began + Duration::from_micros(stamp.due_us);
-                counts.arrived(bytes, now.saturating_duration_since(due));
+                counts.arrived(1, bytes, now.saturating_duration_since(due));
                 arrived += 1;
             }
             true

@@ -16,7 +16,7 @@ use anyhow::Context;
 use mq_client::{ClientError, Delivery, Producer, ProducerOptions, ProducerRecord, v1};
 use tokio::{
     runtime::Handle,
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc},
     task::JoinSet,
 };
 use tokio_util::sync::CancellationToken;
@@ -42,6 +42,8 @@ pub(super) struct Load {
     pub(super) outstanding: Option<u32>,
     pub(super) linger: Duration,
     pub(super) window_bytes: usize,
+    /// Keeps whole batches from running ahead of a consumer: each record takes a permit, which the consumer gives back.
+    pub(super) backlog: Option<Arc<Semaphore>>,
     pub(super) tally: Tally,
     pub(super) stop: CancellationToken,
 }
@@ -50,9 +52,19 @@ impl Load {
     /// Counts records that were not acknowledged. Stops the bench if all further records would fail in the same way.
     pub(super) fn failed(&self, records: u64, error: &ClientError) {
         self.tally.lock().failed(records, error);
+        if let Some(backlog) = &self.backlog {
+            backlog.add_permits(records as usize); // a batch has fewer than 2^31
+        }
         if is_permanent(error) {
             self.stop.cancel();
         }
+    }
+
+    /// Waits until the backlog has room for so many records. Returns false if the bench is stopped before.
+    pub(super) async fn wait_for_room(&self, records: u32) -> bool {
+        let Some(backlog) = &self.backlog else { return true };
+        let taken = self.stop.run_until_cancelled(backlog.acquire_many(records)).await;
+        taken.and_then(Result::ok).map(SemaphorePermit::forget).is_some()
     }
 }
 

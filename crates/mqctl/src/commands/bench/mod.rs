@@ -9,6 +9,7 @@ mod load;
 pub mod payload;
 mod produce;
 mod progress;
+mod queue;
 mod records;
 mod report;
 pub mod sequences;
@@ -56,6 +57,7 @@ pub(super) async fn run(
         Bench::Produce(args) => produce::run(&open(args.output).await?, args).await,
         Bench::Consume(args) => consume::run(&open(args.output).await?, args).await,
         Bench::EndToEnd(args) => e2e::run(&open(args.output).await?, args).await,
+        Bench::Queue(args) => queue::run(&open(args.output).await?, args).await,
     }
 }
 

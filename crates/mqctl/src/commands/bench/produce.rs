@@ -34,6 +34,7 @@ pub(super) async fn run(session: &Session, args: BenchProduce) -> anyhow::Result
         outstanding: args.outstanding,
         linger: args.linger.unwrap_or(linger),
         window_bytes: args.window,
+        backlog: None,
         args: args.load,
         tally: tally.clone(),
         stop: stop.clone(),

@@ -119,10 +119,10 @@ impl Counts {
         self.bytes += bytes as u64; // usize is at most 64 bits wide
     }
 
-    /// Counts a verified record of an end-to-end bench.
-    pub(super) fn arrived(&mut self, bytes: usize, latency: Duration) {
-        self.received(1, 1, bytes);
-        self.end_to_end.record(1, latency);
+    /// Counts verified records of an end-to-end bench, or of one with a queue.
+    pub(super) fn arrived(&mut self, records: u64, bytes: usize, latency: Duration) {
+        self.received(records, records, bytes);
+        self.end_to_end.record(records, latency);
     }
 
     /// Counts errors. The first one of each reason is kept as an example.

@@ -108,7 +108,7 @@ impl Member<'_> {
         let (mut interrupt, mut terminate) =
             (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         tokio::spawn(exit_at_second_ctrl_c(NOT_CLOSED));
-        tokio::spawn(exit_if_stuck(signal(SignalKind::terminate())?));
+        tokio::spawn(exit_if_stuck(signal(SignalKind::terminate())?, NOT_CLOSED));
         let (mut closed, mut outages) = (pin!(stdout_closed()), pin!(report_lost_broker(self.session)));
         loop {
             let event = tokio::select! {
@@ -204,10 +204,10 @@ async fn report_instance_in_use(session: &Session, group: &str, instance: Option
 }
 
 /// Lets SIGTERM end the program even while nobody reads stdout, or no broker answers.
-async fn exit_if_stuck(mut terminate: Signal) {
+pub(super) async fn exit_if_stuck(mut terminate: Signal, message: &str) {
     if terminate.recv().await.is_some() {
         tokio::time::sleep(TERMINATE_PATIENCE).await;
-        print_message(NOT_CLOSED);
+        print_message(message);
         std::process::exit(TERMINATED_EXIT_CODE);
     }
 }

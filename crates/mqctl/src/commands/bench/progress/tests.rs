@@ -14,7 +14,7 @@ fn after_1000_seconds(tally: &Tally, records_before: u64) -> (String, u64) {
 #[test]
 fn rate_and_latency_are_those_since_the_line_before_and_the_counts_are_totals() {
     let tally = Tally::new();
-    tally.lock().arrived(0, Duration::from_micros(256));
+    tally.lock().arrived(1, 0, Duration::from_micros(256));
     assert_eq!(after_1000_seconds(&tally, 0), ("1 record, 0/s, p50 0.256 ms, p99 0.256 ms".to_owned(), 1));
     tally.lock().received(4_999, 0, 0);
     tally.lock().error("REPEATED", 1, String::new);

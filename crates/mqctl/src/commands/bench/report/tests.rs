@@ -19,7 +19,7 @@ fn the_report_has_throughput_percentiles_and_the_first_error_of_each_kind() {
     let tally = Tally::new();
     for (records, latency_us) in [(600, 64), (350, 128), (45, 256), (5, 512)] {
         for _ in 0..records {
-            tally.lock().arrived(3_000, Duration::from_micros(latency_us) - Duration::from_nanos(1));
+            tally.lock().arrived(1, 3_000, Duration::from_micros(latency_us) - Duration::from_nanos(1));
         }
     }
     tally.lock().error("REPEATED", 2, || "first".to_owned());

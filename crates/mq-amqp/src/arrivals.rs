@@ -1,0 +1,160 @@
+//! Puts messages together from their frames. The frames of different channels may be mixed.
+//!
+//! A large message takes its permit of the request budget when its header comes. All unfinished messages of a connection
+//! fit into the connection's share, or it could wait for memory that only its own later frames would free.
+
+use crate::connection::Client;
+use crate::refusal::{Ending, FRAME_ERROR, PRECONDITION_FAILED, RESOURCE_ERROR, UNEXPECTED_FRAME};
+use bytes::{Bytes, BytesMut};
+use mq_amqp_wire::Properties;
+use mq_broker::amqp::{Message, Refusal};
+use mq_port::RequestPermit;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The largest body, as with RabbitMQ.
+const BODY_BYTES_MAX: usize = 16 << 20;
+/// Up to this size they need no permit: they are hardly more than the buffer that they are read into.
+const UNCHARGED_BYTES_MAX: usize = 128 << 10;
+/// How long a message may hold shared memory while it arrives.
+const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The unfinished messages of a connection.
+#[derive(Default)]
+pub(crate) struct Arrivals {
+    by_channel: BTreeMap<u16, Arrival>,
+    /// Their sizes, as their headers have announced them.
+    size_bytes: usize,
+}
+
+/// A message that is arriving, or has arrived.
+#[derive(Default)]
+pub(crate) struct Arrival {
+    exchange: String,
+    routing_key: String,
+    pub(crate) is_mandatory: bool,
+    /// The properties, and the size of the body.
+    header: Option<(Bytes, usize)>,
+    pieces: BytesMut,
+    body: Bytes,
+    pub(crate) permit: Option<RequestPermit>,
+    /// For how long it was awaited with a permit. Time in which the socket was not read does not count.
+    awaited: Duration,
+}
+
+impl Arrival {
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.header.as_ref().map_or(0, |(properties, body_bytes)| properties.len() + body_bytes)
+    }
+
+    pub(crate) fn into_message(self) -> Result<Message, Ending> {
+        let Arrival { exchange, routing_key, header, body, .. } = self;
+        let properties = Properties::read(header.expect("it has arrived").0)?;
+        Ok(Message { exchange, routing_key, properties, body })
+    }
+}
+
+impl Arrivals {
+    /// No method may come between the frames of a message.
+    pub(crate) fn check_none(&self, channel: u16) -> Result<(), Ending> {
+        match self.by_channel.contains_key(&channel) {
+            true => Err(UNEXPECTED_FRAME.ends("expected content, got a method frame instead")),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn begin(&mut self, channel: u16, exchange: String, routing_key: String, is_mandatory: bool) {
+        self.by_channel
+            .insert(channel, Arrival { exchange, routing_key, is_mandatory, ..Arrival::default() });
+    }
+
+    /// Takes a content header. Returns the message if it has no body.
+    pub(crate) fn header(
+        &mut self,
+        channel: u16,
+        body_bytes: u64,
+        properties: &[u8],
+    ) -> Result<Option<Arrival>, Refusal> {
+        let arrival = self.by_channel.get_mut(&channel).filter(|arrival| arrival.header.is_none());
+        let arrival = arrival.ok_or_else(|| UNEXPECTED_FRAME.because("a content header was not expected"))?;
+        if body_bytes > BODY_BYTES_MAX as u64 {
+            let why =
+                format!("message size {body_bytes} is larger than configured max size {BODY_BYTES_MAX}");
+            return Err(PRECONDITION_FAILED.because(why));
+        }
+        // Copied, because a slice would keep the whole buffer of its read for as long as the body takes.
+        arrival.header = Some((Bytes::copy_from_slice(properties), body_bytes as usize));
+        self.size_bytes += arrival.size_bytes();
+        Ok(if body_bytes == 0 { self.forget(channel) } else { None })
+    }
+
+    /// Takes a piece of a body. Returns the message if that was its last.
+    pub(crate) fn body(&mut self, channel: u16, piece: Bytes) -> Result<Option<Arrival>, Refusal> {
+        let Some(Arrival { header: Some((_, body_bytes)), pieces, body, .. }) =
+            self.by_channel.get_mut(&channel)
+        else {
+            // Some clients send an empty piece after the header of an empty body.
+            return if piece.is_empty() {
+                Ok(None)
+            } else {
+                Err(UNEXPECTED_FRAME.because("a body was not expected"))
+            };
+        };
+        if pieces.len() + piece.len() > *body_bytes {
+            return Err(FRAME_ERROR
+                .because(format_args!("a body has more than the {body_bytes} bytes of its header")));
+        }
+        if piece.len() == *body_bytes {
+            *body = piece;
+        } else {
+            pieces.extend_from_slice(&piece);
+            if pieces.len() < *body_bytes {
+                return Ok(None);
+            }
+            *body = std::mem::take(pieces).freeze();
+        }
+        Ok(self.forget(channel))
+    }
+
+    /// Removes a channel's message.
+    pub(crate) fn forget(&mut self, channel: u16) -> Option<Arrival> {
+        let arrival = self.by_channel.remove(&channel)?;
+        self.size_bytes -= arrival.size_bytes();
+        Some(arrival)
+    }
+
+    /// Waits until the unfinished message of this channel has its permit, if it needs one.
+    pub(crate) async fn make_room(&mut self, channel: u16, client: &Client) -> Result<(), Refusal> {
+        let (budget, count) = (&client.pool.request_budget, self.by_channel.len());
+        let arrival =
+            self.by_channel.get_mut(&channel).filter(|it| it.permit.is_none() && it.pieces.is_empty());
+        let Some(arrival) = arrival.filter(|_| self.size_bytes > UNCHARGED_BYTES_MAX) else { return Ok(()) };
+        let share_bytes = budget.share_bytes();
+        if count > 1 && self.size_bytes > share_bytes {
+            return Err(RESOURCE_ERROR.because(format_args!(
+                "the unfinished messages of all channels have more than {share_bytes} bytes"
+            )));
+        }
+        // Connections that each wait for a second permit could wait for each other for ever.
+        let permit =
+            timeout(ARRIVAL_TIME_MAX, budget.acquire(&client.connection, arrival.size_bytes())).await;
+        arrival.permit = Some(
+            permit.map_err(|_| RESOURCE_ERROR.because("there was no memory for a large message in time"))?,
+        );
+        Ok(())
+    }
+
+    /// Notes that the rest was awaited for so much longer. Fails if that is too long.
+    pub(crate) fn tick(&mut self, passed: Duration) -> Result<(), Ending> {
+        for arrival in self.by_channel.values_mut().filter(|arrival| arrival.permit.is_some()) {
+            arrival.awaited += passed;
+            if arrival.awaited > ARRIVAL_TIME_MAX {
+                return Err(
+                    RESOURCE_ERROR.ends("a large message was begun, and the rest did not arrive in time")
+                );
+            }
+        }
+        Ok(())
+    }
+}

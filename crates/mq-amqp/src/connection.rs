@@ -1,0 +1,154 @@
+//! One connection from its first byte to its last, and what all its tasks share.
+
+use crate::dispatcher::Dispatcher;
+use crate::handshake::{Terms, shake_hands};
+use crate::input::Input;
+use crate::outbox::Outbox;
+use crate::refusal::{CONNECTION_FORCED, Ending};
+use crate::server::Server;
+use mq_broker::BrokerSession;
+use mq_broker::amqp::VirtualHost;
+use mq_broker::tls::{self, Accepted, Port, Stream};
+use mq_port::{CallBudget, Connection, Place, Pool};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::ReadHalf;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+/// How long the broker may take to confirm messages, release records and delete queues when a connection ends. What is
+/// left then goes on in the background.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long the client gets for each step of closing. Closing on unread frames would destroy unsent ones.
+const LINGER_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// A client that has logged in and opened a virtual host.
+pub(crate) struct Client {
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) connection: Arc<Connection>,
+    pub(crate) budget: CallBudget,
+    pub(crate) broker: BrokerSession,
+    pub(crate) host: VirtualHost,
+    pub(crate) terms: Terms,
+    pub(crate) outbox: Arc<Outbox>,
+}
+
+impl Client {
+    /// A queue as texts name it.
+    pub(crate) fn describe(&self, queue: &str) -> String {
+        format!("queue '{queue}' in vhost '{}'", self.terms.virtual_host)
+    }
+}
+
+/// Both directions of a connection.
+struct Socket {
+    input: Input<ReadHalf<Stream>>,
+    outbox: Arc<Outbox>,
+    /// A task of its own, or a client that sends without a pause would leave it no turn.
+    writer: JoinSet<io::Result<()>>,
+}
+
+/// Serves a connection until it ends.
+pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::TcpStream) {
+    let (pool, connection) = (&server.pool, &place.connection);
+    let complain = |why: &str| {
+        // Quoted, because the texts have names in them that the client has chosen.
+        pool.warn(&format!("the AMQP client at {} is disconnected: {why:?}", connection.session.address));
+    };
+    let opening = async { Ok(pool.open(Port::Amqp, socket, &connection.session).await?) };
+    let stream = match in_time(&server, connection, opening).await {
+        Ok(Accepted::Allowed(stream)) => stream,
+        Ok(Accepted::NeedsTls(_)) => {
+            return complain("it does not speak TLS, which this port needs; use amqps://");
+        }
+        Err(_) => return,
+    };
+    let certificate = tls::certificate_of(&stream);
+    let mut socket = Socket::new(stream);
+    let handshake =
+        Box::pin(shake_hands(&server, connection, certificate, &mut socket.input, &socket.outbox));
+    let ending = match in_time(&server, connection, handshake).await {
+        Ok((broker, terms)) => {
+            let client = Client {
+                pool: Arc::clone(pool),
+                connection: Arc::clone(connection),
+                budget: CallBudget::new(Arc::clone(&pool.response_budget), Arc::clone(connection)),
+                host: broker.virtual_host(&terms.virtual_host),
+                broker,
+                terms,
+                outbox: Arc::clone(&socket.outbox),
+            };
+            exchange(&server, Arc::new(client), &mut socket).await
+        }
+        Err(ending) => ending,
+    };
+    ending.complaint().map(complain);
+    connection.close.run_until_cancelled(socket.close(&ending)).await;
+}
+
+/// A step of opening a connection, which may be cut short.
+async fn in_time<T>(
+    server: &Server,
+    connection: &Connection,
+    step: impl Future<Output = Result<T, Ending>>,
+) -> Result<T, Ending> {
+    tokio::select! {
+        done = step => done,
+        () = sleep(Duration::from_millis(server.options.handshake_ms_max)) => Err(Ending::Lost),
+        () = server.stopping.cancelled() => Err(Ending::Lost),
+        () = connection.close.cancelled() => Err(Ending::Lost),
+    }
+}
+
+/// Handles frames until the connection ends, and then gives up all that the client holds.
+async fn exchange(server: &Server, client: Arc<Client>, socket: &mut Socket) -> Ending {
+    let mut dispatcher = Dispatcher::new(Arc::clone(&client));
+    let broken = async {
+        socket.writer.join_next().await;
+        // A client may send and close without reading. What it has sent is still carried out.
+        sleep(LINGER_TIME_MAX / 2).await;
+    };
+    let ending = tokio::select! {
+        Err(ending) = dispatcher.run(&mut socket.input) => ending,
+        () = broken => Ending::Lost,
+        () = client.connection.close.cancelled() => Ending::Lost,
+        error = client.broker.until_session_ends() => CONNECTION_FORCED.ends(error),
+        () = server.stopping.cancelled() => {
+            CONNECTION_FORCED.ends("broker forced connection closure with reason 'shutdown'")
+        }
+    };
+    if ending.farewell().is_none() {
+        socket.writer.abort_all();
+        socket.outbox.discard();
+    }
+    let _ = timeout(DRAIN_TIME_MAX, Box::pin(dispatcher.close())).await;
+    ending
+}
+
+impl Socket {
+    fn new(stream: Stream) -> Socket {
+        let (input, output) = tokio::io::split(stream);
+        let (outbox, mut writer) = (Arc::<Outbox>::default(), JoinSet::new());
+        let written = Arc::clone(&outbox);
+        writer.spawn(async move { written.write_to(output).await });
+        Socket { input: Input::new(input), outbox, writer }
+    }
+
+    async fn close(mut self, ending: &Ending) {
+        self.outbox.beat_after(None);
+        if let Some(farewell) = ending.farewell() {
+            self.outbox.send(0, &farewell);
+        }
+        match ending {
+            // Clients that find the socket closed before they have answered report that, and not the reason.
+            Ending::Refused(..) => _ = timeout(LINGER_TIME_MAX, self.input.until_agreed()).await,
+            // lapin reports an error if it reads the end of the stream together with `connection.close-ok`.
+            Ending::Asked => _ = timeout(LINGER_TIME_MAX, self.input.until_closed()).await,
+            Ending::Dropped(_) | Ending::Lost => {}
+        }
+        self.outbox.finish();
+        let _ = timeout(DRAIN_TIME_MAX, self.writer.join_next()).await;
+        let _ = timeout(LINGER_TIME_MAX, self.input.until_closed()).await;
+    }
+}

@@ -1,0 +1,179 @@
+//! A consumer: a task that reads the records of a queue or a stream, and puts them into the outbox.
+
+use crate::connection::Client;
+use crate::ledger::{DELIVERY_OVERHEAD_BYTES, Ledger, Occasion, Source};
+use crate::outbox::Charge;
+use crate::stream::Cursor;
+use mq_broker::api::Error;
+use mq_broker::auth::Meter;
+use mq_broker::queues::{Ack, Delivery, Verdict};
+use mq_broker::{Credit, Locked};
+use mq_port::{COPIES, ResponsePermit};
+use mq_types::batch::Record;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+/// Pulls of one consumer that may wait in the outbox: one is written while the next is read.
+const UNWRITTEN_PULLS_MAX_COUNT: usize = 2;
+/// What is locked for a consumer without acks, and not sent yet. Other consumers cannot have it if the client is slow.
+const NO_ACK_CREDIT: Credit = Credit { records: 4_096, bytes: 4 << 20 };
+
+/// What the client has asked for.
+#[derive(Clone)]
+pub(crate) struct Wishes {
+    pub(crate) tag: String,
+    pub(crate) queue: String,
+    pub(crate) no_ack: bool,
+    /// 0: as many as the field can say.
+    pub(crate) prefetch: u16,
+    pub(crate) is_for_replies: bool,
+}
+
+impl Wishes {
+    /// How many deliveries the client may have without acknowledging them.
+    pub(crate) fn held_max(&self) -> u16 {
+        if self.prefetch == 0 { u16::MAX } else { self.prefetch }
+    }
+}
+
+/// Where a consumer's records come from.
+pub(crate) enum Feed {
+    Queue(Arc<Source>),
+    Stream(Cursor),
+}
+
+/// A consumer that has ended by itself.
+pub(crate) struct Ended {
+    pub(crate) channel: u16,
+    pub(crate) tag: String,
+    pub(crate) queue: String,
+    pub(crate) error: Error,
+    pub(crate) stop: CancellationToken,
+}
+
+/// The channel's side of a consumer.
+pub(crate) struct Consumer {
+    pub(crate) wishes: Wishes,
+    /// `None` for a stream.
+    source: Option<Arc<Source>>,
+    /// Closed when the task has ended.
+    is_flowing: watch::Sender<bool>,
+    stop: CancellationToken,
+}
+
+/// The task's side.
+pub(crate) struct Task {
+    pub(crate) ledger: Arc<Ledger>,
+    pub(crate) wishes: Wishes,
+    is_flowing: watch::Receiver<bool>,
+    turns: Arc<Semaphore>,
+}
+
+impl Consumer {
+    /// Nothing is delivered before [`Consumer::allow`].
+    pub(crate) fn start(
+        ledger: Arc<Ledger>,
+        feed: Feed,
+        wishes: Wishes,
+        tasks: &mut JoinSet<Option<Ended>>,
+    ) -> Consumer {
+        let (is_flowing, stop) = (watch::Sender::new(false), CancellationToken::new());
+        let source = if let Feed::Queue(source) = &feed { Some(Arc::clone(source)) } else { None };
+        let turns = Arc::new(Semaphore::new(UNWRITTEN_PULLS_MAX_COUNT));
+        let task = Task { ledger, wishes: wishes.clone(), is_flowing: is_flowing.subscribe(), turns };
+        tasks.spawn(task.run(feed, stop.clone()));
+        Consumer { wishes, source, is_flowing, stop }
+    }
+
+    /// Sets the consumer's share of its channel's prefetch; `None` pauses it.
+    pub(crate) fn allow(&self, share: Option<u16>) {
+        self.is_flowing.send_replace(share.is_some());
+        let Some(source) = &self.source else { return };
+        source.subscription.set_credit(match share {
+            None => Credit::NONE,
+            Some(_) if self.wishes.no_ack => NO_ACK_CREDIT,
+            Some(share) => Credit { records: share.min(self.wishes.held_max()).into(), ..Credit::UNLIMITED },
+        });
+    }
+
+    /// Delivers nothing more. A client that closes discards what comes, and without acks that would be lost.
+    pub(crate) fn halt(&self) {
+        self.stop.cancel();
+    }
+
+    /// Returns when nothing more is delivered, and an auto-delete queue has gone with its last consumer.
+    pub(crate) async fn cancel(self, client: &Client) {
+        self.stop.cancel();
+        self.is_flowing.closed().await;
+        if let Some(source) = self.source {
+            let subscribers_left = source.subscription.cancel().await;
+            client.host.consumer_ended(&source.queue, subscribers_left).await;
+        }
+    }
+}
+
+impl Task {
+    async fn run(mut self, feed: Feed, stop: CancellationToken) -> Option<Ended> {
+        let error = match feed {
+            Feed::Stream(cursor) => stop.run_until_cancelled(cursor.deliver(&mut self)).await?,
+            Feed::Queue(source) => {
+                let mut in_hand = None;
+                let ended = stop.run_until_cancelled(self.deliver(&source, &mut in_hand)).await;
+                if let Some(Locked { from, deliveries, .. }) = in_hand {
+                    let tokens = deliveries.iter().map(|delivery| delivery.token).collect();
+                    drop(source.subscription.acknowledge(&from, Ack::new(Verdict::Unsent, tokens)));
+                }
+                ended?
+            }
+        };
+        let Wishes { tag, queue, .. } = self.wishes;
+        Some(Ended { channel: self.ledger.channel, tag, queue, error, stop })
+    }
+
+    /// Delivers until the subscription fails. If this is cancelled, `in_hand` has what is locked and not sent.
+    async fn deliver(&mut self, source: &Arc<Source>, in_hand: &mut Option<Locked>) -> Error {
+        loop {
+            let turn = self.next_turn().await;
+            let locked = match source.subscription.next().await {
+                Ok(locked) => in_hand.insert(locked),
+                Err(error) => return error,
+            };
+            // Before the memory is taken: the dispatcher may need it to get to the frame that ends the pause.
+            self.until_flowing().await;
+            let (records, memory) = read(&self.ledger.client, source, locked).await;
+            let (occasion, no_ack) = (Occasion::Consumer(&self.wishes.tag), self.wishes.no_ack);
+            let charge = Charge { _memory: memory, _turn: Some(turn) };
+            self.ledger.send_locked(occasion, (source, locked), &records, no_ack, charge);
+            *in_hand = None;
+        }
+    }
+
+    /// Waits until the client has read enough, and is within its quota.
+    pub(crate) async fn next_turn(&self) -> OwnedSemaphorePermit {
+        let turn = Arc::clone(&self.turns).acquire_owned().await.expect("the semaphore is never closed");
+        self.ledger.client.broker.wait_for_quota(Meter::BytesOut).await;
+        turn
+    }
+
+    /// Waits while the client has paused the channel.
+    pub(crate) async fn until_flowing(&mut self) {
+        if self.is_flowing.wait_for(|is_flowing| *is_flowing).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// Reads locked records within the response budget, and counts them against the client's quota.
+pub(crate) async fn read(
+    client: &Client,
+    source: &Source,
+    locked: &Locked,
+) -> (Vec<(Delivery, Record)>, ResponsePermit) {
+    let size_bytes = locked.size_bytes() + locked.deliveries.len() * DELIVERY_OVERHEAD_BYTES;
+    let memory = client.budget.acquire(size_bytes * COPIES).await;
+    let records = source.subscription.read(locked).await;
+    client.broker.charge(Meter::BytesOut, locked.size_bytes());
+    (records, memory)
+}

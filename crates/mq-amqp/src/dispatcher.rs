@@ -1,0 +1,315 @@
+//! Handles the frames of an open connection, in their order.
+//!
+//! Messages and acks are handed to the broker without waiting for their outcomes, so those of many frames share a sync.
+//! A method that asks about queues or changes them waits for these outcomes first: a client reads its own writes.
+
+use crate::acks::Acks;
+use crate::arrivals::Arrivals;
+use crate::channel::Channel;
+use crate::confirms::Confirms;
+use crate::connection::Client;
+use crate::consumer::Ended;
+use crate::declarations;
+use crate::input::Input;
+use crate::refusal::{BASIC_PUBLISH, CHANNEL_ERROR, Ending, INTERNAL_ERROR, MethodId};
+use crate::refusal::{NO_METHOD, NOT_ALLOWED, NOT_IMPLEMENTED, is_deleted, is_soft, of_consumer, unexpected};
+use futures::future::join_all;
+use mq_amqp_wire::{Frame, Method, Payload};
+use mq_broker::amqp::Refusal;
+use mq_broker::auth::Meter;
+use mq_broker::queues::Verdict;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::io::AsyncRead;
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+/// How often heartbeats and other deadlines are checked.
+const TICK: Duration = Duration::from_secs(1);
+/// How long a client may go on asking without reading the answers.
+const NOT_READING_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The state of an open connection.
+pub(crate) struct Dispatcher {
+    pub(crate) client: Arc<Client>,
+    pub(crate) channels: BTreeMap<u16, Channel>,
+    /// Channels that the broker has closed. Their frames are discarded until the client agrees.
+    closing: BTreeSet<u16>,
+    pub(crate) arrivals: Arrivals,
+    pub(crate) confirms: Confirms,
+    pub(crate) acks: Acks,
+    pub(crate) consumers: JoinSet<Option<Ended>>,
+    /// When the frames that are being handled were read.
+    pub(crate) received_at: Instant,
+    /// The requests and the bytes of messages among them, for the quotas.
+    pub(crate) used: (usize, usize),
+}
+
+impl Dispatcher {
+    pub(crate) fn new(client: Arc<Client>) -> Dispatcher {
+        Dispatcher {
+            channels: BTreeMap::new(),
+            closing: BTreeSet::new(),
+            arrivals: Arrivals::default(),
+            confirms: Confirms::start(Arc::clone(&client)),
+            acks: Acks::default(),
+            consumers: JoinSet::new(),
+            received_at: Instant::now(),
+            used: (0, 0),
+            client,
+        }
+    }
+
+    /// Handles frames until the connection must end. Only [`Dispatcher::close`] may follow, also if this is cancelled.
+    pub(crate) async fn run(
+        &mut self,
+        input: &mut Input<impl AsyncRead + Unpin>,
+    ) -> Result<Infallible, Ending> {
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.client.broker.wait_for_quota(Meter::BytesIn).await;
+        loop {
+            self.received_at = Instant::now();
+            while let Some(frame) = input.take()? {
+                self.handle(frame).await?;
+            }
+            self.acks.send();
+            self.hold_back().await?;
+            // Counted from here, because the client is not to blame for the time in which nobody listened.
+            let silent_since = Instant::now();
+            loop {
+                tokio::select! {
+                    filled = input.fill() => break filled?,
+                    error = self.confirms.failure() => {
+                        return Err(Ending::Refused(INTERNAL_ERROR.because(error), BASIC_PUBLISH));
+                    }
+                    Some(ended) = self.consumers.join_next() => {
+                        Box::pin(self.consumer_ended(ended.map_err(|error| INTERNAL_ERROR.ends(error))?)).await?;
+                    }
+                    _ = ticks.tick() => {
+                        input.shrink();
+                        Box::pin(self.check_deadlines(silent_since)).await?;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Gives up all that the client holds, and confirms what it has published.
+    pub(crate) async fn close(mut self) {
+        self.acks.send();
+        self.arrivals = Arrivals::default();
+        self.client.broker.charge(Meter::BytesIn, self.used.1);
+        let client = &self.client;
+        // Other consumers get the records at once, however long the confirms take.
+        let channels = join_all(self.channels.values_mut().map(|channel| channel.release(client)));
+        tokio::join!(channels, self.confirms.until_done(), self.acks.until_answered());
+        client.host.close().await;
+    }
+
+    async fn handle(&mut self, Frame { channel: number, payload }: Frame) -> Result<(), Ending> {
+        let (id, handled) = match payload {
+            Payload::Heartbeat => return Ok(()),
+            Payload::Method(Method::ConnectionClose { .. }) if number == 0 => {
+                self.channels.values().for_each(Channel::halt_consumers);
+                self.catch_up().await?;
+                return Err(Ending::Asked);
+            }
+            _ if self.closing.contains(&number) => {
+                self.handle_while_closing(number, &payload);
+                return Ok(());
+            }
+            Payload::Method(method) => {
+                self.arrivals.check_none(number)?;
+                (method.id(), self.handle_method(number, method).await?)
+            }
+            Payload::Header { body_bytes, properties } => {
+                let begun = self.arrivals.header(number, body_bytes, &properties);
+                (BASIC_PUBLISH, self.content_arrived(number, begun).await?)
+            }
+            Payload::Body(piece) => {
+                let continued = self.arrivals.body(number, piece);
+                (BASIC_PUBLISH, self.content_arrived(number, continued).await?)
+            }
+        };
+        match handled {
+            Ok(()) => Ok(()),
+            Err(refusal) => Box::pin(self.refuse(number, refusal, id)).await,
+        }
+    }
+
+    fn handle_while_closing(&mut self, number: u16, payload: &Payload) {
+        match payload {
+            Payload::Method(Method::ChannelCloseOk) => drop(self.closing.remove(&number)),
+            // Both sides have closed at the same time, and each answers the other.
+            Payload::Method(Method::ChannelClose { .. }) => {
+                self.client.outbox.send(number, &Method::ChannelCloseOk);
+            }
+            _ => {}
+        }
+    }
+
+    async fn handle_method(&mut self, number: u16, method: Method) -> Result<Result<(), Refusal>, Ending> {
+        let Some(channel) = self.channels.get(&number) else { return Ok(self.open_channel(number, &method)) };
+        let failed = |requeue| if requeue { Verdict::Release } else { Verdict::Reject };
+        let mut settle =
+            |tag, multiple, verdict| channel.ledger.settle(tag, multiple, verdict, &mut self.acks);
+        Ok(match method {
+            Method::BasicAck { delivery_tag, multiple } => settle(delivery_tag, multiple, Verdict::Accept),
+            Method::BasicNack { delivery_tag, multiple, requeue } => {
+                settle(delivery_tag, multiple, failed(requeue))
+            }
+            Method::BasicReject { delivery_tag, requeue } => settle(delivery_tag, false, failed(requeue)),
+            Method::BasicPublish { immediate: true, .. } => Err(NOT_IMPLEMENTED.because("immediate=true")),
+            Method::BasicPublish { exchange, routing_key, mandatory, .. } => {
+                self.arrivals.begin(number, exchange, routing_key, mandatory);
+                Ok(())
+            }
+            request => Box::pin(self.answer(number, request)).await?,
+        })
+    }
+
+    fn open_channel(&mut self, number: u16, method: &Method) -> Result<(), Refusal> {
+        let most = self.client.terms.channels_max;
+        match method {
+            Method::ConnectionUpdateSecret { .. } => {
+                if self.client.broker.session().expires_at_ms().is_some() {
+                    return Err(NOT_IMPLEMENTED.because("a login cannot be renewed; open a new connection"));
+                }
+                // As in RabbitMQ, the secret means nothing to a login that does not expire.
+                self.client.outbox.send(0, &Method::ConnectionUpdateSecretOk);
+                Ok(())
+            }
+            _ if number == 0 => Err(unexpected(method)),
+            Method::ChannelOpen if number > most => Err(NOT_ALLOWED
+                .because(format_args!("channel {number} is above the negotiated channel_max ({most})"))),
+            Method::ChannelOpen => {
+                self.channels.insert(number, Channel::new(number, Arc::clone(&self.client)));
+                self.client.outbox.send(number, &Method::ChannelOpenOk);
+                Ok(())
+            }
+            // Some clients agree twice when both sides have closed at the same time.
+            Method::ChannelCloseOk => Ok(()),
+            _ => Err(CHANNEL_ERROR.because("expected 'channel.open'")),
+        }
+    }
+
+    /// Handles a method that may have an answer.
+    async fn answer(&mut self, number: u16, request: Method) -> Result<Result<(), Refusal>, Ending> {
+        self.used.0 += 1;
+        self.acks.send();
+        if let Method::ChannelClose { .. } = request {
+            self.channels[&number].halt_consumers();
+        }
+        match request {
+            Method::BasicQos { .. } | Method::BasicCancel { .. } | Method::ChannelFlow { .. } => {}
+            // Records that are being accepted are still locked, so a loop of gets and acks need not wait for them.
+            Method::BasicGet { .. } if !self.acks.may_make_ready() => self.until_published().await?,
+            _ => self.catch_up().await?,
+        }
+        if let Method::ChannelClose { .. } = request {
+            self.close_channel(number).await;
+            self.client.outbox.send(number, &Method::ChannelCloseOk);
+            return Ok(Ok(()));
+        }
+        let (client, channel) = (&self.client, self.channels.get_mut(&number).expect("it is open"));
+        let answer = match request {
+            Method::BasicConsume { .. } => {
+                return Ok(channel.consume(client, request, &mut self.consumers).await);
+            }
+            Method::BasicGet { queue, no_ack } => return Ok(channel.get(client, &queue, no_ack).await),
+            Method::BasicCancel { consumer_tag, no_wait } => {
+                channel.cancel(client, &consumer_tag).await;
+                Ok((!no_wait).then_some(Method::BasicCancelOk { consumer_tag }))
+            }
+            _ if declarations::is_one(&request) => declarations::answer(client, channel, request).await,
+            _ => channel.answer(&request, &mut self.acks),
+        };
+        Ok(answer.map(|answer| answer.iter().for_each(|method| client.outbox.send(number, method))))
+    }
+
+    /// Waits for the outcomes of all messages and acks so far.
+    async fn catch_up(&mut self) -> Result<(), Ending> {
+        self.acks.send();
+        self.until_published().await?;
+        self.acks.until_answered().await;
+        Ok(())
+    }
+
+    async fn until_published(&mut self) -> Result<(), Ending> {
+        match self.confirms.until_done().await {
+            None => Ok(()),
+            Some(error) => Err(Ending::Refused(INTERNAL_ERROR.because(error), BASIC_PUBLISH)),
+        }
+    }
+
+    /// Closes the channel, or for a hard error the connection.
+    async fn refuse(&mut self, number: u16, refusal: Refusal, id: MethodId) -> Result<(), Ending> {
+        if !is_soft(&refusal) {
+            return Err(Ending::Refused(refusal, id));
+        }
+        // Or the client would take messages for lost that are stored.
+        self.catch_up().await?;
+        self.close_channel(number).await;
+        self.closing.insert(number);
+        let (Refusal { code, text }, (class, method)) = (refusal, id);
+        self.client.outbox.send(number, &Method::ChannelClose { code, text, class, method });
+        Ok(())
+    }
+
+    async fn close_channel(&mut self, number: u16) {
+        self.arrivals.forget(number);
+        if let Some(channel) = self.channels.get_mut(&number) {
+            channel.release(&self.client).await;
+            self.channels.remove(&number);
+        }
+    }
+
+    async fn consumer_ended(&mut self, ended: Option<Ended>) -> Result<(), Ending> {
+        let Some(Ended { channel: number, tag, queue, error, stop }) = ended else { return Ok(()) };
+        // The client may have cancelled the consumer meanwhile, and used its tag again.
+        let Some(channel) = self.channels.get_mut(&number).filter(|_| !stop.is_cancelled()) else {
+            return Ok(());
+        };
+        if !is_deleted(&error) {
+            return self.refuse(number, of_consumer(&error, &self.client.describe(&queue)), NO_METHOD).await;
+        }
+        channel.forget_consumer(&tag);
+        if self.client.terms.hears_cancel {
+            self.client.outbox.send(number, &Method::BasicCancel { consumer_tag: tag, no_wait: true });
+        }
+        Ok(())
+    }
+
+    async fn check_deadlines(&mut self, silent_since: Instant) -> Result<(), Ending> {
+        if let Some(heartbeat) = self.client.terms.heartbeat.filter(|it| silent_since.elapsed() > 2 * *it) {
+            return Err(Ending::Dropped(format!(
+                "it has missed two heartbeats of {} s",
+                heartbeat.as_secs()
+            )));
+        }
+        self.arrivals.tick(TICK)?;
+        let late = |(number, channel): (&u16, &mut Channel)| Some((*number, channel.tick().err()?));
+        for (number, refusal) in Vec::from_iter(self.channels.iter_mut().filter_map(late)) {
+            self.refuse(number, refusal, NO_METHOD).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits before the next read if the client is over a quota, or does not read its answers.
+    async fn hold_back(&mut self) -> Result<(), Ending> {
+        let (Client { broker, outbox, .. }, used) = (&*self.client, std::mem::take(&mut self.used));
+        if used != (0, 0) {
+            let pause = broker.charge(Meter::Requests, used.0).max(broker.charge(Meter::BytesIn, used.1));
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+        }
+        if outbox.is_full() && timeout(NOT_READING_TIME_MAX, outbox.until_not_full()).await.is_err() {
+            return Err(Ending::Dropped("it does not read its answers".to_owned()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,193 @@
+//! The beginning of a connection: the protocol's version, the login, the limits, and the virtual host.
+
+use crate::input::Input;
+use crate::outbox::Outbox;
+use crate::refusal::{ACCESS_REFUSED, COMMAND_INVALID, Ending, NOT_ALLOWED};
+use crate::server::Server;
+use bytes::Bytes;
+use mq_amqp_wire::{FRAME_BYTES_MIN, Frame, Method, PROTOCOL_HEADER, Payload, Table, Value};
+use mq_broker::BrokerSession;
+use mq_broker::access::Mode;
+use mq_broker::auth::{Credentials, Meter};
+use mq_broker::tls::{self, Certificate};
+use mq_port::Connection;
+use std::time::Duration;
+use tokio::io::AsyncRead;
+
+/// What RabbitMQ proposes too. A client may ask for less, and for any heartbeat.
+const CHANNELS_MAX: u16 = 2_047;
+const FRAME_BYTES_MAX: u32 = 128 << 10;
+const HEARTBEAT_SECONDS: u16 = 60;
+
+/// RabbitMQ's extensions. Clients refuse to use those that a server does not name.
+const CAPABILITIES: [&str; 8] = [
+    "publisher_confirms",
+    "exchange_exchange_bindings",
+    "basic.nack",
+    "consumer_cancel_notify",
+    "connection.blocked",
+    "authentication_failure_close",
+    "per_consumer_qos",
+    "direct_reply_to",
+];
+
+/// What the client and the broker have agreed on.
+pub(crate) struct Terms {
+    pub(crate) virtual_host: String,
+    pub(crate) channels_max: u16,
+    pub(crate) frame_bytes_max: u32,
+    pub(crate) heartbeat: Option<Duration>,
+    /// Whether the client understands a `basic.cancel` from the broker.
+    pub(crate) hears_cancel: bool,
+    /// Whether it understands `connection.blocked`.
+    pub(crate) hears_blocked: bool,
+}
+
+/// Leads a new connection up to `connection.open-ok`. Returns the broker as this client may call it.
+pub(crate) async fn shake_hands(
+    server: &Server,
+    connection: &Connection,
+    certificate: Option<Certificate>,
+    input: &mut Input<impl AsyncRead + Unpin>,
+    outbox: &Outbox,
+) -> Result<(BrokerSession, Terms), Ending> {
+    check_header(input.protocol_header().await?, outbox)?;
+    outbox.send(0, &start(certificate.is_some()));
+    let Method::ConnectionStartOk { properties, mechanism, response, .. } = next_method(input).await? else {
+        return Err(COMMAND_INVALID.ends("expected 'connection.start-ok'"));
+    };
+    let broker = log_in(server, connection, &mechanism, response, certificate).await.map_err(|why| {
+        ACCESS_REFUSED
+            .ends(format_args!("Login was refused using authentication mechanism {mechanism}. {why}"))
+    })?;
+    connection.admit();
+    broker.wait_for_quota(Meter::Connections).await;
+    broker.charge(Meter::Connections, 1);
+
+    let (channel_max, frame_max, heartbeat) = (CHANNELS_MAX, FRAME_BYTES_MAX, HEARTBEAT_SECONDS);
+    outbox.send(0, &Method::ConnectionTune { channel_max, frame_max, heartbeat });
+    let Method::ConnectionTuneOk { channel_max, frame_max, heartbeat } = next_method(input).await? else {
+        return Err(COMMAND_INVALID.ends("expected 'connection.tune-ok'"));
+    };
+    let channels_max = agree("channel_max", channel_max.into(), 1, CHANNELS_MAX.into())? as u16;
+    let frame_bytes_max = agree("frame_max", frame_max, FRAME_BYTES_MIN, FRAME_BYTES_MAX)?;
+    let heartbeat = (heartbeat > 0).then(|| Duration::from_secs(heartbeat.into()));
+
+    let open = next_method(input).await?;
+    let id = open.id();
+    let Method::ConnectionOpen { virtual_host } = open else {
+        return Err(COMMAND_INVALID.ends("expected 'connection.open'"));
+    };
+    if !server.options.virtual_hosts.contains(&virtual_host) {
+        return Err(Ending::Refused(NOT_ALLOWED.because(format_args!("vhost {virtual_host} not found")), id));
+    }
+    outbox.send(0, &Method::ConnectionOpenOk);
+    outbox.beat_after(heartbeat.map(|interval| interval / 2));
+    input.frame_bytes_max = frame_bytes_max;
+    let hears = |name| match properties.get("capabilities") {
+        Some(Value::Table(capabilities)) => capabilities.get(name) == Some(&Value::Bool(true)),
+        _ => false,
+    };
+    let (hears_cancel, hears_blocked) = (hears("consumer_cancel_notify"), hears("connection.blocked"));
+    Ok((
+        broker,
+        Terms { virtual_host, channels_max, frame_bytes_max, heartbeat, hears_cancel, hears_blocked },
+    ))
+}
+
+fn check_header(header: [u8; 8], outbox: &Outbox) -> Result<(), Ending> {
+    // The second is version 0-9, which some clients of 0-9-1 still send.
+    if header == PROTOCOL_HEADER || header == *b"AMQP\x01\x01\x00\x09" {
+        return Ok(());
+    }
+    outbox.send_bytes(|out| out.extend_from_slice(&PROTOCOL_HEADER));
+    let why = match header {
+        _ if tls::begins_like_tls(&header) => "it speaks TLS, and this broker has no certificates (tls.dir)",
+        [b'A', b'M', b'Q', b'P', ..] => "it speaks another version of AMQP than 0-9-1",
+        _ => "it does not speak AMQP, which this port is for",
+    };
+    Err(Ending::Dropped(why.to_owned()))
+}
+
+fn start(has_certificate: bool) -> Method {
+    let properties = Table::from_iter([
+        (
+            "capabilities",
+            Value::Table(CAPABILITIES.into_iter().map(|name| (name, Value::Bool(true))).collect()),
+        ),
+        ("product", "mq".into()),
+        ("version", env!("CARGO_PKG_VERSION").into()),
+        ("platform", "Rust".into()),
+    ]);
+    // Passwords are taken without TLS too, as on the gRPC port: AMQP's clients know no SCRAM that they could be made to
+    // give up, and a listener without TLS is on loopback unless the operator has allowed otherwise.
+    let mechanisms = if has_certificate { "PLAIN AMQPLAIN EXTERNAL" } else { "PLAIN AMQPLAIN" };
+    let (mechanisms, locales) = (mechanisms.into(), "en_US".into());
+    Method::ConnectionStart { major: 0, minor: 9, properties, mechanisms, locales }
+}
+
+async fn next_method(input: &mut Input<impl AsyncRead + Unpin>) -> Result<Method, Ending> {
+    match input.next().await? {
+        Frame { channel: 0, payload: Payload::Method(Method::ConnectionClose { .. }) } => Err(Ending::Asked),
+        Frame { channel: 0, payload: Payload::Method(method) } => Ok(method),
+        _ => Err(COMMAND_INVALID.ends("the connection is not open yet")),
+    }
+}
+
+/// A limit as the client wants it. 0 stands for no limit of its own.
+fn agree(name: &str, wanted: u32, least: u32, most: u32) -> Result<u32, Ending> {
+    let refuse = |why| Err(NOT_ALLOWED.ends(format_args!("negotiated {name} = {wanted} is {why}")));
+    match wanted {
+        0 => Ok(most),
+        _ if wanted < least => refuse(format!("lower than the minimum allowed value ({least})")),
+        _ if wanted > most => refuse(format!("higher than the maximum allowed value ({most})")),
+        _ => Ok(wanted),
+    }
+}
+
+async fn log_in(
+    server: &Server,
+    connection: &Connection,
+    mechanism: &str,
+    response: Bytes,
+    certificate: Option<Certificate>,
+) -> Result<BrokerSession, String> {
+    let credentials = match (mechanism, certificate) {
+        ("PLAIN", _) => plain(&response),
+        ("AMQPLAIN", _) => amqplain(response),
+        ("EXTERNAL", Some(certificate)) => Some(Credentials::from_certificate(certificate)),
+        _ => return Err("This mechanism is not offered.".to_owned()),
+    };
+    let credentials = credentials.ok_or("The response is malformed.")?;
+    let mut broker = server.pool.broker.with_session(connection.session.clone());
+    let authority = server.pool.broker.authority();
+    // Clients cannot connect without credentials, and send guest/guest. An open cluster does not look at them.
+    if authority.mode() != Mode::Open {
+        broker = broker.logged_in(authority.log_in(&connection.session, credentials).await);
+    }
+    if let Err(error) = authority.admit_call(broker.session(), "connection.open") {
+        broker.count_rejection(&error);
+        return Err(error.to_string());
+    }
+    Ok(broker)
+}
+
+/// Nobody may act as another user, so an authorisation identity must be empty or the user's own.
+fn plain(response: &[u8]) -> Option<Credentials> {
+    let parts = Vec::from_iter(str::from_utf8(response).ok()?.splitn(4, '\0'));
+    let [acts_as, user, password] = parts[..] else { return None };
+    (acts_as.is_empty() || acts_as == user).then(|| credentials(user, password))
+}
+
+fn amqplain(response: Bytes) -> Option<Credentials> {
+    let table = Table::from_bytes(response).ok()?;
+    Some(credentials(table.get("LOGIN")?.as_str()?, table.get("PASSWORD")?.as_str()?))
+}
+
+/// RabbitMQ's clients send a token as the password of a user without a name.
+fn credentials(user: &str, password: &str) -> Credentials {
+    match user {
+        "" => Credentials::from_authorization(format!("Bearer {password}").as_bytes()),
+        _ => Credentials::from_password(user, password),
+    }
+}

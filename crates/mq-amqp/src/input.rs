@@ -1,0 +1,86 @@
+//! What has been read from a client's socket, and is not handled yet.
+
+use crate::refusal::Ending;
+use bytes::{Buf, BytesMut};
+use mq_amqp_wire::{Frame, Method, PROTOCOL_HEADER, Payload};
+use std::io;
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+/// The room for a read. Most connections are quiet, and get the small one.
+const QUIET_READ_BYTES: usize = 4 << 10;
+const BUSY_READ_BYTES: usize = 128 << 10;
+/// The largest frame before the size is agreed. Tokens make the largest ones.
+const FIRST_FRAME_BYTES_MAX: u32 = 32 << 10;
+
+/// The bytes from one client.
+pub(crate) struct Input<R> {
+    socket: R,
+    buffer: BytesMut,
+    /// Whether the last read has filled its room, so that more is likely to wait.
+    is_busy: bool,
+    pub(crate) frame_bytes_max: u32,
+}
+
+impl<R: AsyncRead + Unpin> Input<R> {
+    pub(crate) fn new(socket: R) -> Input<R> {
+        Input { socket, buffer: BytesMut::new(), is_busy: false, frame_bytes_max: FIRST_FRAME_BYTES_MAX }
+    }
+
+    /// Reads once. Cancel-safe.
+    pub(crate) async fn fill(&mut self) -> io::Result<()> {
+        self.buffer.reserve(if self.is_busy { BUSY_READ_BYTES } else { QUIET_READ_BYTES });
+        if self.socket.read_buf(&mut self.buffer).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        self.is_busy = self.buffer.len() == self.buffer.capacity();
+        Ok(())
+    }
+
+    /// Gives back the memory of a burst that is over.
+    pub(crate) fn shrink(&mut self) {
+        if self.buffer.is_empty() {
+            self.buffer = BytesMut::new();
+        }
+    }
+
+    /// The next frame, if all of it has been read.
+    pub(crate) fn take(&mut self) -> Result<Option<Frame>, Ending> {
+        Ok(Frame::take(&mut self.buffer, self.frame_bytes_max)?)
+    }
+
+    /// The first bytes of the connection.
+    pub(crate) async fn protocol_header(&mut self) -> io::Result<[u8; 8]> {
+        while self.buffer.len() < PROTOCOL_HEADER.len() {
+            self.fill().await?;
+        }
+        Ok(self.buffer.get_u64().to_be_bytes())
+    }
+
+    /// Waits for the next frame that is no heartbeat.
+    pub(crate) async fn next(&mut self) -> Result<Frame, Ending> {
+        loop {
+            match self.take()? {
+                Some(Frame { payload: Payload::Heartbeat, .. }) => {}
+                Some(frame) => return Ok(frame),
+                None => self.fill().await?,
+            }
+        }
+    }
+
+    /// Discards frames until the client agrees to close the connection, or has closed it.
+    pub(crate) async fn until_agreed(&mut self) {
+        loop {
+            match self.next().await.map(|frame| frame.payload) {
+                Ok(Payload::Method(Method::ConnectionCloseOk | Method::ConnectionClose { .. })) | Err(_) => {
+                    return;
+                }
+                Ok(_) => {}
+            }
+        }
+    }
+
+    /// Discards bytes until the client closes its side.
+    pub(crate) async fn until_closed(&mut self) {
+        let _ = tokio::io::copy(&mut self.socket, &mut tokio::io::sink()).await;
+    }
+}

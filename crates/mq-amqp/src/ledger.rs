@@ -1,0 +1,219 @@
+//! The deliveries of a channel: gives each its tag, and remembers its lock until the client acknowledges it.
+
+use crate::acks::Acks;
+use crate::connection::Client;
+use crate::outbox::Charge;
+use crate::refusal::PRECONDITION_FAILED;
+use mq_amqp_wire::{Method, Value, write_content, write_method};
+use mq_broker::amqp::{AmqpQueue, Message, Refusal};
+use mq_broker::queues::{Ack, Delivery, Token, Verdict};
+use mq_broker::{Locked, QueuePartition, Subscription};
+use mq_port::FollowedPartitions;
+use mq_types::batch::Record;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::sync::OwnedSemaphorePermit;
+
+/// About what the frames of a delivery take besides its record.
+pub(crate) const DELIVERY_OVERHEAD_BYTES: usize = 128;
+
+/// What holds locks in a queue for this channel. It outlives its consumer until all deliveries are acknowledged.
+pub(crate) struct Source {
+    pub(crate) subscription: Subscription,
+    pub(crate) queue: AmqpQueue,
+    pub(crate) _followed: FollowedPartitions,
+}
+
+/// What the deliveries of one pull have in common.
+pub(crate) struct Origin {
+    pub(crate) source: Arc<Source>,
+    pub(crate) from: QueuePartition,
+    lock_ms: u32,
+    expires_at: Instant,
+}
+
+/// A delivery that the client has yet to acknowledge.
+pub(crate) enum Held {
+    Lock(Arc<Origin>, Token),
+    /// A record of a stream, which only takes a place in its consumer's prefetch.
+    Place {
+        _permit: OwnedSemaphorePermit,
+    },
+}
+
+/// A message on its way to the client.
+pub(crate) struct Outgoing {
+    pub(crate) message: Message,
+    pub(crate) is_redelivered: bool,
+    /// `None`: the client sends no ack.
+    pub(crate) held: Option<Held>,
+}
+
+/// Why messages are sent.
+#[derive(Clone, Copy)]
+pub(crate) enum Occasion<'a> {
+    /// For the consumer with this tag.
+    Consumer(&'a str),
+    /// For `basic.get`, which has left so many in the queue.
+    Get(u32),
+}
+
+/// The deliveries of one channel.
+pub(crate) struct Ledger {
+    pub(crate) channel: u16,
+    pub(crate) client: Arc<Client>,
+    entries: Mutex<Entries>,
+}
+
+#[derive(Default)]
+struct Entries {
+    last_tag: u64,
+    held: BTreeMap<u64, Held>,
+    /// No lock expires before this.
+    check_at: Option<Instant>,
+}
+
+impl Ledger {
+    pub(crate) fn new(channel: u16, client: Arc<Client>) -> Ledger {
+        Ledger { channel, client, entries: Mutex::default() }
+    }
+
+    /// Sends the records of a pull. With `no_ack`, that settles them.
+    pub(crate) fn send_locked(
+        &self,
+        occasion: Occasion<'_>,
+        (source, locked): (&Arc<Source>, &Locked),
+        records: &[(Delivery, Record)],
+        no_ack: bool,
+        charge: Charge,
+    ) {
+        let Locked { ref from, lock_ms, .. } = *locked;
+        let expires_at = Instant::now() + Duration::from_millis(lock_ms.into());
+        let origin = Arc::new(Origin { source: Arc::clone(source), from: from.clone(), lock_ms, expires_at });
+        let outgoing = records.iter().map(|(delivery, record)| {
+            let mut message = Message::of_record(record, &source.queue.name);
+            if source.queue.is_quorum && delivery.is_redelivered {
+                let count = Value::I64(delivery.token.attempts.into());
+                message.properties.headers.get_or_insert_default().set("x-delivery-count", count);
+            }
+            let held = (!no_ack).then(|| Held::Lock(Arc::clone(&origin), delivery.token));
+            Outgoing { message, is_redelivered: delivery.is_redelivered, held }
+        });
+        self.send(occasion, outgoing, locked.size_bytes(), charge);
+        if no_ack {
+            let tokens = records.iter().map(|(delivery, _)| delivery.token).collect();
+            drop(source.subscription.acknowledge(from, Ack::new(Verdict::Accept, tokens)));
+        } else {
+            let check_at = &mut self.lock().check_at;
+            *check_at = Some(check_at.map_or(expires_at, |at| at.min(expires_at)));
+        }
+    }
+
+    /// Sends messages that have about `size_bytes` together.
+    pub(crate) fn send(
+        &self,
+        occasion: Occasion<'_>,
+        outgoing: impl ExactSizeIterator<Item = Outgoing>,
+        size_bytes: usize,
+        charge: Charge,
+    ) {
+        // Locked throughout, so that tags go out in their order.
+        let mut entries = self.lock();
+        self.client.outbox.send_charged(charge, |out| {
+            out.reserve(size_bytes + outgoing.len() * DELIVERY_OVERHEAD_BYTES);
+            for Outgoing { message, is_redelivered: redelivered, held } in outgoing {
+                entries.last_tag += 1;
+                let (delivery_tag, Message { exchange, routing_key, properties, body }) =
+                    (entries.last_tag, message);
+                let method = match occasion {
+                    Occasion::Consumer(tag) => {
+                        let consumer_tag = tag.to_owned();
+                        Method::BasicDeliver {
+                            consumer_tag,
+                            delivery_tag,
+                            redelivered,
+                            exchange,
+                            routing_key,
+                        }
+                    }
+                    Occasion::Get(messages) => {
+                        Method::BasicGetOk { delivery_tag, redelivered, exchange, routing_key, messages }
+                    }
+                };
+                write_method(out, self.channel, &method);
+                write_content(out, self.channel, &properties, &body, self.client.terms.frame_bytes_max);
+                entries.held.extend(held.map(|held| (delivery_tag, held)));
+            }
+        });
+    }
+
+    /// Passes the client's verdict on. With `multiple` it is for all deliveries up to the tag, or with tag 0 for all.
+    pub(crate) fn settle(
+        &self,
+        tag: u64,
+        multiple: bool,
+        verdict: Verdict,
+        acks: &mut Acks,
+    ) -> Result<(), Refusal> {
+        let held = &mut self.lock().held;
+        let mut add = |held| {
+            if let Held::Lock(origin, token) = held {
+                acks.add(origin, verdict, token);
+            }
+        };
+        match (tag, multiple) {
+            (0, true) => std::mem::take(held).into_values().for_each(add),
+            (_, true) if held.contains_key(&tag) => {
+                held.extract_if(..=tag, |_, _| true).for_each(|(_, it)| add(it));
+            }
+            _ => add(held
+                .remove(&tag)
+                .ok_or_else(|| PRECONDITION_FAILED.because(format_args!("unknown delivery tag {tag}")))?),
+        }
+        Ok(())
+    }
+
+    /// How many deliveries the client has yet to acknowledge.
+    pub(crate) fn held_count(&self) -> usize {
+        self.lock().held.len()
+    }
+
+    /// Fails if a lock has expired. Its record goes to other consumers, and closing the channel is how AMQP says so.
+    pub(crate) fn check_in_time(&self) -> Result<(), Refusal> {
+        let (mut entries, now) = (self.lock(), Instant::now());
+        if entries.check_at.is_none_or(|at| at > now) {
+            return Ok(());
+        }
+        let first = entries.held.values().filter_map(Held::origin).min_by_key(|origin| origin.expires_at);
+        if let Some(origin) = first.filter(|origin| origin.expires_at <= now) {
+            return Err(PRECONDITION_FAILED.because(format_args!(
+                "delivery acknowledgement on channel {} timed out. Timeout value used: {} ms. This timeout value can \
+                 be configured with the argument x-consumer-timeout",
+                self.channel, origin.lock_ms
+            )));
+        }
+        entries.check_at = first.map(|origin| origin.expires_at);
+        Ok(())
+    }
+
+    /// Forgets all deliveries. Returns what holds their locks.
+    pub(crate) fn take_sources(&self) -> Vec<Arc<Source>> {
+        let held = std::mem::take(&mut self.lock().held);
+        let sources = held.values().filter_map(Held::origin).map(|it| (Arc::as_ptr(&it.source), &it.source));
+        BTreeMap::from_iter(sources).into_values().cloned().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Entries> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Held {
+    fn origin(&self) -> Option<&Origin> {
+        match self {
+            Held::Lock(origin, _) => Some(origin),
+            Held::Place { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! The AMQP 0-9-1 front end: translates frames into calls of the broker, so that RabbitMQ's clients work unmodified.
+//!
+//! Exchanges, bindings and queues are in `mq_broker::amqp`. Here is only what a connection remembers. Each has these
+//! tasks, all on one thread:
+//!
+//! ```text
+//! socket --> dispatcher --publishes--> confirmer --> outbox --> writer --> socket
+//!               |  '--starts--> consumers --> ledger --^
+//!               '--acks, by delivery tag--------^
+//! ```
+//!
+//! Only the writer waits for the client to read, so a client that is behind with its deliveries is still heard.
+//!
+//! Reading order: `server`, `connection` (from the first byte to the last), `handshake`, `input`, `outbox`, `dispatcher`
+//! (which function handles which method), `channel`, `declarations`, `arrivals` and `publishing` and `confirms` (messages
+//! in), `consuming` and `consumer` and `stream` (messages out), `ledger` and `acks`, `refusal`.
+
+mod acks;
+mod arrivals;
+mod channel;
+mod confirms;
+mod connection;
+mod consumer;
+mod consuming;
+mod declarations;
+mod dispatcher;
+mod handshake;
+mod input;
+mod ledger;
+mod outbox;
+mod publishing;
+mod refusal;
+mod server;
+mod stream;
+
+pub use server::{Options, Server};

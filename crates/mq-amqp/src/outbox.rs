@@ -1,0 +1,127 @@
+//! What waits to be sent to a client. Putting something in never waits; all that has gathered goes out in one write.
+//!
+//! Messages come with their share of the response budget. All else is small, and the dispatcher stops reading when too
+//! much of it waits.
+
+use bytes::BytesMut;
+use mq_amqp_wire::{Method, write_heartbeat, write_method};
+use mq_port::ResponsePermit;
+use std::io;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::timeout;
+
+/// How much of answers and confirms may wait for a client that does not read.
+const UNCHARGED_BYTES_MAX: usize = 256 << 10;
+
+/// What messages hold until they are written.
+pub(crate) struct Charge {
+    pub(crate) _memory: ResponsePermit,
+    /// Lets their consumer read its next records.
+    pub(crate) _turn: Option<OwnedSemaphorePermit>,
+}
+
+/// The frames for one client.
+#[derive(Default)]
+pub(crate) struct Outbox {
+    waiting: Mutex<Waiting>,
+    filled: Notify,
+    emptied: Notify,
+}
+
+#[derive(Default)]
+struct Waiting {
+    bytes: BytesMut,
+    charges: Vec<Charge>,
+    uncharged_bytes: usize,
+    /// `None`: no heartbeats are sent.
+    silence_max: Option<Duration>,
+    is_finished: bool,
+}
+
+impl Outbox {
+    pub(crate) fn send(&self, channel: u16, method: &Method) {
+        self.send_bytes(|out| write_method(out, channel, method));
+    }
+
+    pub(crate) fn send_bytes(&self, write: impl FnOnce(&mut BytesMut)) {
+        self.change(|waiting| {
+            let before = waiting.bytes.len();
+            write(&mut waiting.bytes);
+            waiting.uncharged_bytes += waiting.bytes.len() - before;
+        });
+    }
+
+    pub(crate) fn send_charged(&self, charge: Charge, write: impl FnOnce(&mut BytesMut)) {
+        self.change(|waiting| {
+            write(&mut waiting.bytes);
+            waiting.charges.push(charge);
+        });
+    }
+
+    /// From now on, a heartbeat is sent after this much silence.
+    pub(crate) fn beat_after(&self, silence: Option<Duration>) {
+        self.change(|waiting| waiting.silence_max = silence);
+    }
+
+    /// The writer closes its side of the socket after what is waiting now.
+    pub(crate) fn finish(&self) {
+        self.change(|waiting| waiting.is_finished = true);
+    }
+
+    /// Drops what is waiting, so that others get its memory.
+    pub(crate) fn discard(&self) {
+        *self.lock() = Waiting::default();
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.lock().uncharged_bytes > UNCHARGED_BYTES_MAX
+    }
+
+    pub(crate) async fn until_not_full(&self) {
+        while self.is_full() {
+            self.emptied.notified().await;
+        }
+    }
+
+    /// Writes until the outbox is finished.
+    pub(crate) async fn write_to(&self, mut socket: impl AsyncWrite + Unpin) -> io::Result<()> {
+        loop {
+            let Waiting { bytes, charges, silence_max, is_finished, .. } = self.take();
+            if !bytes.is_empty() {
+                self.emptied.notify_one();
+                socket.write_all(&bytes).await?;
+                socket.flush().await?;
+            }
+            drop((bytes, charges));
+            if is_finished {
+                return socket.shutdown().await;
+            }
+            match silence_max {
+                None => self.filled.notified().await,
+                Some(silence) => {
+                    if timeout(silence, self.filled.notified()).await.is_err() {
+                        self.send_bytes(write_heartbeat);
+                    }
+                }
+            }
+        }
+    }
+
+    fn take(&self) -> Waiting {
+        let mut waiting = self.lock();
+        let empty = Waiting { silence_max: waiting.silence_max, ..Waiting::default() };
+        std::mem::replace(&mut waiting, empty)
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Waiting)) {
+        change(&mut self.lock());
+        self.filled.notify_one();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,82 @@
+//! Hands a message that has arrived to the broker, or returns it.
+
+use crate::arrivals::Arrival;
+use crate::confirms::Pending;
+use crate::consuming::DIRECT_REPLY_TO;
+use crate::dispatcher::Dispatcher;
+use crate::outbox::Charge;
+use crate::refusal::{Ending, PRECONDITION_FAILED};
+use mq_amqp_wire::{Method, write_content, write_method};
+use mq_broker::amqp::{Message, Refusal};
+use mq_port::RequestPermit;
+
+/// About what a message takes besides its properties and its body, until it is stored.
+const MESSAGE_OVERHEAD_BYTES: usize = 256;
+const NO_ROUTE: u16 = 312;
+
+impl Dispatcher {
+    /// Goes on after a frame of content.
+    pub(crate) async fn content_arrived(
+        &mut self,
+        number: u16,
+        arrived: Result<Option<Arrival>, Refusal>,
+    ) -> Result<Result<(), Refusal>, Ending> {
+        Ok(match arrived {
+            Ok(Some(mut arrival)) => {
+                let (size_bytes, is_mandatory, permit) =
+                    (arrival.size_bytes(), arrival.is_mandatory, arrival.permit.take());
+                self.publish(number, arrival.into_message()?, (size_bytes, permit), is_mandatory).await
+            }
+            Ok(None) => self.arrivals.make_room(number, &self.client).await,
+            Err(refusal) => Err(refusal),
+        })
+    }
+
+    async fn publish(
+        &mut self,
+        number: u16,
+        mut message: Message,
+        (size_bytes, permit): (usize, Option<RequestPermit>),
+        is_mandatory: bool,
+    ) -> Result<(), Refusal> {
+        if self.client.host.is_blocked() {
+            self.acks.send(); // they may be what makes room on the disk
+        }
+        let (client, channel) =
+            (&self.client, self.channels.get_mut(&number).expect("it has begun a message"));
+        if message.properties.reply_to.as_deref() == Some(DIRECT_REPLY_TO.as_bytes()) {
+            let queue = channel.reply_queue();
+            let queue =
+                queue.ok_or_else(|| PRECONDITION_FAILED.because("fast reply consumer does not exist"))?;
+            message.properties.reply_to = Some(queue.to_owned().into());
+        }
+        self.used.1 += size_bytes;
+        let size_bytes = size_bytes + MESSAGE_OVERHEAD_BYTES;
+        // All waiting comes first: a message that the broker has taken must get its confirm.
+        let slot = self.confirms.reserve().await;
+        let mut permit = match permit {
+            Some(permit) => permit,
+            None => client.pool.request_budget.acquire(&client.connection, size_bytes).await,
+        };
+        let published = client.host.publish(&message, self.received_at).await?;
+        // The broker bounds what it has taken. While a disk is full that stays, and must not keep out other requests.
+        permit.keep_share_only();
+        if is_mandatory && !published.is_routed() {
+            let charge =
+                Charge { _memory: Box::pin(client.budget.acquire_in_time(size_bytes)).await?, _turn: None };
+            let Message { exchange, routing_key, properties, body } = message;
+            let returned =
+                Method::BasicReturn { code: NO_ROUTE, text: "NO_ROUTE".to_owned(), exchange, routing_key };
+            client.outbox.send_charged(charge, |out| {
+                write_method(out, number, &returned);
+                write_content(out, number, &properties, &body, client.terms.frame_bytes_max);
+            });
+        }
+        let confirm = channel.published_count.as_mut().map(|count| {
+            *count += 1;
+            (number, *count)
+        });
+        slot.fill(Pending { published, confirm, _permit: permit });
+        Ok(())
+    }
+}

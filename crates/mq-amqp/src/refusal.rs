@@ -1,0 +1,125 @@
+//! AMQP's reply codes, and the ways in which a connection ends. Texts follow RabbitMQ's, because clients show them, and
+//! some programs compare them.
+
+use mq_amqp_wire::{DecodeError, Method};
+use mq_broker::amqp::Refusal;
+use mq_broker::api::Error;
+use mq_types::ErrorReason;
+use std::fmt::Display;
+
+/// A reply code with its name.
+#[derive(Clone, Copy)]
+pub(crate) struct Code(u16, &'static str);
+
+pub(crate) const CONNECTION_FORCED: Code = Code(320, "CONNECTION_FORCED");
+pub(crate) const ACCESS_REFUSED: Code = Code(403, "ACCESS_REFUSED");
+pub(crate) const NOT_FOUND: Code = Code(404, "NOT_FOUND");
+pub(crate) const PRECONDITION_FAILED: Code = Code(406, "PRECONDITION_FAILED");
+pub(crate) const FRAME_ERROR: Code = Code(501, "FRAME_ERROR");
+pub(crate) const SYNTAX_ERROR: Code = Code(502, "SYNTAX_ERROR");
+pub(crate) const COMMAND_INVALID: Code = Code(503, "COMMAND_INVALID");
+pub(crate) const CHANNEL_ERROR: Code = Code(504, "CHANNEL_ERROR");
+pub(crate) const UNEXPECTED_FRAME: Code = Code(505, "UNEXPECTED_FRAME");
+pub(crate) const RESOURCE_ERROR: Code = Code(506, "RESOURCE_ERROR");
+pub(crate) const NOT_ALLOWED: Code = Code(530, "NOT_ALLOWED");
+pub(crate) const NOT_IMPLEMENTED: Code = Code(540, "NOT_IMPLEMENTED");
+pub(crate) const INTERNAL_ERROR: Code = Code(541, "INTERNAL_ERROR");
+
+/// The class and number of the method that is refused.
+pub(crate) type MethodId = (u16, u16);
+/// For refusals that no method has caused.
+pub(crate) const NO_METHOD: MethodId = (0, 0);
+pub(crate) const BASIC_PUBLISH: MethodId = (60, 40);
+
+impl Code {
+    pub(crate) fn because(self, why: impl Display) -> Refusal {
+        Refusal { code: self.0, text: format!("{} - {why}", self.1) }
+    }
+
+    /// Ends the connection, whatever the code.
+    pub(crate) fn ends(self, why: impl Display) -> Ending {
+        Ending::Refused(self.because(why), NO_METHOD)
+    }
+}
+
+/// For a method that only a server sends, or that is not for this channel.
+pub(crate) fn unexpected(method: &Method) -> Refusal {
+    COMMAND_INVALID.because(format_args!("unexpected '{}'", method.name()))
+}
+
+/// Whether only the channel is closed.
+pub(crate) fn is_soft(refusal: &Refusal) -> bool {
+    refusal.code < 500
+}
+
+/// Why a consumer cannot begin or go on. `queue` is the queue as texts name it.
+pub(crate) fn of_consumer(error: &Error, queue: &str) -> Refusal {
+    use ErrorReason::{Forbidden, Overloaded, QueueInUse, SessionExpired, Unauthenticated};
+    match error.reason() {
+        _ if is_deleted(error) => NOT_FOUND.because(format_args!("no {queue}")),
+        QueueInUse => ACCESS_REFUSED.because(format_args!("{queue} in exclusive use")),
+        Forbidden | Unauthenticated | SessionExpired => ACCESS_REFUSED.because(error),
+        Overloaded => RESOURCE_ERROR.because(error),
+        _ => INTERNAL_ERROR.because(error),
+    }
+}
+
+/// Whether the error says that a queue is gone.
+pub(crate) fn is_deleted(error: &Error) -> bool {
+    use ErrorReason::{TopicIdMismatch, UnknownQueue, UnknownTopic};
+    matches!(error.reason(), UnknownQueue | UnknownTopic | TopicIdMismatch)
+}
+
+/// Why a connection ends.
+pub(crate) enum Ending {
+    /// The client has sent `connection.close`.
+    Asked,
+    /// The client is told why.
+    Refused(Refusal, MethodId),
+    /// The client cannot be told why, so only the log is.
+    Dropped(String),
+    /// The socket is closed or broken.
+    Lost,
+}
+
+impl Ending {
+    /// What the client is sent last.
+    pub(crate) fn farewell(&self) -> Option<Method> {
+        match *self {
+            Ending::Asked => Some(Method::ConnectionCloseOk),
+            Ending::Refused(Refusal { code, ref text }, (class, method)) => {
+                Some(Method::ConnectionClose { code, text: text.clone(), class, method })
+            }
+            Ending::Dropped(_) | Ending::Lost => None,
+        }
+    }
+
+    /// What the log should say, if anything.
+    pub(crate) fn complaint(&self) -> Option<&str> {
+        match self {
+            Ending::Refused(refusal, _) if refusal.code != CONNECTION_FORCED.0 => Some(&refusal.text),
+            Ending::Dropped(why) => Some(why),
+            _ => None,
+        }
+    }
+}
+
+impl From<std::io::Error> for Ending {
+    fn from(_: std::io::Error) -> Ending {
+        Ending::Lost
+    }
+}
+
+impl From<DecodeError> for Ending {
+    fn from(error: DecodeError) -> Ending {
+        match error {
+            DecodeError::UnknownMethod(class, method) => {
+                Ending::Refused(COMMAND_INVALID.because(error), (class, method))
+            }
+            DecodeError::NotText | DecodeError::UnknownValue(_) | DecodeError::TooDeep => {
+                SYNTAX_ERROR.ends(error)
+            }
+            _ => FRAME_ERROR.ends(error),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Consumers of a queue with `x-queue-type=stream`, which read its topic as a log. Nothing is locked, and an ack only
+//! makes room in the prefetch.
+
+use crate::connection::Client;
+use crate::consumer::Task;
+use crate::ledger::{DELIVERY_OVERHEAD_BYTES, Held, Occasion, Outgoing};
+use crate::outbox::Charge;
+use crate::refusal::{PRECONDITION_FAILED, of_consumer};
+use mq_amqp_wire::Value;
+use mq_broker::amqp::{AmqpQueue, Message, Refusal};
+use mq_broker::api::Error;
+use mq_broker::auth::Meter;
+use mq_broker::{BrokerSession, Isolation, OffsetSpec, ResolvedPartition};
+use mq_port::{COPIES, FollowedPartitions};
+use mq_types::Offset;
+use mq_types::batch::Record;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::sleep;
+
+/// How much is read and sent at once, unless one record is larger.
+const READ_BYTES: usize = 1 << 20;
+/// How long one wait for new records lasts.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// The pause after a failure that may pass, such as a change of the leader.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// A channel with so many deliveries without an ack gets no more from streams. Those of cancelled consumers never expire.
+const HELD_MAX_COUNT: usize = 1 << 18;
+const OFFSET_NAME: &str = "x-stream-offset";
+
+/// A consumer's position in a stream.
+pub(crate) struct Cursor {
+    broker: BrokerSession,
+    partition: ResolvedPartition,
+    next: Offset,
+    _followed: FollowedPartitions,
+}
+
+impl Cursor {
+    /// Finds where the consumer's `x-stream-offset` lets it begin.
+    pub(crate) async fn open(
+        client: &Client,
+        queue: &AmqpQueue,
+        start: Option<&Value>,
+    ) -> Result<Cursor, Refusal> {
+        let described = client.describe(&queue.name);
+        let start = start.map_or(Some(Start::Next), Start::parse);
+        let start = start.ok_or_else(|| {
+            let expected = "first, last, next, an offset, a timestamp, or an age such as 7D";
+            PRECONDITION_FAILED
+                .because(format_args!("invalid arg '{OFFSET_NAME}' for {described}: expected {expected}"))
+        })?;
+        let opening = async {
+            let (broker, mut followed) =
+                (client.broker.reading(Isolation::Committed), FollowedPartitions::default());
+            client.budget.follow(1, &mut followed)?;
+            let partition = ResolvedPartition::of(&queue.queue.topic, 0)?;
+            let spec =
+                if let Start::TimeMs(ms) = start { OffsetSpec::TimeMs(ms) } else { OffsetSpec::Latest };
+            let found = broker.find_offset(&partition, spec).await?;
+            let next = match start {
+                Start::Next | Start::TimeMs(_) => found.offset,
+                Start::Last => Offset(found.offset.0.saturating_sub(1)),
+                Start::At(offset) => offset.min(found.offset),
+            };
+            Ok(Cursor { broker, partition, next: next.max(found.log_start), _followed: followed })
+        };
+        opening.await.map_err(|error| of_consumer(&error, &described))
+    }
+
+    /// Delivers until reading fails for good.
+    pub(crate) async fn deliver(mut self, task: &mut Task) -> Error {
+        let places = Arc::new(Semaphore::new(task.wishes.held_max().into()));
+        loop {
+            match self.deliver_some(task, &places).await {
+                Ok(()) => {}
+                Err(Error::OffsetOutOfRange { log_start, .. }) if log_start > self.next => {
+                    self.next = log_start;
+                }
+                Err(error) if error.reason().retriable() => sleep(RETRY_PAUSE).await,
+                Err(error) => return error,
+            }
+        }
+    }
+
+    async fn deliver_some(&mut self, task: &mut Task, places: &Arc<Semaphore>) -> Result<(), Error> {
+        drop(places.acquire().await);
+        if task.ledger.held_count() > HELD_MAX_COUNT {
+            let problem =
+                format!("the channel has {HELD_MAX_COUNT} deliveries without an ack; acknowledge them");
+            return Err(Error::InvalidRequest { field: "basic.consume", problem });
+        }
+        let turn = task.next_turn().await;
+        task.until_flowing().await;
+        let mut memory = task.ledger.client.budget.acquire(READ_BYTES * COPIES).await;
+        let mut fetched = self.broker.fetch_records(&self.partition, self.next.0 as i64, READ_BYTES).await?;
+        let (mut outgoing, mut size_bytes) = (Vec::new(), 0);
+        while size_bytes < READ_BYTES
+            && let Ok(place) = Arc::clone(places).try_acquire_owned()
+            && let Some((record, _)) = fetched.next_record()?
+        {
+            size_bytes += size_of_record(&record) + DELIVERY_OVERHEAD_BYTES;
+            outgoing.push(outgoing_of(&record, task, place));
+        }
+        let from = std::mem::replace(&mut self.next, fetched.next_offset);
+        self.broker.keep_records(&self.partition, fetched);
+        if self.next == from {
+            drop((turn, memory));
+            return self.broker.readable_after(&self.partition, from, WAIT_MAX).await;
+        }
+        self.broker.charge(Meter::BytesOut, size_bytes);
+        memory.shrink(size_bytes);
+        let charge = Charge { _memory: memory, _turn: Some(turn) };
+        task.ledger.send(Occasion::Consumer(&task.wishes.tag), outgoing.into_iter(), size_bytes, charge);
+        Ok(())
+    }
+}
+
+fn size_of_record(record: &Record) -> usize {
+    let headers = record.headers.iter().filter_map(|header| header.value.as_ref());
+    headers.chain(&record.key).chain(&record.value).map(bytes::Bytes::len).sum()
+}
+
+fn outgoing_of(record: &Record, task: &Task, place: OwnedSemaphorePermit) -> Outgoing {
+    let mut message = Message::of_record(record, &task.wishes.queue);
+    message.properties.headers.get_or_insert_default().set(OFFSET_NAME, Value::I64(record.offset.0 as i64));
+    let held = (!task.wishes.no_ack).then_some(Held::Place { _permit: place });
+    Outgoing { message, is_redelivered: false, held }
+}
+
+#[derive(Clone, Copy)]
+enum Start {
+    At(Offset),
+    Last,
+    Next,
+    TimeMs(i64),
+}
+
+impl Start {
+    fn parse(value: &Value) -> Option<Start> {
+        if let Value::Timestamp(seconds) = value {
+            return Some(Start::TimeMs(i64::try_from(*seconds).ok()?.checked_mul(1_000)?));
+        }
+        match value.as_str() {
+            None => Some(Start::At(Offset(value.as_i64()?.try_into().ok()?))),
+            Some("first") => Some(Start::At(Offset(0))),
+            Some("last") => Some(Start::Last),
+            Some("next") => Some(Start::Next),
+            Some(age) => {
+                const DAY: i64 = 86_400;
+                let units =
+                    [('Y', 365 * DAY), ('M', 30 * DAY), ('D', DAY), ('h', 3_600), ('m', 60), ('s', 1)];
+                let (count, seconds) =
+                    units.iter().find_map(|(unit, it)| Some((age.strip_suffix(*unit)?, it)))?;
+                let age_ms = i64::from(count.parse::<u32>().ok()?).checked_mul(seconds * 1_000)?;
+                Some(Start::TimeMs(mq_broker::wall_ms().saturating_sub(age_ms).max(0)))
+            }
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Three brokers, of which each serves every queue.
+
+use crate::client::{ack, consume, declare, qos, within};
+use crate::consuming::ask_and_reply;
+use crate::running::start_cluster;
+use mq_amqp_wire::Method;
+use mq_broker::ResolvedPartition;
+use mq_types::BrokerId;
+use std::time::Duration;
+
+#[tokio::test]
+async fn clients_of_other_brokers_go_on_in_order_when_the_leader_stops() {
+    let brokers = start_cluster(3, None).await;
+    let (mut publisher, mut consumer) = (brokers[0].connect().await, brokers[1].connect().await);
+    publisher.ok(&declare("q", false, &[])).await;
+    let local = brokers[2].local();
+    let partition = ResolvedPartition::of(&local.topic("q").unwrap(), 0).unwrap();
+    within(async {
+        while local.transfer_leader(&partition, Some(BrokerId(3)), false).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+    publisher.ok(&Method::ConfirmSelect { no_wait: false }).await;
+    consumer.ok(&qos(10, false)).await;
+    consumer.ok(&consume("q", false, &[])).await;
+    (1..=100).for_each(|number| publisher.publish("q", number.to_string()));
+    publisher.confirms(0, 100).await;
+    for number in 1..=200 {
+        if number == 50 {
+            (101..=200).for_each(|number| publisher.publish("q", number.to_string()));
+            publisher.flush().await;
+            brokers[2].broker.stop(Duration::from_secs(5)).await.unwrap();
+        }
+        let got = consumer.delivery().await;
+        assert_eq!(got.body, number.to_string());
+        consumer.send(&ack(got.tag, false));
+    }
+    publisher.confirms(100, 200).await;
+    consumer.ok(&Method::ChannelClose { code: 200, text: String::new(), class: 0, method: 0 }).await;
+    assert_eq!(publisher.count("q").await, 0);
+    ask_and_reply(&mut brokers[0].connect().await, &mut brokers[1].connect().await).await;
+}

@@ -1,0 +1,11 @@
+//! The AMQP port of brokers in this process, frame by frame.
+
+#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
+
+mod client;
+mod cluster;
+mod connections;
+mod consuming;
+mod logins;
+mod publishing;
+mod running;

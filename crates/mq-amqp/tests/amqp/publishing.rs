@@ -1,0 +1,92 @@
+//! Confirms, returns, and large messages.
+
+use crate::client::{Client, FRAME_BYTES_MAX, ack, declare, publish};
+use crate::running::{REQUEST_BYTES_MAX, start};
+use bytes::BytesMut;
+use mq_amqp_wire::{Method, Properties, Table, Value, write_content};
+
+async fn bind_to_fanout(client: &mut Client, queue: &str) {
+    let (queue, exchange, routing_key) = (queue.to_owned(), "amq.fanout".to_owned(), String::new());
+    client
+        .ok(&Method::QueueBind { queue, exchange, routing_key, no_wait: false, arguments: Table::default() })
+        .await;
+}
+
+#[tokio::test]
+async fn a_message_for_several_queues_is_confirmed_only_when_all_have_it() {
+    let running = start().await;
+    let (mut client, mut other) = (running.connect().await, running.connect().await);
+    let limited = [("x-max-length", Value::I32(500)), ("x-overflow", "reject-publish".into())];
+    for (queue, arguments) in [("a", &[][..]), ("b", &limited), ("c", &[])] {
+        client.ok(&declare(queue, false, arguments)).await;
+        bind_to_fanout(&mut client, "").await;
+    }
+    client.ok(&Method::ConfirmSelect { no_wait: false }).await;
+    let fan_out = |client: &mut Client| {
+        client.send_message(&publish("amq.fanout", "", false), &Properties::default(), b"x");
+    };
+    (0..500).for_each(|_| fan_out(&mut client));
+    client.confirms(0, 500).await;
+    for queue in ["c", "b", "a"] {
+        assert_eq!(other.count(queue).await, 500);
+    }
+    client.publish("a", "before");
+    fan_out(&mut client);
+    client.publish("a", "after");
+    let nack = Method::BasicNack { delivery_tag: 502, multiple: false, requeue: false };
+    for expected in [ack(501, false), nack, ack(503, false)] {
+        assert_eq!(client.method().await, expected);
+    }
+    other.publish("b", "dropped without a word");
+    assert_eq!(other.count("b").await, 500);
+}
+
+#[tokio::test]
+async fn a_return_precedes_its_ack_and_confirms_precede_the_error_of_their_channel() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.ok(&declare("q", false, &[])).await;
+    client.send(&Method::ConfirmSelect { no_wait: true });
+    let properties = Properties { message_id: Some("7".into()), ..Properties::default() };
+    client.send_message(&publish("", "nowhere", true), &properties, b"back");
+    let (text, exchange, routing_key) = ("NO_ROUTE".to_owned(), String::new(), "nowhere".to_owned());
+    assert_eq!(client.method().await, Method::BasicReturn { code: 312, text, exchange, routing_key });
+    assert_eq!(client.content().await, (properties.clone(), "back".into()));
+    client.confirms(0, 1).await;
+
+    client.publish("nowhere", "not mandatory");
+    client.publish("q", "stored");
+    client.send_message(&publish("missing", "q", false), &properties, b"");
+    client.confirms(1, 3).await;
+    assert_eq!(
+        client.channel_error().await,
+        (404, "NOT_FOUND - no exchange 'missing' in vhost '/'".to_owned())
+    );
+}
+
+#[tokio::test]
+async fn mixed_frames_of_large_messages_arrive_whole_while_they_fit_into_a_connections_memory() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.ok(&declare("q", false, &[])).await;
+    let body = |channel: u16| {
+        Vec::from_iter((0..REQUEST_BYTES_MAX * 3 / 4).map(|at| (at / 999) as u8 ^ channel as u8))
+    };
+    let mut contents = Vec::new();
+    for channel in 2..4 {
+        client.open(channel).await;
+        client.send(&publish("", "q", false));
+        let mut content = BytesMut::new();
+        write_content(&mut content, channel, &Properties::default(), &body(channel), FRAME_BYTES_MAX);
+        contents.push(content);
+    }
+    while !contents[0].is_empty() {
+        for content in &mut contents {
+            let length = u32::from_be_bytes(content[3..7].try_into().unwrap()) as usize;
+            client.output.extend_from_slice(&content.split_to(length + 8));
+        }
+    }
+    for channel in 2..4 {
+        assert!(client.get("q", true).await.body == body(channel), "the message of channel {channel}");
+    }
+}

@@ -1,0 +1,184 @@
+//! Declares and deletes exchanges and bindings.
+
+use super::arguments::{canonical, check_equivalent};
+use super::routing::{self, ALTERNATE_EXCHANGE, DELAYED, DELAYED_TYPE, KINDS, MATCH_MODES};
+use super::{Destination, ExchangeDeclaration, Refusal, VirtualHost, stored};
+use mq_amqp_wire::{Table, Value};
+use mq_engine::access::Operation::{Create, Delete, Describe, Read, Write};
+use mq_engine::controller::{Binding, Exchange, QueueAction};
+
+impl VirtualHost {
+    /// Declares an exchange, or with `None` only checks that it exists.
+    ///
+    /// # Errors
+    /// The exchange differs from the declaration, or cannot be created.
+    pub async fn declare_exchange(
+        &self,
+        name: &str,
+        declared: Option<ExchangeDeclaration>,
+    ) -> Result<(), Refusal> {
+        refuse_default(name)?;
+        self.authorize(Describe, "exchange", name)?;
+        let Some(declared) = declared else { return self.existing_exchange(name).await.map(drop) };
+        let named = self.named("exchange", name);
+        check_kind(&declared)?;
+        if self.exchange(name).is_none() {
+            if name.starts_with("amq.") {
+                return Err(Refusal::access_refused(format_args!(
+                    "exchange name '{name}' contains reserved prefix 'amq.*'"
+                )));
+            }
+            self.authorize(Create, "exchange", name)?;
+            if let Some(alternate) = declared.arguments.get(ALTERNATE_EXCHANGE) {
+                let invalid = || {
+                    Refusal::precondition_failed(format_args!(
+                        "invalid arg '{ALTERNATE_EXCHANGE}' for {named}"
+                    ))
+                };
+                self.authorize(Read, "exchange", name)?;
+                self.authorize_publishing(alternate.as_str().ok_or_else(invalid)?, None)?;
+            }
+            let ExchangeDeclaration { kind, is_durable, is_auto_delete, is_internal, arguments } =
+                declared.clone();
+            let exchange =
+                Exchange { kind, is_durable, is_auto_delete, is_internal, arguments: arguments.to_bytes() };
+            self.session.change_queues(&self.name, name, QueueAction::DeclareExchange(exchange)).await?;
+        }
+        // An exchange that another client has deleted at once was as declared.
+        let Some(current) = self.exchange(name) else { return Ok(()) };
+        let properties = [
+            ("type", declared.kind, current.kind),
+            ("durable", declared.is_durable.to_string(), current.is_durable.to_string()),
+            ("auto_delete", declared.is_auto_delete.to_string(), current.is_auto_delete.to_string()),
+            ("internal", declared.is_internal.to_string(), current.is_internal.to_string()),
+        ];
+        if let Some((property, received, current)) =
+            properties.iter().find(|property| property.1 != property.2)
+        {
+            return Err(Refusal::inequivalent(
+                property,
+                &named,
+                format_args!("'{received}'"),
+                format_args!("'{current}'"),
+            ));
+        }
+        let counts = |name: &str| name == ALTERNATE_EXCHANGE || name == DELAYED_TYPE;
+        check_equivalent(&declared.arguments, &stored(&current.arguments), &named, counts)
+    }
+
+    /// Deletes an exchange with its bindings, if it exists.
+    ///
+    /// # Errors
+    /// It is one of those that always exist, or it has bindings and must have none.
+    pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<(), Refusal> {
+        refuse_default(name)?;
+        let named = self.named("exchange", name);
+        if name.starts_with("amq.") {
+            return Err(Refusal::access_refused(format_args!("deletion of system {named} not allowed")));
+        }
+        self.authorize(Delete, "exchange", name)?;
+        if if_unused {
+            self.catch_up().await?;
+            if self
+                .image()
+                .topology
+                .hosts
+                .get(&self.name)
+                .is_some_and(|host| !host.bindings(name, None).is_empty())
+            {
+                return Err(Refusal::precondition_failed(format_args!("{named} in use")));
+            }
+        }
+        Ok(self.session.change_queues(&self.name, name, QueueAction::DeleteExchange(())).await?)
+    }
+
+    /// Adds or removes a binding. When this returns, all brokers that answer route by it.
+    ///
+    /// # Errors
+    /// An end of a new binding does not exist.
+    pub async fn set_binding(
+        &self,
+        source: &str,
+        to: Destination<'_>,
+        key: &str,
+        arguments: &Table,
+        is_bound: bool,
+    ) -> Result<(), Refusal> {
+        let (kind, destination) = match to {
+            Destination::Queue(name) => ("queue", name),
+            Destination::Exchange(name) => refuse_default(name).map(|()| ("exchange", name))?,
+        };
+        refuse_default(source)?;
+        self.authorize(Write, kind, destination)?;
+        self.authorize(Read, "exchange", source)?;
+        match self.check_ends(source, to, arguments).await {
+            Err(refusal) if refusal.code == 404 && !is_bound => return Ok(()),
+            checked => checked?,
+        }
+        let (source, key, destination) = (source.to_owned(), key.to_owned(), destination.to_owned());
+        let binding = Binding {
+            source,
+            key,
+            destination,
+            is_to_exchange: kind == "exchange",
+            arguments: canonical(arguments),
+        };
+        let image = self.image();
+        let known = image
+            .topology
+            .hosts
+            .get(&self.name)
+            .map(|host| host.bindings(&binding.source, Some(&binding.key)));
+        if is_bound && known.is_some_and(|known| known.contains(&binding)) {
+            return Ok(());
+        }
+        let action = if is_bound { QueueAction::Bind(binding) } else { QueueAction::Unbind(binding) };
+        Ok(self.session.change_queues(&self.name, "", action).await?)
+    }
+
+    async fn check_ends(&self, source: &str, to: Destination<'_>, arguments: &Table) -> Result<(), Refusal> {
+        let source = self.existing_exchange(source).await?;
+        let is_known = |mode: &Value| mode.as_str().is_some_and(|mode| MATCH_MODES.contains(&mode));
+        if source.kind == "headers" && !arguments.get("x-match").is_none_or(is_known) {
+            return Err(Refusal::precondition_failed(format_args!(
+                "Invalid x-match field value; expected {}",
+                MATCH_MODES.join(", ")
+            )));
+        }
+        match to {
+            Destination::Queue(name) => self.check_bindable(name).await,
+            Destination::Exchange(name) => self.existing_exchange(name).await.map(drop),
+        }
+    }
+
+    fn exchange(&self, name: &str) -> Option<Exchange> {
+        routing::exchange(self.image().topology.hosts.get(&self.name), name).cloned()
+    }
+
+    pub(super) async fn existing_exchange(&self, name: &str) -> Result<Exchange, Refusal> {
+        if self.exchange(name).is_none() {
+            self.catch_up().await?;
+        }
+        self.exchange(name).ok_or_else(|| Refusal::not_found(self.named("exchange", name)))
+    }
+}
+
+fn refuse_default(name: &str) -> Result<(), Refusal> {
+    if name.is_empty() {
+        Err(Refusal::access_refused("operation not permitted on the default exchange"))
+    } else {
+        Ok(())
+    }
+}
+
+fn check_kind(declared: &ExchangeDeclaration) -> Result<(), Refusal> {
+    let routes_as = declared.arguments.get(DELAYED_TYPE).and_then(Value::as_str);
+    match declared.kind.as_str() {
+        DELAYED if routes_as.is_some_and(|kind| KINDS.contains(&kind)) => Ok(()),
+        DELAYED => Err(Refusal::precondition_failed(
+            "Invalid argument, 'x-delayed-type' must be an existing exchange type",
+        )),
+        kind if KINDS.contains(&kind) => Ok(()),
+        kind => Err(Refusal::precondition_failed(format_args!("unknown exchange type '{kind}'"))),
+    }
+}

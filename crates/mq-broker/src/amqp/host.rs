@@ -1,0 +1,342 @@
+//! A virtual host as one connection sees it, and its queues.
+//!
+//! A broker's image may be a moment behind. So before it says that something does not exist, it catches up with the
+//! controller.
+
+use super::arguments::{self, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, check_equivalent, queue_type};
+use super::{AmqpQueue, Counts, QueueDeclaration, Refusal, stored, topic_name};
+use crate::api::Error;
+use crate::forward::{Caller, WRONG_REPLY};
+use crate::{BrokerSession, ResolvedQueue};
+use mq_amqp_wire::Value;
+use mq_auth::Permission;
+use mq_engine::access::Operation::{self as Right, AlterConfigs, Create, Delete, Describe, Read, Write};
+use mq_engine::controller::{Declare, DeclaredQueue, Image, QueueAction, QueueConfig};
+use mq_engine::queues::{ConsumerId, Operation, Reply};
+use mq_types::ErrorReason;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+/// How often a declaration is tried while others create and delete the same queue or topic.
+const DECLARE_ATTEMPTS_MAX_COUNT: usize = 4;
+
+/// A virtual host, for one connection. That connection's exclusive queues end with it.
+pub struct VirtualHost {
+    pub(super) session: BrokerSession,
+    pub(super) name: String,
+    owner: ConsumerId,
+    has_exclusive_queues: AtomicBool,
+    /// This broker has all that the controller had committed at this time.
+    pub(super) caught_up_at: Mutex<Option<Instant>>,
+}
+
+/// A queue that exists, and how it was declared.
+struct Found {
+    declared: DeclaredQueue,
+    queue: ResolvedQueue,
+}
+
+impl BrokerSession {
+    /// The virtual host with this name, for a connection that has opened it.
+    pub fn virtual_host(&self, name: &str) -> VirtualHost {
+        let owner = self.inner().new_consumer_id();
+        self.inner().owners.add(owner);
+        let (has_exclusive_queues, caught_up_at) = Default::default();
+        VirtualHost {
+            session: self.clone(),
+            name: name.to_owned(),
+            owner,
+            has_exclusive_queues,
+            caught_up_at,
+        }
+    }
+}
+
+impl VirtualHost {
+    /// Declares a queue, or with `None` only looks at it. Returns its name, which is made up if it was empty.
+    ///
+    /// # Errors
+    /// The queue differs from the declaration, belongs to another connection, or cannot be created.
+    pub async fn declare_queue(
+        &self,
+        name: &str,
+        declared: Option<QueueDeclaration>,
+    ) -> Result<(String, Counts), Refusal> {
+        let Some(declared) = declared else {
+            self.authorize(Describe, "queue", name)?;
+            return Ok((name.to_owned(), self.counts(&self.existing(name).await?.queue).await?));
+        };
+        let is_reserved = name.starts_with("amq.");
+        let name = if name.is_empty() {
+            format!("amq.gen-{}", uuid::Uuid::new_v4().simple())
+        } else {
+            name.to_owned()
+        };
+        self.authorize(Describe, "queue", &name)?;
+        let mut refusal = Refusal::precondition_failed(format_args!(
+            "{} is being created and deleted",
+            self.named("queue", &name)
+        ));
+        for _ in 0..DECLARE_ATTEMPTS_MAX_COUNT {
+            match self.find(&self.image(), &name) {
+                Some(found) if self.is_orphan(&found) => self.remove(&found.queue).await?,
+                Some(found) => {
+                    self.check_same(&name, &found.declared, &declared)?;
+                    match self.counts(&found.queue).await {
+                        Err(error) if is_gone(&error) => self.catch_up().await?,
+                        counts => return Ok((name, counts?)),
+                    }
+                }
+                None if is_reserved => {
+                    return Err(Refusal::access_refused(format_args!(
+                        "queue name '{name}' contains reserved prefix 'amq.*'"
+                    )));
+                }
+                None => match self.create(&name, self.plan(&name, &declared)?).await {
+                    Err(error) if is_gone(&error) || error.reason() == ErrorReason::TopicExists => {
+                        refusal = error.into();
+                        self.catch_up().await?;
+                    }
+                    created => created?,
+                },
+            }
+        }
+        Err(refusal)
+    }
+
+    /// What to ask the controller for. A topic that has the queue's name already becomes the queue's topic.
+    fn plan(&self, name: &str, declared: &QueueDeclaration) -> Result<Declare, Refusal> {
+        self.authorize(Create, "queue", name)?;
+        let (configs, topic_configs) = arguments::configs(declared, &self.named("queue", name))?;
+        let text = |argument| declared.arguments.get(argument).and_then(Value::as_str);
+        // The broker will read the queue and publish its dead letters on this client's behalf.
+        if let Some(exchange) = text(DEAD_LETTER_EXCHANGE) {
+            self.authorize(Read, "queue", name)?;
+            self.authorize_publishing(exchange, text(DEAD_LETTER_KEY))?;
+        }
+        let (image, mut topic) = (self.image(), topic_name(&self.name, name).into_owned());
+        let (namesake, new_id) = (image.topic(&topic), self.session.new_topic_id());
+        let adopted =
+            namesake.filter(|it| !declared.is_exclusive && !it.queues.contains_key(DeclaredQueue::GROUP));
+        if adopted.is_some() {
+            self.authorize(
+                if QueueConfig::of(&configs).refuses_overflow { AlterConfigs } else { Read },
+                "queue",
+                name,
+            )?;
+        } else if namesake.is_some() {
+            topic = format!("{topic:.210}-{new_id}");
+        }
+        let queue = DeclaredQueue {
+            topic_id: adopted.map_or(new_id, |topic| topic.id).0.to_vec().into(),
+            is_durable: declared.is_durable,
+            is_auto_delete: declared.is_auto_delete,
+            owner: declared.is_exclusive.then_some(self.owner),
+            arguments: declared.arguments.to_bytes(),
+            has_adopted_topic: adopted.is_some(),
+        };
+        Ok(Declare { queue, topic, configs, topic_configs, ..Declare::default() })
+    }
+
+    async fn create(&self, name: &str, declare: Declare) -> Result<(), Error> {
+        self.has_exclusive_queues.fetch_or(declare.queue.owner.is_some(), Ordering::Relaxed);
+        self.session.change_queues(&self.name, name, QueueAction::Declare(Box::new(declare))).await?;
+        let topic = self.find(&self.image(), name).map(|found| found.queue.topic);
+        self.session.inner().wait_for_leaders(topic.as_slice()).await;
+        Ok(())
+    }
+
+    fn check_same(
+        &self,
+        name: &str,
+        current: &DeclaredQueue,
+        declared: &QueueDeclaration,
+    ) -> Result<(), Refusal> {
+        let named = self.named("queue", name);
+        if current.owner != declared.is_exclusive.then_some(self.owner) {
+            return Err(locked(&named));
+        }
+        let flags = [
+            ("durable", declared.is_durable, current.is_durable),
+            ("auto_delete", declared.is_auto_delete, current.is_auto_delete),
+        ];
+        if let Some((flag, received, current)) = flags.into_iter().find(|flag| flag.1 != flag.2) {
+            return Err(Refusal::inequivalent(
+                flag,
+                &named,
+                format_args!("'{received}'"),
+                format_args!("'{current}'"),
+            ));
+        }
+        check_equivalent(&declared.arguments, &stored(&current.arguments), &named, |name| {
+            name.starts_with("x-")
+        })
+    }
+
+    /// The queue with this name, to consume it.
+    ///
+    /// # Errors
+    /// There is none, or it belongs to another connection.
+    pub async fn queue(&self, name: &str) -> Result<AmqpQueue, Refusal> {
+        self.authorize(Read, "queue", name)?;
+        let Found { declared, queue } = self.existing(name).await?;
+        let arguments = stored(&declared.arguments);
+        let (is_stream, is_quorum) = (queue_type(&arguments) == "stream", queue_type(&arguments) == "quorum");
+        Ok(AmqpQueue {
+            name: name.to_owned(),
+            queue,
+            is_stream,
+            is_quorum,
+            is_auto_delete: declared.is_auto_delete,
+        })
+    }
+
+    /// Deletes a queue if it exists, and returns how many messages were ready.
+    ///
+    /// # Errors
+    /// A condition does not hold, or the queue belongs to another connection.
+    pub async fn delete_queue(&self, name: &str, if_unused: bool, if_empty: bool) -> Result<u32, Refusal> {
+        self.authorize(Delete, "queue", name)?;
+        let queue = match self.existing(name).await {
+            Err(refusal) if refusal.code == 404 => return Ok(0),
+            found => found?.queue,
+        };
+        let counts = match self.counts(&queue).await {
+            Err(error) if is_gone(&error) || !(if_unused || if_empty) => Counts::default(),
+            counts => counts?,
+        };
+        let unmet =
+            [("in use", if_unused && counts.consumers > 0), ("not empty", if_empty && counts.messages > 0)];
+        if let Some((why, _)) = unmet.iter().find(|condition| condition.1) {
+            return Err(Refusal::precondition_failed(format_args!("{} {why}", self.named("queue", name))));
+        }
+        self.remove(&queue).await?;
+        Ok(counts.messages)
+    }
+
+    /// Settles all messages that no consumer holds, and returns how many these were.
+    ///
+    /// # Errors
+    /// As for [`VirtualHost::queue`].
+    pub async fn purge_queue(&self, name: &str) -> Result<u32, Refusal> {
+        let (queue, mut count) = (self.queue(name).await?, 0);
+        if queue.is_stream {
+            return Err(Refusal::new(540, "NOT_IMPLEMENTED", "queue.purge not supported by stream queues"));
+        }
+        for of in queue.queue.partitions() {
+            count += self.session.change_queue(&of, Operation::Purge(false)).await?;
+        }
+        Ok(count.try_into().unwrap_or(u32::MAX))
+    }
+
+    /// Deletes a queue that ends with its last consumer, if that has just ended. Otherwise its leader would, much later.
+    pub async fn consumer_ended(&self, queue: &AmqpQueue, subscribers_left: u32) {
+        if queue.is_auto_delete && subscribers_left == 0 {
+            let caller = Caller::new(self.session.session().clone());
+            self.session.inner().wait_for_dead_letters(&caller, &queue.queue).await;
+            let _ = self.remove(&queue.queue).await;
+        }
+    }
+
+    /// Deletes the connection's exclusive queues. If that fails or is left out, the broker does it a second later.
+    pub async fn close(&self) {
+        let inner = self.session.inner();
+        if self.has_exclusive_queues.swap(false, Ordering::Relaxed) {
+            inner.delete_exclusive_queues(|owner| owner == self.owner).await;
+        }
+    }
+
+    async fn remove(&self, queue: &ResolvedQueue) -> Result<(), Error> {
+        self.session.change_queues(&self.name, &queue.group, QueueAction::Delete(queue.id)).await
+    }
+
+    async fn counts(&self, queue: &ResolvedQueue) -> Result<Counts, Error> {
+        let (mut messages, mut consumers) = (0, 0);
+        for of in queue.partitions() {
+            let Reply::Described(summary) = self.session.call_queue(&of, Operation::Describe(true)).await?
+            else {
+                return Err(WRONG_REPLY);
+            };
+            (messages, consumers) =
+                (messages + summary.ready_count, summary.subscribers_count.max(consumers));
+        }
+        Ok(Counts { messages: messages.try_into().unwrap_or(u32::MAX), consumers })
+    }
+
+    fn find(&self, image: &Image, name: &str) -> Option<Found> {
+        let declared = image.topology.queue(&self.name, name)?;
+        let queue = ResolvedQueue::of(image.topics.get(&declared.topic())?, DeclaredQueue::GROUP).ok()?;
+        Some(Found { declared: declared.clone(), queue })
+    }
+
+    fn is_orphan(&self, found: &Found) -> bool {
+        found.declared.owner.is_some_and(|owner| self.session.inner().has_ended(owner))
+    }
+
+    async fn existing(&self, name: &str) -> Result<Found, Refusal> {
+        let find = || self.find(&self.image(), name).filter(|found| !self.is_orphan(found));
+        if find().is_none() {
+            self.catch_up().await?;
+        }
+        match find() {
+            None => Err(Refusal::not_found(self.named("queue", name))),
+            Some(found) if found.declared.owner.is_some_and(|owner| owner != self.owner) => {
+                Err(locked(&self.named("queue", name)))
+            }
+            Some(found) => Ok(found),
+        }
+    }
+
+    /// Checks that a queue exists, and that this connection may bind it.
+    pub(super) async fn check_bindable(&self, name: &str) -> Result<(), Refusal> {
+        self.existing(name).await.map(drop)
+    }
+
+    pub(super) fn image(&self) -> Arc<Image> {
+        self.session.inner().images.current()
+    }
+
+    pub(super) async fn catch_up(&self) -> Result<(), Error> {
+        self.session.inner().confirmed_image(&Caller::new(self.session.session().clone())).await.map(drop)
+    }
+
+    /// A queue or an exchange as RabbitMQ's errors name it.
+    pub(super) fn named(&self, kind: &str, name: &str) -> String {
+        format!("{kind} '{name}' in vhost '{}'", self.name)
+    }
+
+    pub(super) fn authorize(&self, right: Right, kind: &str, name: &str) -> Result<(), Refusal> {
+        self.session.authorize(Permission::topic(right, &topic_name(&self.name, name))).map_err(|error| {
+            self.session.count_rejection(&error);
+            Refusal::access_refused(format_args!("access to {} refused: {error}", self.named(kind, name)))
+        })
+    }
+
+    /// The default exchange leads to every queue, so there the queue decides. Without a key that may be any.
+    pub(super) fn authorize_publishing(&self, exchange: &str, key: Option<&str>) -> Result<(), Refusal> {
+        match (exchange, key) {
+            ("", Some(queue)) => self.authorize(Write, "queue", queue),
+            ("", None) => Ok(self.session.authorize(Permission::all_topics(Write))?),
+            _ => self.authorize(Write, "exchange", exchange),
+        }
+    }
+}
+
+impl Drop for VirtualHost {
+    fn drop(&mut self) {
+        self.session.inner().owners.remove(self.owner);
+    }
+}
+
+fn is_gone(error: &Error) -> bool {
+    matches!(error.reason(), ErrorReason::UnknownTopic | ErrorReason::UnknownQueue)
+}
+
+fn locked(named: &str) -> Refusal {
+    let why = format_args!(
+        "cannot obtain exclusive access to locked {named}. It could be originally declared on another connection or the \
+         exclusive property value does not match that of the original declaration."
+    );
+    Refusal::new(405, "RESOURCE_LOCKED", why)
+}

@@ -1,0 +1,164 @@
+//! Publishes a client's message: checks it, routes it, and queues a copy for each of its queues.
+
+use super::routing::{self, Route};
+use super::{Message, Refusal, VirtualHost};
+use crate::api::Error;
+use crate::broker::Inner;
+use crate::clock;
+use crate::queueing::{Receipt, lock};
+use mq_amqp_wire::Value;
+use mq_engine::controller::Image;
+use mq_types::ErrorReason;
+use mq_types::partitioner::partition_for_key;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// How many routing keys a message may have. Each is matched against all bindings of a topic exchange.
+pub(super) const KEYS_MAX_COUNT: usize = 256;
+
+/// A message on its way into its queues.
+#[derive(Default)]
+pub struct Published {
+    receipts: Vec<Receipt>,
+}
+
+impl Published {
+    /// Whether the message goes to any queue.
+    pub fn is_routed(&self) -> bool {
+        !self.receipts.is_empty()
+    }
+
+    /// Whether [`Published::outcome`] would return at once.
+    pub fn is_done(&self) -> bool {
+        self.receipts.iter().all(Receipt::is_done)
+    }
+
+    /// Waits until every queue has the message on a majority of its disks, or is deleted.
+    ///
+    /// # Errors
+    /// A queue is full, or may lack the message for another reason. Other queues may have it.
+    pub async fn outcome(&self) -> Result<(), Error> {
+        let mut outcome = Ok(());
+        for receipt in &self.receipts {
+            match receipt.outcome().await {
+                Err(error) if error.reason() == ErrorReason::UnknownTopic => {}
+                // A full queue is an ordinary refusal, which must not hide a failure.
+                Err(error) if outcome.is_ok() || error.reason() != ErrorReason::QueueFull => {
+                    outcome = Err(error);
+                }
+                _ => {}
+            }
+        }
+        outcome
+    }
+}
+
+impl VirtualHost {
+    /// Queues a message for all its queues, behind those that were published before. `received_at`: when it was read from
+    /// the socket. The caller bounds how many messages wait for their outcome.
+    ///
+    /// # Errors
+    /// The exchange does not exist, or the message is not valid. If it is too large for a topic, others may get it.
+    pub async fn publish(&self, message: &Message, received_at: Instant) -> Result<Published, Refusal> {
+        self.check(message)?;
+        loop {
+            let image = self.image();
+            let host = image.topology.hosts.get(&self.name);
+            let exchange = routing::exchange(host, &message.exchange);
+            if exchange.is_some_and(|exchange| exchange.is_internal) {
+                let named = self.named("exchange", &message.exchange);
+                return Err(Refusal::access_refused(format_args!("cannot publish to internal {named}")));
+            }
+            let route = host.map(|host| routing::route(host, message)).unwrap_or_default();
+            // The queue may have been declared a moment ago, through another broker, and wait for this very reply.
+            if route.queues.is_empty() && lock(&self.caught_up_at).is_none_or(|at| at < received_at) {
+                let asked_at = Instant::now();
+                Box::pin(self.catch_up()).await?;
+                *lock(&self.caught_up_at) = Some(asked_at.max(received_at));
+                continue;
+            }
+            if exchange.is_none() {
+                return Err(Refusal::not_found(self.named("exchange", &message.exchange)));
+            }
+            let receipts = self.session.inner().publish_message(&image, &self.name, &route, message).await;
+            return match receipts.iter().find_map(Receipt::size_error) {
+                Some(error) => Err(error.clone().into()),
+                None => Ok(Published { receipts }),
+            };
+        }
+    }
+
+    /// Whether messages of any connection wait for room on a full disk.
+    pub fn is_blocked(&self) -> bool {
+        self.session.inner().queues.publisher.is_blocked()
+    }
+
+    fn check(&self, message: &Message) -> Result<(), Refusal> {
+        let properties = &message.properties;
+        let is_no_list = |name: &&str| {
+            properties
+                .headers
+                .as_ref()
+                .and_then(|it| it.get(name))
+                .is_some_and(|it| !matches!(it, Value::Array(_)))
+        };
+        if let Some(name) = ["CC", "BCC"].into_iter().find(is_no_list) {
+            return Err(Refusal::precondition_failed(format_args!(
+                "invalid message: {{unacceptable_type_in_header,\"{name}\"}}"
+            )));
+        }
+        if routing::keys(message).nth(KEYS_MAX_COUNT).is_some() {
+            return Err(Refusal::precondition_failed(format_args!(
+                "a message may have {KEYS_MAX_COUNT} routing keys"
+            )));
+        }
+        match message.exchange.as_str() {
+            "" => routing::keys(message).try_for_each(|queue| self.authorize_publishing("", Some(queue)))?,
+            exchange => self.authorize_publishing(exchange, None)?,
+        }
+        if let Some(expiration) = properties.expiration.as_ref().filter(|_| message.ttl_ms().is_none()) {
+            let why =
+                format_args!("invalid expiration '{}': no_integer", String::from_utf8_lossy(expiration));
+            return Err(Refusal::precondition_failed(why));
+        }
+        if let (Some(claimed), Some(user)) = (&properties.user_id, self.session.session().logged_in_user())
+            && claimed != user.as_bytes()
+        {
+            let claimed = String::from_utf8_lossy(claimed);
+            return Err(Refusal::precondition_failed(format_args!(
+                "user_id property set to '{claimed}' but authenticated user was '{user}'"
+            )));
+        }
+        Ok(())
+    }
+}
+
+impl Inner {
+    /// Queues a copy of a message for each queue of its route that has not ended with its connection.
+    pub(super) async fn publish_message(
+        self: &Arc<Self>,
+        image: &Image,
+        host: &str,
+        route: &Route<'_>,
+        message: &Message,
+    ) -> Vec<Receipt> {
+        let (now_ms, mut receipts) = (clock::wall_ms(), Vec::new());
+        for name in &route.queues {
+            let queue = image
+                .topology
+                .queue(host, name)
+                .filter(|it| it.owner.is_none_or(|owner| !self.has_ended(owner)));
+            let Some(topic) = queue.and_then(|queue| image.topics.get(&queue.topic())) else { continue };
+            let partition = match topic.partitions.len() as u32 {
+                1 => 0,
+                count => partition_for_key(message.routing_key.as_bytes(), count).0,
+            };
+            self.queues.publisher.wait_for_room().await;
+            receipts.push(
+                message
+                    .with_record(now_ms, route.is_delayed, |record| self.publish(topic, partition, record)),
+            );
+        }
+        receipts
+    }
+}

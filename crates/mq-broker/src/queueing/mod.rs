@@ -1,0 +1,289 @@
+//! The shell's part in queues. The rules are in `mq-engine/queues`.
+//!
+//! The leader of a partition only locks offsets. The broker that a consumer is connected to reads the records like any
+//! other reader, so no record passes through an engine, and no reply of a leader is large.
+//!
+//! Reading order: `cache` and `reading`, `subscription` (a consumer), `publisher` (records that the broker appends
+//! itself), `chores` (what the leader of a queue does unasked).
+
+mod cache;
+mod chores;
+mod publisher;
+mod reading;
+mod subscription;
+
+pub(crate) use cache::RecordCache;
+pub(crate) use chores::LedQueues;
+pub(crate) use publisher::{Publisher, Receipt};
+pub(crate) use reading::ScanReader;
+pub use subscription::{SubscribeOptions, Subscription};
+
+use crate::api::{self, Error};
+use crate::broker::{Inner, NO_LEADER, ResolvedPartition, WhenFull, acquire};
+use crate::clock;
+use crate::forward::{self, Caller, WRONG_REPLY};
+use crate::inbox::Permits;
+use mq_engine::controller::{self, QueueChange, QueueConfig, Topic};
+use mq_engine::queues::{ConsumerId, Delivery, Operation, Pull, Pulled, Reply, Request};
+use prost::Message;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Semaphore;
+
+/// How many bytes of each kind of request about queues may wait in the engines of one broker.
+const IN_FLIGHT_BYTES_MAX: u32 = 32 << 20;
+/// What the smallest request counts for, in bytes: its call needs memory too.
+const REQUEST_BYTES_MIN: u32 = 1 << 10;
+/// The most bytes of records that one pull locks, unless a single record is larger.
+pub(crate) const PULL_BYTES_MAX: u64 = 1 << 20;
+
+/// A queue that exists.
+#[derive(Clone, Debug)]
+pub struct ResolvedQueue {
+    /// Its topic.
+    pub topic: Arc<Topic>,
+    /// Its group.
+    pub group: String,
+    /// Its id. A queue that is deleted and created again gets another one.
+    pub id: u64,
+}
+
+/// One partition of a queue.
+#[derive(Clone, Debug)]
+pub struct QueuePartition {
+    /// The queue.
+    pub queue: ResolvedQueue,
+    /// The partition's number. The queue's topic has it.
+    pub partition: u32,
+}
+
+/// Records of one partition that were locked, and are not read yet.
+#[derive(Debug)]
+pub struct Locked {
+    /// Where they are.
+    pub from: QueuePartition,
+    /// The records, in the order in which to hand them out.
+    pub deliveries: Vec<Delivery>,
+    /// How long their locks last.
+    pub lock_ms: u32,
+    /// How many records of the partition were still ready.
+    pub ready_count: u64,
+}
+
+/// How much a consumer may hold. The last record may exceed the bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Credit {
+    /// Records.
+    pub records: u64,
+    /// Bytes of their keys, values and headers.
+    pub bytes: u64,
+}
+
+/// The configs with which a queue is created by its first consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueueDefaults {
+    /// None is set.
+    Native,
+    /// As Kafka's share groups behave.
+    ShareGroup,
+}
+
+impl Credit {
+    /// No limit but those of the partitions.
+    pub const UNLIMITED: Credit = Credit { records: u64::MAX, bytes: u64::MAX };
+    /// No records.
+    pub const NONE: Credit = Credit { records: 0, bytes: 0 };
+
+    /// What is left after so many records and bytes.
+    pub(crate) fn less(self, (records, bytes): (u64, u64)) -> Credit {
+        let left =
+            Credit { records: self.records.saturating_sub(records), bytes: self.bytes.saturating_sub(bytes) };
+        if left.records == 0 || left.bytes == 0 { Credit::NONE } else { left }
+    }
+
+    /// A pull for this much.
+    pub(crate) fn pull(self, wait_ms: u32, lock_ms: u32) -> Pull {
+        let records_max = u32::try_from(self.records).unwrap_or(u32::MAX);
+        Pull { presence: None, records_max, bytes_max: self.bytes.min(PULL_BYTES_MAX), wait_ms, lock_ms }
+    }
+}
+
+impl ResolvedQueue {
+    /// The queue of this group on this topic.
+    ///
+    /// # Errors
+    /// There is none.
+    pub fn of(topic: &Arc<Topic>, group: &str) -> Result<ResolvedQueue, Error> {
+        match topic.queues.get(group) {
+            Some(info) => {
+                Ok(ResolvedQueue { topic: Arc::clone(topic), group: group.to_owned(), id: info.id })
+            }
+            None => Err(Error::UnknownQueue { group: group.to_owned(), topic: topic.name.clone() }),
+        }
+    }
+
+    /// The configs that were set when the queue was resolved.
+    pub fn configs(&self) -> &BTreeMap<String, String> {
+        static NONE: BTreeMap<String, String> = BTreeMap::new();
+        self.topic.queues.get(&self.group).map_or(&NONE, |info| &info.configs)
+    }
+
+    /// The values that were in force then.
+    pub fn config(&self) -> QueueConfig {
+        QueueConfig::of(self.configs())
+    }
+
+    /// The partitions that the topic had then.
+    pub fn partitions(&self) -> impl Iterator<Item = QueuePartition> + use<'_> {
+        self.topic.partitions.iter().map(|info| QueuePartition { queue: self.clone(), partition: info.id.0 })
+    }
+
+    /// The partition with this number.
+    ///
+    /// # Errors
+    /// The topic has none.
+    pub fn partition(&self, number: i64) -> Result<QueuePartition, Error> {
+        let partition = ResolvedPartition::of(&self.topic, number)?.partition;
+        Ok(QueuePartition { queue: self.clone(), partition })
+    }
+}
+
+impl QueuePartition {
+    /// The partition of the topic.
+    pub fn resolved(&self) -> ResolvedPartition {
+        let (topic, partition) = (Arc::clone(&self.queue.topic), self.partition);
+        ResolvedPartition { quorum: topic.partitions[partition as usize].quorum, topic, partition }
+    }
+}
+
+impl Locked {
+    pub(crate) fn new(from: &QueuePartition, pulled: Pulled) -> Option<Locked> {
+        let Pulled { deliveries, lock_ms, ready_count, .. } = pulled;
+        (!deliveries.is_empty()).then(|| Locked { from: from.clone(), deliveries, lock_ms, ready_count })
+    }
+
+    /// The size of the records' keys, values and headers.
+    pub fn size_bytes(&self) -> usize {
+        self.deliveries.iter().map(|delivery| delivery.size_bytes as usize).sum()
+    }
+}
+
+/// What all queues of a broker share. Their permits are not those of the shards: pulls are held for seconds and must keep
+/// out nothing else, and acks make room where producers have filled a shard.
+pub(crate) struct Queues {
+    pull_bytes: Arc<Semaphore>,
+    /// Pulls without a consumer are often left waiting by their callers, and must not keep out those that renew leases.
+    anonymous_pull_bytes: Arc<Semaphore>,
+    request_bytes: Arc<Semaphore>,
+    pub(crate) cache: Arc<RecordCache>,
+    pub(crate) publisher: Publisher,
+    last_number: AtomicU64,
+}
+
+impl Default for Queues {
+    fn default() -> Queues {
+        let permits = || Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize));
+        let (cache, publisher, last_number) = Default::default();
+        Queues {
+            pull_bytes: permits(),
+            anonymous_pull_bytes: permits(),
+            request_bytes: permits(),
+            cache,
+            publisher,
+            last_number,
+        }
+    }
+}
+
+/// How much a request takes of a budget of `bytes_max`. A larger request takes all of it.
+pub(crate) fn request_bytes(request: &Request, bytes_max: u32) -> u32 {
+    // A token is three times as large in memory as on the wire.
+    u32::try_from(request.encoded_len() * 3).unwrap_or(u32::MAX).clamp(REQUEST_BYTES_MIN, bytes_max)
+}
+
+impl Inner {
+    /// An id for a consumer or a connection. It is about the time in microseconds, so no restart repeats it.
+    pub(crate) fn new_consumer_id(&self) -> ConsumerId {
+        let last = &self.queues.last_number;
+        last.fetch_max(clock::wall_ms().max(0).cast_unsigned() * 1_000, Ordering::Relaxed);
+        ConsumerId { number: last.fetch_add(1, Ordering::Relaxed), broker: self.meta.broker_id.0 }
+    }
+
+    pub(crate) async fn change_queues(&self, caller: &Caller, change: QueueChange) -> Result<(), Error> {
+        Box::pin(self.change_metadata(caller, controller::Request::ChangeQueues(change))).await.map(drop)
+    }
+
+    pub(crate) async fn call_queue(
+        &self,
+        caller: &Caller,
+        of: &QueuePartition,
+        operation: Operation,
+    ) -> Result<Reply, Error> {
+        // Clients do not look for the leaders of queues.
+        let caller = &Caller { only_leader: None, ..caller.clone() };
+        let request =
+            forward::Request::Queue { partition: of.resolved(), request: operation.on(of.queue.id) };
+        match self.call_leader(caller, request).await {
+            Ok(forward::Reply::Queue(reply)) => Ok(reply),
+            Ok(_) => Err(WRONG_REPLY),
+            // The leader knows a queue that it does not have only by its id.
+            Err(error) if error.reason() == mq_types::ErrorReason::UnknownQueue => {
+                Err(Error::UnknownQueue { group: of.queue.group.clone(), topic: of.queue.topic.name.clone() })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn pull(
+        &self,
+        caller: &Caller,
+        from: &QueuePartition,
+        pull: Pull,
+    ) -> Result<Pulled, Error> {
+        match self.call_queue(caller, from, Operation::Pull(pull)).await? {
+            Reply::Pulled(pulled) => Ok(pulled),
+            _ => Err(WRONG_REPLY),
+        }
+    }
+
+    /// Hands a request to this broker's replica of a partition.
+    pub(crate) async fn call_queue_here(
+        &self,
+        partition: &ResolvedPartition,
+        request: Request,
+    ) -> Result<Reply, Error> {
+        self.live_view(partition)?;
+        let budget = match &request.operation {
+            Some(Operation::Pull(Pull { presence: None, .. })) => &self.queues.anonymous_pull_bytes,
+            Some(Operation::Pull(_)) => &self.queues.pull_bytes,
+            _ => &self.queues.request_bytes,
+        };
+        let problem =
+            || format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of requests about queues may be in flight");
+        let permit =
+            acquire(budget, request_bytes(&request, IN_FLIGHT_BYTES_MAX), WhenFull::Refuse, problem).await?;
+        let (quorum, is_repeatable) = (partition.quorum, request.is_repeatable());
+        let outcome = self.submit(
+            quorum,
+            api::Request::Queue { quorum, request },
+            Permits { _request: permit, _bytes: None },
+        );
+        match self.wait_for_outcome(outcome).await {
+            Ok(api::Reply::Queue(reply)) => Ok(reply),
+            Ok(_) => Err(WRONG_REPLY),
+            Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Whether a request that has failed like this may succeed a little later.
+pub(crate) fn is_passing(error: &Error) -> bool {
+    use mq_types::ErrorReason::{DiskFull, NoLeader, NotLeader, OutcomeUnknown, Overloaded};
+    matches!(error.reason(), NoLeader | NotLeader | Overloaded | OutcomeUnknown | DiskFull)
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

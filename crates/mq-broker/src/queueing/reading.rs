@@ -1,0 +1,157 @@
+//! Reads the records of queues: for the leader's scans, and for consumers.
+
+use super::cache::{RecordCache, Span};
+use crate::api::Error;
+use crate::broker::{Inner, NO_LEADER, ResolvedPartition};
+use crate::corrupt_ranges::CorruptRanges;
+use crate::forward::Caller;
+use crate::inbox::Inbox;
+use crate::views::Views;
+use mq_engine::Input;
+use mq_engine::fetch::Isolation;
+use mq_engine::queues::{Facts, Scan, Scanned};
+use mq_log::ReadError;
+use mq_types::Offset;
+use mq_types::batch::Record;
+use std::sync::Arc;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+/// How much is read for each record that is wanted, and at most, in bytes. At least one batch is read in any case.
+const READ_BYTES_PER_RECORD: u64 = 2 << 10;
+const READ_BYTES_MAX: u64 = 1 << 20;
+/// A reader that has taken records from spans of this size copies all further ones, in bytes.
+const SHARED_SPANS_BYTES_MAX: usize = 4 << 20;
+
+fn read_bytes(records_count: u64) -> usize {
+    records_count.saturating_mul(READ_BYTES_PER_RECORD).min(READ_BYTES_MAX) as usize
+}
+
+/// What a shard needs to carry out scans.
+pub(crate) struct ScanReader {
+    pub(crate) cache: Arc<RecordCache>,
+    pub(crate) views: Arc<Views>,
+    pub(crate) corrupt_ranges: Arc<CorruptRanges>,
+    /// One permit for each read of the log that may run at the same time.
+    pub(crate) reads: Arc<Semaphore>,
+    pub(crate) decompressed_bytes_max: usize,
+}
+
+impl ScanReader {
+    /// Carries out a scan away from the shard's thread, unless its records are decoded already.
+    pub(crate) fn scan(self: &Arc<Self>, scan: Scan, inbox: &Arc<Inbox>, runtime: &Handle) {
+        let cached = self.cache.get(scan.quorum, scan.locations.start);
+        if let Some(span) = cached.filter(|span| span.appended_at_ms.len() == span.records.len()) {
+            return inbox.push([Input::Scanned { outcome: Ok(facts(&span, &scan)), scan }]);
+        }
+        let (reader, inbox) = (Arc::clone(self), Arc::clone(inbox));
+        let work = move |_permit| {
+            let outcome =
+                reader.read(&scan).map(|span| facts(&span, &scan)).map_err(|error| error.to_string());
+            inbox.push([Input::Scanned { scan, outcome }]);
+        };
+        match Arc::clone(&self.reads).try_acquire_owned() {
+            Ok(permit) => drop(runtime.spawn_blocking(move || work(Some(permit)))),
+            Err(_) => {
+                let turn = Arc::clone(&self.reads).acquire_owned();
+                runtime.spawn(async move {
+                    let permit = turn.await.ok();
+                    tokio::task::spawn_blocking(move || work(permit));
+                });
+            }
+        }
+    }
+
+    fn read(&self, scan: &Scan) -> Result<Arc<Span>, Error> {
+        let (view, reader) =
+            self.views.view(scan.quorum).zip(self.views.reader(scan.quorum)).ok_or(NO_LEADER)?;
+        let (from, bytes_max) =
+            (Offset(scan.locations.start), read_bytes(scan.locations.end - scan.locations.start));
+        let read = reader.read(from, view.last_stable, bytes_max).map_err(|error| {
+            if let ReadError::Corrupt(range) = &error {
+                self.corrupt_ranges.record(&reader, range);
+            }
+            Error::CorruptLog { offset: from, what: error.to_string() }
+        })?;
+        let mut times = read
+            .batches
+            .iter()
+            .map(mq_types::Batch::base_offset)
+            .zip(read.appended_at_ms)
+            .collect::<Vec<_>>()
+            .into_iter();
+        let batches = Isolation::Committed.filter(&view, read.batches)?;
+        let times = Vec::from_iter(
+            batches.iter().filter_map(|batch| Some(times.find(|time| time.0 == batch.base_offset())?.1)),
+        );
+        let span = Span::decode(from.0..read.next_offset.0, &batches, &times, self.decompressed_bytes_max)?;
+        Ok(self.cache.insert(scan.quorum, span))
+    }
+}
+
+fn facts(span: &Span, scan: &Scan) -> Scanned {
+    let until = scan.locations.end.min(span.offsets.end);
+    let wanted = span.position(scan.locations.start)..span.position(until.max(scan.locations.start));
+    Scanned {
+        records: wanted.map(|at| Facts::of(&span.records[at], span.appended_at_ms[at])).collect(),
+        until,
+    }
+}
+
+/// Reads records of one partition by their locations. Neighbours share a read.
+pub(crate) struct RecordReader<'a> {
+    inner: &'a Inner,
+    caller: Caller,
+    partition: ResolvedPartition,
+    span: Option<Arc<Span>>,
+    /// The size of the spans that records were taken from. Each record keeps its whole batch in memory.
+    spans_bytes: usize,
+}
+
+impl Inner {
+    pub(crate) fn record_reader(&self, caller: &Caller, partition: ResolvedPartition) -> RecordReader<'_> {
+        let caller = Caller { only_leader: None, isolation: Isolation::Committed, ..caller.clone() };
+        RecordReader { inner: self, caller, partition, span: None, spans_bytes: 0 }
+    }
+}
+
+impl RecordReader<'_> {
+    /// The record at this location, which must be below the last stable offset; `None`: there is none. About
+    /// `wanted_count` records from there on will be asked for.
+    pub(crate) async fn read(&mut self, location: u64, wanted_count: usize) -> Result<Option<Record>, Error> {
+        let (cache, quorum) = (&self.inner.queues.cache, self.partition.quorum);
+        let span = self.span.take().filter(|span| span.offsets.contains(&location));
+        let is_new = span.is_none();
+        let span = match span.or_else(|| cache.get(quorum, location)) {
+            Some(span) => span,
+            None => {
+                let (from, bytes_max) = (location.cast_signed(), read_bytes(wanted_count as u64));
+                let fetched =
+                    Box::pin(self.inner.fetch(&self.caller, &self.partition, from, bytes_max)).await?;
+                if fetched.next_offset.0 <= location {
+                    return Err(Error::OffsetNotAvailable {
+                        asked: Offset(location),
+                        retry_after_ms: crate::broker::RETRY_SOON_MS,
+                    });
+                }
+                let bytes_max = self.inner.limits.decompressed_bytes_max;
+                cache.insert(
+                    quorum,
+                    Span::decode(location..fetched.next_offset.0, &fetched.batches, &[], bytes_max)?,
+                )
+            }
+        };
+        self.spans_bytes += if is_new { span.size_bytes } else { 0 };
+        let record = self.span.insert(span).get(location).cloned();
+        Ok(if self.spans_bytes > SHARED_SPANS_BYTES_MAX { record.map(detached) } else { record })
+    }
+}
+
+/// A record with bytes of its own. Records that are far apart would each keep their whole batch in memory.
+fn detached(mut record: Record) -> Record {
+    let values = record.headers.iter_mut().map(|header| &mut header.value);
+    for bytes in values.chain([&mut record.key, &mut record.value]).flatten() {
+        *bytes = bytes.to_vec().into();
+    }
+    record
+}

@@ -1,0 +1,395 @@
+//! The calls about queues.
+//!
+//! A consumer must be allowed to read the topic and the group. AMQP has no groups, so for its queues the topic decides.
+
+use super::BrokerSession;
+use crate::api::Error;
+use crate::broker::Inner;
+use crate::forward::{Caller, WRONG_REPLY};
+use crate::queueing::{
+    Credit, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions, Subscription, is_passing,
+};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use mq_auth::Permission;
+use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, Describe, Read, Write};
+use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueChange, QueueConfig};
+use mq_engine::queues::{
+    Ack, Acknowledge, Delivery, Item, Operation, PULL_WAIT_MS_MAX, Peek, Pull, Pulled, Reply, Role,
+};
+use mq_engine::queues::{Summary, Token, Verdict};
+use mq_types::Offset;
+use mq_types::batch::Record;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The pause before records are given back that could not be read, and before a pull that has failed is repeated.
+const FAILURE_PAUSE: Duration = Duration::from_millis(100);
+
+impl BrokerSession {
+    /// The queue of this group on this topic.
+    ///
+    /// # Errors
+    /// There is no such topic or queue.
+    pub fn queue(&self, topic: &str, group: &str) -> Result<ResolvedQueue, Error> {
+        let topic = self.topic(topic)?;
+        self.authorize_group(Describe, group)?;
+        ResolvedQueue::of(&topic, group)
+    }
+
+    /// All queues that the client may describe, by topic and group.
+    pub fn queues(&self) -> Vec<ResolvedQueue> {
+        let image = self.inner.images.current();
+        let topics =
+            image.names.values().map(|id| &image.topics[id]).filter(|topic| !topic.queues.is_empty());
+        let topics = topics.filter(|topic| self.allows(Permission::topic(Describe, &topic.name)));
+        let all = topics
+            .flat_map(|topic| topic.queues.keys().filter_map(|group| ResolvedQueue::of(topic, group).ok()));
+        all.filter(|queue| {
+            queue.group == DeclaredQueue::GROUP || self.allows(Permission::group(Describe, &queue.group))
+        })
+        .collect()
+    }
+
+    /// The same as [`BrokerSession::queue`] for a consumer, but creates the queue if it is missing.
+    ///
+    /// # Errors
+    /// There is no such topic, it has too many queues, or the controller has no leader.
+    pub async fn open_queue(
+        &self,
+        topic: &str,
+        group: &str,
+        kind: QueueDefaults,
+    ) -> Result<ResolvedQueue, Error> {
+        self.count_if_error(self.authorize_queue((Read, topic), (Read, group)))?;
+        let found = self.topic(topic)?;
+        if let Ok(queue) = ResolvedQueue::of(&found, group) {
+            return Ok(queue);
+        }
+        let set: &[_] = match kind {
+            QueueDefaults::Native => &[],
+            QueueDefaults::ShareGroup => {
+                &[("start", "latest"), ("backoff.ms", "0"), ("dead.letters", "discard")]
+            }
+        };
+        let set = set.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        self.configure(topic, group, Configure { set, only_if_new: true, ..Configure::default() }).await
+    }
+
+    /// Sets and unsets configs of a queue, which is created if it is missing.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::open_queue`], or a config is not valid.
+    pub async fn configure_queue(
+        &self,
+        topic: &str,
+        group: &str,
+        set: BTreeMap<String, String>,
+        unset: Vec<String>,
+    ) -> Result<ResolvedQueue, Error> {
+        self.count_if_error(self.authorize_queue((AlterConfigs, topic), (Alter, group)))?;
+        // The broker will read the one and write to the other on this client's behalf.
+        if let Some(target) = QueueConfig::dead_letter_topic(&set) {
+            self.count_if_error(
+                self.authorize_topic(Read, topic).and_then(|()| self.authorize_topic(Write, target)),
+            )?;
+            self.count_if_error(self.topic(target))?;
+        }
+        if group == DeclaredQueue::GROUP && set.keys().any(|key| key == "idle.max.ms" || key == "auto.delete")
+        {
+            self.count_if_error(self.authorize_topic(Delete, topic))?;
+        }
+        self.configure(topic, group, Configure { set, unset, ..Configure::default() }).await
+    }
+
+    /// The configs that are set on a group.
+    ///
+    /// # Errors
+    /// The client may not describe the group.
+    pub fn group_configs(&self, group: &str) -> Result<BTreeMap<String, String>, Error> {
+        self.count_if_error(self.authorize_group(Describe, group))?;
+        Ok(self.inner.images.current().configs_of_group(group))
+    }
+
+    /// Sets and unsets configs of all queues of a group, also of those that it gets later.
+    ///
+    /// # Errors
+    /// A config is not valid for a group, or the controller has no leader.
+    pub async fn configure_group(&self, group: &str, change: controller::GroupConfigs) -> Result<(), Error> {
+        self.count_if_error(self.authorize_group(Alter, group))?;
+        self.change_queues("", group, QueueAction::ConfigureGroup(change)).await
+    }
+
+    async fn configure(
+        &self,
+        topic: &str,
+        group: &str,
+        configure: Configure,
+    ) -> Result<ResolvedQueue, Error> {
+        let topic_id = self.count_if_error(self.topic(topic))?.id.0.to_vec().into();
+        self.change_queues("", group, QueueAction::Configure(Configure { topic_id, ..configure })).await?;
+        let queue = ResolvedQueue::of(&self.topic(topic)?, group)?;
+        if queue.config().starts_at_latest {
+            // A record that is appended after this call must not lie before the queue's start.
+            let opened =
+                queue.partitions().map(async |of| self.call_queue(&of, Operation::Describe(true)).await);
+            futures::future::try_join_all(Vec::from_iter(opened)).await?;
+        }
+        Ok(queue)
+    }
+
+    /// Deletes a queue. Its topic stays, unless an AMQP client has declared both.
+    ///
+    /// # Errors
+    /// The controller has no leader, or the outcome is unknown.
+    pub async fn delete_queue(&self, queue: &ResolvedQueue) -> Result<(), Error> {
+        let on_topic = if queue.group == DeclaredQueue::GROUP { Delete } else { Describe };
+        self.count_if_error(self.authorize_queue((on_topic, &queue.topic.name), (Delete, &queue.group)))?;
+        self.change_queues("", &queue.group, QueueAction::Delete(queue.id)).await
+    }
+
+    /// How a queue stands in one partition.
+    ///
+    /// # Errors
+    /// The queue is gone, or the partition has no leader.
+    pub async fn describe_queue(&self, of: &QueuePartition) -> Result<Summary, Error> {
+        self.authorize_on(of, Describe, Describe)?;
+        let Reply::Described(summary) = self.call_queue(of, Operation::Describe(false)).await? else {
+            return Err(WRONG_REPLY);
+        };
+        Ok(*summary)
+    }
+
+    /// Lists records that a queue has not settled, without locking them.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::describe_queue`].
+    pub async fn peek(&self, of: &QueuePartition, peek: Peek) -> Result<Vec<Item>, Error> {
+        self.authorize_on(of, Read, Read)?;
+        let Reply::Peeked(peeked) = self.call_queue(of, Operation::Peek(peek)).await? else {
+            return Err(WRONG_REPLY);
+        };
+        Ok(peeked.items)
+    }
+
+    /// Cancels, redrives or purges records, or restarts the queue. Returns how many records have changed.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::describe_queue`], or the outcome is unknown.
+    pub async fn change_queue(&self, of: &QueuePartition, change: Operation) -> Result<u64, Error> {
+        self.authorize_on(of, Read, Alter)?;
+        let verb = match &change {
+            Operation::Cancel(_) => "cancel records of",
+            Operation::Redrive(_) => "redrive",
+            Operation::Purge(_) => "purge",
+            Operation::Restart(_) => "restart",
+            _ => return Err(Error::Internal { what: "this request does not change a queue" }),
+        };
+        let audit = self.audit(format_args!("{verb} queue {:?} of {}", of.queue.group, of.resolved()), false);
+        let Reply::Changed(count) = super::audited(audit, self.call_queue(of, change)).await? else {
+            return Err(WRONG_REPLY);
+        };
+        Ok(count)
+    }
+
+    /// Says what has become of records. Returns the tokens whose locks are lost; all other acks are durable.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::describe_queue`]. The call may be repeated.
+    pub async fn acknowledge(&self, of: &QueuePartition, acks: Vec<Ack>) -> Result<Vec<Token>, Error> {
+        self.authorize_on(of, Read, Read)?;
+        let reply = self.call_queue(of, Operation::Acknowledge(Acknowledge { acks })).await?;
+        let Reply::Acknowledged(lost) = reply else { return Err(WRONG_REPLY) };
+        Ok(lost.tokens)
+    }
+
+    /// Locks records in any of these partitions, and waits for the first one if none is ready. The locks belong to nobody:
+    /// they last for `lock_ms`, or with 0 as their queue says. No record is locked while the call waits, so it may be dropped.
+    ///
+    /// # Errors
+    /// Nothing was locked, and a queue is gone or no partition has a leader.
+    pub async fn pull(
+        &self,
+        from: &[QueuePartition],
+        credit: Credit,
+        wait: Duration,
+        lock_ms: u32,
+    ) -> Result<Vec<Locked>, Error> {
+        let deadline = Instant::now() + wait;
+        let mut candidates = Vec::from_iter(from);
+        // Partitions take turns in coming first.
+        candidates.rotate_left(rand::random_range(0..from.len().max(1)));
+        loop {
+            let locked = self.take(&candidates, credit, lock_ms, candidates.len() == from.len()).await?;
+            let left = deadline.saturating_duration_since(Instant::now());
+            if !locked.is_empty() || left.is_zero() || credit.less((0, 0)) == Credit::NONE {
+                return Ok(locked);
+            }
+            let ask = Credit::NONE.pull(left.as_millis().clamp(1, PULL_WAIT_MS_MAX.into()) as u32, 0);
+            let asking = from.iter().map(|of| {
+                let asked = self.pull_for(of, ask.clone(), Role::Holder);
+                async move { (of, asked.await) }
+            });
+            let mut asking = FuturesUnordered::from_iter(Vec::from_iter(asking));
+            candidates.clear();
+            while candidates.is_empty()
+                && let Ok(Some((of, asked))) = tokio::time::timeout_at(deadline, asking.next()).await
+            {
+                match asked {
+                    Ok(pulled) if pulled.has_more => candidates.push(of),
+                    // A leader with too many pulls answers the oldest early. Asking again at once would push out the next.
+                    Ok(_) if asking.is_empty() => {
+                        sleep(FAILURE_PAUSE.min(deadline - Instant::now()) / 4).await;
+                    }
+                    Ok(_) => {}
+                    Err(error) if is_passing(&error) && self.inner.check_running().is_ok() => {
+                        sleep(FAILURE_PAUSE).await;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+    }
+
+    /// Locks what is ready in these partitions. One without a leader is passed over, unless `are_all` and none has one.
+    async fn take(
+        &self,
+        from: &[&QueuePartition],
+        mut credit: Credit,
+        lock_ms: u32,
+        are_all: bool,
+    ) -> Result<Vec<Locked>, Error> {
+        let (mut all, mut failures) = (Vec::new(), Vec::new());
+        let session = if from.len() > 1 { &self.waiting_for_leaders(FAILURE_PAUSE) } else { self };
+        for of in from {
+            if credit.less((0, 0)) == Credit::NONE {
+                break;
+            }
+            match session.pull_for(of, credit.pull(0, lock_ms), Role::Holder).await {
+                Ok(pulled) => {
+                    let locked = Locked::new(of, pulled);
+                    credit = locked.as_ref().map_or(credit, |it| {
+                        credit.less((it.deliveries.len() as u64, it.size_bytes() as u64))
+                    });
+                    all.extend(locked);
+                }
+                Err(error) if is_passing(&error) || !all.is_empty() => failures.push(error),
+                Err(error) => return Err(error),
+            }
+        }
+        let have_all_failed = are_all && failures.len() == from.len();
+        failures.pop().filter(|_| have_all_failed).map_or(Ok(all), Err)
+    }
+
+    /// Starts a consumer of these queues.
+    ///
+    /// # Errors
+    /// A queue is gone, or an exclusive consumer is in the way.
+    pub async fn subscribe(
+        &self,
+        queues: Vec<ResolvedQueue>,
+        options: SubscribeOptions,
+    ) -> Result<Subscription, Error> {
+        let allowed = queues
+            .iter()
+            .try_for_each(|queue| self.authorize_queue((Read, &queue.topic.name), (Read, &queue.group)));
+        self.count_if_error(allowed)?;
+        let session = BrokerSession { caller: Caller::new(self.session().clone()), ..self.clone() };
+        Subscription::start(session, &queues, options).await
+    }
+
+    /// Reads records that [`BrokerSession::pull`] has locked. Those that cannot be read are given back, and left out.
+    pub async fn read_locked(&self, locked: &Locked) -> Vec<(Delivery, Record)> {
+        let (records, unread) = self.read_deliveries(locked).await;
+        if !unread.is_empty() {
+            // If this fails too, the locks expire.
+            let _ = self.acknowledge(&locked.from, vec![Ack::new(Verdict::Unsent, unread)]).await;
+        }
+        records
+    }
+
+    /// Reads the record at an [`Item::location`]; `None`: there is none.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::fetch`].
+    pub async fn read_queued(&self, of: &QueuePartition, location: u64) -> Result<Option<Record>, Error> {
+        self.authorize_on(of, Read, Read)?;
+        self.count_if_error(self.inner.record_reader(&self.caller, of.resolved()).read(location, 16).await)
+    }
+
+    /// The records that could be read, each with its offset in the queue, and the tokens of the others.
+    pub(crate) async fn read_deliveries(&self, locked: &Locked) -> (Vec<(Delivery, Record)>, Vec<Token>) {
+        let (mut records, mut unread) = (Vec::with_capacity(locked.deliveries.len()), Vec::new());
+        let mut reader = self.inner.record_reader(&self.caller, locked.from.resolved());
+        let mut has_failed = self.authorize_on(&locked.from, Read, Read).is_err();
+        for (at, delivery) in locked.deliveries.iter().enumerate() {
+            let read = if has_failed {
+                Ok(None)
+            } else {
+                reader.read(delivery.location, locked.deliveries.len() - at).await
+            };
+            has_failed |= read.is_err();
+            match self.count_if_error(read) {
+                Ok(Some(record)) => {
+                    records.push((*delivery, Record { offset: Offset(delivery.token.offset), ..record }));
+                }
+                _ => unread.push(delivery.token),
+            }
+        }
+        if has_failed && records.is_empty() {
+            sleep(FAILURE_PAUSE).await;
+        }
+        (records, unread)
+    }
+
+    /// A consumer that leaves needs no permission: its rules may be gone.
+    pub(crate) async fn pull_for(
+        &self,
+        from: &QueuePartition,
+        pull: Pull,
+        role: Role,
+    ) -> Result<Pulled, Error> {
+        if role != Role::Gone {
+            self.authorize_on(from, Read, Read)?;
+        }
+        self.count_if_error(self.inner.pull(&self.caller, from, pull).await)
+    }
+
+    /// Makes a change whose permission is checked already.
+    pub(crate) async fn change_queues(
+        &self,
+        host: &str,
+        name: &str,
+        action: QueueAction,
+    ) -> Result<(), Error> {
+        let change = QueueChange { name: name.to_owned(), host: host.to_owned(), action: Some(action) };
+        let request = controller::Request::ChangeQueues(change);
+        let (audit, changed) =
+            (self.audit(&request, false), Box::pin(self.inner.change_metadata(&self.caller, request)));
+        self.count_if_error(super::audited(audit, changed).await).map(drop)
+    }
+
+    pub(crate) async fn call_queue(&self, of: &QueuePartition, operation: Operation) -> Result<Reply, Error> {
+        self.count_if_error(self.inner.call_queue(&self.caller, of, operation).await)
+    }
+
+    pub(crate) fn inner(&self) -> &Arc<Inner> {
+        &self.inner
+    }
+
+    fn authorize_on(&self, of: &QueuePartition, on_topic: Right, on_group: Right) -> Result<(), Error> {
+        self.count_if_error(
+            self.authorize_queue((on_topic, &of.queue.topic.name), (on_group, &of.queue.group)),
+        )
+    }
+
+    fn authorize_queue(&self, topic: (Right, &str), group: (Right, &str)) -> Result<(), Error> {
+        self.authorize_topic(topic.0, topic.1).and_then(|()| self.authorize_group(group.0, group.1))
+    }
+
+    fn authorize_group(&self, right: Right, group: &str) -> Result<(), Error> {
+        if group == DeclaredQueue::GROUP { Ok(()) } else { self.authorize(Permission::group(right, group)) }
+    }
+}

@@ -1,0 +1,146 @@
+//! Queues: what their leaders do unasked, and consumers whose leader dies.
+
+use crate::cluster::Cluster;
+use crate::running::{self, LONG, client, create, create_with, produce, read_all, stop, wait_until};
+use mq_broker::queues::{Ack, Operation, Role, Token, Verdict};
+use mq_broker::{
+    Broker, Credit, Options, QueueDefaults, QueuePartition, SubscribeOptions, Subscription, WhenFull,
+};
+use std::time::Duration;
+use tokio::time::timeout;
+
+async fn queue(broker: &Broker, topic: &str, configs: &[(&str, &str)]) -> QueuePartition {
+    let set = configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let queue = client(broker).configure_queue(topic, "workers", set, Vec::new()).await;
+    queue.and_then(|queue| queue.partition(0)).expect("the queue is created")
+}
+
+/// Locks this many records, and returns their tokens and values.
+async fn pull(broker: &Broker, from: &QueuePartition, count: usize) -> Vec<(Token, String)> {
+    let (session, mut all) = (client(broker), Vec::new());
+    while all.len() < count {
+        let credit = Credit { records: (count - all.len()) as u64, bytes: u64::MAX };
+        let locked =
+            session.pull(std::slice::from_ref(from), credit, LONG, 0).await.expect("it has a leader");
+        for (delivery, record) in session.read_locked(locked.first().expect("records come")).await {
+            all.push((
+                delivery.token,
+                String::from_utf8_lossy(&record.value.unwrap_or_default()).into_owned(),
+            ));
+        }
+    }
+    all
+}
+
+async fn ack(broker: &Broker, of: &QueuePartition, verdict: Verdict, pulled: &[(Token, String)]) {
+    let ack = Ack::new(verdict, pulled.iter().map(|(token, _)| *token).collect());
+    assert_eq!(client(broker).acknowledge(of, vec![ack]).await, Ok(Vec::new()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_move_to_their_topic_and_metrics_count_them() {
+    let directory = running::directory();
+    let broker = running::start(directory.path()).await;
+    let (_, failed) = tokio::join!(create(&broker, "jobs", 1), create(&broker, "failed", 1));
+    let jobs = queue(&broker, "jobs", &[("dead.letter.topic", "failed")]).await;
+    produce(&broker, "jobs", 0, &["good", "bad", "held", "ready"]).await;
+    let pulled = pull(&broker, &jobs, 3).await;
+    ack(&broker, &jobs, Verdict::Accept, &pulled[..1]).await;
+    ack(&broker, &jobs, Verdict::Reject, &pulled[1..2]).await;
+
+    let view = || client(&broker).view(failed.partitions[0].quorum).expect("it is here");
+    wait_until("the dead letter is copied", || view().high_watermark.0 == 1).await;
+    assert_eq!(read_all(&broker, "failed", 0, 0).await, [(0, "bad".to_owned())]);
+    let series = [
+        ("ready_records", 1),
+        ("locked_records", 1),
+        ("dead_records", 0),
+        ("delivered_records_total", 3),
+        ("ack_seconds_count", 1),
+    ];
+    let lines =
+        series.map(|(name, value)| format!("mq_queue_{name}{{topic=\"jobs\",group=\"workers\"}} {value}\n"));
+    wait_until("the metrics show it", || lines.iter().all(|line| broker.metrics().encode().contains(line)))
+        .await;
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_does_not_pin_the_log_and_keeps_its_offset_over_a_restart() {
+    let directory = running::directory();
+    let options = || Options { retention_interval_ms: 100, ..running::options(directory.path()) };
+    let broker = Broker::start(options()).await.unwrap();
+    let configs = [("cleanup.policy", "acked"), ("segment.bytes", "65536")];
+    let quorum = create_with(&broker, "jobs", 1, &configs).await.unwrap().partitions[0].quorum;
+    let (jobs, filler) = (queue(&broker, "jobs", &[]).await, "x".repeat(40_000));
+    produce(&broker, "jobs", 0, &["poison"]).await;
+    for _ in 0..12 {
+        produce(&broker, "jobs", 0, &[&filler]).await;
+    }
+    let pulled = pull(&broker, &jobs, 13).await;
+    ack(&broker, &jobs, Verdict::Reject, &pulled[..1]).await;
+    ack(&broker, &jobs, Verdict::Accept, &pulled[1..]).await;
+    wait_until("the log is trimmed", || client(&broker).view(quorum).unwrap().log_start.0 > 8).await;
+    stop(&broker).await;
+
+    let broker = Broker::start(options()).await.unwrap();
+    let summary = client(&broker).describe_queue(&jobs).await.unwrap();
+    assert_eq!((summary.ready_count, summary.dead_count, summary.trimmed_count), (0, 1, 0));
+    assert_eq!(client(&broker).change_queue(&jobs, Operation::Redrive(Default::default())).await, Ok(1));
+    let (token, value) = pull(&broker, &jobs, 1).await.remove(0);
+    assert_eq!((token.offset, value.as_str()), (0, "poison"));
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_queue_is_deleted_and_its_topic_stays() {
+    let directory = running::directory();
+    let broker = running::start(directory.path()).await;
+    create(&broker, "jobs", 2).await;
+    queue(&broker, "jobs", &[("idle.max.ms", "200")]).await;
+    wait_until("the queue is gone", || client(&broker).queues().is_empty()).await;
+    assert!(client(&broker).topic("jobs").is_ok());
+    stop(&broker).await;
+}
+
+async fn subscribe(broker: &Broker) -> Subscription {
+    let queue = client(broker).open_queue("jobs", "workers", QueueDefaults::Native).await.expect("it exists");
+    let credit = Credit { records: 1, bytes: u64::MAX };
+    let options = SubscribeOptions { credit, lock_ms: 600_000, role: Role::Subscriber, label: String::new() };
+    client(broker).subscribe(vec![queue], options).await.expect("nobody is in the way")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_busy_consumer_keeps_its_record_when_the_leader_dies_and_loses_it_when_its_own_broker_does() {
+    let mut cluster = Cluster::of_three().await;
+    let quorum = cluster.create("jobs", Some(3)).await.partitions[0].quorum;
+    cluster.wait_for_voters(quorum, 3).await;
+    let leader = cluster.leader(quorum).await;
+    let [busy_on, idle_on] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let busy = subscribe(&cluster.brokers[&busy_on]).await;
+    produce(&cluster.brokers[&leader], "jobs", 0, &["slow"]).await;
+    let held = timeout(LONG, busy.next()).await.unwrap().unwrap();
+    let idle = subscribe(&cluster.brokers[&idle_on]).await;
+
+    cluster.kill(leader).await;
+    let later = running::request(running::partition("jobs", 0), running::batch(["later"]));
+    let serves = |id: &u32| client(&cluster.brokers[id]).view(quorum).is_some_and(|view| view.serving);
+    wait_until("another broker leads", || [busy_on, idle_on].iter().any(serves)).await;
+    client(&cluster.brokers[&idle_on])
+        .produce(later, WhenFull::Refuse)
+        .await
+        .unwrap()
+        .outcome()
+        .await
+        .unwrap();
+    let next = timeout(LONG, idle.next()).await.unwrap().unwrap();
+    assert_eq!(next.deliveries[0].token.offset, 1, "record 0 is still locked");
+    idle.acknowledge(&next.from, Ack::new(Verdict::Accept, vec![next.deliveries[0].token])).await.unwrap();
+    assert!(timeout(Duration::from_millis(200), idle.next()).await.is_err());
+
+    cluster.start(&[leader]).await;
+    cluster.stop(busy_on).await;
+    let again = timeout(LONG, idle.next()).await.unwrap().unwrap().deliveries[0];
+    assert_eq!((again.token.offset, again.is_redelivered), (0, true));
+    assert!(again.token > held.deliveries[0].token);
+}

@@ -1,0 +1,147 @@
+//! A queue consumer's stream, which is opened again when it breaks, on another broker if need be.
+
+use std::time::Duration;
+
+use mq_proto::v1::{
+    ErrorReason, StreamingPullRequest, StreamingPullResponse, StreamingPullStart,
+    streaming_pull_request::Action, streaming_pull_response::Event,
+};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep_until, timeout_at},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+
+use crate::{
+    brokers::PROBE_DELAY, client::Client, connection::Connection, error::ClientError, reader::RETRY_PAUSE,
+};
+
+/// The most actions that wait for the connection. Further ones wait in the consumer.
+const ACTIONS_MAX: usize = 1_024;
+
+#[derive(Debug)]
+pub(super) struct Stream {
+    client: Client,
+    start: StreamingPullStart,
+    reconnect_timeout: Duration,
+    call: Option<Call>,
+    /// Since when the consumer has been trying to start a call.
+    starting_since: Option<Instant>,
+    retry_at: Instant,
+}
+
+#[derive(Debug)]
+struct Call {
+    broker: Connection,
+    actions: mpsc::Sender<StreamingPullRequest>,
+    responses: Streaming<StreamingPullResponse>,
+    /// When to find out whether the broker hangs, if no response comes.
+    check_at: Instant,
+}
+
+impl Stream {
+    pub(super) fn new(client: Client, start: StreamingPullStart, reconnect_timeout: Duration) -> Stream {
+        Stream {
+            client,
+            start,
+            reconnect_timeout,
+            call: None,
+            starting_since: None,
+            retry_at: Instant::now(),
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.call.is_some()
+    }
+
+    /// Sends an action. False if there is no call, or too many actions wait.
+    pub(super) fn send(&self, action: impl FnOnce() -> Action) -> bool {
+        let slot = self.call.as_ref().and_then(|call| call.actions.try_reserve().ok());
+        slot.map(|slot| slot.send(StreamingPullRequest { action: Some(action()) })).is_some()
+    }
+
+    /// Takes one step: opens a call, receives a response, or gives up the call. The future can be dropped at any time.
+    pub(super) async fn receive(&mut self) -> Result<Option<Event>, ClientError> {
+        let Some(call) = &mut self.call else { return self.connect().await };
+        let response = timeout_at(call.check_at, call.responses.message()).await;
+        call.check_at = Instant::now() + PROBE_DELAY;
+        let (brokers, broker) = (&self.client.brokers, call.broker.clone());
+        match response {
+            Ok(Ok(Some(response))) => {
+                if let Some(error) = passing_failure(&response) {
+                    return self.failed(&broker, error);
+                }
+                self.starting_since = None;
+                Ok(response.event)
+            }
+            Ok(Ok(None)) => self.failed(&broker, broker.error(&Status::unavailable("the stream has ended"))),
+            Ok(Err(status)) => self.failed(&broker, broker.error(&status)),
+            Err(_) if brokers.is_silent(&broker) => {
+                let (endpoint, waited) =
+                    (broker.endpoint().to_owned(), self.client.options().silence_timeout);
+                self.failed(&broker, ClientError::TimedOut { endpoint, waited })
+            }
+            Err(_) => {
+                brokers.suspect(&broker);
+                Ok(None)
+            }
+        }
+    }
+
+    /// Half-closes the call, and waits until the broker has released its records, or falls silent.
+    pub(super) async fn end(&mut self) {
+        let Some(Call { broker, actions, mut responses, .. }) = self.call.take() else { return };
+        drop(actions);
+        let drained = async {
+            while let Ok(Some(_)) = responses.message().await {}
+            Ok(())
+        };
+        let _ = self.client.brokers.unless_silent(&broker, drained).await;
+    }
+
+    async fn connect(&mut self) -> Result<Option<Event>, ClientError> {
+        sleep_until(self.retry_at).await;
+        let broker = self.client.brokers.best();
+        let (actions, queue) = mpsc::channel(ACTIONS_MAX);
+        let opened = async {
+            let mut service = broker.connect_again().await?.queue();
+            service.streaming_pull(ReceiverStream::new(queue)).await.map_err(|status| broker.error(&status))
+        };
+        let responses = match self.client.brokers.unless_silent(&broker, opened).await {
+            Ok(responses) => responses.into_inner(),
+            Err(error) => return self.failed(&broker, error),
+        };
+        self.call = Some(Call { broker, actions, responses, check_at: Instant::now() + PROBE_DELAY });
+        // Sent only now: a broker that wakes up to a call that was given up would lock records for nobody.
+        self.send(|| Action::Start(self.start.clone()));
+        Ok(None)
+    }
+
+    /// Gives up the call. Returns the error only if another attempt is of no use.
+    fn failed(&mut self, broker: &Connection, error: ClientError) -> Result<Option<Event>, ClientError> {
+        self.call = None;
+        self.client.brokers.note_failure(broker, &error);
+        // A broker that stops asks for a long pause, which another broker does not need.
+        let pause = if error.is_about_leader() { RETRY_PAUSE } else { error.retry_after().max(RETRY_PAUSE) };
+        self.retry_at = Instant::now() + pause;
+        let may_retry =
+            error.retriable() || error.outcome_unknown() || error.reason() == ErrorReason::ResponsesNotRead;
+        if may_retry
+            && self.starting_since.get_or_insert_with(Instant::now).elapsed() < self.reconnect_timeout
+        {
+            return Ok(None);
+        }
+        self.starting_since = None;
+        Err(error)
+    }
+}
+
+/// The error of an ack that may succeed if it is sent again. A broker reports that only when it stops, or has not
+/// reached the partition's leader for long, so the next attempt is better made on another one.
+fn passing_failure(response: &StreamingPullResponse) -> Option<ClientError> {
+    let Some(Event::Acked(result)) = &response.event else { return None };
+    let errors = result.failures.iter().filter_map(|failure| failure.error.clone());
+    errors.map(ClientError::from).find(|error| error.retriable() || error.outcome_unknown())
+}

@@ -1,0 +1,120 @@
+//! What a protocol tells of an error besides its message: the reason, when to try again, and details.
+
+use super::Error;
+use mq_types::ErrorReason;
+use std::collections::BTreeMap;
+
+impl Error {
+    /// The error for a request that the shell has sent to the wrong quorum.
+    pub(crate) const MISROUTED: Error = Error::Internal { what: "a request was routed to the wrong quorum" };
+
+    /// The error's reason in the public API.
+    pub fn reason(&self) -> ErrorReason {
+        match self {
+            Error::InvalidRequest { .. } => ErrorReason::InvalidRequest,
+            Error::Unauthenticated { .. } => ErrorReason::Unauthenticated,
+            Error::SessionExpired { .. } => ErrorReason::SessionExpired,
+            Error::Forbidden { .. } => ErrorReason::Forbidden,
+            Error::UnknownUser { .. } => ErrorReason::UnknownUser,
+            Error::UserExists { .. } => ErrorReason::UserExists,
+            Error::UnknownRole { .. } => ErrorReason::UnknownRole,
+            Error::RoleExists { .. } => ErrorReason::RoleExists,
+            Error::Unimplemented { .. } => ErrorReason::Unimplemented,
+            Error::Overloaded { .. } => ErrorReason::Overloaded,
+            Error::ResponsesNotRead { .. } => ErrorReason::ResponsesNotRead,
+            Error::NotLeader { .. } => ErrorReason::NotLeader,
+            Error::NoLeader { .. } => ErrorReason::NoLeader,
+            Error::OutcomeUnknown { .. } => ErrorReason::OutcomeUnknown,
+            Error::DiskFull => ErrorReason::DiskFull,
+            Error::CorruptLog { .. } => ErrorReason::CorruptLog,
+            Error::UnknownTopic { .. } => ErrorReason::UnknownTopic,
+            Error::UnknownPartition { .. } => ErrorReason::UnknownPartition,
+            Error::TopicIdMismatch { .. } => ErrorReason::TopicIdMismatch,
+            Error::TopicExists { .. } => ErrorReason::TopicExists,
+            Error::UnknownBroker { .. } => ErrorReason::UnknownBroker,
+            Error::BatchTooLarge { .. } => ErrorReason::BatchTooLarge,
+            Error::CorruptBatch { .. } => ErrorReason::CorruptBatch,
+            Error::DuplicateSequence { .. } => ErrorReason::DuplicateSequence,
+            Error::OutOfOrderSequence { .. } => ErrorReason::OutOfOrderSequence,
+            Error::UnknownProducer { .. } => ErrorReason::UnknownProducer,
+            Error::FencedProducer { .. } | Error::FencedTransaction { .. } => ErrorReason::FencedEpoch,
+            Error::TransactionNotOpen { .. } => ErrorReason::TransactionNotOpen,
+            Error::UnexpectedNextOffset { .. } => ErrorReason::UnexpectedNextOffset,
+            Error::OffsetOutOfRange { .. } => ErrorReason::OffsetOutOfRange,
+            Error::OffsetNotAvailable { .. } => ErrorReason::OffsetNotAvailable,
+            Error::PartlyAppended { .. } => ErrorReason::PartlyAppended,
+            Error::UnknownGroup { .. } => ErrorReason::UnknownGroup,
+            Error::UnknownMember { .. } => ErrorReason::UnknownMember,
+            Error::FencedMember { .. } => ErrorReason::FencedEpoch,
+            Error::GroupNotEmpty { .. } => ErrorReason::GroupNotEmpty,
+            Error::GroupKindMismatch { .. } => ErrorReason::GroupKindMismatch,
+            Error::RebalanceInProgress { .. } => ErrorReason::RebalanceInProgress,
+            Error::InstanceInUse { .. } => ErrorReason::InstanceInUse,
+            Error::LockLost => ErrorReason::LockLost,
+            Error::QueueFull { .. } => ErrorReason::QueueFull,
+            Error::UnknownQueue { .. } => ErrorReason::UnknownQueue,
+            Error::QueueInUse { .. } => ErrorReason::QueueInUse,
+            Error::Remote { reason, .. } => *reason,
+            Error::Internal { .. } => ErrorReason::Internal,
+        }
+    }
+
+    /// After how many ms the client should try again. 0: at once, or never (see [`ErrorReason::retriable`]).
+    pub fn retry_after_ms(&self) -> u32 {
+        match self {
+            Error::Overloaded { retry_after_ms, .. }
+            | Error::Remote { retry_after_ms, .. }
+            | Error::InstanceInUse { retry_after_ms, .. }
+            | Error::NoLeader { retry_after_ms }
+            | Error::OffsetNotAvailable { retry_after_ms, .. } => *retry_after_ms,
+            Error::DiskFull => 1_000,
+            _ => 0,
+        }
+    }
+
+    /// The details of the error, under the keys that the public API defines for its reason.
+    pub fn metadata(&self) -> BTreeMap<&str, String> {
+        let pairs: Vec<(&str, String)> = match self {
+            Error::InvalidRequest { field, .. } => vec![("field", (*field).to_owned())],
+            Error::Forbidden { permission, .. } => vec![("permission", permission.clone())],
+            Error::UnknownUser { user } => vec![("user", user.clone())],
+            Error::UnknownRole { role } => vec![("role", role.clone())],
+            Error::NotLeader { leader, endpoint, term } => vec![
+                ("leader_id", leader.to_string()),
+                ("leader_endpoint", endpoint.clone()),
+                ("leader_epoch", term.to_string()),
+            ],
+            Error::UnknownTopic { topic } => vec![("topic", topic.clone())],
+            Error::UnknownPartition { partition_count, .. } => {
+                vec![("partition_count", partition_count.to_string())]
+            }
+            Error::TopicIdMismatch { found, .. } => vec![("topic_id", found.to_string())],
+            Error::TopicExists { topic_id, .. } => vec![("topic_id", topic_id.to_string())],
+            Error::UnknownBroker { broker } => vec![("broker_id", broker.to_string())],
+            Error::BatchTooLarge { size_bytes, max_bytes, .. } => {
+                let size_bytes = size_bytes.map(|bytes| ("size_bytes", bytes.to_string()));
+                size_bytes.into_iter().chain([("max_bytes", max_bytes.to_string())]).collect()
+            }
+            Error::OutOfOrderSequence { expected_sequence, .. } => {
+                vec![("expected_sequence", expected_sequence.to_string())]
+            }
+            Error::FencedProducer { current_epoch, .. } => vec![("current_epoch", current_epoch.to_string())],
+            Error::UnexpectedNextOffset { next_offset, .. } => vec![("next_offset", next_offset.to_string())],
+            Error::OffsetOutOfRange { log_start, high_watermark, .. } => vec![
+                ("log_start_offset", log_start.to_string()),
+                ("high_watermark", high_watermark.to_string()),
+            ],
+            Error::FencedMember { current_epoch, .. } | Error::FencedTransaction { current_epoch, .. } => {
+                vec![("current_epoch", current_epoch.to_string())]
+            }
+            Error::GroupNotEmpty { member_count, .. } => vec![("member_count", member_count.to_string())],
+            Error::QueueFull { room, .. } => vec![("room", room.to_string())],
+            Error::InstanceInUse { member, .. } => vec![("member_id", member.clone())],
+            Error::Remote { metadata, .. } => {
+                metadata.iter().map(|(key, value)| (key.as_str(), value.clone())).collect()
+            }
+            _ => Vec::new(),
+        };
+        pairs.into_iter().collect()
+    }
+}

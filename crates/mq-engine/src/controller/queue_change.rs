@@ -1,0 +1,375 @@
+//! Changes of the queues that topics have, and of AMQP's topology: how they are planned, and how they are applied.
+//!
+//! A declaration changes nothing that exists, and a removal nothing that is missing. So each may be repeated, and the
+//! broker that has asked looks at the new image to see whether it has got what its client wanted.
+
+use super::plan::{check_partition_count, invalid};
+use super::topology::{Binding, DeclaredQueue, Exchange, Host};
+use super::wire::{brokers_from_wire, brokers_to_wire};
+use super::{GroupConfigs, Image, LeaderView, Options, QueueConfig, Rejection, Reply, Topic, place_replicas};
+use crate::api::Error;
+use bytes::Bytes;
+use mq_types::name::{check_group_name, check_topic_name};
+use mq_types::{BrokerId, TopicId};
+use prost::{Message, Oneof};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+/// How many queues a topic may have. The leader of each partition looks at all of them in each turn.
+const QUEUES_PER_TOPIC_MAX_COUNT: usize = 256;
+/// How large AMQP's topology may grow, in bytes. Each change copies it.
+const TOPOLOGY_BYTES_MAX: usize = 8 << 20;
+/// What a batch has besides the body of an AMQP message, at most, in bytes.
+const MESSAGE_OVERHEAD_BYTES: u64 = 256 << 10;
+
+/// A queue of a topic.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct QueueInfo {
+    /// Unique in the cluster, and above the revision of every image that is older than the queue.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The configs that are set. All others have their defaults.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub configs: BTreeMap<String, String>,
+    /// The virtual host of a queue that an AMQP client has declared.
+    #[prost(string, optional, tag = "3")]
+    pub amqp_host: Option<String>,
+    /// Its name there.
+    #[prost(string, tag = "4")]
+    pub amqp_name: String,
+    /// Partitions with this quorum id or a higher one are newer than the queue, so it skips none of their records.
+    #[prost(uint64, tag = "5")]
+    pub later_quorums_from: u64,
+}
+
+/// A queue as the partitions of its topic need it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct QueueOfTopic {
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    pub(crate) config: QueueConfig,
+    pub(crate) later_quorums_from: mq_types::QuorumId,
+}
+
+/// One change.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct QueueChange {
+    /// The group of a queue, or the name of an AMQP queue or exchange. A binding has none.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The virtual host, for a change of the topology.
+    #[prost(string, tag = "2")]
+    pub host: String,
+    /// What to do; `None`: something that this version does not know.
+    #[prost(oneof = "QueueAction", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
+    pub action: Option<QueueAction>,
+}
+
+/// The kinds of changes.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum QueueAction {
+    /// Creates a queue if it is missing, and sets its configs.
+    #[prost(message, tag = "3")]
+    Configure(Configure),
+    /// Deletes the queue with this id. The topic of an AMQP queue is purged with it, unless it was adopted.
+    #[prost(uint64, tag = "4")]
+    Delete(u64),
+    /// Declares an AMQP queue.
+    #[prost(message, boxed, tag = "5")]
+    Declare(Box<Declare>),
+    /// Declares an exchange.
+    #[prost(message, tag = "6")]
+    DeclareExchange(Exchange),
+    /// Deletes an exchange with its bindings.
+    #[prost(message, tag = "7")]
+    DeleteExchange(()),
+    /// Adds a binding.
+    #[prost(message, tag = "8")]
+    Bind(Binding),
+    /// Removes a binding.
+    #[prost(message, tag = "9")]
+    Unbind(Binding),
+    /// Sets configs of all queues of a group, also of later ones.
+    #[prost(message, tag = "10")]
+    ConfigureGroup(GroupConfigs),
+}
+
+/// See [`QueueAction::Configure`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Configure {
+    /// The id of the queue's topic.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: Bytes,
+    /// Configs to set.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub set: BTreeMap<String, String>,
+    /// Configs to return to their default.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: Vec<String>,
+    /// Leave a queue that exists as it is.
+    #[prost(bool, tag = "4")]
+    pub only_if_new: bool,
+}
+
+/// See [`QueueAction::Declare`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Declare {
+    /// The queue. With `has_adopted_topic` it names a topic that exists, and otherwise the id of a new one.
+    #[prost(message, required, tag = "1")]
+    pub queue: DeclaredQueue,
+    /// The name of its topic.
+    #[prost(string, tag = "2")]
+    pub topic: String,
+    /// The configs of the queue.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub configs: BTreeMap<String, String>,
+    /// The configs of a new topic.
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub topic_configs: BTreeMap<String, String>,
+    /// The brokers of a new topic's replicas. The controller's leader fills this in, and the next field.
+    #[prost(uint32, repeated, tag = "5")]
+    pub brokers: Vec<u32>,
+    /// How many replicas a new topic should have.
+    #[prost(uint32, tag = "6")]
+    pub replication_factor: u32,
+}
+
+impl QueueChange {
+    /// The brokers of the partition that the change creates.
+    pub(crate) fn placement(&self) -> Vec<Vec<BrokerId>> {
+        match &self.action {
+            Some(QueueAction::Declare(it)) if !it.brokers.is_empty() => {
+                vec![brokers_from_wire(it.brokers.clone())]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Checks what a client may get wrong, and places a new topic.
+    pub(super) fn plan(
+        mut self,
+        image: &Image,
+        view: &LeaderView,
+        options: &Options,
+    ) -> Result<QueueChange, Error> {
+        let grows = matches!(
+            self.action,
+            Some(QueueAction::Declare(_) | QueueAction::DeclareExchange(_) | QueueAction::Bind(_))
+        );
+        if grows && image.topology.encoded_len() + self.encoded_len() > TOPOLOGY_BYTES_MAX {
+            let problem = format_args!(
+                "exchanges, queues and bindings may have {TOPOLOGY_BYTES_MAX} bytes in all; delete some"
+            );
+            return Err(invalid("arguments", problem));
+        }
+        match &mut self.action {
+            None => return Err(Error::Unimplemented { what: "this change of queues".to_owned() }),
+            Some(QueueAction::Configure(configure)) => check_configure(image, &self.name, configure)?,
+            Some(QueueAction::ConfigureGroup(change)) => change.check(image, &self.name)?,
+            Some(QueueAction::Declare(declare)) => {
+                QueueConfig::check(&declare.configs).map_err(|error| invalid("arguments", error))?;
+                if !declare.queue.has_adopted_topic && image.topology.queue(&self.host, &self.name).is_none()
+                {
+                    place_topic(image, view, options, declare)?;
+                }
+            }
+            Some(_) => {}
+        }
+        Ok(self)
+    }
+}
+
+fn check_configure(image: &Image, group: &str, configure: &Configure) -> Result<(), Error> {
+    check_group_name(group).map_err(|error| invalid("group", error))?;
+    let topic = TopicId::from_slice(&configure.topic_id).and_then(|id| image.topics.get(&id));
+    let Some(topic) = topic else { return Ok(()) }; // refused when it is applied
+    let mut configs = match topic.queues.get(group) {
+        Some(queue) => queue.configs.clone(),
+        None if group == DeclaredQueue::GROUP => {
+            return Err(invalid(
+                "group",
+                "\"amqp\" is kept for the queues that AMQP's clients declare; use another name",
+            ));
+        }
+        None if topic.queues.len() >= QUEUES_PER_TOPIC_MAX_COUNT => {
+            let problem = format_args!("a topic may have {QUEUES_PER_TOPIC_MAX_COUNT} queues; delete one");
+            return Err(invalid("group", problem));
+        }
+        None => BTreeMap::new(),
+    };
+    for key in configure.unset.iter().filter(|key| configs.remove(*key).is_none()) {
+        QueueConfig::check_key(key).map_err(|error| invalid("unset", error))?;
+    }
+    configs.extend(configure.set.clone());
+    if QueueConfig::dead_letter_topic(&configs) == Some(&topic.name) {
+        return Err(invalid(
+            "set",
+            "dead.letter.topic names the queue's own topic, where dead letters would die again",
+        ));
+    }
+    QueueConfig::check(&configs).map_err(|error| invalid("set", error))
+}
+
+fn place_topic(
+    image: &Image,
+    view: &LeaderView,
+    options: &Options,
+    declare: &mut Declare,
+) -> Result<(), Error> {
+    check_topic_name(&declare.topic).map_err(|error| invalid("queue", error))?;
+    check_partition_count(image, options, 1, 1)?;
+    let bytes_max = (options.request_bytes_max + MESSAGE_OVERHEAD_BYTES).min(1 << 30);
+    declare.topic_configs.insert("max.message.bytes".to_owned(), bytes_max.to_string());
+    (declare.brokers, declare.replication_factor) = match declare.queue.owner {
+        Some(owner) => (vec![owner.broker], 1),
+        None => {
+            let factor = options.replication_factor_default;
+            (brokers_to_wire(&place_replicas(image, view, 1, factor)?[0]), factor)
+        }
+    };
+    Ok(())
+}
+
+impl Image {
+    /// Whether this is the topic of an exclusive AMQP queue, which lists leave out.
+    pub fn is_exclusive(&self, topic: &Topic) -> bool {
+        self.declared_queue(topic).is_some_and(|queue| queue.owner.is_some())
+    }
+
+    /// The AMQP queue on this topic.
+    pub fn declared_queue(&self, topic: &Topic) -> Option<&DeclaredQueue> {
+        let info = topic.queues.get(DeclaredQueue::GROUP)?;
+        self.topology.queue(info.amqp_host.as_ref()?, &info.amqp_name)
+    }
+
+    pub(super) fn change_queues(&mut self, change: &QueueChange) -> Result<Reply, Rejection> {
+        let QueueChange { name, host, action } = change;
+        let id = self.revision.next().0;
+        match action {
+            None => {}
+            Some(QueueAction::Configure(configure)) => self.configure_queue(name, id, configure)?,
+            Some(QueueAction::ConfigureGroup(change)) => self.configure_group(name, change),
+            Some(QueueAction::Delete(id)) => self.delete_queue(name, *id)?,
+            Some(QueueAction::Declare(_)) if self.topology.queue(host, name).is_some() => {}
+            Some(QueueAction::Declare(declare)) => {
+                let Declare { queue, topic, configs, topic_configs, replication_factor, .. } = &**declare;
+                if !queue.has_adopted_topic {
+                    self.create_topic(
+                        queue.topic(),
+                        topic,
+                        topic_configs,
+                        *replication_factor,
+                        &change.placement(),
+                    )?;
+                }
+                let queues = &mut self.live_topic_mut(queue.topic())?.queues;
+                if !queues.contains_key(DeclaredQueue::GROUP) {
+                    let (amqp_host, amqp_name) = (Some(host.clone()), name.clone());
+                    queues.insert(
+                        DeclaredQueue::GROUP.to_owned(),
+                        QueueInfo {
+                            id,
+                            configs: configs.clone(),
+                            amqp_host,
+                            amqp_name,
+                            later_quorums_from: 0,
+                        },
+                    );
+                    self.change_host(host, |host| drop(host.queues.insert(name.clone(), queue.clone())));
+                }
+            }
+            Some(QueueAction::DeclareExchange(exchange)) => {
+                self.change_host(host, |host| {
+                    _ = host.exchanges.entry(name.clone()).or_insert(exchange.clone());
+                });
+            }
+            Some(QueueAction::DeleteExchange(())) => self.change_host(host, |host| {
+                host.exchanges.remove(name);
+                host.unbind(|it| it.source == *name || (it.is_to_exchange && it.destination == *name));
+            }),
+            Some(QueueAction::Bind(binding)) => self.change_host(host, |host| host.bind(binding)),
+            Some(QueueAction::Unbind(binding)) => {
+                self.change_host(host, |host| host.unbind(|it| it == binding));
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    fn configure_queue(&mut self, group: &str, id: u64, configure: &Configure) -> Result<(), Rejection> {
+        let later_quorums_from = self.next_quorum;
+        let Configure { topic_id, set, unset, only_if_new } = configure;
+        let configs = self.configs_of_group(group);
+        let topic = self.live_topic_mut(TopicId::from_slice(topic_id).unwrap_or(Topic::COORDINATORS_ID))?;
+        // With `only_if_new`, `set` has a consumer's defaults, and the group's configs count before those.
+        let mut new = QueueInfo { id, configs: set.clone(), later_quorums_from, ..QueueInfo::default() };
+        new.configs.extend(configs);
+        let queue = topic.queues.entry(group.to_owned()).or_insert(new);
+        if !only_if_new {
+            queue.configs.retain(|key, _| !unset.contains(key));
+            queue.configs.extend(set.clone());
+        }
+        Ok(())
+    }
+
+    fn delete_queue(&mut self, group: &str, id: u64) -> Result<(), Rejection> {
+        let has_queue = |topic: &&Arc<Topic>| topic.queues.get(group).is_some_and(|queue| queue.id == id);
+        let Some(topic) = self.topics.values().find(has_queue).cloned() else { return Ok(()) };
+        match self.declared_queue(&topic).filter(|_| group == DeclaredQueue::GROUP) {
+            Some(declared) if !declared.has_adopted_topic => drop(self.purge_topic(topic.id, None)?),
+            Some(_) => self.undeclare_queue(topic.id),
+            None => drop(
+                self.topics.entry(topic.id).and_modify(|it| drop(Arc::make_mut(it).queues.remove(group))),
+            ),
+        }
+        Ok(())
+    }
+
+    /// Ends the AMQP queue on this topic, if there is one, with its bindings.
+    pub(super) fn undeclare_queue(&mut self, topic_id: TopicId) {
+        let topic =
+            self.topics.get_mut(&topic_id).filter(|topic| topic.queues.contains_key(DeclaredQueue::GROUP));
+        let removed = topic.and_then(|topic| Arc::make_mut(topic).queues.remove(DeclaredQueue::GROUP));
+        if let Some(QueueInfo { amqp_host: Some(host), amqp_name, .. }) = removed {
+            self.change_host(&host, |host| {
+                host.queues.remove(&amqp_name);
+                host.unbind(|it| !it.is_to_exchange && it.destination == amqp_name);
+            });
+        }
+    }
+
+    fn change_host(&mut self, name: &str, change: impl FnOnce(&mut Host)) {
+        let hosts = &mut Arc::make_mut(&mut self.topology).hosts;
+        change(hosts.entry(name.to_owned()).or_default());
+        hosts.retain(|_, host| *host != Host::default());
+    }
+}
+
+/// The change for the audit log.
+impl fmt::Display for QueueChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let QueueChange { name, host, action } = self;
+        match action {
+            None => f.write_str("change queues"),
+            Some(QueueAction::Configure(Configure { topic_id, set, unset, .. })) => {
+                let topic = TopicId::from_slice(topic_id).unwrap_or(Topic::COORDINATORS_ID);
+                write!(f, "configure queue {name:?} of topic {topic}: set {set:?}, unset {unset:?}")
+            }
+            Some(QueueAction::ConfigureGroup(GroupConfigs { set, unset })) => {
+                write!(f, "configure group {name:?}: set {set:?}, unset {unset:?}")
+            }
+            Some(QueueAction::Delete(id)) => write!(f, "delete queue {name:?} with id {id}"),
+            Some(QueueAction::Declare(it)) => {
+                write!(f, "declare queue {name:?} in {host:?} on topic {}", it.topic)
+            }
+            Some(QueueAction::DeclareExchange(_)) => write!(f, "declare exchange {name:?} in {host:?}"),
+            Some(QueueAction::DeleteExchange(())) => write!(f, "delete exchange {name:?} in {host:?}"),
+            Some(QueueAction::Bind(it)) => {
+                write!(f, "bind {:?} to {:?} in {host:?}", it.destination, it.source)
+            }
+            Some(QueueAction::Unbind(it)) => {
+                write!(f, "unbind {:?} from {:?} in {host:?}", it.destination, it.source)
+            }
+        }
+    }
+}

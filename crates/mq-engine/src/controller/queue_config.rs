@@ -1,0 +1,203 @@
+//! The configs of queues: their types, defaults, bounds and documentation.
+
+use super::config_def::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, ValueType, truncated};
+use std::collections::BTreeMap;
+
+const LIMIT: ValueType = ValueType::Number { default: UNLIMITED, smallest: UNLIMITED, largest: i64::MAX };
+
+const ATTEMPTS_MAX: ConfigDef = ConfigDef {
+    name: "attempts.max",
+    value_type: ValueType::Number { default: 5, smallest: UNLIMITED, largest: i32::MAX as i64 },
+    documentation: "After so many failed deliveries a record is a dead letter. -1: never.",
+};
+const AUTO_DELETE: ConfigDef = ConfigDef {
+    name: "auto.delete",
+    value_type: ValueType::Choice { choices: &["false", "true"] },
+    documentation: "Whether the queue is deleted when its last consumer has gone.",
+};
+const BACKOFF_MAX_MS: ConfigDef = ConfigDef {
+    name: "backoff.max.ms",
+    value_type: ValueType::Number { default: 300_000, smallest: 0, largest: i32::MAX as i64 },
+    documentation: "The longest wait between two attempts, in milliseconds.",
+};
+const BACKOFF_MS: ConfigDef = ConfigDef {
+    name: "backoff.ms",
+    value_type: ValueType::Number { default: 1_000, smallest: 0, largest: i32::MAX as i64 },
+    documentation: "The wait after the first failed attempt, in milliseconds. It doubles with each further one.",
+};
+const DEAD_LETTER_TOPIC: ConfigDef = ConfigDef {
+    name: "dead.letter.topic",
+    value_type: ValueType::Topic,
+    documentation: "A topic to which dead letters are moved. Without one they stay, until they are redriven or purged.",
+};
+const DEAD_LETTERS: ConfigDef = ConfigDef {
+    name: "dead.letters",
+    value_type: ValueType::Choice { choices: &["keep", "discard"] },
+    documentation: "What happens to records that are rejected, expire, overflow or use up their attempts.",
+};
+const DEAD_MAX: ConfigDef = ConfigDef {
+    name: "dead.max",
+    value_type: LIMIT,
+    documentation: "Delivery pauses while a partition has so many dead letters. -1: it never does.",
+};
+const IDLE_MAX_MS: ConfigDef = ConfigDef {
+    name: "idle.max.ms",
+    value_type: LIMIT,
+    documentation: "The queue is deleted when no consumer has used it for so long, in milliseconds. -1: never.",
+};
+const KEY_ORDER: ConfigDef = ConfigDef {
+    name: "key.order",
+    value_type: ValueType::Choice { choices: &["false", "true"] },
+    documentation: "Whether a record is delivered only when all earlier ones with its key are settled or dead.",
+};
+const LENGTH_MAX: ConfigDef = ConfigDef {
+    name: "length.max",
+    value_type: LIMIT,
+    documentation: "How many records of a partition may be ready; see overflow. -1: no limit.",
+};
+const LENGTH_MAX_BYTES: ConfigDef = ConfigDef {
+    name: "length.max.bytes",
+    value_type: LIMIT,
+    documentation: "How large their values may be together, in bytes; beyond 32,768 records this is estimated. -1: no limit.",
+};
+const LOCK_MS: ConfigDef = ConfigDef {
+    name: "lock.ms",
+    value_type: ValueType::Number { default: 30_000, smallest: 1, largest: i32::MAX as i64 },
+    documentation: "How long a consumer may hold a record without renewing its lock, in milliseconds.",
+};
+const OVERFLOW: ConfigDef = ConfigDef {
+    name: "overflow",
+    value_type: ValueType::Choice { choices: &["drop-head", "refuse"] },
+    documentation: "What a full queue does. drop-head: its oldest records die. refuse: producers get QUEUE_FULL.",
+};
+const PRIORITY_MAX: ConfigDef = ConfigDef {
+    name: "priority.max",
+    value_type: ValueType::Number { default: 0, smallest: 0, largest: 255 },
+    documentation: "The highest priority that counts in the header mq-priority. 0: records have no priorities.",
+};
+const SINGLE_CONSUMER: ConfigDef = ConfigDef {
+    name: "single.consumer",
+    value_type: ValueType::Choice { choices: &["false", "true"] },
+    documentation: "Whether one consumer gets all records of a partition, while the others stand by.",
+};
+const START: ConfigDef = ConfigDef {
+    name: "start",
+    value_type: ValueType::Choice { choices: &["earliest", "latest"] },
+    documentation: "Where a new queue begins.",
+};
+const TTL_MS: ConfigDef = ConfigDef {
+    name: "ttl.ms",
+    value_type: LIMIT,
+    documentation: "A record dies if it is still ready so long after it was appended or due, in milliseconds. -1: never.",
+};
+
+/// All configs, sorted by name.
+const CONFIGS: [&ConfigDef; 17] = [
+    &ATTEMPTS_MAX,
+    &AUTO_DELETE,
+    &BACKOFF_MAX_MS,
+    &BACKOFF_MS,
+    &DEAD_LETTER_TOPIC,
+    &DEAD_LETTERS,
+    &DEAD_MAX,
+    &IDLE_MAX_MS,
+    &KEY_ORDER,
+    &LENGTH_MAX,
+    &LENGTH_MAX_BYTES,
+    &LOCK_MS,
+    &OVERFLOW,
+    &PRIORITY_MAX,
+    &SINGLE_CONSUMER,
+    &START,
+    &TTL_MS,
+];
+
+/// The values in force for a queue, parsed. [`QueueConfig::describe`] says what each means; `None` is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the definitions above document each field")]
+pub struct QueueConfig {
+    pub attempts_max: Option<u32>,
+    pub ends_with_consumers: bool,
+    pub backoff_ms_first: i64,
+    pub backoff_ms_max: i64,
+    pub keeps_dead_letters: bool,
+    pub dead_records_max: Option<u64>,
+    pub idle_ms_max: Option<u64>,
+    pub has_key_order: bool,
+    pub ready_records_max: Option<u64>,
+    pub bytes_max: Option<u64>,
+    pub lock_ms: u32,
+    pub refuses_overflow: bool,
+    pub highest_priority: u8,
+    pub has_single_consumer: bool,
+    pub starts_at_latest: bool,
+    pub ttl_ms: Option<i64>,
+}
+
+impl QueueConfig {
+    /// Checks configs that a client wants a queue to have.
+    ///
+    /// # Errors
+    /// The first config that cannot be set.
+    pub fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+        configs.iter().try_for_each(|(name, value)| find(name)?.check(value))?;
+        match KEY_ORDER.choice(configs) == "true" && PRIORITY_MAX.number(configs) > 0 {
+            true => Err(ConfigError::KeyOrderWithPriorities),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that there is a config of this name.
+    pub(super) fn check_key(name: &str) -> Result<(), ConfigError> {
+        find(name).map(drop)
+    }
+
+    /// Parses a queue's configs. A value that is not valid in this version counts as not set.
+    pub fn of(configs: &BTreeMap<String, String>) -> QueueConfig {
+        let limit = |key: &ConfigDef| u64::try_from(key.number(configs)).ok();
+        let is_set = |key: &ConfigDef| key.choice(configs) == "true";
+        QueueConfig {
+            attempts_max: ATTEMPTS_MAX.number(configs).try_into().ok(),
+            ends_with_consumers: is_set(&AUTO_DELETE),
+            backoff_ms_first: BACKOFF_MS.number(configs),
+            backoff_ms_max: BACKOFF_MAX_MS.number(configs),
+            keeps_dead_letters: DEAD_LETTERS.choice(configs) == "keep"
+                || QueueConfig::dead_letter_topic(configs).is_some(),
+            dead_records_max: limit(&DEAD_MAX).map(|max| max.max(1)),
+            idle_ms_max: limit(&IDLE_MAX_MS),
+            has_key_order: is_set(&KEY_ORDER),
+            ready_records_max: limit(&LENGTH_MAX),
+            bytes_max: limit(&LENGTH_MAX_BYTES),
+            lock_ms: LOCK_MS.number(configs) as u32,
+            refuses_overflow: OVERFLOW.choice(configs) == "refuse",
+            highest_priority: if is_set(&KEY_ORDER) { 0 } else { PRIORITY_MAX.number(configs) as u8 },
+            has_single_consumer: is_set(&SINGLE_CONSUMER),
+            starts_at_latest: START.choice(configs) == "latest",
+            ttl_ms: limit(&TTL_MS).map(u64::cast_signed),
+        }
+    }
+
+    /// The topic to which a queue with these configs moves its dead letters.
+    pub fn dead_letter_topic(configs: &BTreeMap<String, String>) -> Option<&str> {
+        DEAD_LETTER_TOPIC.own_value(configs).map(String::as_str)
+    }
+
+    /// All configs of a queue with the values in force, sorted by name.
+    pub fn describe(configs: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
+        CONFIGS.iter().map(|key| key.describe(configs, None)).collect()
+    }
+
+    /// How long a record waits after so many failed attempts, in ms.
+    pub(crate) fn backoff_ms(&self, attempts: u32) -> i64 {
+        (self.backoff_ms_first << attempts.saturating_sub(1).min(31)).min(self.backoff_ms_max)
+    }
+}
+
+fn find(name: &str) -> Result<&'static ConfigDef, ConfigError> {
+    let found = CONFIGS.into_iter().find(|key| key.name == name);
+    found.ok_or_else(|| ConfigError::UnknownQueueKey { key: truncated(name) })
+}
+
+pub(super) fn config_names() -> String {
+    CONFIGS.map(|key| key.name).join(", ")
+}

@@ -1,0 +1,163 @@
+//! AMQP's exchanges, queues and bindings, as the image keeps them. Arguments are AMQP's tables, which only brokers read.
+
+use bytes::Bytes;
+use mq_types::TopicId;
+use prost::Message;
+use std::collections::BTreeMap;
+
+/// Everything that AMQP's clients have declared.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Topology {
+    /// The virtual hosts in which something is declared, by name.
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub hosts: BTreeMap<String, Host>,
+}
+
+/// What is declared in one virtual host.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Host {
+    /// The exchanges by name, without those that exist from the start.
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub exchanges: BTreeMap<String, Exchange>,
+    /// The queues by name.
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub queues: BTreeMap<String, DeclaredQueue>,
+    /// All bindings, sorted.
+    #[prost(message, repeated, tag = "3")]
+    bindings: Vec<Binding>,
+}
+
+/// An exchange, as it was declared.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Exchange {
+    /// Its type, such as `direct`.
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    /// Only compared: everything is durable.
+    #[prost(bool, tag = "2")]
+    pub is_durable: bool,
+    /// Whether it ends with its last binding.
+    #[prost(bool, tag = "3")]
+    pub is_auto_delete: bool,
+    /// Whether only other exchanges may publish to it.
+    #[prost(bool, tag = "4")]
+    pub is_internal: bool,
+    /// Its arguments.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub arguments: Bytes,
+}
+
+/// A queue, as it was declared. It is the queue of the group [`DeclaredQueue::GROUP`] on its topic.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct DeclaredQueue {
+    /// The id of its topic.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: Bytes,
+    /// Only compared: everything is durable.
+    #[prost(bool, tag = "2")]
+    pub is_durable: bool,
+    /// Whether it ends with its last consumer.
+    #[prost(bool, tag = "3")]
+    pub is_auto_delete: bool,
+    /// The connection of an exclusive queue.
+    #[prost(message, optional, tag = "4")]
+    pub owner: Option<crate::queues::ConsumerId>,
+    /// Its arguments.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub arguments: Bytes,
+    /// Whether the topic was there before the queue, and so outlives it.
+    #[prost(bool, tag = "6")]
+    pub has_adopted_topic: bool,
+}
+
+/// A binding of a queue or an exchange to an exchange.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Binding {
+    /// The exchange whose messages it takes.
+    #[prost(string, tag = "1")]
+    pub source: String,
+    /// Its routing key.
+    #[prost(string, tag = "2")]
+    pub key: String,
+    /// Where the messages go.
+    #[prost(string, tag = "3")]
+    pub destination: String,
+    /// Whether that is an exchange. Otherwise it is a queue.
+    #[prost(bool, tag = "4")]
+    pub is_to_exchange: bool,
+    /// Its arguments, sorted by name.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub arguments: Bytes,
+}
+
+impl DeclaredQueue {
+    /// The group of all queues that AMQP's clients declare.
+    pub const GROUP: &str = "amqp";
+
+    /// The id of its topic.
+    pub fn topic(&self) -> TopicId {
+        TopicId::from_slice(&self.topic_id).unwrap_or(TopicId([0; 16]))
+    }
+}
+
+impl Topology {
+    /// The queue with this name in this virtual host.
+    pub fn queue(&self, host: &str, name: &str) -> Option<&DeclaredQueue> {
+        self.hosts.get(host)?.queues.get(name)
+    }
+}
+
+impl Host {
+    /// The type of the exchange with this name, if every virtual host has it from the start.
+    pub fn predeclared_kind(name: &str) -> Option<&'static str> {
+        Some(match name {
+            "" | "amq.direct" => "direct",
+            "amq.fanout" => "fanout",
+            "amq.topic" => "topic",
+            "amq.headers" | "amq.match" => "headers",
+            _ => return None,
+        })
+    }
+
+    fn has_exchange(&self, name: &str) -> bool {
+        self.exchanges.contains_key(name) || Host::predeclared_kind(name).is_some()
+    }
+
+    /// The bindings to an exchange: all, or those with this routing key.
+    pub fn bindings(&self, source: &str, key: Option<&str>) -> &[Binding] {
+        let order =
+            |it: &Binding| it.source.as_str().cmp(source).then(it.key.as_str().cmp(key.unwrap_or(&it.key)));
+        let rest = &self.bindings[self.bindings.partition_point(|it| order(it).is_lt())..];
+        &rest[..rest.partition_point(|it| order(it).is_eq())]
+    }
+
+    /// Adds a binding, unless one of its ends is missing.
+    pub(super) fn bind(&mut self, binding: &Binding) {
+        let to = &binding.destination;
+        let has_destination =
+            if binding.is_to_exchange { self.has_exchange(to) } else { self.queues.contains_key(to) };
+        if let (Err(at), true) =
+            (self.bindings.binary_search(binding), has_destination && self.has_exchange(&binding.source))
+        {
+            self.bindings.insert(at, binding.clone());
+        }
+    }
+
+    /// Removes these bindings, and the exchanges that end with their last one.
+    pub(super) fn unbind(&mut self, is_removed: impl Fn(&Binding) -> bool) {
+        let mut sources = self.remove_bindings(is_removed);
+        while let Some(source) = sources.pop() {
+            if self.exchanges.get(&source).is_some_and(|it| it.is_auto_delete)
+                && self.bindings(&source, None).is_empty()
+            {
+                self.exchanges.remove(&source);
+                sources.extend(self.remove_bindings(|it| it.is_to_exchange && it.destination == source));
+            }
+        }
+    }
+
+    /// Returns the sources of the bindings.
+    fn remove_bindings(&mut self, is_removed: impl Fn(&Binding) -> bool) -> Vec<String> {
+        self.bindings.extract_if(.., |binding| is_removed(binding)).map(|binding| binding.source).collect()
+    }
+}

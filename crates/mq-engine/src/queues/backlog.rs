@@ -1,0 +1,242 @@
+//! The backlog of a queue in one partition: the records that are not settled, as runs of offsets with the same status.
+//!
+//! The last run has no end, since records that are yet to be appended are ready too. So a queue whose consumers keep up
+//! is one run, and so is one that has no consumers. Appending a batch changes nothing here.
+
+use super::order::Change;
+use prost::{Enumeration, Message};
+use rangemap::RangeMap;
+use std::ops::Range;
+
+/// Where the last run ends: beyond all offsets.
+pub(super) const END: u64 = i64::MAX as u64;
+/// What one run counts for, in bytes.
+const RUN_BYTES: u64 = 64;
+/// What a parked record with a key counts for besides, in bytes: the leader keeps each one in the order of its key.
+const KEY_BYTES: u64 = 32;
+
+/// What is known of a record that is not settled. Without a due time or a death it is ready.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(super) struct Status {
+    /// The record's priority plus 1. 0: the leader has not looked, or the queue has no priorities.
+    #[prost(uint32, tag = "1")]
+    pub(super) level: u32,
+    /// How many deliveries have failed.
+    #[prost(uint32, tag = "2")]
+    pub(super) attempts: u32,
+    /// Whether a delivery has ended. Those that were going on when a leader failed are covered by the mark.
+    #[prost(bool, tag = "3")]
+    pub(super) was_delivered: bool,
+    /// Until when the record is parked, in ms since the Unix epoch.
+    #[prost(int64, optional, tag = "4")]
+    pub(super) due_ms: Option<i64>,
+    /// The hash of a parked record's key, so that a new leader need not read the record to keep its order; or 0.
+    #[prost(fixed64, tag = "5")]
+    pub(super) key: u64,
+    #[prost(message, optional, boxed, tag = "6")]
+    pub(super) death: Option<Box<Death>>,
+    /// Whether the record has been a dead letter. Then it has no time to live, or it would die again at once.
+    #[prost(bool, tag = "7")]
+    pub(super) was_redriven: bool,
+}
+
+/// Why a record has become a dead letter.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Death {
+    /// A [`Cause`].
+    #[prost(enumeration = "Cause", tag = "1")]
+    pub cause: i32,
+    /// What the consumer has said.
+    #[prost(string, tag = "2")]
+    pub reason: String,
+    /// When, in ms since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub at_ms: i64,
+}
+
+/// The kinds of deaths.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+#[repr(i32)]
+pub enum Cause {
+    /// A consumer has rejected the record.
+    Rejected = 0,
+    /// Its last attempt has failed.
+    Exhausted = 1,
+    /// Its time to live has passed.
+    Expired = 2,
+    /// The queue was too long.
+    Overflow = 3,
+}
+
+impl Cause {
+    /// The cause as RabbitMQ calls it in `x-death`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Cause::Rejected => "rejected",
+            Cause::Exhausted => "delivery_limit",
+            Cause::Expired => "expired",
+            Cause::Overflow => "maxlen",
+        }
+    }
+}
+
+impl Status {
+    pub(super) fn is_ready(&self) -> bool {
+        self.due_ms.is_none() && self.death.is_none()
+    }
+
+    /// Whether a change concerns records with this status.
+    pub(super) fn is_touched_by(&self, change: &Change) -> bool {
+        match change {
+            Change::Defer(_) => self.is_ready(),
+            Change::Wake(now_ms) => self.due_ms.is_some_and(|due_ms| due_ms <= *now_ms),
+            Change::Bury(_) | Change::Purge(false) => self.death.is_none(),
+            Change::Redrive(()) | Change::Purge(true) => self.death.is_some(),
+            Change::Sort(_) | Change::Settle(()) => true,
+            Change::Open(_)
+            | Change::Restart(_)
+            | Change::Mark(_)
+            | Change::Close(())
+            | Change::Subscribe(())
+            | Change::Copy(()) => false,
+        }
+    }
+
+    /// The status after a change that touches it; `None`: settled.
+    fn after(&self, change: &Change) -> Option<Status> {
+        let ready = Status { due_ms: None, key: 0, death: None, ..*self };
+        let delivered = |was_delivered: bool, has_failed: bool| Status {
+            attempts: self.attempts.saturating_add(has_failed.into()),
+            was_delivered: self.was_delivered || was_delivered,
+            ..ready.clone()
+        };
+        Some(match change {
+            Change::Sort(level) => Status { level: *level, ..self.clone() },
+            Change::Defer(it) => {
+                Status { due_ms: it.due_ms, key: it.key, ..delivered(it.was_delivered, it.has_failed) }
+            }
+            Change::Wake(_) if mq_types::planted!("attempts_reset") => Status { attempts: 0, ..ready },
+            Change::Wake(_) => ready,
+            Change::Bury(death) => {
+                let has_failed = matches!(death.cause(), Cause::Rejected | Cause::Exhausted);
+                Status { death: Some(Box::new(death.clone())), ..delivered(has_failed, has_failed) }
+            }
+            Change::Redrive(()) => Status { attempts: 0, was_redriven: true, ..ready },
+            _ => return None,
+        })
+    }
+}
+
+/// Records whose status has changed.
+pub(super) struct Transition {
+    pub(super) offsets: Range<u64>,
+    pub(super) from: Status,
+    /// `None`: they are settled.
+    pub(super) to: Option<Status>,
+}
+
+/// The records that a queue has not settled.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct QueueBacklog {
+    runs: RangeMap<u64, Status>,
+    /// No record at or above this offset has been delivered.
+    pub(super) mark: u64,
+    /// Noted only for a queue that ends with its consumers.
+    pub(super) had_subscriber: bool,
+    /// How many offsets were deleted from the log before they were settled.
+    pub(super) trimmed_count: u64,
+    /// How many offsets the runs have, up to `END`.
+    count: u64,
+    parked_count: u64,
+    dead_count: u64,
+    /// The reasons of dead records, and the keys of parked ones.
+    extra_bytes: u64,
+}
+
+impl QueueBacklog {
+    /// A backlog in which all records from this offset on are ready.
+    pub(super) fn starting_at(offset: u64) -> QueueBacklog {
+        let mut backlog = QueueBacklog::default();
+        backlog.insert(offset..END, Status::default());
+        backlog
+    }
+
+    /// `None`: the record is settled.
+    pub(super) fn status(&self, offset: u64) -> Option<&Status> {
+        self.runs.get(&offset)
+    }
+
+    /// The parts of the runs that lie within these offsets.
+    pub(super) fn within(&self, offsets: Range<u64>) -> impl Iterator<Item = (Range<u64>, &Status)> {
+        let Range { start, end } = offsets;
+        let runs = (start < end).then(|| self.runs.overlapping(start..end)).into_iter().flatten();
+        runs.map(move |(run, status)| (run.start.max(start)..run.end.min(end), status))
+    }
+
+    /// The oldest offset that is not settled.
+    pub(super) fn first(&self) -> u64 {
+        self.runs.first_range_value().map_or(END, |(run, _)| run.start)
+    }
+
+    /// How many offsets below `end` are not settled. No order may have named a later one.
+    pub(super) fn count_below(&self, end: u64) -> u64 {
+        let untouched_from = self.runs.last_range_value().map_or(END, |(run, _)| run.start);
+        self.count.saturating_sub(END - end.max(untouched_from))
+    }
+
+    pub(super) fn parked_count(&self) -> u64 {
+        self.parked_count
+    }
+
+    pub(super) fn dead_count(&self) -> u64 {
+        self.dead_count
+    }
+
+    pub(super) fn runs_count(&self) -> usize {
+        self.runs.len()
+    }
+
+    /// About how much memory the backlog takes. A snapshot of it is smaller.
+    pub(super) fn size_bytes(&self) -> u64 {
+        self.runs.len() as u64 * RUN_BYTES + self.extra_bytes
+    }
+
+    /// Adds records that were settled until now.
+    pub(super) fn insert(&mut self, offsets: Range<u64>, status: Status) {
+        if !offsets.is_empty() {
+            self.count_in(&offsets, &status, u64::wrapping_add);
+            self.runs.insert(offsets, status);
+        }
+    }
+
+    /// Changes the records among `offsets` that the change touches, and adds what has happened to `transitions`.
+    pub(super) fn apply(&mut self, change: &Change, offsets: Range<u64>, transitions: &mut Vec<Transition>) {
+        let first_new = transitions.len();
+        let touched = self.within(offsets).filter(|(_, status)| status.is_touched_by(change));
+        transitions.extend(touched.map(|(offsets, from)| Transition {
+            offsets,
+            from: from.clone(),
+            to: from.after(change),
+        }));
+        for Transition { offsets, from, to } in &transitions[first_new..] {
+            self.count_in(offsets, from, u64::wrapping_sub);
+            match to {
+                Some(to) => self.insert(offsets.clone(), to.clone()),
+                None => self.runs.remove(offsets.clone()),
+            }
+        }
+    }
+
+    fn count_in(&mut self, offsets: &Range<u64>, status: &Status, add: fn(u64, u64) -> u64) {
+        let count = offsets.end - offsets.start;
+        self.count = add(self.count, count);
+        if let Some(death) = &status.death {
+            self.dead_count = add(self.dead_count, count);
+            self.extra_bytes = add(self.extra_bytes, count.wrapping_mul(death.reason.len() as u64));
+        } else if status.due_ms.is_some() {
+            self.parked_count = add(self.parked_count, count);
+            self.extra_bytes =
+                add(self.extra_bytes, if status.key == 0 { 0 } else { count.wrapping_mul(KEY_BYTES) });
+        }
+    }
+}

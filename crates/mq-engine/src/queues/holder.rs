@@ -1,0 +1,129 @@
+//! A consumer's side of one partition: which locks it holds, and what its next pull must say. Both shells use this.
+//!
+//! Pulls and replies may be lost, and leaders may change. Neither leaves a record locked for a consumer that does not
+//! know of it, and a consumer that is quick keeps its records across a change of the leader.
+
+use super::{Ack, ConsumerId, Presence, Pulled, Role, Token, Tokens, Verdict};
+use std::collections::BTreeMap;
+
+/// One consumer in one partition. Only one pull may be awaited at a time.
+#[derive(Debug)]
+pub struct Holder {
+    consumer: ConsumerId,
+    label: String,
+    sequence: u64,
+    answered: u64,
+    is_known: bool,
+    held: BTreeMap<Token, Held>,
+    /// The records and bytes of `held` that use up the consumer's credit.
+    used: (u64, u64),
+    next_expiry_ms: u64,
+}
+
+#[derive(Debug)]
+struct Held {
+    size_bytes: u32,
+    lock_ms: u32,
+    expires_ms: u64,
+    uses_credit: bool,
+}
+
+impl Holder {
+    /// A consumer that holds nothing.
+    pub fn new(consumer: ConsumerId, label: String) -> Holder {
+        let (held, used) = Default::default();
+        Holder {
+            consumer,
+            label,
+            sequence: 0,
+            answered: 0,
+            is_known: false,
+            held,
+            used,
+            next_expiry_ms: u64::MAX,
+        }
+    }
+
+    /// What the next pull says. The reply to the one before must not be used any more.
+    pub fn presence(&mut self, role: Role) -> Presence {
+        self.sequence += 1;
+        let held = (!self.is_known).then(|| Tokens { tokens: self.held.keys().copied().collect() });
+        let label = if self.is_known { String::new() } else { self.label.clone() };
+        let Holder { consumer, sequence, answered, .. } = *self;
+        Presence { consumer, sequence, answered, role: role.into(), held, label }
+    }
+
+    /// Takes the reply to the latest pull.
+    pub fn pulled(&mut self, pulled: &Pulled, now_ms: u64) {
+        (self.answered, self.is_known) = (self.sequence, !pulled.is_unknown);
+        let (lock_ms, expires_ms) = (pulled.lock_ms, now_ms + u64::from(pulled.lock_ms));
+        for delivery in &pulled.deliveries {
+            let size_bytes = delivery.size_bytes;
+            self.held.insert(delivery.token, Held { size_bytes, lock_ms, expires_ms, uses_credit: true });
+            self.used = (self.used.0 + 1, self.used.1 + u64::from(size_bytes));
+            self.next_expiry_ms = self.next_expiry_ms.min(expires_ms);
+        }
+    }
+
+    /// An ack is about to be sent. Records that end give their credit back at once. Others do so when the ack is
+    /// answered, so that they are ready again before the records behind them are asked for.
+    pub fn acknowledging(&mut self, ack: &Ack, now_ms: u64) {
+        for token in &ack.tokens {
+            let Some(held) = self.held.get_mut(token) else { continue };
+            match ack.verdict() {
+                Verdict::Renew => {
+                    held.expires_ms = now_ms + u64::from(ack.delay_ms.unwrap_or(held.lock_ms));
+                    self.next_expiry_ms = self.next_expiry_ms.min(held.expires_ms);
+                }
+                Verdict::Accept | Verdict::Reject => give_back(&mut self.used, held),
+                Verdict::Release | Verdict::Return | Verdict::Unsent => {}
+            }
+        }
+    }
+
+    /// Forgets locks that have ended: their ack was answered, or they are lost.
+    pub fn forget(&mut self, tokens: &[Token]) {
+        for token in tokens {
+            if let Some(mut held) = self.held.remove(token) {
+                give_back(&mut self.used, &mut held);
+            }
+        }
+    }
+
+    /// Forgets the locks that have expired.
+    pub fn expire(&mut self, now_ms: u64) {
+        if now_ms < self.next_expiry_ms || mq_types::planted!("credit_lost_when_a_lock_expires") {
+            return;
+        }
+        for (_, mut held) in self.held.extract_if(.., |_, held| held.expires_ms <= now_ms) {
+            give_back(&mut self.used, &mut held);
+        }
+        self.next_expiry_ms = self.held.values().map(|held| held.expires_ms).min().unwrap_or(u64::MAX);
+    }
+
+    /// No lock expires before this time.
+    pub fn next_expiry_ms(&self) -> u64 {
+        self.next_expiry_ms
+    }
+
+    /// How many records, and how many bytes, use up the consumer's credit.
+    pub fn credit_used(&self) -> (u64, u64) {
+        self.used
+    }
+
+    /// Whether the consumer holds no lock.
+    pub fn is_empty(&self) -> bool {
+        self.held.is_empty()
+    }
+
+    /// Whether a leader may have heard of the consumer.
+    pub fn has_pulled(&self) -> bool {
+        self.sequence > 0
+    }
+}
+
+fn give_back(used: &mut (u64, u64), held: &mut Held) {
+    if std::mem::take(&mut held.uses_credit) {
+        *used = (used.0 - 1, used.1 - u64::from(held.size_bytes));
+    }
+}

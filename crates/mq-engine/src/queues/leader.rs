@@ -1,0 +1,331 @@
+//! The queues of a partition on its leader: opens and closes them as the image says, and hands each its requests.
+//!
+//! The leader keeps no draft of the state. A record that an order names is *taken* until the order is applied, like one
+//! that is locked. So nothing is delivered by a status that could still be lost, and the next record of a key waits for
+//! the commit of the ack before it.
+
+mod acks;
+mod consumers;
+mod inspection;
+mod key_order;
+mod lookahead;
+mod pulls;
+mod queue;
+mod scans;
+mod taken;
+
+use super::backlog::QueueBacklog;
+use super::order::{Change, OrdersBuilder};
+use super::state::Transitions;
+use super::{Operation, Orders, QueueState, Reply, Request, Scan, Scanned, Summary};
+use crate::api::{self, Error};
+use crate::controller::QueueOfTopic;
+use crate::partition::TopicState;
+use crate::turn::{NO_LEADER_RETRY_MS, Turn};
+use crate::{Effect, RequestId};
+use mq_types::{BrokerId, Index, QuorumId, Term};
+use queue::Queue;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// How many records of a partition may be locked, or wait for an order. With that many, nothing is delivered.
+pub(super) const LOCKS_MAX_COUNT: usize = 262_144;
+/// The size at which the backlogs of a partition are full, in bytes: about a million runs.
+pub(super) const STATE_BYTES_MAX: u64 = 64 << 20;
+/// How often the shell is told how the queues stand, in ms.
+const SUMMARY_INTERVAL_MS: u64 = 500;
+
+/// What the queues of a partition see and share in one turn.
+pub(super) struct Surroundings<'a> {
+    pub(super) quorum: QuorumId,
+    pub(super) term: Term,
+    pub(super) state: &'a QueueState,
+    /// From the log start to the last stable offset.
+    pub(super) offsets: Range<u64>,
+    pub(super) applied: Index,
+    /// The index that the orders of this turn get.
+    pub(super) entry: Index,
+    pub(super) last_lock: &'a mut u64,
+    pub(super) orders: OrdersBuilder,
+    pub(super) locks_left: usize,
+    /// Whether the backlogs have `STATE_BYTES_MAX`.
+    pub(super) is_full: bool,
+    pub(super) turn: &'a mut Turn,
+}
+
+impl<'a> Surroundings<'a> {
+    fn backlog(&self, queue: u64) -> &'a QueueBacklog {
+        &self.state.backlogs[&queue]
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.turn.now.monotonic_ms
+    }
+
+    fn reply(&mut self, id: RequestId, reply: Reply) {
+        self.turn.reply(id, Ok(api::Reply::Queue(reply)));
+    }
+}
+
+/// A reply that waits for the orders that were given before it.
+struct Answer {
+    id: RequestId,
+    reply: Reply,
+    is_repeatable: bool,
+}
+
+/// The leader of a partition's queues, for one term.
+pub(super) struct Leader {
+    pub(super) term: Term,
+    /// The queues that the image listed when the leader last looked.
+    listed: Option<Arc<[QueueOfTopic]>>,
+    /// Those of them that are open.
+    queues: BTreeMap<u64, Queue>,
+    /// The others, each with the offset at which it is about to begin.
+    unopened: Vec<(QueueOfTopic, u64)>,
+    /// The entry that opens, closes or restarts queues. Until it is applied, requests for such queues wait.
+    opening: Option<Index>,
+    postponed: Vec<(RequestId, Request)>,
+    scanned: Vec<(Scan, Result<Scanned, String>)>,
+    /// The newest entry with orders.
+    last_entry: Index,
+    answers: VecDeque<(Index, Answer)>,
+    /// When the next summaries are due; `None`: nothing has happened since the last ones.
+    summaries_due_ms: Option<u64>,
+    summaries: Vec<Summary>,
+}
+
+impl Leader {
+    pub(super) fn new(term: Term) -> Leader {
+        Leader {
+            term,
+            listed: None,
+            queues: BTreeMap::new(),
+            unopened: Vec::new(),
+            opening: None,
+            postponed: Vec::new(),
+            scanned: Vec::new(),
+            last_entry: Index(0),
+            answers: VecDeque::new(),
+            summaries_due_ms: None,
+            summaries: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_quiet(&self) -> bool {
+        self.postponed.is_empty() && self.answers.is_empty() && self.queues.values().all(Queue::is_quiet)
+    }
+
+    /// Whether a queue is about to begin, at an offset that must stay in the log.
+    pub(super) fn is_restarting(&self) -> bool {
+        self.opening.is_some()
+    }
+
+    /// Whether the leader has looked at this state of the topic.
+    pub(super) fn has_followed(&self, topic: &TopicState) -> bool {
+        self.listed.as_ref().is_some_and(|listed| Arc::ptr_eq(listed, &topic.queues))
+    }
+
+    /// Whether the leader has something to do although nothing has come.
+    pub(super) fn is_due(&self, topic: &TopicState, turn: &Turn) -> bool {
+        !self.has_followed(topic)
+            || self.summaries_due_ms.is_some_and(|due_ms| due_ms <= turn.now.monotonic_ms)
+            || self.queues.values().any(|queue| queue.is_due(turn))
+    }
+
+    pub(super) fn scanned(&mut self, scan: Scan, outcome: Result<Scanned, String>) {
+        self.scanned.push((scan, outcome));
+    }
+
+    pub(super) fn peer_down(&mut self, broker: BrokerId) {
+        self.queues.values_mut().for_each(|queue| queue.consumers.end_leases(broker));
+    }
+
+    pub(super) fn set_pinning(&mut self, queue: u64, below: u64) {
+        self.queues.entry(queue).and_modify(|queue| queue.pinning_below = below);
+    }
+
+    pub(super) fn room(&self, state: &QueueState, next_offset: u64) -> Option<(u64, &str)> {
+        let room = |(id, queue): (&u64, &'_ Queue)| queue.room(state.backlogs.get(id)?, next_offset);
+        let open = self.queues.iter().filter_map(|entry| Some((room(entry)?, entry.1.name.as_str())));
+        let unopened = self.unopened.iter().filter_map(|(listed, from)| {
+            let ready_records_max =
+                listed.config.ready_records_max.filter(|_| listed.config.refuses_overflow)?;
+            Some((ready_records_max.saturating_sub(next_offset - from), listed.name.as_str()))
+        });
+        open.chain(unopened).min()
+    }
+
+    /// An entry of this term was applied to the state.
+    pub(super) fn applied(
+        &mut self,
+        state: &QueueState,
+        index: Index,
+        orders: &Orders,
+        transitions: &Transitions,
+    ) {
+        if self.opening.take_if(|opening| *opening <= index).is_some() {
+            self.listed = None;
+        }
+        for (id, queue) in &mut self.queues {
+            let Some(backlog) = state.backlogs.get(id) else { continue };
+            let restarts = |order: &super::order::Order| matches!(order.change, Some(Change::Restart(_)));
+            if orders.orders.iter().any(|order| order.queue == *id && restarts(order)) {
+                queue.restarted(backlog);
+            }
+            queue.applied(backlog, index, transitions.get(id).map_or(&[], Vec::as_slice));
+        }
+    }
+
+    /// Handles all that has come, and returns the orders to propose.
+    pub(super) fn run(
+        &mut self,
+        topic: &TopicState,
+        requests: Vec<(RequestId, Request)>,
+        around: &mut Surroundings<'_>,
+    ) -> Option<Orders> {
+        self.follow(topic, around);
+        let taken_count: usize = self.queues.values().map(|queue| queue.taken.len()).sum();
+        around.locks_left = LOCKS_MAX_COUNT.saturating_sub(taken_count);
+        around.is_full = around.state.size_bytes() >= STATE_BYTES_MAX;
+        for (scan, outcome) in std::mem::take(&mut self.scanned) {
+            if let Some(queue) = self.queues.get_mut(&scan.queue) {
+                queue.scanned(&scan, outcome, around);
+            }
+        }
+        let mut answers = Vec::new();
+        for (id, request) in std::mem::take(&mut self.postponed).into_iter().chain(requests) {
+            let is_repeatable = request.is_repeatable();
+            match self.handle(id, request, topic, around) {
+                Ok(Some(reply)) => answers.push(Answer { id, reply, is_repeatable }),
+                Ok(None) => {}
+                Err(error) => around.turn.reply(id, Err(error)),
+            }
+        }
+        self.queues.values_mut().for_each(|queue| queue.run(around));
+        let orders = std::mem::take(&mut around.orders).finish();
+        if orders.is_some() {
+            self.last_entry = around.entry;
+        }
+        self.answers.extend(answers.into_iter().map(|answer| (self.last_entry, answer)));
+        let applied =
+            if mq_types::planted!("ack_answered_before_commit") { self.last_entry } else { around.applied };
+        while let Some((_, answer)) = self.answers.pop_front_if(|oldest| oldest.0 <= applied) {
+            around.reply(answer.id, answer.reply);
+        }
+        self.summarize(around);
+        orders
+    }
+
+    /// Opens, closes and configures queues as the topic lists them.
+    fn follow(&mut self, topic: &TopicState, around: &mut Surroundings<'_>) {
+        if self.has_followed(topic) {
+            return;
+        }
+        self.listed = Some(Arc::clone(&topic.queues));
+        self.unopened.clear();
+        let is_listed = |id: &u64| topic.queues.iter().any(|listed| listed.id == *id);
+        for (_, queue) in
+            self.queues.extract_if(.., |id, _| !is_listed(id) || !around.state.backlogs.contains_key(id))
+        {
+            let error = Error::UnknownQueue { group: queue.name.clone(), topic: topic.name.clone() };
+            queue.abandon(&error, around.turn);
+        }
+        // A queue's id is above the revisions of all images that are older than the queue.
+        let ended = around.state.backlogs.keys().filter(|id| !is_listed(id) && **id <= topic.revision.0);
+        let mut changes = Vec::from_iter(ended.map(|id| (*id, Change::Close(()))));
+        for listed in topic.queues.iter() {
+            match (self.queues.get_mut(&listed.id), around.state.backlogs.get(&listed.id)) {
+                (Some(queue), Some(backlog)) => queue.configure(listed.config, backlog),
+                (None, Some(_)) => drop(self.queues.insert(listed.id, Queue::new(listed, around))),
+                (_, None) => {
+                    // A replica that has missed entries may have missed the queue's opening, and must skip no record.
+                    let skips = listed.config.starts_at_latest
+                        && around.quorum < listed.later_quorums_from
+                        && around.state.is_complete();
+                    let from = if skips { around.offsets.end } else { around.offsets.start };
+                    changes.push((listed.id, Change::Open(from)));
+                    self.unopened.push((listed.clone(), from));
+                }
+            }
+        }
+        for (id, change) in changes {
+            around.orders.add(id, change, 0..0);
+            self.opening = Some(around.entry);
+        }
+    }
+
+    /// Returns the reply if it is to wait for the orders so far; `None` if the request is answered otherwise.
+    fn handle(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        topic: &TopicState,
+        around: &mut Surroundings<'_>,
+    ) -> Result<Option<Reply>, Error> {
+        let Some(queue) = self.queues.get_mut(&request.queue) else {
+            if topic.queues.iter().any(|listed| listed.id == request.queue) {
+                self.postponed.push((id, request));
+                return Ok(None);
+            }
+            return Err(match around.turn.image.revision.0 < request.queue {
+                true => Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS },
+                false => Error::UnknownQueue {
+                    group: format!("with id {}", request.queue),
+                    topic: topic.name.clone(),
+                },
+            });
+        };
+        let unknown = || Error::Unimplemented { what: "this request about a queue".to_owned() };
+        let at_once = match request.operation.ok_or_else(unknown)? {
+            Operation::Pull(pull) => return queue.pull(id, pull, around),
+            Operation::Acknowledge(acks) => {
+                return Ok(Some(Reply::Acknowledged(queue.acknowledge(&acks, around))));
+            }
+            Operation::Cancel(which) => {
+                return Ok(Some(Reply::Changed(queue.cancel(&which.offsets, around)?)));
+            }
+            Operation::Redrive(which) => {
+                return Ok(Some(Reply::Changed(queue.redrive(which.offsets, around))));
+            }
+            Operation::Purge(only_dead) => return Ok(Some(Reply::Changed(queue.purge(only_dead, around)))),
+            Operation::Restart(from) => {
+                queue.restart(from, around)?;
+                self.opening = Some(around.entry);
+                return Ok(Some(Reply::Changed(0)));
+            }
+            Operation::Describe(is_use) => Reply::Described(Box::new(queue.describe(is_use, around))),
+            Operation::Peek(peek) => Reply::Peeked(queue.peek(&peek, around)),
+        };
+        around.reply(id, at_once);
+        Ok(None)
+    }
+
+    /// Tells the shell how the queues stand: now and then, and at once when there are new dead letters to pass on.
+    fn summarize(&mut self, around: &mut Surroundings<'_>) {
+        let now_ms = around.now_ms();
+        let is_urgent =
+            self.queues.values_mut().fold(false, |any, queue| any | std::mem::take(&mut queue.has_buried));
+        if *self.summaries_due_ms.get_or_insert(now_ms + SUMMARY_INTERVAL_MS) > now_ms && !is_urgent {
+            return;
+        }
+        self.summaries_due_ms = None;
+        let summaries = Vec::from_iter(self.queues.values().map(|queue| queue.summary(around)));
+        if summaries != self.summaries || is_urgent {
+            self.summaries.clone_from(&summaries);
+            around.turn.push_last(Effect::Queues { quorum: around.quorum, summaries });
+        }
+    }
+
+    /// Refuses all requests that wait.
+    pub(super) fn abandon(self, refusal: &Error, turn: &mut Turn) {
+        let unknown =
+            Error::OutcomeUnknown { why: "this replica stopped leading before the change was committed" };
+        for (_, Answer { id, is_repeatable, .. }) in self.answers {
+            turn.reply(id, Err(if is_repeatable { refusal.clone() } else { unknown.clone() }));
+        }
+        self.postponed.into_iter().for_each(|(id, _)| turn.reply(id, Err(refusal.clone())));
+        self.queues.into_values().for_each(|queue| queue.abandon(refusal, turn));
+    }
+}

@@ -1,0 +1,147 @@
+//! What a leader tells about a queue: its counts and consumers, its records, and why it delivers nothing.
+
+use super::queue::Queue;
+use super::{LOCKS_MAX_COUNT, Surroundings};
+use crate::queues::backlog::Status;
+use crate::queues::{ConsumerSummary, Item, LEASE_MS, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Summary};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// The most consumers that a description lists.
+const CONSUMERS_LISTED_MAX_COUNT: usize = 1_000;
+
+impl Queue {
+    pub(super) fn summary(&self, around: &Surroundings<'_>) -> Summary {
+        let (backlog, end) = (around.backlog(self.id), around.offsets.end);
+        let oldest_taken = self.taken.iter().find_map(|(_, taken)| taken.known);
+        let oldest = self.lookahead.oldest().map(|head| head.known).chain(oldest_taken);
+        // The surplus of a queue that is too long is about to die.
+        let ready_records_max = self.config.ready_records_max.filter(|_| !self.config.refuses_overflow);
+        Summary {
+            queue: self.id,
+            ready_count: self.ready_count(backlog, end).min(ready_records_max.unwrap_or(u64::MAX)),
+            locked_count: self.taken.locked_count,
+            parked_count: backlog.parked_count(),
+            dead_count: backlog.dead_count(),
+            trimmed_count: backlog.trimmed_count,
+            oldest_offset: backlog.first().min(end),
+            oldest_appended_at_ms: oldest.map(|known| known.appended_at_ms).min(),
+            consumers: Vec::new(),
+            obstacle: String::new(),
+            totals: self.totals.clone(),
+            is_abandoned: self.is_abandoned(around.now_ms()),
+            is_pinning: self.pinning_below > 0,
+            subscribers_count: self.consumers.subscribers_count,
+        }
+    }
+
+    /// Whether the queue is to be deleted. Consumers get a lease's time to come back from a broker that has failed.
+    pub(super) fn is_abandoned(&self, now_ms: u64) -> bool {
+        let is_left = self.config.ends_with_consumers
+            && self.subscribed_at_ms.is_some_and(|at| at + LEASE_MS <= now_ms);
+        let is_idle =
+            self.config.idle_ms_max.is_some_and(|max| self.used_at_ms.saturating_add(max) <= now_ms);
+        self.consumers.subscribers_count == 0 && (is_left || is_idle)
+    }
+
+    pub(super) fn describe(&mut self, is_use: bool, around: &Surroundings<'_>) -> Summary {
+        if is_use {
+            self.used_at_ms = around.now_ms();
+            return self.summary(around);
+        }
+        let mut counts = BTreeMap::<u64, u64>::new();
+        self.taken.locks().for_each(|lock| *counts.entry(lock.seat).or_default() += 1);
+        let waiting = BTreeSet::from_iter(self.pulls.iter().filter_map(|pull| pull.consumer));
+        let consumers = self.consumers.all.iter().take(CONSUMERS_LISTED_MAX_COUNT).map(|(id, consumer)| {
+            ConsumerSummary {
+                label: consumer.label.clone(),
+                locked_count: counts.get(&consumer.seat).copied().unwrap_or(0),
+                is_waiting: waiting.contains(id),
+            }
+        });
+        let summary = Summary { consumers: consumers.collect(), ..self.summary(around) };
+        let obstacle = (summary.ready_count > 0).then(|| self.obstacle(around)).flatten();
+        Summary { obstacle: obstacle.unwrap_or_default(), ..summary }
+    }
+
+    /// Why ready records are not delivered.
+    fn obstacle(&mut self, around: &Surroundings<'_>) -> Option<String> {
+        let backlog = around.backlog(self.id);
+        Some(if self.has_too_many_dead(backlog) {
+            "it has as many dead letters as dead.max allows; redrive or purge them".to_owned()
+        } else if self.is_choked(backlog, around) {
+            "too many records are parked or dead, so no new ones are tried; redrive or purge the dead ones"
+                .to_owned()
+        } else if around.locks_left == 0 {
+            format!(
+                "consumers hold {LOCKS_MAX_COUNT} records of the partition; they must acknowledge some, and should ask for fewer"
+            )
+        } else if let Some((problem, _)) = &self.scan_pause {
+            format!("it cannot go on at {problem}; if that stays so, cancel this record")
+        } else if self.pulls.is_empty() && self.consumers.subscribers_count > 0 {
+            "its consumers have no room: they hold as many records as they asked for, or read slowly"
+                .to_owned()
+        } else if self.pulls.is_empty() {
+            "no consumer asks for records".to_owned()
+        } else if self.lookahead.known_count > 0
+            && self.lookahead.head(around.offsets.end, |_| true).is_none()
+        {
+            self.config
+                .has_key_order
+                .then(|| "each record waits for an earlier one with its key (key.order)".to_owned())?
+        } else if self.config.has_single_consumer {
+            "only one consumer gets records (single.consumer), and it has no room".to_owned()
+        } else {
+            return None;
+        })
+    }
+
+    pub(super) fn peek(&self, peek: &Peek, around: &Surroundings<'_>) -> Peeked {
+        let selection = peek.selection();
+        let end = around.offsets.end.min(if selection == Selection::Pinning {
+            self.pinning_below
+        } else {
+            u64::MAX
+        });
+        let runs = around.backlog(self.id).within(peek.from..end);
+        let labels = BTreeMap::from_iter(self.consumers.all.values().map(|it| (it.seat, it.label.as_str())));
+        let selected = runs.flat_map(|(run, status)| {
+            self.select(run, status, selection, around).map(move |at| (at, status))
+        });
+        let items = selected.take(peek.items_max.min(PEEK_ITEMS_MAX) as usize).map(|(offset, status)| {
+            let lock = self.taken.get(offset).and_then(|taken| taken.lock());
+            Item {
+                offset,
+                location: around.state.locate(offset).0,
+                attempts: status.attempts,
+                due_ms: status.due_ms,
+                death: status.death.as_deref().cloned(),
+                holder: lock.map(|lock| labels.get(&lock.seat).copied().unwrap_or_default().to_owned()),
+            }
+        });
+        Peeked { items: items.collect() }
+    }
+
+    /// The offsets of a run that a peek lists.
+    fn select<'a>(
+        &'a self,
+        run: Range<u64>,
+        status: &Status,
+        selection: Selection,
+        around: &'a Surroundings<'_>,
+    ) -> Box<dyn Iterator<Item = u64> + 'a> {
+        match selection {
+            Selection::All => Box::new(run),
+            Selection::Parked if status.due_ms.is_some() => Box::new(run),
+            Selection::Dead if status.death.is_some() => Box::new(run),
+            Selection::Ready if status.is_ready() => {
+                Box::new(run.filter(|offset| self.taken.get(*offset).is_none()))
+            }
+            Selection::Locked => Box::new(self.taken.locked_within(run)),
+            Selection::Pinning => {
+                Box::new(run.filter(|offset| around.state.locate(*offset).0 < self.pinning_below))
+            }
+            Selection::Parked | Selection::Dead | Selection::Ready => Box::new(0..0),
+        }
+    }
+}

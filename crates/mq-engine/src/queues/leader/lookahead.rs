@@ -1,0 +1,247 @@
+//! The look-ahead: the ready records of a queue in the order of their delivery.
+//!
+//! Each level of priority has a *lane*. A ready record that is not taken is either *unread*, or in its lane's *window*
+//! with what a scan has told about it. Nothing is delivered past an unread record: it may have the same key.
+
+use super::key_order::KeyOrder;
+use rangemap::RangeSet;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The most offsets of one scan.
+const SCAN_OFFSETS_MAX: u64 = 4_096;
+/// Every lane may have so many records in its window, however many lanes there are.
+pub(super) const WINDOW_RECORDS_MIN: usize = 64;
+
+/// What the leader knows of a record that a scan has read.
+#[derive(Clone, Copy)]
+pub(super) struct Known {
+    pub(super) size_bytes: u32,
+    pub(super) value_bytes: u32,
+    /// The hash of the key; 0 if there is none, or the queue has no key order.
+    pub(super) key: u64,
+    pub(super) appended_at_ms: i64,
+    /// `i64::MAX`: never.
+    pub(super) expires_at_ms: i64,
+    pub(super) attempts: u32,
+    pub(super) was_delivered: bool,
+    pub(super) was_delayed: bool,
+}
+
+/// How much all windows of a queue may hold.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Depth {
+    pub(super) records: usize,
+    pub(super) bytes: u64,
+}
+
+#[derive(Default)]
+struct Lane {
+    unread: RangeSet<u64>,
+    window: BTreeMap<u64, Known>,
+    size_bytes: u64,
+}
+
+/// The next record of a lane.
+#[derive(Clone, Copy)]
+pub(super) struct Head {
+    pub(super) level: u32,
+    pub(super) offset: u64,
+    pub(super) known: Known,
+}
+
+#[derive(Default)]
+pub(super) struct Lookahead {
+    lanes: BTreeMap<u32, Lane>,
+    /// `None`: the queue has no key order.
+    pub(super) keys: Option<KeyOrder>,
+    pub(super) depth: Depth,
+    /// How many records all windows have, and the size of their values.
+    pub(super) known_count: u64,
+    pub(super) value_bytes: u64,
+}
+
+impl Lane {
+    fn first_unread(&self) -> u64 {
+        self.unread.first().map_or(u64::MAX, |run| run.start)
+    }
+
+    fn first_known(&self) -> u64 {
+        self.window.first_key_value().map_or(u64::MAX, |(offset, _)| *offset)
+    }
+
+    fn last_known(&self) -> u64 {
+        self.window.last_key_value().map_or(0, |(offset, _)| *offset)
+    }
+}
+
+impl Lookahead {
+    pub(super) fn new(has_key_order: bool) -> Lookahead {
+        Lookahead { keys: has_key_order.then(KeyOrder::default), ..Lookahead::default() }
+    }
+
+    /// Key order has one lane, also for records that got a level while the queue had priorities.
+    fn lane_of(&self, level: u32) -> u32 {
+        if self.keys.is_some() { 0 } else { level }
+    }
+
+    pub(super) fn add_unread(&mut self, level: u32, offsets: Range<u64>) {
+        let level = self.lane_of(level);
+        self.lanes.entry(level).or_default().unread.insert(offsets);
+    }
+
+    pub(super) fn remove_unread(&mut self, level: u32, offsets: Range<u64>) {
+        let level = self.lane_of(level);
+        if let Some(lane) = self.lanes.get_mut(&level).filter(|lane| lane.first_unread() < offsets.end) {
+            lane.unread.remove(offsets);
+        }
+    }
+
+    /// Removes records that are no longer ready at this level.
+    pub(super) fn remove(&mut self, level: u32, offsets: Range<u64>) {
+        let level = self.lane_of(level);
+        self.remove_unread(level, offsets.clone());
+        let known = self.lanes.get(&level).into_iter().flat_map(|lane| lane.window.range(offsets.clone()));
+        for offset in Vec::from_iter(known.map(|(offset, _)| *offset)) {
+            self.take(level, offset);
+        }
+    }
+
+    /// Takes a record out of its window, if it is there.
+    pub(super) fn take(&mut self, level: u32, offset: u64) -> Option<Known> {
+        let level = self.lane_of(level);
+        let lane = self.lanes.get_mut(&level)?;
+        let known = match lane.window.first_entry().filter(|first| *first.key() == offset) {
+            Some(first) => first.remove(),
+            None => lane.window.remove(&offset)?,
+        };
+        lane.size_bytes -= u64::from(known.size_bytes);
+        (self.known_count, self.value_bytes) =
+            (self.known_count - 1, self.value_bytes - u64::from(known.value_bytes));
+        if let Some(keys) = &mut self.keys {
+            keys.remove(known.key, offset);
+        }
+        Some(known)
+    }
+
+    /// Puts a record into its window, whose newest record may have to make room. Returns false, and does nothing, if
+    /// the window is full of older ones.
+    pub(super) fn put(&mut self, level: u32, offset: u64, known: Known) -> bool {
+        let level = self.lane_of(level);
+        let Depth { records, bytes } = self.depth_of_lane();
+        let lane = self.lanes.entry(level).or_default();
+        let is_full = lane.window.len() >= records || lane.size_bytes >= bytes;
+        let newest = is_full.then(|| lane.last_known());
+        if newest.is_some_and(|newest| newest < offset) {
+            return false;
+        }
+        assert!(lane.window.insert(offset, known).is_none(), "record {offset} is in its window once");
+        lane.size_bytes += u64::from(known.size_bytes);
+        (self.known_count, self.value_bytes) =
+            (self.known_count + 1, self.value_bytes + u64::from(known.value_bytes));
+        if let Some(keys) = &mut self.keys {
+            keys.add(known.key, offset);
+        }
+        if let Some(newest) = newest {
+            self.take(level, newest);
+            self.add_unread(level, newest..newest + 1);
+        }
+        true
+    }
+
+    fn depth_of_lane(&self) -> Depth {
+        let count = self.lanes.len().max(1);
+        let Depth { records, bytes } = self.depth;
+        Depth { records: (records / count).max(WINDOW_RECORDS_MIN), bytes: (bytes / count as u64).max(1) }
+    }
+
+    pub(super) fn contains(&self, level: u32, offset: u64) -> bool {
+        self.lanes.get(&level).is_some_and(|lane| lane.window.contains_key(&offset))
+    }
+
+    /// The oldest record of each window.
+    pub(super) fn oldest(&self) -> impl Iterator<Item = Head> + use<'_> {
+        self.lanes.iter().rev().filter_map(|(level, lane)| {
+            let (offset, known) = lane.window.first_key_value()?;
+            Some(Head { level: *level, offset: *offset, known: *known })
+        })
+    }
+
+    /// The record to deliver next: the first one of the highest lane whose first one `is_allowed`. `None` also while an
+    /// unread record below `end` comes before it.
+    pub(super) fn head(&mut self, end: u64, is_allowed: impl Fn(&Known) -> bool) -> Option<Head> {
+        for (level, lane) in self.lanes.iter().rev() {
+            let first = match &mut self.keys {
+                Some(keys) => first_in_key_order(keys, &lane.window),
+                None => lane.window.first_key_value().map(|(offset, known)| (*offset, *known)),
+            };
+            match first {
+                Some((offset, known)) if offset < lane.first_unread() && is_allowed(&known) => {
+                    return Some(Head { level: *level, offset, known });
+                }
+                _ if lane.first_unread() < first.map_or(end, |first| first.0) => return None,
+                _ => {}
+            }
+        }
+        None
+    }
+
+    /// About how many records could be delivered now.
+    pub(super) fn available_count(&self) -> u64 {
+        self.keys.as_ref().map_or(self.known_count, |keys| self.known_count.min(keys.candidates.len() as u64))
+    }
+
+    /// The oldest unread offset of a lane, or of all lanes.
+    pub(super) fn first_unread(&self, level: Option<u32>) -> u64 {
+        let lanes = self.lanes.iter().filter(|(own, _)| level.is_none_or(|level| level == **own));
+        lanes.map(|(_, lane)| lane.first_unread()).min().unwrap_or(u64::MAX)
+    }
+
+    /// The unread runs among these offsets, with their levels.
+    pub(super) fn unread_within(&self, offsets: &Range<u64>) -> Vec<(u32, Range<u64>)> {
+        let of_lanes = self
+            .lanes
+            .iter()
+            .flat_map(|(level, lane)| lane.unread.overlapping(offsets).zip(std::iter::repeat(*level)));
+        of_lanes.map(|(run, level)| (level, run.start.max(offsets.start)..run.end.min(offsets.end))).collect()
+    }
+
+    /// The offsets to scan next, all below `end`. With `sorts`, the lane of level 0 is read to its end.
+    pub(super) fn wanted(&mut self, end: u64, sorts: bool) -> Option<Range<u64>> {
+        self.lanes.retain(|_, lane| !lane.window.is_empty() || !lane.unread.is_empty());
+        let Depth { records, bytes } = self.depth_of_lane();
+        let needs =
+            self.lanes.iter().filter(|(_, lane)| lane.first_unread() < end).filter_map(|(level, lane)| {
+                let is_short = lane.window.len() <= records / 2 && lane.size_bytes <= bytes / 2;
+                let urgency = match lane.first_unread() {
+                    _ if sorts && *level == 0 => 1,
+                    first if first < lane.first_known() => 2,
+                    first if first < lane.last_known() || is_short => 0,
+                    _ => return None,
+                };
+                Some((urgency, *level, lane))
+            });
+        let (urgency, _, lane) = needs.max_by_key(|need| (need.0, need.1))?;
+        let room = if urgency == 1 { usize::MAX } else { records.saturating_sub(lane.window.len()) };
+        let (from, mut left) = (lane.first_unread(), room.max(WINDOW_RECORDS_MIN) as u64);
+        let (reach, mut until) = (from..end.min(from + SCAN_OFFSETS_MAX), from);
+        for run in lane.unread.overlapping(&reach) {
+            let count = left.min(run.end - run.start);
+            (until, left) = (run.start + count, left - count);
+            if left == 0 {
+                break;
+            }
+        }
+        Some(from..until.min(reach.end))
+    }
+}
+
+fn first_in_key_order(keys: &mut KeyOrder, window: &BTreeMap<u64, Known>) -> Option<(u64, Known)> {
+    loop {
+        let offset = *keys.candidates.first()?;
+        match window.get(&offset).filter(|known| keys.is_turn_of(known.key, offset)) {
+            Some(known) => return Some((offset, *known)),
+            None => keys.candidates.pop_first(),
+        };
+    }
+}

@@ -1,0 +1,320 @@
+//! One queue on the leader of a partition: what it keeps beside the backlog, and how that follows the log.
+
+use super::Surroundings;
+use super::consumers::Consumers;
+use super::lookahead::{Known, Lookahead};
+use super::pulls::WaitingPull;
+use super::taken::{Hold, TakenRecords};
+use crate::api::Error;
+use crate::controller::{QueueConfig, QueueOfTopic};
+use crate::queues::backlog::{END, QueueBacklog, Status, Transition};
+use crate::queues::order::{Change, Deferral};
+use crate::queues::{Cause, Death, Totals};
+use crate::turn::Turn;
+use mq_types::Index;
+use std::collections::{BTreeSet, VecDeque};
+
+/// For how long a new leader delivers nothing if its predecessor may have, in ms. Consumers name their locks meanwhile.
+const GRACE_MS: u64 = 500;
+/// How many runs of parked records one turn wakes at most.
+const WAKES_PER_TURN_MAX_COUNT: usize = 16_384;
+
+pub(super) struct Queue {
+    pub(super) id: u64,
+    pub(super) name: String,
+    pub(super) config: QueueConfig,
+    pub(super) lookahead: Lookahead,
+    pub(super) taken: TakenRecords,
+    /// Taken records that an order changes without settling them, by the entry of the order.
+    changing: VecDeque<(Index, u64)>,
+    /// Due time, first offset and end of the parked runs. Some may have been settled since.
+    parked: BTreeSet<(i64, u64, u64)>,
+    /// Key, offset and due time of records that were just parked. Later records of the key are parked behind them.
+    newly_parked: Vec<(u64, u64, i64)>,
+    /// Key, offset and due time of parked records that have ended early. Those behind them need not wait any more.
+    newly_ended: Vec<(u64, u64, i64)>,
+    /// Entries that give records their levels, each with the lowest of these offsets.
+    pub(super) sorting: VecDeque<(Index, u64)>,
+    pub(super) consumers: Consumers,
+    pub(super) pulls: VecDeque<WaitingPull>,
+    /// Records below this offset may have been delivered by an earlier leader, or before a restart.
+    pub(super) inherited_mark: u64,
+    /// The highest mark that was ordered.
+    pub(super) ordered_mark: u64,
+    pub(super) grace_ends_ms: u64,
+    /// Nothing is delivered until this entry is applied, which changes what comes next.
+    pub(super) paused_until: Index,
+    pub(super) is_scanning: bool,
+    /// Whether the windows wanted no more of the records below `scanned_end` when they were last asked.
+    pub(super) is_read_far_enough: bool,
+    pub(super) scanned_end: u64,
+    /// Why the last scan has failed or stopped, and when to scan again.
+    pub(super) scan_pause: Option<(String, u64)>,
+    /// Records that are located below this offset should be appended again.
+    pub(super) pinning_below: u64,
+    pub(super) has_buried: bool,
+    pub(super) used_at_ms: u64,
+    /// When the queue last had a subscriber; `None`: never.
+    pub(super) subscribed_at_ms: Option<u64>,
+    pub(super) totals: Totals,
+}
+
+impl Queue {
+    pub(super) fn new(listed: &QueueOfTopic, around: &Surroundings<'_>) -> Queue {
+        let (backlog, now_ms) = (around.backlog(listed.id), around.now_ms());
+        let mark = if around.state.is_complete() { backlog.mark } else { END };
+        let inherited_mark =
+            if mq_types::planted!("mark_ignored") { 0 } else { mark.min(around.offsets.end) };
+        let mut queue = Queue {
+            id: listed.id,
+            name: listed.name.clone(),
+            config: listed.config,
+            lookahead: Lookahead::default(),
+            taken: TakenRecords::default(),
+            changing: VecDeque::new(),
+            parked: BTreeSet::new(),
+            newly_parked: Vec::new(),
+            newly_ended: Vec::new(),
+            sorting: VecDeque::new(),
+            consumers: Consumers::default(),
+            pulls: VecDeque::new(),
+            inherited_mark,
+            ordered_mark: backlog.mark,
+            grace_ends_ms: if backlog.first() < inherited_mark { now_ms + GRACE_MS } else { 0 },
+            paused_until: Index(0),
+            is_scanning: false,
+            is_read_far_enough: false,
+            scanned_end: 0,
+            scan_pause: None,
+            pinning_below: 0,
+            has_buried: backlog.dead_count() > 0,
+            used_at_ms: now_ms,
+            subscribed_at_ms: backlog.had_subscriber.then_some(now_ms),
+            totals: Totals::default(),
+        };
+        queue.rebuild(backlog);
+        queue
+    }
+
+    pub(super) fn configure(&mut self, config: QueueConfig, backlog: &QueueBacklog) {
+        if std::mem::replace(&mut self.config, config) != config {
+            self.rebuild(backlog);
+        }
+    }
+
+    /// The backlog was replaced, and all locks have ended.
+    pub(super) fn restarted(&mut self, backlog: &QueueBacklog) {
+        self.taken = TakenRecords::default();
+        self.rebuild(backlog);
+    }
+
+    /// Forgets all that scans have told.
+    fn rebuild(&mut self, backlog: &QueueBacklog) {
+        self.lookahead = Lookahead::new(self.config.has_key_order);
+        self.parked.clear();
+        for offset in Vec::from_iter(self.taken.iter().map(|(offset, _)| offset)) {
+            self.taken.known_mut(offset).map(Option::take);
+        }
+        backlog.within(0..END).for_each(|(offsets, status)| self.index(offsets, status));
+        self.newly_parked.clear();
+    }
+
+    /// Notes records that have got this status.
+    fn index(&mut self, offsets: std::ops::Range<u64>, status: &Status) {
+        if status.is_ready() {
+            return self.lookahead.add_unread(status.level, offsets);
+        }
+        let Some(due_ms) = status.due_ms else { return };
+        self.parked.insert((due_ms, offsets.start, offsets.end));
+        if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| status.key != 0) {
+            self.newly_parked.push((status.key, offsets.end, due_ms));
+            offsets.for_each(|offset| keys.add(status.key, offset));
+        }
+    }
+
+    /// An entry was applied, with these consequences for the backlog.
+    pub(super) fn applied(&mut self, backlog: &QueueBacklog, index: Index, transitions: &[Transition]) {
+        for Transition { offsets, from, to } in transitions {
+            if from.is_ready() {
+                self.lookahead.remove(from.level, offsets.clone());
+            } else if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| from.key != 0) {
+                offsets.clone().for_each(|offset| keys.remove(from.key, offset));
+                let has_ended = to.as_ref().is_none_or(|to| to.death.is_some());
+                self.newly_ended
+                    .extend(from.due_ms.filter(|_| has_ended).map(|due_ms| (from.key, offsets.end, due_ms)));
+            }
+            match to {
+                Some(to) => self.index(offsets.clone(), to),
+                None => self.free(offsets.clone(), |_| {}),
+            }
+            self.has_buried |= to.as_ref().is_some_and(|to| to.death.is_some());
+        }
+        while let Some((entry, offset)) = self.changing.pop_front_if(|oldest| oldest.0 <= index) {
+            let hold = self.taken.get(offset).map(|taken| taken.hold);
+            if matches!(hold, Some(Hold::Changing { entry: latest, .. }) if latest == entry) {
+                self.put_back(offset, backlog, true);
+            }
+        }
+        while self.sorting.pop_front_if(|oldest| oldest.0 <= index).is_some() {}
+        if self.parked.len() > 2 * backlog.runs_count() + WAKES_PER_TURN_MAX_COUNT {
+            let due =
+                backlog.within(0..END).filter_map(|(run, status)| Some((status.due_ms?, run.start, run.end)));
+            self.parked = due.collect();
+        }
+    }
+
+    fn free(&mut self, offsets: std::ops::Range<u64>, mut freed: impl FnMut(Known)) {
+        let keys = &mut self.lookahead.keys;
+        self.taken.free(offsets, |offset, known| {
+            let Some(known) = known else { return };
+            keys.iter_mut().for_each(|keys| keys.remove_taken(known.key, offset));
+            freed(known);
+        });
+    }
+
+    /// Frees a taken record, which goes where its status says. Without `keeps_facts`, it is scanned again.
+    pub(super) fn put_back(&mut self, offset: u64, backlog: &QueueBacklog, keeps_facts: bool) {
+        let mut known = None;
+        self.free(offset..offset + 1, |freed| known = Some(freed).filter(|_| keeps_facts));
+        let Some(status) = backlog.status(offset) else { return };
+        let known = known.filter(|_| status.is_ready() && !self.needs_sorting(status));
+        match known.map(|known| known.with(status)) {
+            Some(known) if self.lookahead.put(status.level, offset, known) => {
+                self.lookahead.remove_unread(status.level, offset..offset + 1);
+            }
+            _ if status.is_ready() => self.lookahead.add_unread(status.level, offset..offset + 1),
+            _ => self
+                .lookahead
+                .keys
+                .iter_mut()
+                .filter(|_| status.key != 0)
+                .for_each(|it| it.add(status.key, offset)),
+        }
+    }
+
+    pub(super) fn needs_sorting(&self, status: &Status) -> bool {
+        self.config.highest_priority > 0 && status.level == 0
+    }
+
+    /// Takes a record that is not settled, out of its window if it is there.
+    pub(super) fn hold(&mut self, offset: u64, hold: Hold, around: &mut Surroundings<'_>) {
+        let lookahead = &mut self.lookahead;
+        self.taken.hold(offset, hold, || {
+            around.locks_left = around.locks_left.saturating_sub(1);
+            let known = lookahead.take(around.backlog(self.id).status(offset)?.level, offset)?;
+            lookahead.keys.iter_mut().for_each(|keys| keys.add_taken(known.key, offset));
+            Some(known)
+        });
+    }
+
+    /// Orders a change of a record that is not settled, and takes the record until the order is applied.
+    pub(super) fn change(&mut self, offset: u64, change: Change, around: &mut Surroundings<'_>) {
+        let returns = matches!(change, Change::Sort(_) | Change::Defer(Deferral { due_ms: None, .. }));
+        self.hold(offset, Hold::Changing { entry: around.entry, returns }, around);
+        if change != Change::Settle(()) {
+            self.changing.push_back((around.entry, offset));
+        } else if mq_types::planted!("key_freed_when_the_ack_arrives")
+            && let Some((known, keys)) =
+                self.taken.known_mut(offset).and_then(Option::take).zip(self.lookahead.keys.as_mut())
+        {
+            keys.remove_taken(known.key, offset);
+        }
+        around.orders.add(self.id, change, offset..offset + 1);
+    }
+
+    /// Makes a record a dead letter, or settles it if the queue keeps none.
+    pub(super) fn bury(&mut self, offset: u64, cause: Cause, reason: &str, around: &mut Surroundings<'_>) {
+        self.totals.discarded += u64::from(!self.config.keeps_dead_letters);
+        let death =
+            || Death { cause: cause.into(), reason: reason.to_owned(), at_ms: around.turn.now.wall_ms };
+        let change = if self.config.keeps_dead_letters { Change::Bury(death()) } else { Change::Settle(()) };
+        self.change(offset, change, around);
+    }
+
+    pub(super) fn is_quiet(&self) -> bool {
+        self.pulls.is_empty()
+    }
+
+    /// Whether time alone may have given the queue something to do.
+    pub(super) fn is_due(&self, turn: &Turn) -> bool {
+        let (now_ms, wall_ms) = (turn.now.monotonic_ms, turn.now.wall_ms);
+        !self.pulls.is_empty()
+            || !self.consumers.all.is_empty()
+            || self.scan_pause.is_some()
+            || self.is_abandoned(now_ms)
+            || self.taken.next_expiry_ms.is_some_and(|at_ms| at_ms <= now_ms)
+            || self.parked.first().is_some_and(|first| first.0 <= wall_ms)
+            || self.lookahead.oldest().any(|head| head.known.expires_at_ms < wall_ms)
+    }
+
+    /// Does all that is due: ends leases and locks, wakes and expires records, answers pulls, and scans ahead.
+    pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
+        let (now_ms, wall_ms) = (around.now_ms(), around.turn.now.wall_ms);
+        let expired = self.consumers.expired(now_ms);
+        self.dismiss(&expired, around);
+        self.taken.expired(now_ms).into_iter().for_each(|token| self.fail(token, None, around));
+        let mut woken_count = 0;
+        while let Some(&(_, start, end)) = self.parked.first().filter(|first| first.0 <= wall_ms)
+            && woken_count < WAKES_PER_TURN_MAX_COUNT
+        {
+            self.parked.pop_first();
+            around.orders.add(self.id, Change::Wake(wall_ms), start..end);
+            woken_count += 1;
+        }
+        self.park_followers(around);
+        self.wake_followers(around);
+        if self.consumers.subscribers_count > 0 {
+            self.used_at_ms = now_ms;
+            if self.subscribed_at_ms.replace(now_ms).is_none() && self.config.ends_with_consumers {
+                around.orders.add(self.id, Change::Subscribe(()), 0..0);
+            }
+        }
+        self.serve_pulls(around);
+        self.shed(around);
+        self.scan_ahead(around);
+    }
+
+    /// Parks the records that wait in the window behind a parked one of their key. They would fill the window, and keep
+    /// all other keys out.
+    fn park_followers(&mut self, around: &mut Surroundings<'_>) {
+        for (key, from, due_ms) in std::mem::take(&mut self.newly_parked) {
+            let Some(keys) = self.lookahead.keys.as_ref().filter(|_| !around.is_full) else { return };
+            for offset in
+                Vec::from_iter(keys.from(key, from).take_while(|offset| self.lookahead.contains(0, *offset)))
+            {
+                self.change(
+                    offset,
+                    Change::Defer(Deferral { due_ms: Some(due_ms), key, ..Deferral::default() }),
+                    around,
+                );
+            }
+        }
+    }
+
+    /// Wakes the records that were parked behind one that has ended. A scan parks those again that are delayed themselves.
+    fn wake_followers(&mut self, around: &mut Surroundings<'_>) {
+        let backlog = around.backlog(self.id);
+        for (key, from, due_ms) in std::mem::take(&mut self.newly_ended) {
+            let is_follower = |offset: &u64| {
+                backlog.status(*offset).is_some_and(|it| it.due_ms == Some(due_ms) && !it.was_delivered)
+            };
+            for offset in
+                self.lookahead.keys.iter().flat_map(|keys| keys.from(key, from)).take_while(is_follower)
+            {
+                around.orders.add(self.id, Change::Wake(due_ms), offset..offset + 1);
+            }
+        }
+    }
+
+    pub(super) fn abandon(self, refusal: &Error, turn: &mut Turn) {
+        self.pulls.into_iter().for_each(|pull| turn.reply(pull.id, Err(refusal.clone())));
+    }
+}
+
+impl Known {
+    /// The same record with a newer status.
+    pub(super) fn with(self, status: &Status) -> Known {
+        let expires_at_ms = if status.was_redriven { i64::MAX } else { self.expires_at_ms };
+        Known { attempts: status.attempts, was_delivered: status.was_delivered, expires_at_ms, ..self }
+    }
+}

@@ -1,0 +1,37 @@
+//! Queues: a group consumes a topic by record instead of by position. Each record is locked by one consumer, and
+//! acknowledged alone.
+//!
+//! ```text
+//! parked --due--> ready --pull--> locked --accept--> settled
+//!   ^              ^  ^              |  '--reject, attempts used up--> dead --redrive--.
+//!   '--backoff-----'--|--release, lock expired, consumer gone                          |
+//!                     '----------------------------------------------------------------'
+//! ```
+//!
+//! The image says which queues a topic has. What has become of each record is part of its partition's state machine,
+//! and changes by *orders* in the partition's log. Locks are only in the leader's memory.
+//!
+//! Reading order: `request` and `reply`, `backlog` (what every replica keeps), `order`, `state`, `service` (a replica's
+//! queues), `leader`. Both shells use `scan` and `holder`.
+
+mod backlog;
+mod holder;
+mod leader;
+mod order;
+mod reply;
+mod request;
+mod scan;
+mod service;
+mod state;
+
+pub use backlog::{Cause, Death};
+pub use holder::Holder;
+pub use order::Orders;
+pub use reply::{ACK_AGE_BOUNDS_MS, ConsumerSummary, Delivery, Item, Peeked, Pulled, Reply, Summary, Totals};
+pub use request::{
+    Ack, Acknowledge, ConsumerId, LEASE_MS, Offsets, Operation, PEEK_ITEMS_MAX, PULL_WAIT_MS_MAX, Peek,
+    Presence, Pull, Request, Role, Selection, Token, Tokens, Verdict,
+};
+pub use scan::{DELIVER_AT_HEADER, Facts, PRIORITY_HEADER, Scan, Scanned, TTL_HEADER};
+pub(crate) use service::Queues;
+pub use state::QueueState;

@@ -1,0 +1,136 @@
+//! Orders: the changes of queues that a leader writes into its partition's log. All those of one turn are one entry.
+
+use super::Death;
+use prost::{Message, Oneof};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// What an order does to its queue, or to the records that it names. No change but `Restart` touches a settled record,
+/// and each touches only those in the states that it names. So an order is harmless if another has overtaken it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Oneof)]
+pub(super) enum Change {
+    /// The queue begins at this offset, unless it exists.
+    #[prost(uint64, tag = "3")]
+    Open(u64),
+    /// The queue begins again at this offset.
+    #[prost(uint64, tag = "4")]
+    Restart(u64),
+    /// Records below this offset may be delivered.
+    #[prost(uint64, tag = "5")]
+    Mark(u64),
+    /// The records get this level.
+    #[prost(uint32, tag = "6")]
+    Sort(u32),
+    /// Ready records are parked, or stay ready, after a delivery or without one.
+    #[prost(message, tag = "7")]
+    Defer(Deferral),
+    /// Parked records that are due by this time become ready.
+    #[prost(int64, tag = "8")]
+    Wake(i64),
+    /// Records that are ready or parked become dead.
+    #[prost(message, tag = "9")]
+    Bury(Death),
+    /// Dead records become ready.
+    #[prost(message, tag = "10")]
+    Redrive(()),
+    /// Records that are ready or parked are settled; with `true`, those that are dead.
+    #[prost(bool, tag = "11")]
+    Purge(bool),
+    /// Records are settled.
+    #[prost(message, tag = "12")]
+    Settle(()),
+    /// The queue ends.
+    #[prost(message, tag = "13")]
+    Close(()),
+    /// The next entry is a batch with copies of the records, if it has the same term. For all queues.
+    #[prost(message, tag = "14")]
+    Copy(()),
+    /// The queue has had a subscriber, so it may end with its last one.
+    #[prost(message, tag = "15")]
+    Subscribe(()),
+}
+
+/// Why and for how long records are put back.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub(super) struct Deferral {
+    /// In ms since the Unix epoch; `None`: they are ready at once.
+    #[prost(int64, optional, tag = "1")]
+    pub(super) due_ms: Option<i64>,
+    /// The hash of their key if they are parked in a queue with key order, and otherwise 0.
+    #[prost(fixed64, tag = "2")]
+    pub(super) key: u64,
+    #[prost(bool, tag = "3")]
+    pub(super) was_delivered: bool,
+    #[prost(bool, tag = "4")]
+    pub(super) has_failed: bool,
+}
+
+/// One change of one queue.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Order {
+    #[prost(uint64, tag = "1")]
+    pub(super) queue: u64,
+    /// Ascending runs of offsets, each as its distance from the end of the one before, and its length.
+    #[prost(uint64, repeated, tag = "2")]
+    runs: Vec<u64>,
+    #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
+    pub(super) change: Option<Change>,
+}
+
+impl Order {
+    /// The offsets that the order names.
+    pub(super) fn runs(&self) -> impl Iterator<Item = Range<u64>> + '_ {
+        self.runs.as_chunks().0.iter().scan(0_u64, |end, [distance, length]| {
+            let start = end.saturating_add(*distance);
+            *end = start.saturating_add(*length);
+            Some(start..*end)
+        })
+    }
+}
+
+/// The orders of one control entry.
+#[derive(Clone, PartialEq, Message)]
+pub struct Orders {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) orders: Vec<Order>,
+}
+
+impl Orders {
+    /// Whether this version knows all the orders.
+    pub(crate) fn are_known(&self) -> bool {
+        self.orders.iter().all(|order| order.change.is_some())
+    }
+}
+
+/// Collects the orders of a turn. Those with the same change become one.
+#[derive(Default)]
+pub(super) struct OrdersBuilder(BTreeMap<(u64, Change), Vec<Range<u64>>>);
+
+impl OrdersBuilder {
+    /// Orders a change of records. One that concerns the whole queue takes an empty range.
+    pub(super) fn add(&mut self, queue: u64, change: Change, offsets: Range<u64>) {
+        let runs = self.0.entry((queue, change)).or_default();
+        match runs.last_mut() {
+            _ if offsets.is_empty() => {}
+            Some(last) if last.end == offsets.start => last.end = offsets.end,
+            _ => runs.push(offsets),
+        }
+    }
+
+    /// The orders; `None` if there are none.
+    pub(super) fn finish(self) -> Option<Orders> {
+        let orders = Vec::from_iter(self.0.into_iter().map(|((queue, change), mut ranges)| {
+            ranges.sort_unstable_by_key(|range| range.start);
+            let (mut runs, mut end) = (Vec::new(), 0);
+            for range in ranges {
+                match runs.last_mut() {
+                    Some(length) if range.start <= end => *length += range.end.saturating_sub(end),
+                    _ => runs.extend([range.start - end, range.end - range.start]),
+                }
+                end = end.max(range.end);
+            }
+            Order { queue, runs, change: Some(change) }
+        }));
+        (!orders.is_empty()).then_some(Orders { orders })
+    }
+}

@@ -1,0 +1,254 @@
+//! Requests to the leader of a partition about one of its queues. They are their own format between brokers.
+
+use prost::{Enumeration, Message, Oneof};
+
+/// For how long a leader keeps a consumer and its locks after its last pull has arrived, in ms.
+pub const LEASE_MS: u64 = 10_000;
+/// The longest that a pull waits for records, in ms. So a consumer that always pulls keeps its lease.
+pub const PULL_WAIT_MS_MAX: u32 = 3_000;
+/// The most records that one peek lists.
+pub const PEEK_ITEMS_MAX: u32 = 1_000;
+
+/// A request about one queue in one partition.
+#[derive(Clone, PartialEq, Message)]
+pub struct Request {
+    /// The queue's id in the image.
+    #[prost(uint64, tag = "1")]
+    pub queue: u64,
+    /// What to do; `None`: something that this version does not know.
+    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    pub operation: Option<Operation>,
+}
+
+/// What a request does. Changes are answered when they are committed.
+#[derive(Clone, PartialEq, Oneof)]
+pub enum Operation {
+    /// Locks ready records.
+    #[prost(message, tag = "2")]
+    Pull(Pull),
+    /// Says what has become of locked records.
+    #[prost(message, tag = "3")]
+    Acknowledge(Acknowledge),
+    /// Counts records and consumers. With `true`, this counts as a use of the queue (`idle.max.ms`).
+    #[prost(bool, tag = "4")]
+    Describe(bool),
+    /// Lists records without locking them.
+    #[prost(message, tag = "5")]
+    Peek(Peek),
+    /// Settles these records, whatever their state.
+    #[prost(message, tag = "6")]
+    Cancel(Offsets),
+    /// Makes these dead records ready again, with no attempts and no time to live. No offsets: all of them.
+    #[prost(message, tag = "7")]
+    Redrive(Offsets),
+    /// Settles all records that are ready or parked, or with `true` all that are dead. Locked ones stay.
+    #[prost(bool, tag = "8")]
+    Purge(bool),
+    /// Forgets all states: the records from this offset on are ready, and all others settled.
+    #[prost(uint64, tag = "9")]
+    Restart(u64),
+}
+
+impl Operation {
+    /// The request for the queue with this id.
+    pub fn on(self, queue: u64) -> Request {
+        Request { queue, operation: Some(self) }
+    }
+}
+
+impl Request {
+    /// Whether the request does no harm twice. A pull is not repeated: its successor says that the reply was lost.
+    pub fn is_repeatable(&self) -> bool {
+        use Operation::{Acknowledge, Cancel, Describe, Peek};
+        matches!(self.operation, Some(Acknowledge(_) | Describe(_) | Peek(_) | Cancel(_)))
+    }
+
+    /// Whether the leader may hold the request for seconds.
+    pub fn is_pull(&self) -> bool {
+        matches!(self.operation, Some(Operation::Pull(_)))
+    }
+}
+
+/// Asks for records.
+#[derive(Clone, PartialEq, Message)]
+pub struct Pull {
+    /// Without this, the locks belong to nobody: they last until they expire, or until the leader changes.
+    #[prost(message, optional, tag = "1")]
+    pub presence: Option<Presence>,
+    /// How many records to lock at most. 0: only say whether there are any.
+    #[prost(uint32, tag = "2")]
+    pub records_max: u32,
+    /// How many bytes of records to lock at most. The first record may be larger.
+    #[prost(uint64, tag = "3")]
+    pub bytes_max: u64,
+    /// How long to wait if no record is ready; at most [`PULL_WAIT_MS_MAX`].
+    #[prost(uint32, tag = "4")]
+    pub wait_ms: u32,
+    /// How long the locks last. 0: as the queue's `lock.ms` says.
+    #[prost(uint32, tag = "5")]
+    pub lock_ms: u32,
+}
+
+/// A consumer's sign of life. [`Holder`](super::Holder) fills it in.
+#[derive(Clone, PartialEq, Message)]
+pub struct Presence {
+    /// The consumer.
+    #[prost(message, required, tag = "1")]
+    pub consumer: ConsumerId,
+    /// The number of this pull. A pull ends those before it, and one that comes late is ignored.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// The number of the last pull whose reply the consumer has got. What later replies have locked is taken back.
+    #[prost(uint64, tag = "3")]
+    pub answered: u64,
+    /// A [`Role`].
+    #[prost(enumeration = "Role", tag = "4")]
+    pub role: i32,
+    /// The locks that the consumer holds. Needed only by a leader that does not know the consumer.
+    #[prost(message, optional, tag = "5")]
+    pub held: Option<Tokens>,
+    /// Who the consumer is, for people. Sent together with `held`.
+    #[prost(string, tag = "6")]
+    pub label: String,
+}
+
+/// Identifies a consumer in the cluster. Ids are ordered by their numbers, which should rise with time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct ConsumerId {
+    /// Unique on its broker, also across restarts.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The broker that the consumer is connected to. Its locks end when that broker is down.
+    #[prost(uint32, tag = "2")]
+    pub broker: u32,
+}
+
+/// What a consumer is to its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+#[repr(i32)]
+pub enum Role {
+    /// It holds locks, and does not count among the queue's consumers.
+    Holder = 0,
+    /// It waits for records.
+    Subscriber = 1,
+    /// It waits for records, and no other subscriber may.
+    Exclusive = 2,
+    /// It has ended. Its records are released.
+    Gone = 3,
+}
+
+/// Identifies one delivery of a record. `(term, number)` only grows, so applications can fence with it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Token {
+    /// The term of the leader that has locked the record.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// The number of the lock in that term.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// The record.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// How many attempts had failed before. A later leader sees by this whether the delivery has ended since.
+    #[prost(uint32, tag = "4")]
+    pub attempts: u32,
+}
+
+/// Some tokens.
+#[derive(Clone, PartialEq, Message)]
+pub struct Tokens {
+    /// The tokens.
+    #[prost(message, repeated, tag = "1")]
+    pub tokens: Vec<Token>,
+}
+
+/// Some records.
+#[derive(Clone, PartialEq, Message)]
+pub struct Offsets {
+    /// Their offsets.
+    #[prost(uint64, repeated, tag = "1")]
+    pub offsets: Vec<u64>,
+}
+
+/// Acks, which are carried out in order.
+#[derive(Clone, PartialEq, Message)]
+pub struct Acknowledge {
+    /// The acks.
+    #[prost(message, repeated, tag = "1")]
+    pub acks: Vec<Ack>,
+}
+
+/// One verdict on some deliveries.
+#[derive(Clone, PartialEq, Message)]
+pub struct Ack {
+    /// The deliveries.
+    #[prost(message, repeated, tag = "1")]
+    pub tokens: Vec<Token>,
+    /// A [`Verdict`].
+    #[prost(enumeration = "Verdict", tag = "2")]
+    pub verdict: i32,
+    /// With `Release`, the time until the next delivery; with `Renew`, how long the lock lasts from now on. `None`: as
+    /// the queue's configs say.
+    #[prost(uint32, optional, tag = "3")]
+    pub delay_ms: Option<u32>,
+    /// With `Reject`, why.
+    #[prost(string, tag = "4")]
+    pub reason: String,
+}
+
+impl Ack {
+    /// This verdict on these deliveries, without a delay or a reason.
+    pub fn new(verdict: Verdict, tokens: Vec<Token>) -> Ack {
+        Ack { tokens, verdict: verdict.into(), ..Ack::default() }
+    }
+}
+
+/// What a consumer says about a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+#[repr(i32)]
+pub enum Verdict {
+    /// It needs more time.
+    Renew = 0,
+    /// The record is done.
+    Accept = 1,
+    /// The attempt has failed, and another may succeed.
+    Release = 2,
+    /// No attempt can succeed.
+    Reject = 3,
+    /// It has not begun with the record. No attempt is counted.
+    Return = 4,
+    /// The record has not reached the client, for example because it could not be read. It is looked up anew.
+    Unsent = 5,
+}
+
+/// Asks which records a queue has not settled.
+#[derive(Clone, PartialEq, Message)]
+pub struct Peek {
+    /// The first offset to list.
+    #[prost(uint64, tag = "1")]
+    pub from: u64,
+    /// How many to list at most; at most [`PEEK_ITEMS_MAX`].
+    #[prost(uint32, tag = "2")]
+    pub items_max: u32,
+    /// A [`Selection`].
+    #[prost(enumeration = "Selection", tag = "3")]
+    pub selection: i32,
+}
+
+/// Which records a peek lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+#[repr(i32)]
+pub enum Selection {
+    /// All that are not settled.
+    All = 0,
+    /// Those that are ready, and not locked.
+    Ready = 1,
+    /// Those that are locked.
+    Locked = 2,
+    /// Those that are parked.
+    Parked = 3,
+    /// Those that are dead.
+    Dead = 4,
+    /// Those that hold back so much of the log that they should be appended again.
+    Pinning = 5,
+}

@@ -1,0 +1,88 @@
+//! Scans: the shell reads records ahead of their delivery, and tells the leader what it must know of each. So the bytes
+//! of records never enter the engine.
+
+use mq_types::batch::Record;
+use mq_types::{QuorumId, partitioner};
+use std::ops::Range;
+
+/// The header that says when a record may be delivered at the earliest: ms since the Unix epoch, in decimal digits.
+pub const DELIVER_AT_HEADER: &str = "mq-deliver-at";
+/// The header that says for how long a record may wait for a consumer: ms, in decimal digits.
+pub const TTL_HEADER: &str = "mq-ttl-ms";
+/// The header with a record's priority, in decimal digits. Higher ones are delivered first.
+pub const PRIORITY_HEADER: &str = "mq-priority";
+
+/// Asks the shell to read committed records as a reader of committed transactions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Scan {
+    /// The partition.
+    pub quorum: QuorumId,
+    /// The queue that wants to know.
+    pub queue: u64,
+    /// Where to read. Both ends may lie inside batches. The shell may stop early.
+    pub locations: Range<u64>,
+    /// How far these locations are behind the offsets by which the queue knows the records.
+    pub(super) distance: u64,
+}
+
+/// What a scan has found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Scanned {
+    /// The records in order. Other locations below `until` have none.
+    pub records: Vec<Facts>,
+    /// The first location that was not read.
+    pub until: u64,
+}
+
+/// What a queue needs to know of a record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Facts {
+    /// Where the record was read.
+    pub location: u64,
+    /// The size of its key, value and headers.
+    pub size_bytes: u32,
+    /// The size of its value.
+    pub value_bytes: u32,
+    /// The hash of its key; 0: it has none. Keys with the same hash share one order.
+    pub key: u64,
+    /// When it was appended, in ms since the Unix epoch.
+    pub appended_at_ms: i64,
+    /// See [`DELIVER_AT_HEADER`].
+    pub due_ms: Option<i64>,
+    /// See [`TTL_HEADER`].
+    pub ttl_ms: Option<i64>,
+    /// See [`PRIORITY_HEADER`].
+    pub priority: u8,
+}
+
+impl Facts {
+    /// The facts of a record. A header whose value is not a number from 0 up counts as absent.
+    pub fn of(record: &Record, appended_at_ms: i64) -> Facts {
+        let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
+        let mut size_bytes = length(&record.key) + length(&record.value);
+        let (mut due_ms, mut ttl_ms, mut priority) = (None, None, None);
+        for header in &record.headers {
+            size_bytes += header.key.len() + length(&header.value) + size_of_val(header);
+            let field = match header.key.as_str() {
+                DELIVER_AT_HEADER => &mut due_ms,
+                TTL_HEADER => &mut ttl_ms,
+                PRIORITY_HEADER => &mut priority,
+                _ => continue,
+            };
+            let text = header.value.as_deref().and_then(|value| str::from_utf8(value).ok());
+            *field = text.and_then(|text| text.parse::<i64>().ok()).filter(|number| *number >= 0);
+        }
+        let hash =
+            |key: &[u8]| u64::from(partitioner::murmur2(key).cast_unsigned()) | (key.len() as u64 + 1) << 32;
+        Facts {
+            location: record.offset.0,
+            size_bytes: u32::try_from(size_bytes).unwrap_or(u32::MAX),
+            value_bytes: u32::try_from(length(&record.value)).unwrap_or(u32::MAX),
+            key: record.key.as_deref().map_or(0, hash),
+            appended_at_ms,
+            due_ms,
+            ttl_ms,
+            priority: priority.map_or(0, |priority| u8::try_from(priority).unwrap_or(u8::MAX)),
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! The queues of a partition on one replica: keeps their state in step with the log, and runs their leader while the
+//! replica serves.
+//!
+//! A pull or a question waits until a majority has confirmed the leadership after it has arrived. Otherwise a deposed
+//! leader would deliver records whose acks its successor has answered.
+
+use super::backlog::END;
+use super::leader::{Leader, Surroundings};
+use super::order::{Change, OrdersBuilder};
+use super::state::Transitions;
+use super::{Operation, Orders, QueueState, Request, Scan, Scanned};
+use crate::api::Error;
+use crate::partition::{Control, TopicState};
+use crate::replica::{EntryBuilder, ReplicaStatus};
+use crate::segments::Segments;
+use crate::turn::{NO_LEADER_RETRY_MS, Turn};
+use crate::{Effect, RequestId};
+use mq_types::{Body, BrokerId, EntryMeta, Index, Offset, QuorumId, Term};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// The lowest context of these read indexes. The partition counts its own up from 1.
+const FIRST_CONTEXT: u64 = 1 << 62;
+/// Records are appended again if their queue needs no more than one in so many of the log.
+const PINNING_ONE_IN: u64 = 4;
+
+/// The queues of one replica.
+#[derive(Default)]
+pub(crate) struct Queues {
+    state: QueueState,
+    /// How many bytes of control entries have changed the state since the last snapshot.
+    unsaved_bytes: usize,
+    /// The last entry that this snapshot covers.
+    saved_index: Index,
+    leader: Option<Leader>,
+    /// The number of the newest lock. It outlives the leader, which may begin again in one term.
+    last_lock: u64,
+    /// Requests that wait for the read index with this number, or for a later one.
+    unconfirmed: VecDeque<(u64, RequestId, Request)>,
+    /// How many read indexes were asked for.
+    asked_count: u64,
+    requests: Vec<(RequestId, Request)>,
+    /// Whether the leader may have something to do.
+    is_stirred: bool,
+}
+
+impl Queues {
+    /// Begins again with the state of a snapshot.
+    pub(crate) fn restore(&mut self, state: QueueState) {
+        (self.saved_index, self.state, self.unsaved_bytes) = (state.index(), state, 0);
+    }
+
+    /// Whether no queue is open.
+    fn is_empty(&self) -> bool {
+        self.state.backlogs.is_empty()
+    }
+
+    pub(crate) fn state(&self) -> &QueueState {
+        &self.state
+    }
+
+    /// The state for an install snapshot.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        self.state.encode()
+    }
+
+    /// The state for a snapshot on this replica.
+    pub(crate) fn save(&mut self) -> Vec<u8> {
+        (self.saved_index, self.unsaved_bytes) = (self.state.index(), 0);
+        self.encode()
+    }
+
+    /// Whether recovery needs entries after the last snapshot. It also does to see that it has missed none.
+    pub(crate) fn needs_saving(&self) -> bool {
+        self.unsaved_bytes > 0 || (self.saved_index < self.state.index() && !self.is_empty())
+    }
+
+    /// Recovery has applied all entries that it could read up to this one.
+    pub(crate) fn reach(&mut self, index: Index, term: Term) {
+        self.state.reach(index, term);
+    }
+
+    /// How many bytes of control entries recovery would need, and about how many a snapshot has.
+    pub(crate) fn unsaved_and_size_bytes(&self) -> (usize, usize) {
+        (self.unsaved_bytes, self.state.size_bytes() as usize)
+    }
+
+    /// Applies a committed entry.
+    pub(crate) fn apply(&mut self, meta: &EntryMeta, control: Option<(&Control, usize)>) {
+        let Some(mut transitions) = self.state.advance(meta) else { return };
+        let mut orders = &Orders::default();
+        match control {
+            Some((Control::SetLogStart { offset }, _)) => self.state.trim(*offset, &mut transitions),
+            Some((Control::Queues(own), _)) => orders = own,
+            None => {}
+        }
+        self.state.apply(orders, meta.base_offset, &mut transitions);
+        if !orders.orders.is_empty() || transitions.values().any(|changed| !changed.is_empty()) {
+            self.unsaved_bytes += control.map_or(1, |(_, size_bytes)| size_bytes);
+        }
+        self.applied(meta, orders, &transitions);
+    }
+
+    fn applied(&mut self, meta: &EntryMeta, orders: &Orders, transitions: &Transitions) {
+        if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == meta.term) {
+            leader.applied(&self.state, meta.index, orders, transitions);
+            self.is_stirred = true;
+        }
+    }
+
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.unconfirmed.is_empty()
+            && self.requests.is_empty()
+            && self.leader.as_ref().is_none_or(Leader::is_quiet)
+    }
+
+    pub(crate) fn has_work(&self) -> bool {
+        self.is_stirred || !self.requests.is_empty()
+    }
+
+    /// Takes a request for a replica that serves.
+    pub(crate) fn request(&mut self, id: RequestId, request: Request) {
+        let needs_no_check = matches!(request.operation, Some(Operation::Acknowledge(_)))
+            || mq_types::planted!("deposed_leader_delivers");
+        match needs_no_check {
+            true => self.requests.push((id, request)),
+            false => self.unconfirmed.push_back((self.asked_count + 1, id, request)),
+        }
+    }
+
+    /// The context of the read index to ask for, if new requests wait, or with `again` if any do.
+    pub(crate) fn read_index_to_ask(&mut self, again: bool) -> Option<u64> {
+        self.unconfirmed.back().filter(|newest| again || newest.0 > self.asked_count)?;
+        self.asked_count += 1;
+        Some(FIRST_CONTEXT + self.asked_count)
+    }
+
+    pub(crate) fn read_index_confirmed(&mut self, context: u64) {
+        let Some(number) = context.checked_sub(FIRST_CONTEXT).filter(|number| *number <= self.asked_count)
+        else {
+            return;
+        };
+        while let Some((_, id, request)) = self.unconfirmed.pop_front_if(|oldest| oldest.0 <= number) {
+            self.requests.push((id, request));
+        }
+    }
+
+    pub(crate) fn scanned(&mut self, scan: Scan, outcome: Result<Scanned, String>) {
+        if let Some(leader) = &mut self.leader {
+            leader.scanned(scan, outcome);
+            self.is_stirred = true;
+        }
+    }
+
+    pub(crate) fn peer_down(&mut self, broker: BrokerId) {
+        if let Some(leader) = &mut self.leader {
+            leader.peer_down(broker);
+            self.is_stirred = true;
+        }
+    }
+
+    /// Makes the leader run if time or a change of the topic has given it something to do.
+    pub(crate) fn check(&mut self, topic: Option<&TopicState>, serving: bool, turn: &Turn) {
+        let Some(topic) = topic.filter(|_| serving && !turn.admission.stopping) else {
+            self.is_stirred |= self.leader.is_some(); // the leader must end
+            return;
+        };
+        self.is_stirred |= match &self.leader {
+            Some(leader) => leader.is_due(topic, turn),
+            None => !topic.queues.is_empty() || !self.state.backlogs.is_empty(),
+        };
+    }
+
+    /// Lets the leader handle all that has come, and adds its orders to the entries of this turn. `offsets`: the log
+    /// start and the last stable offset.
+    pub(crate) fn run(
+        &mut self,
+        topic: Option<&TopicState>,
+        offsets: Range<Offset>,
+        status: &ReplicaStatus,
+        builder: Option<&mut EntryBuilder>,
+        turn: &mut Turn,
+    ) {
+        self.end_turn(topic, status, turn);
+        // Limits of length must hold for the first batch after an election, or after a change of the topic.
+        if topic.is_some_and(|topic| self.leader.as_ref().is_none_or(|leader| !leader.has_followed(topic))) {
+            self.check(topic, status.serving, turn);
+        }
+        let (Some(topic), Some(builder), true) = (topic, builder, self.has_work()) else { return };
+        self.is_stirred = false;
+        let leader = self.leader.get_or_insert_with(|| Leader::new(status.leadership.term));
+        let mut around = Surroundings {
+            quorum: status.quorum,
+            term: status.leadership.term,
+            state: &self.state,
+            offsets: offsets.start.0..offsets.end.0,
+            applied: status.applied,
+            entry: builder.next_index(),
+            last_lock: &mut self.last_lock,
+            orders: OrdersBuilder::default(),
+            locks_left: 0,
+            is_full: false,
+            turn,
+        };
+        if let Some(orders) = leader.run(topic, std::mem::take(&mut self.requests), &mut around) {
+            builder.push(Body::Control(Control::Queues(orders).encode()));
+        }
+    }
+
+    /// Ends the leader if the replica no longer serves the partition.
+    pub(crate) fn end_turn(&mut self, topic: Option<&TopicState>, status: &ReplicaStatus, turn: &mut Turn) {
+        let is_deposed = self.leader.as_ref().is_some_and(|leader| leader.term != status.leadership.term);
+        if is_deposed || !status.serving || topic.is_none() || turn.admission.stopping {
+            self.abandon(status.quorum, turn);
+        }
+    }
+
+    /// Ends the leader, and refuses all requests that wait.
+    pub(crate) fn abandon(&mut self, quorum: QuorumId, turn: &mut Turn) {
+        let refusal = Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
+        let waiting = self.unconfirmed.drain(..).map(|(_, id, _)| id);
+        for id in waiting.chain(self.requests.drain(..).map(|(id, _)| id)) {
+            turn.reply(id, Err(refusal.clone()));
+        }
+        self.is_stirred = false;
+        if let Some(leader) = self.leader.take() {
+            leader.abandon(&refusal, turn);
+            turn.push_last(Effect::Queues { quorum, summaries: Vec::new() });
+        }
+    }
+
+    /// How many more records the fullest of the queues takes that refuse what exceeds their length, and that queue's
+    /// name. `next_offset`: that of the next record, counting those that are not committed.
+    pub(crate) fn room(&self, next_offset: Offset) -> Option<(u64, &str)> {
+        self.leader.as_ref()?.room(&self.state, next_offset.0)
+    }
+
+    /// The control entry that announces a batch with copies of these records, by ascending offset.
+    pub(crate) fn announce_copies(originals: &[u64]) -> Control {
+        let mut orders = OrdersBuilder::default();
+        originals.iter().for_each(|offset| orders.add(0, Change::Copy(()), *offset..offset + 1));
+        Control::Queues(orders.finish().unwrap_or_default())
+    }
+
+    /// For `cleanup.policy=acked`: the end of the newest segment that no queue needs, like all before it. Also notes which
+    /// records hold back so much of the log that they should be appended again.
+    pub(crate) fn unneeded_until(
+        &mut self,
+        topic: &TopicState,
+        segments: &Segments,
+        end: Offset,
+    ) -> Option<Offset> {
+        let (state, list) = (&self.state, segments.list());
+        let are_all_open = topic.queues.iter().all(|queue| state.backlogs.contains_key(&queue.id));
+        let leader = self
+            .leader
+            .as_mut()
+            .filter(|it| are_all_open && !topic.queues.is_empty() && !it.is_restarting())?;
+        // The older half of the sealed segments: a record is copied again only when the log has grown as much.
+        let older_half = list[..list.len().saturating_sub(1) / 2].last();
+        let copy_below = older_half.map_or(0, |segment| segment.end_offset.min(end).0);
+        let offsets_count = end.0.saturating_sub(segments.start().base_offset.0);
+        let needed_count = state.backlogs.values().map(|backlog| backlog.count_below(end.0)).max();
+        let is_worth_it = needed_count.unwrap_or(0).saturating_mul(PINNING_ONE_IN) <= offsets_count;
+        let mut needed_from = END;
+        for (queue, backlog) in &state.backlogs {
+            let oldest = state.oldest_location(backlog);
+            leader.set_pinning(*queue, if is_worth_it && oldest < copy_below { copy_below } else { 0 });
+            needed_from = needed_from.min(oldest);
+        }
+        self.is_stirred = true;
+        let ends = list.iter().map(|segment| segment.end_offset);
+        ends.take_while(|until| until.0 <= needed_from && *until <= end).last()
+    }
+}

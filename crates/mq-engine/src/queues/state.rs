@@ -1,0 +1,288 @@
+//! What every replica of a partition keeps of its queues, and the format of that in the partition's snapshots.
+//!
+//! A record that holds back much of the log is appended again. It keeps its offset in all queues, and with it its place,
+//! its locks and its status: only its *location*, where it is read, is that of the copy.
+
+use super::backlog::{END, QueueBacklog, Status, Transition};
+use super::order::{Change, Order, Orders};
+use mq_types::persist::TrimPoint;
+use mq_types::{EntryKind, EntryMeta, Index, Offset, Term};
+use prost::Message;
+use rangemap::RangeMap;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// What an entry has changed, by the id of the queue.
+pub(super) type Transitions = BTreeMap<u64, Vec<Transition>>;
+
+/// The queues of a partition, as of one entry.
+#[derive(Clone, Debug, PartialEq)]
+pub struct QueueState {
+    /// The last entry that the state covers. After an install snapshot, the log may not have reached it yet.
+    index: Index,
+    term: Term,
+    pub(super) backlogs: BTreeMap<u64, QueueBacklog>,
+    /// For records that were appended again: how far behind each its newest copy is.
+    copies: RangeMap<u64, u64>,
+    /// The order that announces copies, if it was in the last entry.
+    announced: Option<Order>,
+    /// Whether corruption has hidden entries from this replica. Records that they have settled come again.
+    pub(super) has_missed_entries: bool,
+}
+
+impl Default for QueueState {
+    fn default() -> QueueState {
+        QueueState::empty_at(TrimPoint::INITIAL.prev_index, TrimPoint::INITIAL.prev_term)
+    }
+}
+
+impl QueueState {
+    /// Whether the state has seen all entries. Complete states are equal if they cover the same entries.
+    pub fn is_complete(&self) -> bool {
+        !self.has_missed_entries
+    }
+
+    /// The last entry that the state covers.
+    pub fn index(&self) -> Index {
+        self.index
+    }
+
+    fn empty_at(index: Index, term: Term) -> QueueState {
+        let (backlogs, copies) = Default::default();
+        QueueState { index, term, backlogs, copies, announced: None, has_missed_entries: false }
+    }
+
+    /// The offset at which a record is read, and the first later record for which that is not just as far ahead.
+    pub(super) fn locate(&self, offset: u64) -> (u64, u64) {
+        match self.copies.overlapping(offset..END).next() {
+            Some((run, distance)) if run.contains(&offset) => (offset + distance, run.end),
+            Some((run, _)) => (offset, run.start),
+            None => (offset, END),
+        }
+    }
+
+    /// The lowest location of a record that this queue has not settled.
+    pub(super) fn oldest_location(&self, backlog: &QueueBacklog) -> u64 {
+        let original = backlog.within(0..END).find_map(|(run, _)| self.copies.gaps(&run).next());
+        let copies = self.copies.iter().filter_map(|(run, distance)| {
+            backlog.within(run.clone()).next().map(|(needed, _)| needed.start + distance)
+        });
+        copies.chain(original.map(|run| run.start)).min().unwrap_or(END)
+    }
+
+    pub(super) fn size_bytes(&self) -> u64 {
+        self.backlogs.values().map(QueueBacklog::size_bytes).sum()
+    }
+
+    /// Goes on to an entry. Returns `None` if the state covers it already, and otherwise what the entry has changed so
+    /// far. Its orders or its log start are to be applied next.
+    pub(super) fn advance(&mut self, meta: &EntryMeta) -> Option<Transitions> {
+        // The terms do not fit if an operator has given up entries that the state covers and the log had not reached.
+        let is_covered = (meta.index < self.index && meta.term <= self.term)
+            || (meta.index, meta.term) == (self.index, self.term);
+        if is_covered && !mq_types::planted!("queue_state_ahead_applied_twice") {
+            return None;
+        }
+        let continues = meta.index == self.index.next();
+        if meta.index <= self.index && !is_covered {
+            self.backlogs.clear(); // they have settled offsets that new records will get
+            self.copies.clear();
+        }
+        self.has_missed_entries |= !continues && !is_covered;
+        let announced = self.announced.take().filter(|_| continues && meta.term == self.term);
+        (self.index, self.term) = (meta.index, meta.term);
+        let mut transitions = Transitions::new();
+        if let Some(order) = announced.filter(|_| meta.kind == EntryKind::Data) {
+            self.apply_copies(&order, meta.base_offset.0..meta.end_offset().0, &mut transitions);
+        }
+        Some(transitions)
+    }
+
+    /// The state of a snapshot, for a log that begins here. Without queues, a trim takes no snapshot for entries that
+    /// have no records: they have changed nothing, and are not missed.
+    pub(crate) fn trimmed_to(mut self, start: TrimPoint) -> QueueState {
+        if self.backlogs.is_empty() && self.index < start.prev_index {
+            (self.index, self.term, self.announced) = (start.prev_index, start.prev_term, None);
+        }
+        self
+    }
+
+    /// Goes on to an entry that cannot be read, unless the state covers it.
+    pub(super) fn reach(&mut self, index: Index, term: Term) {
+        if self.index < index {
+            (self.index, self.term, self.announced, self.has_missed_entries) = (index, term, None, true);
+        }
+    }
+
+    fn apply_copies(&mut self, announced: &Order, batch: Range<u64>, transitions: &mut Transitions) {
+        let mut location = batch.start;
+        for run in announced.runs().filter(|run| !run.is_empty() && run.end <= batch.start) {
+            let count = (run.end - run.start).min(batch.end - location);
+            if count > 0 {
+                self.copies.insert(run.start..run.start + count, location - run.start);
+                location += count;
+            }
+        }
+        for (queue, backlog) in &mut self.backlogs {
+            backlog.apply(&Change::Settle(()), batch.start..location, transitions.entry(*queue).or_default());
+        }
+    }
+
+    /// Applies the orders of an entry. `end`: the offset of the next record, which no order may touch.
+    pub(super) fn apply(&mut self, orders: &Orders, end: Offset, transitions: &mut Transitions) {
+        for order in &orders.orders {
+            let Some(change) = &order.change else { continue };
+            match (change, self.backlogs.get_mut(&order.queue)) {
+                (Change::Copy(()), _) if mq_types::planted!("original_settled_before_its_copy") => {
+                    for (queue, backlog) in &mut self.backlogs {
+                        let changed = transitions.entry(*queue).or_default();
+                        order.runs().for_each(|run| backlog.apply(&Change::Settle(()), run, changed));
+                    }
+                    self.announced = Some(order.clone());
+                }
+                (Change::Copy(()), _) => self.announced = Some(order.clone()),
+                (Change::Open(from), None) => self.open(order.queue, *from.min(&end.0), 0),
+                (Change::Restart(from), Some(&mut QueueBacklog { mark, .. })) => {
+                    self.open(order.queue, *from.min(&end.0), mark);
+                }
+                (Change::Close(()), _) => drop(self.backlogs.remove(&order.queue)),
+                (Change::Subscribe(()), Some(backlog)) => backlog.had_subscriber = true,
+                (Change::Mark(mark), Some(backlog)) => backlog.mark = backlog.mark.max(*mark),
+                (_, Some(backlog)) => {
+                    let changed = transitions.entry(order.queue).or_default();
+                    let end = if mq_types::planted!("purge_takes_later_records") { END } else { end.0 };
+                    order.runs().for_each(|run| backlog.apply(change, run.start..run.end.min(end), changed));
+                }
+                (_, None) => {}
+            }
+        }
+    }
+
+    fn open(&mut self, queue: u64, from: u64, mark: u64) {
+        let mut backlog = QueueBacklog::starting_at(from);
+        backlog.mark = mark;
+        for (run, distance) in self.copies.overlapping(from..END) {
+            let copies = run.start.max(from) + distance..run.end + distance;
+            backlog.apply(&Change::Settle(()), copies, &mut Vec::new());
+        }
+        self.backlogs.insert(queue, backlog);
+    }
+
+    /// Settles the records that are deleted by a new log start.
+    pub(super) fn trim(&mut self, Offset(log_start): Offset, transitions: &mut Transitions) {
+        let deleted = self
+            .copies
+            .iter()
+            .map(|(run, distance)| run.start..run.end.min(log_start.saturating_sub(*distance)));
+        for run in Vec::from_iter(deleted.filter(|run| !run.is_empty())) {
+            self.copies.remove(run);
+        }
+        for (queue, backlog) in &mut self.backlogs {
+            let changed = transitions.entry(*queue).or_default();
+            let below = backlog.first().min(log_start)..log_start;
+            for run in self.copies.gaps(&below) {
+                backlog.apply(&Change::Settle(()), run, changed);
+            }
+            backlog.trimmed_count += changed.iter().map(|it| it.offsets.end - it.offsets.start).sum::<u64>();
+        }
+    }
+
+    /// The bytes to append to those of the producer table, which covers the same entries. Both are Protobuf messages
+    /// with different fields, so each decoder skips the other's. A partition without queues adds nothing.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let backlogs = self.backlogs.iter().map(|(queue, backlog)| {
+            let runs = backlog.within(0..END);
+            let runs =
+                runs.filter(|(_, it)| it.due_ms.is_none() || !mq_types::planted!("snapshot_without_parked"));
+            let runs =
+                runs.map(|(run, status)| RunWire { status: Some(status.clone()), ..RunWire::of(&run) });
+            BacklogWire {
+                queue: *queue,
+                runs: runs.collect(),
+                mark: backlog.mark,
+                had_subscriber: backlog.had_subscriber,
+                trimmed_count: backlog.trimmed_count,
+            }
+        });
+        let copies =
+            self.copies.iter().map(|(run, distance)| RunWire { distance: *distance, ..RunWire::of(run) });
+        let wire = StateWire {
+            backlogs: backlogs.collect(),
+            copies: copies.collect(),
+            announced: self.announced.clone(),
+            has_missed_entries: self.has_missed_entries,
+        };
+        wire.encode_to_vec()
+    }
+
+    /// Decodes a snapshot as of this entry; `None` if this version cannot have written it.
+    pub(crate) fn decode(bytes: &[u8], index: Index, term: Term) -> Option<QueueState> {
+        let StateWire { backlogs, copies, announced, has_missed_entries } = StateWire::decode(bytes).ok()?;
+        let mut state = QueueState { announced, has_missed_entries, ..QueueState::empty_at(index, term) };
+        for BacklogWire { queue, runs, mark, trimmed_count, had_subscriber } in backlogs {
+            let (mut backlog, mut end) = (QueueBacklog::default(), 0);
+            (backlog.mark, backlog.trimmed_count) = (mark, trimmed_count.min(END));
+            backlog.had_subscriber = had_subscriber;
+            for run in runs {
+                let offsets = run.offsets().filter(|offsets| offsets.start >= end)?;
+                end = offsets.end;
+                backlog.insert(offsets, run.status?);
+            }
+            state.backlogs.insert(queue, backlog);
+        }
+        for run in copies {
+            state.copies.insert(run.offsets().filter(|it| run.distance <= END - it.end)?, run.distance);
+        }
+        Some(state)
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StateWire {
+    #[prost(message, repeated, tag = "20")]
+    backlogs: Vec<BacklogWire>,
+    #[prost(message, repeated, tag = "21")]
+    copies: Vec<RunWire>,
+    #[prost(message, optional, tag = "22")]
+    announced: Option<Order>,
+    #[prost(bool, tag = "23")]
+    has_missed_entries: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct BacklogWire {
+    #[prost(uint64, tag = "1")]
+    queue: u64,
+    #[prost(message, repeated, tag = "2")]
+    runs: Vec<RunWire>,
+    #[prost(uint64, tag = "3")]
+    mark: u64,
+    #[prost(uint64, tag = "4")]
+    trimmed_count: u64,
+    #[prost(bool, tag = "5")]
+    had_subscriber: bool,
+}
+
+/// A run of a backlog, with its status, or one of copies, with their distance.
+#[derive(Clone, PartialEq, Message)]
+struct RunWire {
+    #[prost(uint64, tag = "1")]
+    start: u64,
+    #[prost(uint64, tag = "2")]
+    count: u64,
+    #[prost(message, optional, tag = "3")]
+    status: Option<Status>,
+    #[prost(uint64, tag = "4")]
+    distance: u64,
+}
+
+impl RunWire {
+    fn of(run: &Range<u64>) -> RunWire {
+        RunWire { start: run.start, count: run.end - run.start, status: None, distance: 0 }
+    }
+
+    fn offsets(&self) -> Option<Range<u64>> {
+        let end = self.start.checked_add(self.count).filter(|end| self.count > 0 && *end <= END)?;
+        Some(self.start..end)
+    }
+}

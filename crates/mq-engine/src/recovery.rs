@@ -1,0 +1,81 @@
+//! Rebuilds the state machine of a replica from what recovery has found on disk.
+
+use crate::controller::{self, Command, Controller, Image};
+use crate::controller_driver::ControllerDriver;
+use crate::partition::Partition;
+use crate::replica::membership::is_sole_voter;
+use crate::state_machine::Machine;
+use crate::{OpenError, Options, groups};
+use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
+use mq_types::{Body, EntryMeta, Index, Levels, Offset, QuorumId};
+
+/// The state machine of a recovered replica, as of its newest snapshot.
+pub(crate) fn recover_machine(options: &Options, found: &RecoveredReplica) -> Result<Machine, OpenError> {
+    if found.quorum.is_coordinator() {
+        return recover_coordinator(found);
+    }
+    let (commit, high_watermark) = committed_end(found);
+    if found.quorum != QuorumId::CONTROLLER {
+        let partition = Partition::recover(found, high_watermark);
+        return Ok(Machine::Partition(Box::new(partition)));
+    }
+    let snapshot = found.snapshot.as_ref().ok_or(OpenError::NoImage)?;
+    let controller = Controller::recover(snapshot, options.controller)?;
+    check_level(controller.image(), found, options.info.levels)?;
+    let driver = if matches!(found.health, ReplicaHealth::Lost(_)) {
+        let known = found.tail.iter().filter(|entry| entry.meta.index <= commit);
+        let known: Vec<(EntryMeta, Body)> =
+            known.filter_map(|entry| Some((entry.meta, entry.body.clone()?))).collect();
+        ControllerDriver::new_read_only(controller, &known)
+    } else {
+        ControllerDriver::new(controller)
+    };
+    Ok(Machine::Controller(Box::new(driver)))
+}
+
+fn recover_coordinator(found: &RecoveredReplica) -> Result<Machine, OpenError> {
+    if matches!(found.health, ReplicaHealth::Lost(_)) {
+        return Ok(Machine::new_coordinator()); // it never serves, and its snapshot may be what is lost
+    }
+    let snapshot = found.snapshot.as_ref().ok_or(controller::DecodeError::Missing { field: "the snapshot" });
+    match snapshot.and_then(|snapshot| groups::Coordinator::recover(&snapshot.data)) {
+        Ok(coordinator) => Ok(Machine::Coordinator(Box::new(coordinator))),
+        Err(error) => Err(OpenError::Groups { quorum: found.quorum, error }),
+    }
+}
+
+/// Checks that this version supports the level at the end of the controller's log. The stored commit index lags behind,
+/// so all entries count.
+fn check_level(snapshot: &Image, found: &RecoveredReplica, levels: Levels) -> Result<(), OpenError> {
+    let mut image = snapshot.clone();
+    for entry in &found.tail {
+        // A command of a newer level cannot be decoded, and follows the one that has raised the level.
+        if let Some(Body::Command(bytes)) = &entry.body
+            && let Ok(command) = Command::decode(bytes)
+        {
+            _ = image.apply(&command, entry.meta.index, entry.meta.appended_at_ms);
+        }
+    }
+    match image.is_known() && !levels.contains(image.level) {
+        true => Err(OpenError::Level { level: image.level, levels }),
+        false => Ok(()),
+    }
+}
+
+/// The last index and the end offset known to be committed.
+///
+/// The stored commit index lags behind the true one by a round or more. A sound replica soon learns the true one from
+/// its quorum; a lost replica never does. But if a lost replica is the only voter, every entry was committed as soon as
+/// it was on this disk, so all entries that recovery could read count. Otherwise one bad frame at the end would hide
+/// sound records before it.
+fn committed_end(found: &RecoveredReplica) -> (Index, Offset) {
+    // With any other [`LostReason`], the stored members may be out of date: there may be other voters.
+    let are_members_known = matches!(
+        found.health,
+        ReplicaHealth::Lost(LostReason::CorruptEnd | LostReason::MissingSegment | LostReason::BadSnapshot)
+    );
+    match are_members_known && is_sole_voter(&found.membership, found.replica) {
+        true => (found.last_index, found.next_offset),
+        false => (found.commit, found.high_watermark),
+    }
+}

@@ -1,0 +1,73 @@
+//! What a queue does when it is too long, has too many dead letters, or too many locks.
+
+use super::{PLAIN, Queue, batch};
+use mq_engine::api::Error;
+use mq_engine::queues::{Cause, Operation, Verdict};
+use mq_types::batch::NewRecord;
+
+#[test]
+fn a_queue_that_is_too_long_drops_its_oldest_ready_records() {
+    for limit in [("length.max", "3"), ("length.max.bytes", "39")] {
+        let mut queue = Queue::with(&[limit]);
+        queue.send(&[PLAIN]);
+        assert_eq!(queue.pull_all(), [0]);
+        queue.send(&[PLAIN; 100]);
+        queue.send(&[PLAIN; 2]);
+        assert_eq!(queue.dead(), Vec::from_iter((1..100).map(|offset| (offset, Cause::Overflow))));
+        assert_eq!(queue.pull_all(), [100, 101, 102]);
+    }
+}
+
+#[test]
+fn a_full_queue_refuses_records_until_some_are_delivered() {
+    for (limit, room) in [(("length.max", "3"), 1), (("length.max.bytes", "20"), 0)] {
+        let mut queue = Queue::with(&[limit, ("overflow", "refuse")]);
+        queue.send(&[PLAIN; 2]);
+        assert_eq!(
+            queue.append(batch(&[PLAIN; 2])).err(),
+            Some(Error::QueueFull { group: "q".to_owned(), room })
+        );
+        queue.pull(1);
+        queue.send(&[PLAIN; 2]);
+        assert_eq!(queue.counts(), [3, 1, 0, 0]);
+    }
+}
+
+#[test]
+fn the_length_is_limited_before_anything_is_committed_and_at_once_after_a_restart() {
+    let mut queue = Queue::with(&[("length.max", "3"), ("overflow", "refuse")]);
+    let ids = [0, 1].map(|_| queue.broker.ask(super::produce(batch(&[PLAIN; 2]))));
+    queue.broker.settle();
+    assert_eq!(ids.map(|id| queue.broker.replies[&id].is_ok()), [true, false]);
+    queue.broker = queue.broker.crash();
+    queue.broker.settle();
+    assert!(matches!(queue.append(batch(&[PLAIN; 2])), Err(Error::QueueFull { room: 1, .. })));
+}
+
+#[test]
+fn delivery_pauses_while_there_are_too_many_dead_letters() {
+    let mut queue = Queue::with(&[("dead.max", "2")]);
+    queue.send(&[PLAIN; 3]);
+    let tokens = queue.pull(2);
+    queue.ack(Verdict::Reject, &tokens);
+    assert_eq!(queue.pull(1), []);
+    assert!(queue.summary().obstacle.contains("dead.max"));
+    queue.call(Operation::Purge(true)).unwrap();
+    assert_eq!(queue.pull_all(), [2]);
+}
+
+#[test]
+fn a_partition_has_a_limited_number_of_locks() {
+    const LOCKS_MAX_COUNT: u64 = 262_144;
+    let mut queue = Queue::with(&[]);
+    let many = batch(&vec![NewRecord::default(); 512]);
+    for _ in 0..=LOCKS_MAX_COUNT / 512 {
+        queue.append(many.clone()).unwrap();
+    }
+    let first = queue.pull(2);
+    while !queue.pull(u32::MAX).is_empty() {}
+    assert_eq!(queue.counts(), [512, LOCKS_MAX_COUNT, 0, 0]);
+    assert!(queue.summary().obstacle.contains("must acknowledge"));
+    queue.ack(Verdict::Accept, &first);
+    assert_eq!(queue.pull_all(), [LOCKS_MAX_COUNT, LOCKS_MAX_COUNT + 1]);
+}

@@ -1,0 +1,101 @@
+//! The acks of one request: checks them, sorts them by partition, and reports those that have failed.
+
+use super::lock_token::{self, Origin};
+use crate::services::group::messages::not_negative;
+use crate::status::{item_error, rejected};
+use mq_broker::api::Error;
+use mq_broker::queues::{Ack, Token, Verdict};
+use mq_broker::{BrokerSession, QueuePartition, TopicPartition};
+use mq_proto::v1;
+use std::collections::BTreeMap;
+
+/// The most lock tokens in one request. A result that repeats all of them stays below the 4 MiB that clients accept.
+const TOKENS_MAX_COUNT: usize = 10_000;
+/// How much of the reason for a rejection goes to the leader, in characters. The leader keeps no more.
+const REASON_CHARS_MAX: usize = 200;
+/// The memory of one lock token, from its request to its result, in bytes.
+const TOKEN_HELD_BYTES: usize = 128;
+/// The memory of an ack besides its tokens, or of its failure, in bytes.
+const ACK_HELD_BYTES: usize = 2 << 10;
+
+/// The acks of a request by partition, in their order.
+pub(super) struct Acks(pub(super) BTreeMap<Origin, Vec<Ack>>);
+
+impl Acks {
+    /// Checks all acks, so that a request that is refused has done nothing.
+    pub(super) fn parse(given: Vec<v1::Ack>) -> Result<Acks, Error> {
+        let count: usize = given.iter().map(|ack| ack.lock_tokens.len()).sum();
+        if count > TOKENS_MAX_COUNT {
+            let problem =
+                format!("there are {count}; expected {TOKENS_MAX_COUNT} at most: send several requests");
+            return Err(Error::InvalidRequest { field: "lock_tokens", problem });
+        }
+        let mut all = BTreeMap::<Origin, Vec<Ack>>::new();
+        for ack in given {
+            let action = Ack {
+                delay_ms: ack.delay_ms.map(|delay_ms| not_negative("delay_ms", delay_ms)).transpose()?,
+                reason: ack.reason.chars().take(REASON_CHARS_MAX).collect(),
+                ..Ack::new(verdict(ack.action)?, Vec::new())
+            };
+            let mut sorted = BTreeMap::<Origin, Vec<Token>>::new();
+            for bytes in &ack.lock_tokens {
+                let (origin, token) = lock_token::decode(bytes)?;
+                sorted.entry(origin).or_default().push(token);
+            }
+            for (origin, tokens) in sorted {
+                all.entry(origin).or_default().push(Ack { tokens, ..action.clone() });
+            }
+        }
+        Ok(Acks(all))
+    }
+
+    /// The memory that the acks take until their result is sent, in bytes.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.0.values().flatten().map(|ack| ACK_HELD_BYTES + ack.tokens.len() * TOKEN_HELD_BYTES).sum()
+    }
+}
+
+fn verdict(action: i32) -> Result<Verdict, Error> {
+    match v1::AckAction::try_from(action) {
+        Ok(v1::AckAction::Accept) => Ok(Verdict::Accept),
+        Ok(v1::AckAction::Release) => Ok(Verdict::Release),
+        Ok(v1::AckAction::Reject) => Ok(Verdict::Reject),
+        Ok(v1::AckAction::Renew) => Ok(Verdict::Renew),
+        Ok(v1::AckAction::Return) => Ok(Verdict::Return),
+        Ok(v1::AckAction::Unspecified) | Err(_) => Err(Error::InvalidRequest {
+            field: "action",
+            problem: "it is missing or unknown; set ACCEPT, RELEASE, REJECT, RENEW or RETURN".to_owned(),
+        }),
+    }
+}
+
+/// The partition that a lock token of this group comes from.
+pub(super) fn resolve(broker: &BrokerSession, group: &str, origin: Origin) -> Result<QueuePartition, Error> {
+    let Origin { topic, queue: queue_id, partition } = origin;
+    let find = || {
+        let by_id =
+            TopicPartition { topic: String::new(), topic_id: Some(topic), partition: partition.into() };
+        let queue = broker.queue(&broker.resolve_without_metrics(&by_id)?.topic.name, group)?;
+        if queue.id != queue_id {
+            let problem = "they are of another group, or of a queue that was deleted since".to_owned();
+            return Err(Error::InvalidRequest { field: "lock_tokens", problem });
+        }
+        queue.partition(partition.into())
+    };
+    find().map_err(|error| rejected(broker, error))
+}
+
+/// What to tell the client about acks of these tokens, if not all of them count. `outcome` has the lost tokens.
+pub(super) fn failure(
+    origin: Origin,
+    tokens: Vec<Token>,
+    outcome: Result<Vec<Token>, Error>,
+) -> Option<v1::AckFailure> {
+    let (failed, error) = match outcome {
+        Ok(lost) if lost.is_empty() => return None,
+        Ok(lost) => (lost, Error::LockLost),
+        Err(error) => (tokens, error),
+    };
+    let lock_tokens = origin.encode(failed.into_iter()).collect();
+    Some(v1::AckFailure { lock_tokens, error: Some(item_error(&error)) })
+}

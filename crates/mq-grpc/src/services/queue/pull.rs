@@ -1,0 +1,92 @@
+//! Pull, and what it shares with StreamingPull: opening the queues that a worker names.
+
+use super::messages::{held_bytes, locked_records};
+use crate::services::convert::topic_name;
+use crate::services::group::messages::not_negative;
+use crate::status::rejected;
+use crate::transport::calls::Call;
+use mq_broker::api::Error;
+use mq_broker::auth::Meter;
+use mq_broker::queues::{Ack, Verdict};
+use mq_broker::{BrokerSession, Credit, Locked, QueueDefaults, ResolvedQueue};
+use mq_port::{FollowedPartitions, ResponsePermit};
+use mq_proto::v1;
+use std::time::Duration;
+
+/// The most topics that one worker names.
+const TOPICS_MAX_COUNT: usize = 100;
+/// How many records a worker gets at once if it does not say.
+const RECORDS_DEFAULT_COUNT: u64 = 100;
+/// The most records in one response. With their tokens, many small records could exceed the 4 MiB that clients accept.
+const RESPONSE_RECORDS_MAX_COUNT: u64 = 8_192;
+/// How long a pull waits if the request does not say, in ms.
+const WAIT_DEFAULT_MS: u64 = 500;
+
+/// A number of records in a request; 0 means the default.
+pub(super) fn record_count(field: &'static str, given: i32) -> Result<u64, Error> {
+    not_negative(field, given).map(|count| if count == 0 { RECORDS_DEFAULT_COUNT } else { count })
+}
+
+/// The group's queues on these topics, created if need be, and the permits for following their partitions.
+pub(super) async fn open_queues(
+    call: &Call,
+    group: &str,
+    mut topics: Vec<String>,
+) -> Result<(Vec<ResolvedQueue>, FollowedPartitions), Error> {
+    let refuse = |error| rejected(&call.broker, error);
+    if !(1..=TOPICS_MAX_COUNT).contains(&topics.len()) {
+        let problem = format!("{} are named; expected 1 to {TOPICS_MAX_COUNT}", topics.len());
+        return Err(refuse(Error::InvalidRequest { field: "topics", problem }));
+    }
+    topics.sort_unstable();
+    topics.dedup();
+    let topics: Vec<_> = topics.into_iter().map(topic_name).collect::<Result<_, _>>().map_err(refuse)?;
+    let (mut queues, mut followed) = (Vec::new(), FollowedPartitions::default());
+    for topic in topics {
+        let queue = call.broker.open_queue(&topic, group, QueueDefaults::Native).await?;
+        call.budget.follow(queue.topic.partitions.len(), &mut followed).map_err(refuse)?;
+        queues.push(queue);
+    }
+    Ok((queues, followed))
+}
+
+/// Locks records of at most `bytes_max`, waiting for the first one no longer than `wait_max`, and reads them.
+pub(super) async fn pull(
+    call: &Call,
+    request: v1::PullRequest,
+    bytes_max: usize,
+    wait_max: Duration,
+) -> Result<(v1::PullResponse, ResponsePermit), Error> {
+    let Call { broker, budget } = call;
+    let refuse = |error| rejected(broker, error);
+    let records = record_count("max_records", request.max_records).map_err(refuse)?;
+    let credit = Credit { records: records.min(RESPONSE_RECORDS_MAX_COUNT), bytes: bytes_max as u64 };
+    let wait_ms = request.max_wait_ms.map_or(Ok(WAIT_DEFAULT_MS), |ms| not_negative("max_wait_ms", ms));
+    let wait = Duration::from_millis(wait_ms.map_err(refuse)?).min(wait_max);
+    let lock_ms = not_negative("lock_ms", request.lock_ms).map_err(refuse)?;
+    let (queues, _followed) = open_queues(call, &request.group, request.topics).await?;
+    let partitions = Vec::from_iter(queues.iter().flat_map(ResolvedQueue::partitions));
+    let pulled = broker.pull(&partitions, credit, wait, lock_ms).await?;
+    let permit = match budget.acquire_in_time(pulled.iter().map(held_bytes).sum()).await {
+        Ok(permit) => permit,
+        Err(error) => {
+            give_back(broker, &pulled).await;
+            return Err(refuse(error));
+        }
+    };
+    let mut response = v1::PullResponse::default();
+    for locked in &pulled {
+        broker.charge(Meter::BytesOut, locked.size_bytes());
+        response.locked.push(locked_records(locked, broker.read_locked(locked).await));
+    }
+    response.locked.retain(|locked| !locked.deliveries.is_empty());
+    Ok((response, permit))
+}
+
+/// Unlocks records that the client does not get. If that fails, their locks expire.
+async fn give_back(broker: &BrokerSession, pulled: &[Locked]) {
+    for locked in pulled {
+        let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
+        let _ = broker.acknowledge(&locked.from, vec![Ack::new(Verdict::Unsent, tokens)]).await;
+    }
+}

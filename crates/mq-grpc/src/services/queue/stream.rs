@@ -1,0 +1,267 @@
+//! StreamingPull: the broker subscribes to queues on behalf of its client, and pushes what the subscription locks.
+//!
+//! Each stream has one task, in which reading records, taking acks and sending go on side by side, so that none can
+//! hold up another. However the task ends, the subscription is dropped, which releases its records.
+
+use super::Queue;
+use super::messages::{held_bytes, locked_records};
+use super::pull::{open_queues, record_count};
+use super::results::Results;
+use crate::services::group::messages::not_negative;
+use crate::services::paced_requests::PacedRequests;
+use crate::services::readers::RESPONSES_WAITING_MAX_COUNT;
+use crate::services::response_stream;
+use crate::status::{invalid, rejection_status, status, stopping, unreadable};
+use crate::transport::calls::Call;
+use futures::future::{BoxFuture, OptionFuture};
+use futures::stream::BoxStream;
+use mq_broker::api::Error;
+use mq_broker::auth::Meter;
+use mq_broker::queues::{Ack, Role, Token, Verdict};
+use mq_broker::{Credit, Locked, QueuePartition, SubscribeOptions, Subscription};
+use mq_port::{FollowedPartitions, ResponsePermit};
+use mq_proto::v1;
+use mq_proto::v1::streaming_pull_request::Action;
+use mq_proto::v1::streaming_pull_response::Event;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until, timeout};
+use tonic::{Status, Streaming};
+
+/// The most records that one stream may hold.
+const OUTSTANDING_MAX_COUNT: u64 = 65_536;
+/// How long the last acks and their results may take when the broker stops.
+const STOPPING_PATIENCE: Duration = Duration::from_millis(500);
+
+type Response = (v1::StreamingPullResponse, ResponsePermit);
+
+/// Records that were taken from the subscription and are not sent yet. Dropping this gives them back without an attempt.
+struct InHand {
+    subscription: Arc<Subscription>,
+    from: QueuePartition,
+    tokens: Vec<Token>,
+}
+
+impl Drop for InHand {
+    fn drop(&mut self) {
+        if !self.tokens.is_empty() {
+            let tokens = std::mem::take(&mut self.tokens);
+            drop(self.subscription.acknowledge(&self.from, Ack::new(Verdict::Unsent, tokens)));
+        }
+    }
+}
+
+struct Stream {
+    call: Call,
+    group: String,
+    subscription: Arc<Subscription>,
+    requests: PacedRequests<v1::StreamingPullRequest>,
+    responses: mpsc::Sender<Response>,
+    results: Results,
+    /// Waits for the quota and for memory, and reads the records of the next response.
+    reading: Option<BoxFuture<'static, Option<Response>>>,
+    /// The next response other than a result.
+    unsent: Option<Response>,
+    in_hand: Option<InHand>,
+    phase: Phase,
+    unread_ms_max: u64,
+    _followed: FollowedPartitions,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Delivering,
+    /// The client wants no more records. Those that were taken from the subscription are still sent.
+    Stopping,
+    Stopped,
+    /// No more requests are taken, and only results are sent.
+    Ending,
+}
+
+/// Serves one stream until the client ends it, one of its queues is deleted, or the broker stops.
+pub(super) fn serve(
+    service: Queue,
+    requests: Streaming<v1::StreamingPullRequest>,
+    call: Call,
+    client_id: String,
+) -> BoxStream<'static, Result<v1::StreamingPullResponse, Status>> {
+    response_stream::stream_with_permits(
+        RESPONSES_WAITING_MAX_COUNT,
+        call.budget.clone(),
+        |responses| async move {
+            let (stop, broker) = (&service.consumer.stopping, call.broker.clone());
+            let opened =
+                stop.run_until_cancelled(Stream::open(&service, requests, call, client_id, responses));
+            let mut stream = opened.await.ok_or_else(stopping)??;
+            tokio::select! {
+                biased;
+                error = broker.until_session_ends() => return Err(status(&error)),
+                Some(ended) = stop.run_until_cancelled(stream.run()) => return ended,
+                () = stop.cancelled() => {}
+            }
+            stream.end();
+            let _ = timeout(STOPPING_PATIENCE, stream.run()).await;
+            Err(stopping())
+        },
+    )
+}
+
+impl Stream {
+    async fn open(
+        service: &Queue,
+        mut requests: Streaming<v1::StreamingPullRequest>,
+        call: Call,
+        client_id: String,
+        responses: mpsc::Sender<Response>,
+    ) -> Result<Stream, Status> {
+        let broker = &call.broker;
+        let first = requests.message().await.map_err(|broken| unreadable(broker, broken))?;
+        let Some(Action::Start(start)) = first.and_then(|request| request.action) else {
+            return Err(invalid(broker, "action", "the first message of StreamingPull is `start`"));
+        };
+        let held = service.waiting.take_for(&start, start.topics.len());
+        let _held = held.map_err(|error| rejection_status(broker, &error))?;
+        let options = options(&start, client_id).map_err(|error| rejection_status(broker, &error))?;
+        let opened = open_queues(&call, &start.group, start.topics).await;
+        let (queues, followed) = opened.map_err(|error| status(&error))?;
+        let subscription = broker.subscribe(queues, options).await.map_err(|error| status(&error))?;
+        Ok(Stream {
+            group: start.group,
+            subscription: Arc::new(subscription),
+            requests: PacedRequests::new(requests),
+            responses,
+            results: Results::new(service.waiting.clone()),
+            reading: None,
+            in_hand: None,
+            unsent: Some(without_records(&call, Event::Started(v1::StreamingPullStarted {}))),
+            phase: Phase::Delivering,
+            unread_ms_max: service.consumer.options.responses_unread_ms_max,
+            _followed: followed,
+            call,
+        })
+    }
+
+    async fn run(&mut self) -> Result<(), Status> {
+        while self.phase != Phase::Ending || self.results.waiting_count() > 0 || self.unsent.is_some() {
+            self.step().await?;
+        }
+        self.subscription.close().await;
+        Ok(())
+    }
+
+    /// Waits for one thing to happen, and handles it.
+    async fn step(&mut self) -> Result<(), Status> {
+        if self.phase == Phase::Stopping && self.is_idle() {
+            self.unsent = Some(without_records(&self.call, Event::Stopped(v1::StreamingPullStopped {})));
+            self.phase = Phase::Stopped;
+        }
+        let wants_records = self.phase == Phase::Delivering && self.is_idle();
+        let (has_room, has_result) = (self.results.has_room(), self.results.has_unsent());
+        let is_hoarding = self.results.holds_shared_memory();
+        let unread_until = self.results.failed_since.unwrap_or_else(Instant::now)
+            + Duration::from_millis(self.unread_ms_max);
+        tokio::select! {
+            slot = self.responses.clone().reserve_owned(), if has_result || self.unsent.is_some() => {
+                let slot = slot.map_err(|_| Status::cancelled("the client has gone"))?;
+                let response = self.next_response();
+                if let (Some(Event::Locked(_)), Some(in_hand)) = (&response.0.event, &mut self.in_hand) {
+                    in_hand.tokens.clear();
+                }
+                slot.send(response);
+            }
+            request = self.requests.message(), if self.phase != Phase::Ending && has_room => {
+                let request = request.map_err(|broken| unreadable(&self.call.broker, broken))?;
+                self.handle(request).await.map_err(|error| rejection_status(&self.call.broker, &error))?;
+            }
+            () = self.results.collect() => {}
+            locked = self.subscription.next(), if wants_records => {
+                let locked = locked.map_err(|error| status(&error))?;
+                let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
+                self.in_hand = Some(InHand { subscription: Arc::clone(&self.subscription), from: locked.from.clone(), tokens });
+                self.reading = Some(Box::pin(read(self.call.clone(), Arc::clone(&self.subscription), locked)));
+            }
+            Some(response) = OptionFuture::from(self.reading.as_mut()) => {
+                (self.reading, self.unsent) = (None, response);
+            }
+            // The client may be blocked sending, and would be so for ever.
+            () = sleep_until(unread_until), if has_result && (!has_room || is_hoarding) => {
+                let (waiting, waited_ms) = (self.results.waiting_count(), self.unread_ms_max);
+                return Err(rejection_status(&self.call.broker, &Error::ResponsesNotRead { waiting, waited_ms }));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_idle(&self) -> bool {
+        self.reading.is_none() && self.unsent.is_none()
+    }
+
+    /// Results go before records, which may never run out, but not before `started`.
+    fn next_response(&mut self) -> Response {
+        let started = self.unsent.take_if(|(response, _)| matches!(response.event, Some(Event::Started(_))));
+        let result = || Some(without_records(&self.call, Event::Acked(self.results.take_unsent()?)));
+        started.or_else(result).or_else(|| self.unsent.take()).expect("a response waits")
+    }
+
+    /// Handles a request of the client, or the end of its requests.
+    async fn handle(&mut self, request: Option<v1::StreamingPullRequest>) -> Result<(), Error> {
+        let Some(request) = request else {
+            self.end();
+            return Ok(());
+        };
+        self.requests.charge(&self.call.broker);
+        match request.action {
+            Some(Action::Ack(ack)) => {
+                self.results.submit(&self.call.broker, &self.group, &self.subscription, ack)
+            }
+            Some(Action::Stop(_)) => {
+                if self.phase == Phase::Delivering {
+                    self.phase = Phase::Stopping;
+                    self.subscription.cancel().await;
+                }
+                Ok(())
+            }
+            Some(Action::Start(_)) => {
+                Err(Error::InvalidRequest { field: "action", problem: "`start` comes once".to_owned() })
+            }
+            None => Err(Error::Unimplemented { what: "this action of StreamingPull".to_owned() }),
+        }
+    }
+
+    fn end(&mut self) {
+        self.subscription.set_credit(Credit::NONE);
+        self.unsent.take_if(|(response, _)| matches!(response.event, Some(Event::Locked(_))));
+        (self.phase, self.reading, self.in_hand) = (Phase::Ending, None, None);
+    }
+}
+
+fn options(start: &v1::StreamingPullStart, label: String) -> Result<SubscribeOptions, Error> {
+    let records = record_count("max_outstanding_records", start.max_outstanding_records)?;
+    if records > OUTSTANDING_MAX_COUNT {
+        let problem = format!("it is {records}; expected {OUTSTANDING_MAX_COUNT} at most");
+        return Err(Error::InvalidRequest { field: "max_outstanding_records", problem });
+    }
+    let bytes = match not_negative("max_outstanding_bytes", start.max_outstanding_bytes)? {
+        0 => Credit::UNLIMITED.bytes,
+        bytes => bytes,
+    };
+    let lock_ms = not_negative("lock_ms", start.lock_ms)?;
+    Ok(SubscribeOptions { credit: Credit { records, bytes }, lock_ms, role: Role::Subscriber, label })
+}
+
+/// The response with these records; `None` if none of them could be read.
+async fn read(call: Call, subscription: Arc<Subscription>, locked: Locked) -> Option<Response> {
+    call.broker.wait_for_quota(Meter::BytesOut).await;
+    let permit = call.budget.acquire(held_bytes(&locked)).await;
+    let records = locked_records(&locked, subscription.read(&locked).await);
+    call.broker.charge(Meter::BytesOut, locked.size_bytes());
+    let has_records = !records.deliveries.is_empty();
+    has_records.then_some((v1::StreamingPullResponse { event: Some(Event::Locked(records)) }, permit))
+}
+
+/// Events never wait for the memory that other streams need for records.
+fn without_records(call: &Call, event: Event) -> Response {
+    let permit = call.budget.try_acquire(0).expect("an empty permit is always free");
+    (v1::StreamingPullResponse { event: Some(event) }, permit)
+}

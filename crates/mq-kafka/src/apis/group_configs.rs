@@ -1,0 +1,58 @@
+//! The configs of share groups. They are configs of all the group's queues, present and future, under Kafka's names.
+
+use super::configs::{DEFAULT, SET_ON_GROUP, type_of, value_after};
+use crate::call::Call;
+use crate::refusal::Refusal;
+use mq_broker::access::Operation;
+use mq_broker::auth::Permission;
+use mq_broker::controller::{GroupConfigs, QueueConfig};
+use mq_kafka_wire::ErrorCode;
+use mq_kafka_wire::describe_configs::DescribeConfigsResourceResult as Config;
+use mq_kafka_wire::incremental_alter_configs::AlterableConfig;
+use std::collections::BTreeMap;
+
+/// Kafka's name of each config, its name for queues, and its default for share groups.
+const CONFIGS: [(&str, &str, &str); 3] = [
+    ("share.auto.offset.reset", "start", "latest"),
+    ("share.delivery.count.limit", "attempts.max", "5"),
+    ("share.record.lock.duration.ms", "lock.ms", "30000"),
+];
+
+pub(super) fn describe(call: &Call, group: &str) -> Result<Vec<Config>, Refusal> {
+    let set = call.broker.group_configs(group)?;
+    Ok(Vec::from(CONFIGS.map(|(name, key, default)| Config {
+        name: name.to_owned(),
+        config_type: type_of(default),
+        value: Some(set.get(key).map_or(default, String::as_str).to_owned()),
+        config_source: if set.contains_key(key) { SET_ON_GROUP } else { DEFAULT },
+        ..Default::default()
+    })))
+}
+
+pub(super) async fn alter(
+    call: &Call,
+    group: &str,
+    configs: &[AlterableConfig],
+    validate_only: bool,
+) -> Result<(), Refusal> {
+    call.authorize(Permission::group(Operation::Alter, group))?;
+    let (present, mut changes) = (describe(call, group)?, GroupConfigs::default());
+    for config in configs {
+        let Some((name, key, _)) = CONFIGS.into_iter().find(|(name, ..)| *name == config.name) else {
+            let message = format!("the configs of groups are {}", CONFIGS.map(|(name, ..)| name).join(", "));
+            return Err(Refusal::new(ErrorCode::INVALID_CONFIG, message));
+        };
+        let Some(value) = value_after(config, &present)? else {
+            changes.unset.push(key.to_owned());
+            continue;
+        };
+        let set = BTreeMap::from([(key.to_owned(), value)]);
+        QueueConfig::check(&set)
+            .map_err(|error| Refusal::new(ErrorCode::INVALID_CONFIG, format!("{name}: {error}")))?;
+        changes.set.extend(set);
+    }
+    if !validate_only {
+        call.broker.configure_group(group, changes).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,179 @@
+//! The members of share groups (KIP-932): ShareGroupHeartbeat and ShareGroupDescribe.
+//!
+//! A share group on a topic is the queue of that group. The coordinator only keeps the members and their subscriptions.
+//! Each member is assigned all partitions of its topics, since their leaders deal out the records.
+
+use super::acls::operations_if_asked;
+use super::consumer_group::{LEAVING, SESSION_TIMEOUT_MS};
+use super::groups;
+use crate::call::{Call, wrong_reply};
+use crate::refusal::{Refusal, status_of};
+use mq_broker::access::ResourceType;
+use mq_broker::controller::{DeclaredQueue, Topic};
+use mq_broker::groups::{
+    GroupDescription, Heartbeat, Leave, MemberDescription, Profile, Reply, Request, Subscription,
+};
+use mq_broker::{QueueDefaults, ResolvedQueue};
+use mq_kafka_wire::{ErrorCode, Uuid, share_group_describe as describe, share_group_heartbeat as heartbeat};
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+/// How many queues one heartbeat may create. The next heartbeats create the others.
+const CREATED_QUEUES_MAX_COUNT: usize = 16;
+/// How many assigned partitions a response describes. Further members are shown without theirs.
+const DESCRIBED_PARTITIONS_MAX_COUNT: usize = 1 << 20;
+
+/// The queues that a client may describe, by their groups. Those of AMQP's clients are no share groups: deleting one
+/// would delete its topic.
+pub(super) struct Queues(pub(super) BTreeMap<String, Vec<ResolvedQueue>>);
+
+impl Queues {
+    pub(super) fn of(call: &Call) -> Queues {
+        let mut groups = BTreeMap::<String, Vec<ResolvedQueue>>::new();
+        for queue in call.broker.queues().into_iter().filter(|queue| queue.group != DeclaredQueue::GROUP) {
+            groups.entry(queue.group.clone()).or_default().push(queue);
+        }
+        Queues(groups)
+    }
+
+    pub(super) fn of_group(&self, group: &str) -> &[ResolvedQueue] {
+        self.0.get(group).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether this is a share group. Once its members have left, only its queues tell.
+    pub(super) fn is_share_group(&self, group: &GroupDescription) -> bool {
+        group.is_sharing() || (group.member_count == 0 && self.0.contains_key(&group.name))
+    }
+}
+
+pub(super) async fn heartbeat(call: &Call, request: heartbeat::Request) -> heartbeat::Response {
+    let answered = beat(call, request).await;
+    let answered =
+        answered.map_err(|it| it.replacing(ErrorCode::ILLEGAL_GENERATION, ErrorCode::FENCED_MEMBER_EPOCH));
+    let (error_code, error_message) = status_of(&answered);
+    heartbeat::Response { error_code, error_message, ..answered.unwrap_or_default() }
+}
+
+async fn beat(call: &Call, request: heartbeat::Request) -> Result<heartbeat::Response, Refusal> {
+    let (is_leaving, is_subscribing) =
+        (request.member_epoch == LEAVING, request.subscribed_topic_names.is_some());
+    let told = call.client.share_assignment.take().filter(|_| !is_subscribing);
+    let subscription = request.subscribed_topic_names.map(|mut topics| {
+        // To Kafka, an impossible name is a topic that does not exist yet.
+        topics.retain(|topic| mq_types::name::check_topic_name(topic).is_ok());
+        Subscription { topics, pattern: String::new(), assignor: Subscription::SHARING.to_owned() }
+    });
+    let rack = request.rack_id.unwrap_or_default();
+    let heartbeat = Heartbeat {
+        group: request.group_id.clone(),
+        member: request.member_id.clone(),
+        epoch: if is_leaving { 0 } else { request.member_epoch },
+        subscription,
+        leave: is_leaving.then_some(Leave { coming_back: false }),
+        profile: Profile { session_timeout_ms: SESSION_TIMEOUT_MS, rack, ..call.profile(None) },
+        ..Default::default()
+    };
+    let Reply::Heartbeat(reply) = call.group(Request::Heartbeat(heartbeat)).await? else {
+        return Err(wrong_reply());
+    };
+    let assignment = match reply.subscription.filter(Subscription::is_sharing) {
+        Some(subscription) => Some(assign(call, &request.group_id, &subscription.topics).await?),
+        None => None,
+    };
+    // Clients log each assignment that they get, so one that this connection has carried already is left out.
+    let topics = assignment.iter().flat_map(|assignment| &assignment.topic_partitions);
+    let counts = Vec::from_iter(topics.map(|topic| (topic.topic_id, topic.partitions.len())));
+    let hash =
+        BuildHasherDefault::<DefaultHasher>::new().hash_one((&request.group_id, &request.member_id, counts));
+    call.client.share_assignment.put(hash);
+    Ok(heartbeat::Response {
+        member_id: Some(request.member_id),
+        member_epoch: if is_leaving { LEAVING } else { reply.epoch },
+        heartbeat_interval_ms: reply.interval_ms as i32,
+        assignment: assignment.filter(|_| told != Some(hash)),
+        ..Default::default()
+    })
+}
+
+/// All partitions of those topics on which the group has a queue. Missing queues are created.
+async fn assign(call: &Call, group: &str, topics: &[String]) -> Result<heartbeat::Assignment, Refusal> {
+    let (mut topic_partitions, mut creations_left) = (Vec::new(), CREATED_QUEUES_MAX_COUNT);
+    for topic in topics.iter().filter_map(|name| call.topic(name).ok()) {
+        if !topic.queues.contains_key(group) {
+            let Some(left) = creations_left.checked_sub(1) else { continue };
+            match call.broker.open_queue(&topic.name, group, QueueDefaults::ShareGroup).await {
+                Ok(_) => creations_left = left,
+                // The member goes on with its other topics while the controller has no leader.
+                Err(error) if error.reason().retriable() || call.topic(&topic.name).is_err() => {
+                    creations_left = 0;
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        topic_partitions
+            .push(heartbeat::TopicPartitions { topic_id: Uuid(topic.id.0), partitions: numbers(&topic) });
+    }
+    Ok(heartbeat::Assignment { topic_partitions })
+}
+
+pub(super) fn numbers(topic: &Topic) -> Vec<i32> {
+    (0..topic.partitions.len() as i32).collect()
+}
+
+pub(super) async fn describe(call: &Call, request: describe::Request) -> describe::Response {
+    let (queues, mut described, mut room) = (Queues::of(call), Vec::new(), DESCRIBED_PARTITIONS_MAX_COUNT);
+    for group_id in request.group_ids {
+        let found = match groups::describe(call, &group_id).await {
+            Ok(group) if queues.is_share_group(&group) => Ok(group),
+            Ok(_) => Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is no share group")),
+            Err(unknown)
+                if unknown.code == ErrorCode::GROUP_ID_NOT_FOUND && queues.0.contains_key(&group_id) =>
+            {
+                Ok(GroupDescription::default())
+            }
+            Err(refusal) => Err(refusal),
+        };
+        let (error_code, error_message) = status_of(&found);
+        let authorized_operations =
+            operations_if_asked(call, ResourceType::Group, &group_id, request.include_authorized_operations);
+        let mut group = describe::DescribedGroup {
+            error_code,
+            error_message,
+            group_id,
+            authorized_operations,
+            ..Default::default()
+        };
+        if let Ok(found) = found {
+            group.group_state = groups::state(&found).to_owned();
+            (group.group_epoch, group.assignment_epoch) = (found.epoch, found.epoch);
+            Subscription::SHARING.clone_into(&mut group.assignor_name);
+            group.members =
+                found.members.into_iter().map(|it| describe_member(call, it, &mut room)).collect();
+        }
+        described.push(group);
+    }
+    describe::Response { groups: described, ..Default::default() }
+}
+
+fn describe_member(call: &Call, member: MemberDescription, room: &mut usize) -> describe::Member {
+    let MemberDescription { id, epoch, profile, subscription, .. } = member;
+    let assigned = subscription.topics.iter().filter_map(|name| {
+        let topic = call.topic(name).ok()?;
+        *room = room.checked_sub(topic.partitions.len())?;
+        Some(describe::TopicPartitions {
+            topic_id: Uuid(topic.id.0),
+            topic_name: name.clone(),
+            partitions: numbers(&topic),
+        })
+    });
+    describe::Member {
+        member_id: id,
+        member_epoch: epoch,
+        client_host: groups::host(&profile),
+        rack_id: Some(profile.rack).filter(|rack| !rack.is_empty()),
+        client_id: profile.client_id,
+        assignment: describe::Assignment { topic_partitions: assigned.collect() },
+        subscribed_topic_names: subscription.topics,
+    }
+}

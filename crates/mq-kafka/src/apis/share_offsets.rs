@@ -1,0 +1,160 @@
+//! The requests that show, move and delete the start offsets of share groups. A start offset is the oldest offset that
+//! the group's queue has not settled.
+
+use super::fetch::LEADERS_WAIT;
+use super::groups;
+use super::share_group::{Queues, numbers};
+use crate::call::Call;
+use crate::refusal::{Refusal, status_of};
+use futures::future::join_all;
+use mq_broker::access::Operation;
+use mq_broker::auth::Permission;
+use mq_broker::{QueueDefaults, ResolvedQueue, queues};
+use mq_kafka_wire::{
+    ErrorCode, Uuid, alter_share_group_offsets as alter, delete_share_group_offsets as delete,
+    describe_share_group_offsets as describe,
+};
+use std::collections::BTreeSet;
+
+/// How many leaders of partitions a request asks at the same time.
+const CALLS_IN_FLIGHT_MAX_COUNT: usize = 32;
+
+pub(super) async fn describe(call: &Call, request: describe::Request) -> describe::Response {
+    let (queues, mut groups, mut seen) = (Queues::of(call), Vec::new(), BTreeSet::new());
+    for asked in request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone())) {
+        let allowed = call.authorize(Permission::group(Operation::Describe, &asked.group_id));
+        let (of_group, mut topics) = (queues.of_group(&asked.group_id), Vec::new());
+        let whole = |queue: &ResolvedQueue| describe::RequestTopic {
+            topic_name: queue.topic.name.clone(),
+            partitions: numbers(&queue.topic),
+        };
+        let named = asked.topics.unwrap_or_else(|| of_group.iter().map(whole).collect());
+        for topic in named.into_iter().filter(|_| allowed.is_ok()) {
+            topics.push(describe_topic(call, of_group, topic).await);
+        }
+        let (error_code, error_message) = status_of(&allowed);
+        groups.push(describe::ResponseGroup { group_id: asked.group_id, topics, error_code, error_message });
+    }
+    describe::Response { groups, ..Default::default() }
+}
+
+/// Where the group has no queue, the offsets are -1.
+async fn describe_topic(
+    call: &Call,
+    of_group: &[ResolvedQueue],
+    asked: describe::RequestTopic,
+) -> describe::ResponseTopic {
+    let topic = call.topic(&asked.topic_name);
+    let queue = of_group.iter().find(|queue| queue.topic.name == asked.topic_name);
+    let summarize = async |number: i32| {
+        topic.as_ref().map_err(Refusal::clone)?;
+        let Some(queue) = queue else { return Ok(None) };
+        Ok(Some(
+            call.broker
+                .waiting_for_leaders(LEADERS_WAIT)
+                .describe_queue(&queue.partition(number.into())?)
+                .await?,
+        ))
+    };
+    let mut partitions = Vec::new();
+    for numbers in asked.partitions.chunks(CALLS_IN_FLIGHT_MAX_COUNT) {
+        let summaries = join_all(Vec::from_iter(numbers.iter().map(|number| summarize(*number)))).await;
+        for (&partition_index, summary) in numbers.iter().zip(summaries) {
+            let (error_code, error_message) = status_of(&summary);
+            let (start_offset, lag) = summary.ok().flatten().map_or((-1, -1), |it| {
+                (
+                    it.oldest_offset.cast_signed(),
+                    (it.ready_count + it.locked_count + it.parked_count).cast_signed(),
+                )
+            });
+            partitions.push(describe::ResponsePartition {
+                partition_index,
+                start_offset,
+                leader_epoch: -1,
+                lag,
+                error_code,
+                error_message,
+            });
+        }
+    }
+    let topic_id = topic.map_or(Uuid::ZERO, |topic| Uuid(topic.id.0));
+    describe::ResponseTopic { topic_name: asked.topic_name, topic_id, partitions }
+}
+
+pub(super) async fn alter(call: &Call, request: alter::Request) -> alter::Response {
+    let allowed = check_empty(call, Operation::Alter, &request.group_id).await;
+    let mut responses = Vec::new();
+    for alter::RequestTopic { topic_name, partitions: asked } in
+        request.topics.into_iter().filter(|_| allowed.is_ok())
+    {
+        let opened = async {
+            call.topic(&topic_name)?;
+            Ok::<_, Refusal>(
+                call.broker.open_queue(&topic_name, &request.group_id, QueueDefaults::ShareGroup).await?,
+            )
+        };
+        let (queue, mut partitions) = (opened.await, Vec::new());
+        for alter::RequestPartition { partition_index, start_offset } in asked {
+            let restarted = async {
+                let partition = queue.as_ref().map_err(Refusal::clone)?.partition(partition_index.into())?;
+                Ok(call
+                    .broker
+                    .change_queue(&partition, queues::Operation::Restart(start_offset.cast_unsigned()))
+                    .await?)
+            };
+            let (error_code, error_message) = status_of(&restarted.await);
+            partitions.push(alter::ResponsePartition { partition_index, error_code, error_message });
+        }
+        let topic_id = queue.map_or(Uuid::ZERO, |queue| Uuid(queue.topic.id.0));
+        responses.push(alter::ResponseTopic { topic_name, topic_id, partitions });
+    }
+    let (error_code, error_message) = status_of(&allowed);
+    alter::Response { error_code, error_message, responses, ..Default::default() }
+}
+
+pub(super) async fn delete(call: &Call, request: delete::Request) -> delete::Response {
+    let allowed = check_empty(call, Operation::Delete, &request.group_id).await;
+    let (queues, mut responses) = (Queues::of(call), Vec::new());
+    for delete::RequestTopic { topic_name } in request.topics.into_iter().filter(|_| allowed.is_ok()) {
+        let deleted = async {
+            let topic = call.topic(&topic_name)?;
+            let queue = queues.of_group(&request.group_id).iter().find(|queue| queue.topic.id == topic.id);
+            let queue = queue.ok_or_else(|| {
+                Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the group has no offsets in this topic")
+            })?;
+            delete_queues(call, std::slice::from_ref(queue)).await.map(|()| Uuid(topic.id.0))
+        };
+        let deleted = deleted.await;
+        let ((error_code, error_message), topic_id) = (status_of(&deleted), deleted.unwrap_or_default());
+        responses.push(delete::ResponseTopic { topic_name, topic_id, error_code, error_message });
+    }
+    let (error_code, error_message) = status_of(&allowed);
+    delete::Response { error_code, error_message, responses, ..Default::default() }
+}
+
+/// Deletes queues, unless one has subscribers. Those come by other protocols, and the coordinator does not know them.
+pub(super) async fn delete_queues(call: &Call, queues: &[ResolvedQueue]) -> Result<(), Refusal> {
+    for queue in queues {
+        if call.broker.describe_queue(&queue.partition(0)?).await?.subscribers_count > 0 {
+            let message =
+                format!("the group's queue on topic {} has consumers; stop them first", queue.topic.name);
+            return Err(Refusal::new(ErrorCode::NON_EMPTY_GROUP, message));
+        }
+    }
+    for queue in queues {
+        call.broker.delete_queue(queue).await?;
+    }
+    Ok(())
+}
+
+/// Checks that the client may do this to the group, and that the group has no members.
+async fn check_empty(call: &Call, operation: Operation, group: &str) -> Result<(), Refusal> {
+    call.authorize(Permission::group(operation, group))?;
+    match groups::describe(call, group).await {
+        Ok(found) if found.member_count > 0 => {
+            Err(Refusal::new(ErrorCode::NON_EMPTY_GROUP, "the group has members; stop them first"))
+        }
+        Err(refusal) if refusal.code != ErrorCode::GROUP_ID_NOT_FOUND => Err(refusal),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}

@@ -1,0 +1,113 @@
+//! How a broker hands the requests of clients to its engines, and their replies back.
+
+use crate::broker::Broker;
+use crate::client_api::{ClientRequest, ClientResponse};
+use crate::context::{Outgoing, SimContext};
+use crate::event_queue::CallId;
+use crate::fetch::ReplyTo;
+use crate::sometimes;
+use mq_engine::api::{Acks, Error, Outcome, Produce, Reply, Request};
+use mq_engine::{Input, RequestId};
+use mq_types::{QuorumId, Term};
+
+impl Broker {
+    /// Serves a client's request.
+    pub(crate) fn call(&mut self, call: CallId, request: ClientRequest, context: &mut SimContext) {
+        if self.process.is_none() {
+            sometimes!("a client's request met a broker that was down");
+            return context
+                .outgoing
+                .push(Outgoing::ClientResponse(call, Box::new(ClientResponse::BrokerDown)));
+        }
+        match request {
+            ClientRequest::Produce(produce @ Produce { quorum, acks, .. }) => {
+                if acks == Acks::Leader {
+                    sometimes!("a produce was acknowledged by the leader alone");
+                }
+                self.request_engine(
+                    quorum,
+                    Request::Produce(produce),
+                    (call, ReplyTo::ClientWithTerm(quorum)),
+                    context,
+                );
+            }
+            ClientRequest::Fetch { quorum, from, bytes_max, from_any } => {
+                self.fetch(call, crate::fetch::Fetch { quorum, from, bytes_max, from_any }, context);
+            }
+            ClientRequest::Latest { quorum } => {
+                self.request_engine(quorum, Request::ReadIndex { quorum }, (call, ReplyTo::Client), context);
+            }
+            ClientRequest::DeleteRecords { quorum, before } => {
+                let request = Request::DeleteRecords { quorum, before, validate_only: false };
+                self.request_engine(quorum, request, (call, ReplyTo::ClientWithTerm(quorum)), context);
+            }
+            ClientRequest::TransferLeader { quorum, to } => {
+                let request = Request::TransferLeader { quorum, to, validate_only: false };
+                self.request_engine(quorum, request, (call, ReplyTo::Client), context);
+            }
+            ClientRequest::Group { quorum, request } => {
+                let request = Request::Group { quorum, request: *request };
+                self.request_engine(quorum, request, (call, ReplyTo::Client), context);
+            }
+            ClientRequest::Mark { quorum, marker } => {
+                self.request_engine(
+                    quorum,
+                    Request::Mark { quorum, marker },
+                    (call, ReplyTo::Client),
+                    context,
+                );
+            }
+            ClientRequest::Queue { quorum, request } => {
+                self.request_engine(
+                    quorum,
+                    Request::Queue { quorum, request },
+                    (call, ReplyTo::Client),
+                    context,
+                );
+            }
+            ClientRequest::Copy { quorum, records } => self.copy(call, quorum, &records, context),
+            ClientRequest::Controller(request) => {
+                let request = Request::Controller(*request);
+                self.request_engine(QuorumId::CONTROLLER, request, (call, ReplyTo::Client), context);
+            }
+        }
+    }
+
+    /// Sends a request to the engine that is responsible for the quorum.
+    pub(crate) fn request_engine(
+        &mut self,
+        quorum: QuorumId,
+        request: Request,
+        waiter: (CallId, ReplyTo),
+        context: &mut SimContext,
+    ) {
+        let shard = usize::from(quorum.shard(self.shards).0);
+        let Some(process) = &mut self.process else { return };
+        process.last_request += 1;
+        let id = RequestId(process.last_request);
+        process.pending_replies.insert((shard, id), waiter);
+        self.deliver(shard, Input::Request { id, request }, context);
+    }
+
+    pub(crate) fn reply(&mut self, shard: usize, id: RequestId, outcome: Outcome, context: &mut SimContext) {
+        let Some(process) = &mut self.process else { return };
+        let waiter = process.pending_replies.remove(&(shard, id));
+        let (call, then) = waiter.unwrap_or_else(|| panic!("{id:?} is unknown or was answered before"));
+        match then {
+            ReplyTo::ClientWithTerm(quorum) => {
+                let term = process.views.get(&quorum).map_or(Term(0), |view| view.term);
+                let answer = match outcome {
+                    Ok(Reply::Deleted { log_start }) => ClientResponse::Deleted { log_start, term },
+                    Err(Error::OutOfOrderSequence { .. }) => ClientResponse::OutOfOrder(term),
+                    Err(Error::UnexpectedNextOffset { .. }) => ClientResponse::ConditionFailed(term),
+                    outcome => ClientResponse::Engine(outcome),
+                };
+                context.outgoing.push(Outgoing::ClientResponse(call, Box::new(answer)));
+            }
+            ReplyTo::Client => context
+                .outgoing
+                .push(Outgoing::ClientResponse(call, Box::new(ClientResponse::Engine(outcome)))),
+            ReplyTo::Fetch(fetch) => self.fetch_confirmed(call, fetch, outcome, context),
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Workers pull jobs and acknowledge them. They fail jobs, forget them, stall, leave, die, lose replies, and send acks
+//! late and twice.
+
+use super::{JobCall, Jobs, WORKERS_COUNT};
+use crate::job::QUEUES;
+use crate::sometimes;
+use mq_engine::queues::{
+    Ack, Acknowledge, ConsumerId, Holder, Operation, Presence, Pull, Reply, Role, Token, Verdict,
+};
+
+/// In one of so many turns a worker stalls, and in as many it leaves, or dies.
+const UPSET_TURNS: u64 = 400;
+const STALL_US_MAX: u64 = 12_000_000;
+const WAIT_MS_MAX: u64 = 2_500;
+const STRAGGLERS_COUNT_MAX: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct Worker {
+    number: u64,
+    queue: usize,
+    /// `None`: its locks belong to nobody.
+    holder: Option<Holder>,
+    credit: u64,
+    is_pulling: bool,
+    wakes_at_us: u64,
+    /// The acks that it will send, and when.
+    plans: Vec<(u64, Ack)>,
+}
+
+impl Worker {
+    pub(super) fn holds_any(&self) -> bool {
+        self.holder.as_ref().is_some_and(|holder| !holder.is_empty())
+    }
+}
+
+fn pull(presence: Option<Presence>, records_max: u64, wait_ms: u64) -> Operation {
+    let (records_max, wait_ms) = (records_max as u32, wait_ms as u32);
+    Operation::Pull(Pull { presence, records_max, bytes_max: 2_000, wait_ms, lock_ms: 0 })
+}
+
+impl Jobs {
+    pub(super) fn run_workers(&mut self, brokers: usize, is_healed: bool, now_us: u64) {
+        if is_healed {
+            self.options.fails_one_in = u64::MAX;
+        }
+        for slot in 0..WORKERS_COUNT {
+            if slot == self.workers.len() {
+                let worker = self.hire(slot, brokers);
+                self.workers.push(worker);
+            }
+            match self.random.below(UPSET_TURNS) {
+                _ if is_healed => self.work(slot, now_us),
+                _ if now_us < self.workers[slot].wakes_at_us => {}
+                0 => self.workers[slot].wakes_at_us = now_us + self.random.scaled(500_000..=STALL_US_MAX),
+                upset @ (1 | 2) => self.replace(slot, brokers, upset == 1),
+                _ => self.work(slot, now_us),
+            }
+        }
+        if !self.stragglers.is_empty() && self.random.one_in(10) {
+            let (queue, ack) =
+                self.stragglers.swap_remove(self.random.below(self.stragglers.len() as u64) as usize);
+            self.ask(queue, Operation::Acknowledge(Acknowledge { acks: vec![ack] }), JobCall::Ignored);
+        }
+        if self.former_leader.is_some() && !is_healed && self.random.one_in(4) {
+            let queue = self.random.below(2) as usize;
+            self.ask(queue, pull(None, 4, 0), JobCall::Stray { queue });
+        }
+    }
+
+    fn hire(&mut self, slot: usize, brokers: usize) -> Worker {
+        self.last_worker += 1;
+        let id =
+            ConsumerId { number: self.last_worker, broker: self.random.between(1..=brokers as u64) as u32 };
+        Worker {
+            number: id.number,
+            queue: slot % QUEUES.len(),
+            holder: (slot >= QUEUES.len()).then(|| Holder::new(id, format!("worker {}", id.number))),
+            credit: self.random.scaled(1..=15),
+            is_pulling: false,
+            wakes_at_us: 0,
+            plans: Vec::new(),
+        }
+    }
+
+    fn replace(&mut self, slot: usize, brokers: usize, says_goodbye: bool) {
+        let successor = self.hire(slot, brokers);
+        let Worker { queue, holder, plans, .. } = std::mem::replace(&mut self.workers[slot], successor);
+        plans.into_iter().for_each(|(_, ack)| self.keep_straggler(queue, ack));
+        if let Some(mut holder) = holder.filter(|_| says_goodbye) {
+            self.ask(queue, pull(Some(holder.presence(Role::Gone)), 0, 0), JobCall::Ignored);
+        }
+    }
+
+    fn keep_straggler(&mut self, queue: usize, ack: Ack) {
+        if self.stragglers.len() < STRAGGLERS_COUNT_MAX && ack.verdict() != Verdict::Renew {
+            self.stragglers.push((queue, ack));
+        }
+    }
+
+    /// Sends the acks that are due, and a pull if there is credit.
+    fn work(&mut self, slot: usize, now_us: u64) {
+        let worker = &mut self.workers[slot];
+        let (number, queue) = (worker.number, worker.queue);
+        let mut acks =
+            Vec::from_iter(worker.plans.extract_if(.., |plan| plan.0 <= now_us).map(|plan| plan.1));
+        // The reply could not say which of two acks with the same token is lost.
+        acks.sort_by_key(|ack| (ack.tokens[0], ack.verdict() == Verdict::Renew));
+        acks.dedup_by_key(|ack| ack.tokens[0]);
+        let mut credit = worker.credit;
+        if let Some(holder) = &mut worker.holder {
+            holder.expire(now_us / 1_000);
+            acks.iter().for_each(|ack| holder.acknowledging(ack, now_us / 1_000));
+            credit = credit.saturating_sub(holder.credit_used().0);
+        }
+        let pulls = !worker.is_pulling && (credit > 0 || self.random.one_in(10));
+        worker.is_pulling |= pulls;
+        let presence =
+            worker.holder.as_mut().filter(|_| pulls).map(|holder| holder.presence(Role::Subscriber));
+        if !acks.is_empty() {
+            let operation = Operation::Acknowledge(Acknowledge { acks: acks.clone() });
+            self.ask(queue, operation, JobCall::Acks { worker: number, acks });
+        }
+        if pulls {
+            let wait_ms = if self.random.one_in(8) { 0 } else { self.random.below(WAIT_MS_MAX) };
+            self.ask(queue, pull(presence, credit, wait_ms), JobCall::Pull { worker: number });
+        }
+    }
+
+    pub(super) fn pull_answered(&mut self, number: u64, reply: Option<Reply>, now_us: u64) {
+        let Some(slot) = self.workers.iter().position(|worker| worker.number == number) else { return };
+        let worker = &mut self.workers[slot];
+        worker.is_pulling = false;
+        let Some(Reply::Pulled(pulled)) = reply else { return };
+        if self.random.below(self.options.fails_one_in.saturating_mul(4)) == 0 {
+            return; // the reply is lost
+        }
+        if let Some(holder) = &mut worker.holder {
+            if pulled.is_unknown && !holder.is_empty() {
+                sometimes!("a consumer named its locks to a new leader");
+            }
+            holder.pulled(&pulled, now_us / 1_000);
+        }
+        let queue = worker.queue;
+        for delivery in pulled.deliveries {
+            let plans = self.plan(queue, delivery.token, now_us);
+            if plans.first().is_none_or(|first| first.1.verdict() != Verdict::Unsent) {
+                self.received.push((queue, delivery));
+            }
+            self.workers[slot].plans.extend(plans);
+        }
+    }
+
+    pub(super) fn stray_answered(&mut self, queue: usize, reply: Option<Reply>) {
+        let Some(Reply::Pulled(pulled)) = reply else { return };
+        for delivery in pulled.deliveries {
+            self.received.push((queue, delivery));
+            self.workers[queue].plans.push((0, Ack::new(Verdict::Accept, vec![delivery.token])));
+        }
+    }
+
+    /// Decides what becomes of a job.
+    fn plan(&mut self, queue: usize, token: Token, now_us: u64) -> Vec<(u64, Ack)> {
+        let ack = |verdict| Ack::new(verdict, vec![token]);
+        let (random, lock_us) = (&mut self.random, self.options.queues[queue].lock_ms * 1_000);
+        let done_us = now_us + random.scaled(1_000..=200_000);
+        // Some jobs fail again and again.
+        let fails_one_in = if token.offset.is_multiple_of(23) {
+            self.options.fails_one_in / 4 + 1
+        } else {
+            self.options.fails_one_in
+        };
+        if !random.one_in(fails_one_in) {
+            return vec![(done_us, ack(Verdict::Accept))];
+        }
+        match random.below(12) {
+            0..3 => vec![(done_us, ack(Verdict::Release))],
+            3 => vec![(done_us, Ack { delay_ms: Some(random.below(2_000) as u32), ..ack(Verdict::Release) })],
+            4 => vec![(done_us, Ack { reason: "it is bad".to_owned(), ..ack(Verdict::Reject) })],
+            5 => vec![(done_us, ack(Verdict::Return))],
+            6 => vec![(now_us, ack(Verdict::Unsent))],
+            7 | 8 => {
+                vec![(now_us + lock_us / 2, ack(Verdict::Renew)), (now_us + lock_us, ack(Verdict::Accept))]
+            }
+            9 => Vec::new(),
+            _ => {
+                let verdict = *random.pick(&[Verdict::Accept, Verdict::Release, Verdict::Reject]);
+                vec![(now_us + lock_us + random.scaled(10_000..=2_000_000), ack(verdict))]
+            }
+        }
+    }
+
+    pub(super) fn acks_answered(&mut self, number: u64, acks: Vec<Ack>, reply: Option<Reply>) {
+        let Some(worker) = self.workers.iter_mut().find(|worker| worker.number == number) else { return };
+        let Some(Reply::Acknowledged(lost)) = reply else {
+            return worker.plans.extend(acks.into_iter().map(|ack| (0, ack)));
+        };
+        let queue = worker.queue;
+        if let Some(holder) = &mut worker.holder {
+            holder.forget(&lost.tokens);
+            acks.iter()
+                .filter(|ack| ack.verdict() != Verdict::Renew)
+                .for_each(|ack| holder.forget(&ack.tokens));
+        }
+        for ack in acks {
+            if self.random.one_in(if ack.verdict() == Verdict::Accept { 40 } else { 4 }) {
+                self.keep_straggler(queue, ack);
+            }
+        }
+    }
+}

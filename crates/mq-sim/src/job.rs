@@ -1,0 +1,127 @@
+//! The topic that is read as queues: the options of a run, and the records, which are called jobs.
+
+use crate::payload;
+use crate::random::Random;
+use mq_engine::queues::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
+use mq_types::Offset;
+use mq_types::batch::{Record, RecordHeader, ValidatedBatch};
+use std::collections::BTreeMap;
+
+/// The topic of the queues. It has one partition, and the other clients do not write to it or read it.
+pub(crate) const JOBS: &str = "jobs";
+/// The names of its queues. The first has key order, and the second may have priorities.
+pub(crate) const QUEUES: [&str; 2] = ["ordered", "urgent"];
+/// Keys below this are used again and again, and all others once.
+pub(crate) const SHARED_KEYS_COUNT: u16 = 6;
+
+/// The options of the queues of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct JobOptions {
+    pub(crate) queues: [QueueOptions; 2],
+    pub(crate) mark_ahead_count: u64,
+    /// Whether the topic has `cleanup.policy=acked`, unless it is compacted.
+    pub(crate) deletes_acked: bool,
+    /// Whether the operator purges the queues and deletes records. That excuses the loss of all older jobs.
+    pub(crate) has_purges: bool,
+    /// One in so many attempts fails.
+    pub(crate) fails_one_in: u64,
+    /// One in so many scans waits long for a thread.
+    pub(crate) slow_scans_one_in: u64,
+}
+
+/// The configs of one queue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct QueueOptions {
+    pub(crate) has_key_order: bool,
+    highest_priority: u64,
+    pub(crate) lock_ms: u64,
+    pub(crate) attempts_max: u32,
+    backoff_ms: u64,
+    pub(crate) keeps_dead_letters: bool,
+}
+
+impl JobOptions {
+    pub(crate) fn draw(random: &mut Random) -> JobOptions {
+        let queue = |has_key_order: bool| QueueOptions {
+            has_key_order,
+            highest_priority: if has_key_order { 0 } else { random.below(4) },
+            lock_ms: random.scaled(300..=2_000),
+            attempts_max: random.between(2..=6) as u32,
+            backoff_ms: random.scaled(1..=1_000) - 1,
+            keeps_dead_letters: !random.one_in(4),
+        };
+        JobOptions {
+            queues: [true, false].map(queue),
+            mark_ahead_count: random.scaled(1..=31),
+            deletes_acked: !random.one_in(4),
+            has_purges: random.one_in(3),
+            fails_one_in: random.scaled(4..=40),
+            slow_scans_one_in: random.scaled(2..=20),
+        }
+    }
+}
+
+impl QueueOptions {
+    pub(crate) fn configs(&self, backoff_ms_max: u64) -> BTreeMap<String, String> {
+        let configs = [
+            ("key.order", self.has_key_order.to_string()),
+            ("priority.max", self.highest_priority.to_string()),
+            ("lock.ms", self.lock_ms.to_string()),
+            ("attempts.max", self.attempts_max.to_string()),
+            ("backoff.ms", self.backoff_ms.to_string()),
+            ("backoff.max.ms", backoff_ms_max.to_string()),
+            ("dead.letters", if self.keeps_dead_letters { "keep" } else { "discard" }.to_owned()),
+        ];
+        configs.map(|(key, value)| (key.to_owned(), value)).into()
+    }
+}
+
+/// What a record says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Job {
+    /// Unique in the run. No job is sent twice.
+    pub(crate) id: u16,
+    pub(crate) key: Option<u16>,
+    pub(crate) due_ms: Option<i64>,
+    pub(crate) ttl_ms: Option<i64>,
+    pub(crate) priority: Option<i64>,
+}
+
+impl Job {
+    pub(crate) fn of(record: &Record) -> Job {
+        let short = |bytes: &[u8]| u16::from_be_bytes([bytes[0], bytes[1]]);
+        let number = |name: &str| {
+            let header = record.headers.iter().find(|header| header.key == name)?;
+            str::from_utf8(header.value.as_deref()?).ok()?.parse().ok()
+        };
+        Job {
+            id: short(record.value.as_deref().expect("every job has a value")),
+            key: record.key.as_deref().map(short),
+            due_ms: number(DELIVER_AT_HEADER),
+            ttl_ms: number(TTL_HEADER),
+            priority: number(PRIORITY_HEADER),
+        }
+    }
+
+    /// A batch of jobs with values of this size.
+    pub(crate) fn batch(jobs: &[Job], value_bytes: usize) -> ValidatedBatch {
+        let record = |job: &Job| {
+            let numbers =
+                [(DELIVER_AT_HEADER, job.due_ms), (TTL_HEADER, job.ttl_ms), (PRIORITY_HEADER, job.priority)];
+            let headers = numbers.into_iter().filter_map(|(key, number)| {
+                Some(RecordHeader { key: key.to_owned(), value: Some(number?.to_string().into()) })
+            });
+            let mut value = job.id.to_be_bytes().to_vec();
+            value.resize(value_bytes.max(2), 0);
+            let key = job.key.map(|key| key.to_be_bytes().to_vec().into());
+            Record {
+                offset: Offset(0),
+                timestamp_ms: 0,
+                key,
+                value: Some(value.into()),
+                headers: headers.collect(),
+            }
+        };
+        payload::of_records(&Vec::from_iter(jobs.iter().map(record)))
+    }
+}

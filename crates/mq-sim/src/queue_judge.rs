@@ -1,0 +1,265 @@
+//! Judges the queues. The judge sees what goes into each engine and what comes out, also replies that never arrive.
+//!
+//! | rule | |
+//! |---|---|
+//! | Q1 | A job leaves its queue only by an ack, a death or an operator. |
+//! | Q2 | A job that has ended does not come back. So a leader answers no pull that arrives after it was replaced. |
+//! | Q3 | A job has one valid lock, and only that lock's acks count. |
+//! | Q4 | With key order, a job is delivered only after all earlier ones of its key have ended. |
+//! | Q5 | Attempts never fall, and count only deliveries. |
+//! | Q6 | A delivery that is not called redelivered is the first. |
+//! | Q7 | Nothing is delivered before its time. |
+//! | Q8 | What is delivered is at its location, and is no copy taken for a job of its own. |
+//! | Q9 | Replicas that have applied the same entries have the same state. |
+//!
+//! A replica from which corruption has hidden entries delivers settled jobs again. Once one has led, only Q9 is judged.
+
+mod account;
+mod acks;
+mod deliveries;
+mod states;
+
+use crate::broker::broker_id;
+use crate::event_queue::{BrokerIndex, Incarnation};
+use crate::job::{JOBS, Job, JobOptions, QUEUES};
+use crate::payload;
+use crate::run_config::RunConfig;
+use account::{Account, Moment};
+use mq_engine::api::{self, Outcome};
+use mq_engine::controller::Image;
+use mq_engine::queues::{ConsumerId, Operation, Reply, Role};
+use mq_engine::{Effect, Engine, Input, Now, PartitionView, RequestId};
+use mq_log::{MemDisk, Reader};
+use mq_types::QuorumId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One turn of an engine with the partition of the jobs.
+pub(crate) struct Scene<'a> {
+    pub(crate) process: (BrokerIndex, Incarnation),
+    pub(crate) now: Now,
+    pub(crate) now_us: u64,
+    /// The view before the turn.
+    pub(crate) view: Option<&'a PartitionView>,
+    pub(crate) reader: Option<&'a Reader<MemDisk>>,
+}
+
+/// A request that an engine has got and not answered.
+#[derive(Debug)]
+struct Pending {
+    asked: Asked,
+    at_us: u64,
+    now: Now,
+    high_watermark: u64,
+    /// The newest term in which a leader had served by then.
+    newest_term: u64,
+}
+
+#[derive(Debug)]
+enum Asked {
+    Produce(Vec<Job>),
+    Queue(usize, Operation),
+}
+
+#[derive(Debug)]
+pub(crate) struct QueueJudge {
+    pub(crate) quorum: Option<QuorumId>,
+    ids: [Option<u64>; 2],
+    is_compacted: bool,
+    has_wrong_clocks: bool,
+    pending: BTreeMap<((BrokerIndex, Incarnation), RequestId), Pending>,
+    /// The jobs that were acknowledged or delivered, by offset, and since when that is known.
+    jobs: BTreeMap<u64, (Job, u64)>,
+    offsets_by_id: BTreeMap<u16, u64>,
+    keys_and_offsets: BTreeSet<(u16, u64)>,
+    accounts: [Account; 2],
+    /// When each consumer has last left or lost a reply, and when each broker was last said to be down.
+    upset_at_us: BTreeMap<ConsumerId, u64>,
+    down_at_us: BTreeMap<u32, u64>,
+    /// When a leader has last given up all its locks.
+    abandoned_at_us: u64,
+    /// The latest time that a leader's wall clock has shown.
+    wall_ms_max: i64,
+    newest_term: u64,
+    has_incomplete_leader: bool,
+    pub(crate) violation: Option<String>,
+}
+
+impl QueueJudge {
+    pub(crate) fn new(config: &RunConfig, options: JobOptions) -> QueueJudge {
+        QueueJudge {
+            quorum: None,
+            ids: [None; 2],
+            is_compacted: config.compaction.is_some(),
+            has_wrong_clocks: config.has_wrong_clocks(),
+            pending: BTreeMap::new(),
+            jobs: BTreeMap::new(),
+            offsets_by_id: BTreeMap::new(),
+            keys_and_offsets: BTreeSet::new(),
+            accounts: options.queues.map(Account::new),
+            upset_at_us: BTreeMap::new(),
+            down_at_us: BTreeMap::new(),
+            abandoned_at_us: 0,
+            wall_ms_max: 0,
+            newest_term: 0,
+            has_incomplete_leader: false,
+            violation: None,
+        }
+    }
+
+    /// Returns the partition of the jobs if this is the first image that has it.
+    pub(crate) fn observe_image(&mut self, image: &Image) -> Option<QuorumId> {
+        let topic = image.topic(JOBS)?;
+        for (id, name) in self.ids.iter_mut().zip(QUEUES) {
+            *id = id.or(topic.queues.get(name).map(|queue| queue.id));
+        }
+        let quorum = topic.partitions[0].quorum;
+        self.quorum.replace(quorum).is_none().then_some(quorum)
+    }
+
+    pub(crate) fn before_turn(&mut self, scene: &Scene<'_>, inputs: &[Input]) {
+        for input in inputs {
+            match input {
+                Input::PeerDown { broker } => _ = self.down_at_us.insert(broker.0, scene.now_us),
+                Input::Request { id, request } if Some(request.quorum()) == self.quorum => {
+                    let Some(asked) = self.arrived(request, scene) else { continue };
+                    let high_watermark = scene.view.map_or(0, |view| view.high_watermark.0);
+                    let (at_us, now, newest_term) = (scene.now_us, scene.now, self.newest_term);
+                    let pending = Pending { asked, at_us, now, high_watermark, newest_term };
+                    self.pending.insert((scene.process, *id), pending);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Notes what a request may do from now on, even if it is never answered.
+    fn arrived(&mut self, request: &api::Request, scene: &Scene<'_>) -> Option<Asked> {
+        let request = match request {
+            api::Request::Produce(produce) => {
+                return Some(Asked::Produce(
+                    payload::decoded(produce.batch.batch()).map(|it| Job::of(&it)).collect(),
+                ));
+            }
+            api::Request::DeleteRecords { before: Some(before), .. } => {
+                self.accounts
+                    .iter_mut()
+                    .for_each(|account| account.purged_below = account.purged_below.max(before.0));
+                return None;
+            }
+            api::Request::Queue { request, .. } => request,
+            _ => return None,
+        };
+        let (queue, operation) =
+            (self.ids.iter().position(|id| *id == Some(request.queue))?, request.operation.clone()?);
+        self.accounts[queue].arrived(&operation);
+        if let Operation::Pull(pull) = &operation
+            && let Some(presence) = &pull.presence
+            && (presence.role() == Role::Gone || presence.answered + 1 < presence.sequence)
+        {
+            self.upset_at_us.insert(presence.consumer, scene.now_us);
+        }
+        Some(Asked::Queue(queue, operation))
+    }
+
+    pub(crate) fn after_turn(&mut self, scene: &Scene<'_>, engine: &Engine, effects: &[Effect]) {
+        let Some(quorum) = self.quorum else { return };
+        let mut view = scene.view;
+        for effect in effects {
+            match effect {
+                Effect::Publish { quorum: of, view: new } if *of == quorum => view = Some(new),
+                Effect::Queues { summaries, .. } if summaries.is_empty() => {
+                    self.abandoned_at_us = scene.now_us;
+                }
+                _ => {}
+            }
+        }
+        let views = [scene.view, view].into_iter().flatten();
+        if let Some(serving) = views.clone().rfind(|view| view.serving) {
+            self.newest_term = self.newest_term.max(serving.term.0);
+            self.wall_ms_max = self.wall_ms_max.max(scene.now.wall_ms);
+            self.has_incomplete_leader |=
+                engine.queue_state(quorum).is_some_and(|state| !state.is_complete());
+        }
+        let end = views.map(|view| view.high_watermark.0).max().unwrap_or(0);
+        for (_, pending) in
+            self.pending.range((scene.process, RequestId(0))..=(scene.process, RequestId(u64::MAX)))
+        {
+            if let Asked::Queue(queue, operation) = &pending.asked {
+                self.accounts[*queue].may_reach(operation, end);
+            }
+        }
+        let steady =
+            scene.view.zip(view).filter(|(old, new)| old.serving && new.serving && old.term == new.term);
+        let moment = Moment { at_us: scene.now_us, now: scene.now, term: steady.map(|(old, _)| old.term.0) };
+        for effect in effects {
+            if let Effect::Reply { id, outcome } = effect
+                && let Some(pending) = self.pending.remove(&(scene.process, *id))
+                && !self.has_incomplete_leader
+                && let Err(what) = self.answered(&pending, outcome, moment, scene)
+            {
+                self.violation.get_or_insert(format!("{what} (broker {})", broker_id(scene.process.0)));
+            }
+        }
+    }
+
+    fn answered(
+        &mut self,
+        pending: &Pending,
+        outcome: &Outcome,
+        moment: Moment,
+        scene: &Scene<'_>,
+    ) -> Result<(), String> {
+        let (queue, operation, reply) = match (&pending.asked, outcome) {
+            (Asked::Produce(jobs), Ok(api::Reply::Produced(produced))) => {
+                let offsets = produced.base_offset.expect("a majority has acknowledged").0..;
+                return offsets
+                    .zip(jobs)
+                    .try_for_each(|(offset, job)| self.found(offset, *job, moment.at_us));
+            }
+            (Asked::Queue(queue, operation), Ok(api::Reply::Queue(reply))) => (*queue, operation, reply),
+            _ => return Ok(()),
+        };
+        let judged = match (operation, reply) {
+            (Operation::Pull(_), _) if moment.term.is_some_and(|term| term < pending.newest_term) => {
+                Err(format!("Q2: a pull is answered at {moment:?}, after term {}", pending.newest_term))
+            }
+            (Operation::Pull(pull), Reply::Pulled(pulled)) => {
+                pulled.deliveries.iter().try_for_each(|delivery| {
+                    self.read(delivery, scene)?;
+                    let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
+                    self.delivered(queue, delivery, (consumer, pending.at_us), moment)
+                })
+            }
+            (Operation::Acknowledge(acks), Reply::Acknowledged(lost)) => {
+                acks.acks.iter().try_for_each(|ack| {
+                    let mut tokens = ack.tokens.iter();
+                    tokens.try_for_each(|token| {
+                        self.acknowledged(queue, (*token, ack), lost.tokens.contains(token), pending, moment)
+                    })
+                })
+            }
+            (Operation::Peek(peek), Reply::Peeked(peeked)) => {
+                self.peeked(queue, peek, &peeked.items, pending.at_us)
+            }
+            (_, Reply::Changed(_)) => {
+                self.changed(queue, operation, pending.high_watermark, moment);
+                Ok(())
+            }
+            _ => Ok(()),
+        };
+        judged.map_err(|what| format!("{what} in queue {:?}", QUEUES[queue]))
+    }
+
+    /// Notes that a job has this offset.
+    fn found(&mut self, offset: u64, job: Job, now_us: u64) -> Result<(), String> {
+        let (known, _) = *self.jobs.entry(offset).or_insert((job, now_us));
+        let known_offset = *self.offsets_by_id.entry(job.id).or_insert(offset);
+        self.keys_and_offsets.extend(job.key.map(|key| (key, offset)));
+        match (known, known_offset) == (job, offset) {
+            true => Ok(()),
+            false => Err(format!(
+                "Q8: {job:?} of offset {known_offset} turns up at offset {offset}, which has {known:?}"
+            )),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! What the judge knows of one queue: what may have happened to each job, and what certainly has.
+
+use super::QueueJudge;
+use crate::job::{QueueOptions, SHARED_KEYS_COUNT};
+use mq_engine::Now;
+use mq_engine::queues::{ConsumerId, LEASE_MS, Operation, Token, Verdict};
+use std::collections::BTreeMap;
+
+/// For how long a consumer certainly keeps its lease after a pull, in microseconds. A leader's clock may run fast.
+const LEASE_US_MIN: u64 = LEASE_MS * 800;
+
+/// When an engine has replied.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Moment {
+    pub(super) at_us: u64,
+    pub(super) now: Now,
+    /// `None`: the leadership has changed in that turn.
+    pub(super) term: Option<u64>,
+}
+
+impl Moment {
+    /// Whether a leader must know of this moment when it answers a request that has arrived at `arrival_us`. A deposed
+    /// one need not know what has happened since.
+    pub(super) fn is_before(&self, arrival_us: u64, term: Option<u64>) -> bool {
+        self.at_us < arrival_us || self.term.zip(term).is_some_and(|(own, other)| own <= other)
+    }
+}
+
+/// One delivery.
+#[derive(Debug)]
+pub(super) struct Grant {
+    pub(super) consumer: Option<ConsumerId>,
+    pub(super) pulled_at_us: u64,
+    /// How many acks with its token have arrived, without those that renew.
+    pub(super) acks_count: u32,
+}
+
+/// A lock that a leader has given or renewed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lock {
+    pub(super) token: Token,
+    pub(super) term: u64,
+    pub(super) from_us: u64,
+    /// By that leader's monotonic clock.
+    pub(super) until_ms: u64,
+}
+
+/// One job in one queue.
+#[derive(Debug, Default)]
+pub(super) struct Fate {
+    pub(super) grants: BTreeMap<Token, Grant>,
+    pub(super) lock: Option<Lock>,
+    /// How many acks that accept the job have arrived and were not called lost.
+    pub(super) accepts_count: u32,
+    is_cancel_asked: bool,
+    is_redrive_asked: bool,
+    /// Whether it was rejected, or has had its last attempt.
+    pub(super) may_be_buried: bool,
+    pub(super) settled: Option<Moment>,
+    pub(super) rejected: Option<Moment>,
+    /// The most attempts that have certainly failed, and since when.
+    pub(super) attempts: Option<(u32, Moment)>,
+    /// Until when a worker has put it off.
+    pub(super) put_off: Option<(i64, Moment)>,
+    /// Of the deliveries that have reached a worker: the oldest, and the newest that was not called redelivered.
+    pub(super) oldest_received: Option<Token>,
+    pub(super) called_first: Option<Token>,
+}
+
+#[derive(Debug)]
+pub(super) struct Account {
+    pub(super) options: QueueOptions,
+    pub(super) fates: BTreeMap<u64, Fate>,
+    /// The offsets that an operator's requests for all records may have reached.
+    pub(super) purged_below: u64,
+    dead_purged_below: u64,
+    redriven_below: u64,
+    /// For each key, the delivery with the highest offset.
+    pub(super) furthest: BTreeMap<u16, Token>,
+}
+
+impl Account {
+    pub(super) fn new(options: QueueOptions) -> Account {
+        let (fates, furthest) = Default::default();
+        Account { options, fates, purged_below: 0, dead_purged_below: 0, redriven_below: 0, furthest }
+    }
+
+    pub(super) fn fate(&mut self, offset: u64) -> &mut Fate {
+        self.fates.entry(offset).or_default()
+    }
+
+    pub(super) fn arrived(&mut self, operation: &Operation) {
+        match operation {
+            Operation::Cancel(which) => {
+                which.offsets.iter().for_each(|at| self.fate(*at).is_cancel_asked = true);
+            }
+            Operation::Redrive(which) => {
+                which.offsets.iter().for_each(|at| self.fate(*at).is_redrive_asked = true);
+            }
+            Operation::Acknowledge(acks) => {
+                for (token, verdict) in
+                    acks.acks.iter().flat_map(|ack| ack.tokens.iter().map(|it| (it, ack.verdict())))
+                {
+                    let fate = self.fate(token.offset);
+                    fate.accepts_count += u32::from(verdict == Verdict::Accept);
+                    fate.may_be_buried |= verdict == Verdict::Reject;
+                    fate.grants
+                        .entry(*token)
+                        .and_modify(|it| it.acks_count += u32::from(verdict != Verdict::Renew));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A request waits at a replica whose committed records end here.
+    pub(super) fn may_reach(&mut self, operation: &Operation, end: u64) {
+        let below = match operation {
+            Operation::Purge(false) => &mut self.purged_below,
+            Operation::Purge(true) => &mut self.dead_purged_below,
+            Operation::Redrive(which) if which.offsets.is_empty() => &mut self.redriven_below,
+            _ => return,
+        };
+        *below = end.max(*below);
+    }
+}
+
+impl QueueJudge {
+    fn any(&self, queue: usize, offset: u64, holds: impl Fn(&Fate) -> bool) -> bool {
+        self.accounts[queue].fates.get(&offset).is_some_and(holds)
+    }
+
+    pub(super) fn may_have_died(&self, queue: usize, offset: u64) -> bool {
+        self.any(queue, offset, |fate| fate.may_be_buried)
+            || self.jobs.get(&offset).is_none_or(|(job, _)| job.ttl_ms.is_some())
+    }
+
+    pub(super) fn may_be_redriven(&self, queue: usize, offset: u64) -> bool {
+        let is_asked =
+            offset < self.accounts[queue].redriven_below || self.any(queue, offset, |it| it.is_redrive_asked);
+        is_asked && self.may_have_died(queue, offset)
+    }
+
+    pub(super) fn may_be_compacted(&self, offset: u64) -> bool {
+        self.is_compacted && self.jobs.get(&offset).is_none_or(|(job, _)| job.key < Some(SHARED_KEYS_COUNT))
+    }
+
+    /// Whether something other than an ack may have settled a job.
+    pub(super) fn may_be_removed(&self, queue: usize, offset: u64) -> bool {
+        let account = &self.accounts[queue];
+        let loses_dead = offset < account.dead_purged_below || !account.options.keeps_dead_letters;
+        offset < account.purged_below
+            || self.any(queue, offset, |fate| fate.is_cancel_asked)
+            || (loses_dead && self.may_have_died(queue, offset))
+            || self.may_be_compacted(offset)
+    }
+
+    pub(super) fn may_be_settled(&self, queue: usize, offset: u64) -> bool {
+        self.any(queue, offset, |fate| fate.accepts_count > 0) || self.may_be_removed(queue, offset)
+    }
+
+    /// The lock that a job certainly has at this moment, if no more than so many acks for it have arrived.
+    pub(super) fn valid_lock(
+        &self,
+        queue: usize,
+        offset: u64,
+        acks_max: u32,
+        moment: Moment,
+    ) -> Option<Lock> {
+        let fate = self.accounts[queue].fates.get(&offset)?;
+        let lock =
+            fate.lock.filter(|it| Some(it.term) == moment.term && moment.now.monotonic_ms < it.until_ms)?;
+        let Grant { consumer, pulled_at_us, acks_count } = *fate.grants.get(&lock.token)?;
+        let may_be_dismissed = consumer.is_some_and(|consumer| {
+            self.upset_at_us.get(&consumer).max(self.down_at_us.get(&consumer.broker)) >= Some(&pulled_at_us)
+                || moment.at_us >= pulled_at_us + LEASE_US_MIN
+        });
+        let has_ended = acks_count > acks_max || may_be_dismissed || self.abandoned_at_us >= lock.from_us;
+        (!has_ended && !self.may_be_removed(queue, offset)).then_some(lock)
+    }
+}

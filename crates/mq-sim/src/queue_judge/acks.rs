@@ -1,0 +1,75 @@
+//! Judges the answers to acks, and notes what they and the answers to an operator promise.
+
+use super::account::{Lock, Moment};
+use super::{Pending, QueueJudge};
+use crate::sometimes;
+use mq_engine::queues::{Ack, Operation, Token, Verdict};
+
+impl QueueJudge {
+    pub(super) fn acknowledged(
+        &mut self,
+        queue: usize,
+        (token, ack): (Token, &Ack),
+        is_lost: bool,
+        pending: &Pending,
+        moment: Moment,
+    ) -> Result<(), String> {
+        let (verdict, options) = (ack.verdict(), self.accounts[queue].options);
+        let lock = |acks_max| {
+            self.valid_lock(queue, token.offset, acks_max, moment).filter(|it| it.from_us < pending.at_us)
+        };
+        let is_valid = lock((verdict != Verdict::Renew).into()).is_some_and(|lock| lock.token == token);
+        if let Some(other) = lock(0).filter(|lock| lock.token != token && !is_lost) {
+            return Err(format!("Q3: {verdict:?} of {token:?} counts during {other:?}"));
+        }
+        let fate = self.accounts[queue].fate(token.offset);
+        if is_lost {
+            sometimes!("an ack came too late");
+            fate.accepts_count -= u32::from(verdict == Verdict::Accept);
+            return if is_valid {
+                Err(format!("Q3: {verdict:?} of {token:?} is lost, but its lock is valid"))
+            } else {
+                Ok(())
+            };
+        }
+        match (verdict, moment.term) {
+            (Verdict::Accept, _) => _ = fate.settled.get_or_insert(moment),
+            (Verdict::Reject, _) => _ = fate.rejected.get_or_insert(moment),
+            (Verdict::Renew, Some(term)) => {
+                if token.term < term {
+                    sometimes!("a lock outlived its leader");
+                }
+                let until_ms = pending.now.monotonic_ms + options.lock_ms;
+                fate.lock = Some(Lock { token, term, from_us: pending.at_us, until_ms });
+            }
+            (Verdict::Release, _) if is_valid => {
+                fate.attempts = Some((token.attempts + 1, moment));
+                // With key order, a leader that does not know the key yet puts nothing off.
+                let delay_ms = ack.delay_ms.filter(|_| !options.has_key_order && !self.has_wrong_clocks);
+                fate.put_off = delay_ms.map(|delay_ms| (pending.now.wall_ms + i64::from(delay_ms), moment));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// An operator's change is committed. `end`: the high watermark when it was asked for.
+    pub(super) fn changed(&mut self, queue: usize, operation: &Operation, end: u64, moment: Moment) {
+        let settled = match operation {
+            Operation::Cancel(which) => {
+                which.offsets.iter().copied().filter(|offset| *offset < end).collect()
+            }
+            Operation::Purge(false) => {
+                sometimes!("a queue was purged");
+                let fates = &self.accounts[queue].fates;
+                let is_untouched = |offset: &u64| fates.get(offset).is_none_or(|fate| fate.grants.is_empty());
+                let untouched = self.jobs.range(..end).map(|(offset, _)| *offset).filter(is_untouched);
+                untouched.filter(|offset| !self.may_have_died(queue, *offset)).collect()
+            }
+            _ => Vec::new(),
+        };
+        for offset in settled {
+            self.accounts[queue].fate(offset).settled.get_or_insert(moment);
+        }
+    }
+}

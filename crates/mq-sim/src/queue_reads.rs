@@ -1,0 +1,102 @@
+//! What a broker reads from its log for queues: scans, and records that it appends again. `mq-broker` has the same.
+
+use crate::broker::{Broker, ExitReason, Process};
+use crate::client_api::ClientResponse;
+use crate::context::{Outgoing, SimContext};
+use crate::event_queue::{CallId, Event};
+use crate::fetch::ReplyTo;
+use crate::random::Random;
+use crate::{payload, sometimes};
+use mq_engine::Input;
+use mq_engine::api::{Error, Request};
+use mq_engine::fetch::Isolation;
+use mq_engine::queues::{Facts, Scan, Scanned};
+use mq_log::{MemDisk, ReadError, Reader};
+use mq_types::batch::Record;
+use mq_types::{Offset, QuorumId};
+
+/// How many bytes a scan reads. It is little, so that many scans stop early.
+const SCAN_BYTES: usize = 4_000;
+/// The longest that a scan waits for a free thread, in microseconds. Much can happen to its leader meanwhile.
+const SCAN_WAIT_US_MAX: u64 = 800_000;
+
+/// The record at this location; `None`: there is none.
+pub(crate) fn read_record(reader: &Reader<MemDisk>, location: u64) -> Result<Option<Record>, ReadError> {
+    let read = reader.read(Offset(location), Offset(u64::MAX), 1)?;
+    Ok(read.batches.iter().flat_map(payload::decoded).find(|record| record.offset.0 == location))
+}
+
+impl Broker {
+    pub(crate) fn schedule_scan(&mut self, shard: usize, scan: Scan, context: &mut SimContext) {
+        let mut random = Random::new(context.now_us() ^ scan.queue, "scans");
+        let is_slow = self.config.jobs.is_some_and(|options| random.one_in(options.slow_scans_one_in));
+        let wait_us = if is_slow { random.below(SCAN_WAIT_US_MAX) } else { 0 };
+        let event =
+            Event::Scan { broker: self.index, incarnation: self.incarnation, shard, scan: Box::new(scan) };
+        context.schedule_after(self.disk.read_us() + wait_us, event);
+    }
+
+    pub(crate) fn scan(
+        &mut self,
+        shard: usize,
+        scan: Scan,
+        context: &mut SimContext,
+    ) -> Result<(), ExitReason> {
+        let Some(Process { views, readers, .. }) = &self.process else { return Ok(()) };
+        let (from, until) = (Offset(scan.locations.start), Offset(scan.locations.end));
+        let replica = views.get(&scan.quorum).zip(readers.get(&scan.quorum));
+        let outcome = match replica
+            .map(|(view, reader)| (view, reader, reader.read(from, view.last_stable, SCAN_BYTES)))
+        {
+            None => Err("the replica is gone".to_owned()),
+            Some((view, _, Ok(read))) => {
+                let mut records = Vec::new();
+                let mut batches = read.batches.into_iter().zip(read.appended_at_ms);
+                let filtered: Result<(), Error> = batches.try_for_each(|(batch, appended_at_ms)| {
+                    let kept = Isolation::Committed.filter(view, vec![batch])?;
+                    let found = kept
+                        .iter()
+                        .filter(|batch| !batch.attributes().is_control())
+                        .flat_map(payload::decoded);
+                    let wanted = found.filter(|record| (from..until).contains(&record.offset));
+                    records.extend(wanted.map(|record| Facts::of(&record, appended_at_ms)));
+                    Ok(())
+                });
+                filtered
+                    .map(|()| Scanned { records, until: read.next_offset.0 })
+                    .map_err(|error| error.to_string())
+            }
+            Some((_, reader, Err(error))) => {
+                sometimes!("a scan failed");
+                if let ReadError::Corrupt(place) = &error {
+                    self.report_corruption((reader.quorum(), reader.replica()), place, context)?;
+                }
+                Err(error.to_string())
+            }
+        };
+        self.deliver(shard, Input::Scanned { scan, outcome }, context);
+        Ok(())
+    }
+
+    /// Appends those of these records again that can be read. Each is given as its offset and its location.
+    pub(crate) fn copy(
+        &mut self,
+        call: CallId,
+        quorum: QuorumId,
+        records: &[(u64, u64)],
+        context: &mut SimContext,
+    ) {
+        let replica = self.process.as_ref().and_then(|it| it.views.get(&quorum).zip(it.readers.get(&quorum)));
+        let read = |&(offset, location): &(u64, u64)| {
+            let (_, reader) = replica.filter(|(view, _)| location < view.high_watermark.0)?;
+            Some((offset, read_record(reader, location).ok()??))
+        };
+        let (originals, records): (Vec<u64>, Vec<Record>) = records.iter().filter_map(read).unzip();
+        if originals.is_empty() {
+            let refusal = ClientResponse::Engine(Err(Error::Internal { what: "nothing could be read" }));
+            return context.outgoing.push(Outgoing::ClientResponse(call, Box::new(refusal)));
+        }
+        let request = Request::Copy { quorum, originals, batch: payload::of_records(&records) };
+        self.request_engine(quorum, request, (call, ReplyTo::Client), context);
+    }
+}

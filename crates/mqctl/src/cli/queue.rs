@@ -1,0 +1,159 @@
+//! The commands that show and change queues.
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::{OutputArgs, key_value};
+use crate::examples::queue as examples;
+
+/// Queues.
+#[derive(Debug, Subcommand)]
+pub enum Queue {
+    /// List queues with the numbers of their records
+    #[command(after_help = examples::LIST)]
+    List(QueueList),
+    /// Show a queue's partitions, consumers and configs
+    #[command(after_help = examples::DESCRIBE)]
+    Describe(OneQueue),
+    /// List records that are not settled, without taking them
+    #[command(after_help = examples::PEEK)]
+    Peek(QueuePeek),
+    /// Change configs; creates the queue if there is none
+    #[command(after_help = examples::ALTER)]
+    Alter(QueueAlter),
+    /// Make dead letters ready again
+    #[command(after_help = examples::REDRIVE)]
+    Redrive(QueueRedrive),
+    /// Settle single records, so that they are not delivered
+    #[command(after_help = examples::CANCEL)]
+    Cancel(QueueCancel),
+    /// Settle all records that are ready or parked, or all dead letters
+    #[command(after_help = examples::PURGE)]
+    Purge(QueuePurge),
+    /// Delete a queue, with all that it knows of its records
+    #[command(after_help = examples::DELETE)]
+    Delete(QueueDelete),
+}
+
+/// `queue list`.
+#[derive(Debug, Args)]
+pub struct QueueList {
+    /// Only the queues of this topic
+    pub topic: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// The arguments of every command about one queue.
+#[derive(Debug, Args)]
+pub struct OneQueue {
+    /// The queue's topic
+    pub topic: String,
+    /// The queue's group [default: that of the topic's only queue]
+    pub group: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// The partition that a command is limited to.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct OnlyPartition {
+    /// Only this partition
+    #[arg(short, long, value_name = "N", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(i32).range(0..))]
+    pub partition: Option<i32>,
+}
+
+/// `queue peek`.
+#[derive(Debug, Args)]
+pub struct QueuePeek {
+    #[command(flatten)]
+    pub queue: OneQueue,
+    #[command(flatten)]
+    pub only: OnlyPartition,
+    /// Only records in this state
+    #[arg(long, value_enum)]
+    pub state: Option<State>,
+    /// Begin at this offset
+    #[arg(long, value_name = "OFFSET", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
+    pub from: i64,
+    /// Stop after this many records
+    #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 20)]
+    pub count: usize,
+}
+
+/// The states of a record that is not settled.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum State {
+    /// It waits for a consumer
+    Ready,
+    /// A consumer holds it
+    Locked,
+    /// It is delayed, or waits for its next attempt
+    Parked,
+    /// It is not delivered unless it is redriven
+    Dead,
+}
+
+/// `queue alter`.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("change").args(["set", "unset"]).required(true).multiple(true))]
+pub struct QueueAlter {
+    #[command(flatten)]
+    pub queue: OneQueue,
+    /// Set a config; mqctl queue describe -o wide explains them all
+    #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = key_value)]
+    pub set: Vec<(String, String)>,
+    /// Reset a config to its default
+    #[arg(long, value_name = "KEY")]
+    pub unset: Vec<String>,
+}
+
+/// `queue redrive`.
+#[derive(Debug, Args)]
+pub struct QueueRedrive {
+    #[command(flatten)]
+    pub queue: OneQueue,
+    #[command(flatten)]
+    pub only: OnlyPartition,
+    /// Only the records at these offsets; needs -p if the topic has several partitions
+    #[arg(long = "offset", value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(i64).range(0..))]
+    pub offsets: Vec<i64>,
+}
+
+/// `queue cancel`.
+#[derive(Debug, Args)]
+pub struct QueueCancel {
+    #[command(flatten)]
+    pub queue: OneQueue,
+    #[command(flatten)]
+    pub only: OnlyPartition,
+    /// The offsets of the records; needs -p if the topic has several partitions
+    #[arg(long = "offset", value_name = "N", required = true, value_delimiter = ',',
+        value_parser = clap::value_parser!(i64).range(0..))]
+    pub offsets: Vec<i64>,
+}
+
+/// `queue purge`.
+#[derive(Debug, Args)]
+pub struct QueuePurge {
+    #[command(flatten)]
+    pub delete: QueueDelete,
+    #[command(flatten)]
+    pub only: OnlyPartition,
+    /// Purge the dead letters, and nothing else
+    #[arg(long)]
+    pub dead: bool,
+}
+
+/// `queue delete`.
+#[derive(Debug, Args)]
+pub struct QueueDelete {
+    #[command(flatten)]
+    pub queue: OneQueue,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Only show what would be done
+    #[arg(long)]
+    pub dry_run: bool,
+}

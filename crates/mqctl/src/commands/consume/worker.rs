@@ -1,0 +1,126 @@
+//! `mqctl consume --queue`: prints records of a queue, and accepts those that were written to stdout.
+
+use std::{ops::ControlFlow, pin::pin};
+
+use anyhow::Context;
+use mq_client::{
+    QueueConsumer, QueueEvent, QueueOptions,
+    v1::{Ack, AckAction, LockedRecords},
+};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{
+    exit_at_second_ctrl_c,
+    member::exit_if_stuck,
+    printer::{Printer, append_times},
+    report_lost_broker,
+};
+use crate::{
+    cli::Consume,
+    exit::Exit,
+    output::{NOT_PRINTED, counted, print_message, stdout_closed},
+    session::Session,
+};
+
+/// The most records that are held at once. Their locks run while a slow reader of stdout keeps them waiting.
+const PREFETCH_COUNT: u32 = 1_000;
+const NOT_CLOSED: &str = "mqctl: ended before the last acks; the queue may deliver the last records again";
+
+/// Prints records until the count is reached, a signal comes, or stdout is closed. Then gives back what it has not
+/// printed.
+pub(super) async fn run(
+    session: &Session,
+    group: &str,
+    args: &Consume,
+    printer: &mut Printer,
+) -> anyhow::Result<Exit> {
+    for topic in &args.topics {
+        session.topic(topic).await?;
+    }
+    let count = args.count.and_then(|count| u32::try_from(count).ok());
+    let options = QueueOptions {
+        records_max: count.unwrap_or(u32::MAX).min(PREFETCH_COUNT),
+        ..QueueOptions::default()
+    };
+    let mut consumer = session.call(session.client.queue_consumer(group, &args.topics, options)).await?;
+    let read = read(session, &mut consumer, printer, args.count.is_some()).await;
+    if let Err(error) = session.wait_for(consumer.close()).await {
+        print_message(&format!(
+            "mqctl: the queue may deliver the last records again, whose acks failed: {error}"
+        ));
+        return read.map(|_| Exit::Error);
+    }
+    read
+}
+
+async fn read(
+    session: &Session,
+    consumer: &mut QueueConsumer,
+    printer: &mut Printer,
+    has_count: bool,
+) -> anyhow::Result<Exit> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    tokio::spawn(exit_at_second_ctrl_c(NOT_CLOSED));
+    tokio::spawn(exit_if_stuck(signal(SignalKind::terminate())?, NOT_CLOSED));
+    let (mut closed, mut outages) = (pin!(stdout_closed()), pin!(report_lost_broker(session)));
+    loop {
+        let event = tokio::select! {
+            biased;
+            _ = interrupt.recv() => break,
+            _ = terminate.recv() => break,
+            () = &mut closed => return Ok(Exit::Ok),
+            never = &mut outages => match never {},
+            event = consumer.next_event() => event?,
+        };
+        match event {
+            QueueEvent::Records(locked) => {
+                if print(session, consumer, printer, locked).await?.is_break() {
+                    return Ok(Exit::Ok);
+                }
+            }
+            QueueEvent::Acknowledged(result) => {
+                for failure in result.failures {
+                    let records = counted(failure.lock_tokens.len() as u64, "printed record");
+                    session.say(&format!(
+                        "{records} may come again: {}",
+                        failure.error.unwrap_or_default().message
+                    ));
+                }
+            }
+        }
+    }
+    if !has_count {
+        return Ok(Exit::Ok);
+    }
+    session.say("interrupted before the end");
+    Ok(Exit::Error)
+}
+
+/// Prints and flushes records, and accepts them. Those beyond the count are given back, and after an error all of them.
+async fn print(
+    session: &Session,
+    consumer: &mut QueueConsumer,
+    printer: &mut Printer,
+    locked: LockedRecords,
+) -> anyhow::Result<ControlFlow<()>> {
+    let named = locked.topic_partition.unwrap_or_default();
+    let deliveries = locked.deliveries.into_iter();
+    let (records, mut tokens): (Vec<_>, Vec<_>) =
+        deliveries.map(|delivery| (delivery.record.unwrap_or_default(), delivery.lock_token)).unzip();
+    let selected = printer.select(&records, None);
+    let printing = async {
+        let times = match printer.needs_append_times() {
+            true => append_times(session, &named, selected).await?,
+            false => Vec::new(),
+        };
+        printer.print(&named.topic, named.partition, selected, &times).context(NOT_PRINTED)
+    };
+    let printed = printing.await;
+    if !matches!(printed, Ok(ControlFlow::Continue(()))) {
+        consumer.stop();
+    }
+    let lock_tokens = tokens.split_off(if printed.is_ok() { selected.len() } else { 0 });
+    consumer.accept(tokens);
+    consumer.acknowledge(Ack { lock_tokens, action: AckAction::Return.into(), ..Ack::default() });
+    printed
+}

@@ -1,0 +1,234 @@
+//! `mqctl queue list`, `describe` and `peek`.
+
+use anyhow::bail;
+use comfy_table::Cell;
+use futures::{StreamExt, stream};
+use jiff::Timestamp;
+use mq_client::{
+    ClientError,
+    v1::{ErrorReason, PeekRequest, QueuedRecord, RecordState},
+};
+
+use super::{
+    cluster::age_text,
+    group::{or_dash, table_text},
+    topic::config_table,
+};
+use crate::{
+    cli::queue::{OneQueue, QueueList, QueuePeek, State},
+    exit::{Exit, usage},
+    json::queue::{Counts, Description, Partition, Queued},
+    output::{counted, yes_or_no},
+    session::{ErrorWithHint, Session},
+};
+
+/// How many queues of a list are described at the same time.
+const DESCRIPTIONS_CONCURRENT_MAX_COUNT: usize = 16;
+/// How much of a key or a value a table shows, in characters.
+const SHOWN_CHARS_MAX: usize = 60;
+
+/// The group of the queue that the arguments name.
+pub(super) async fn group_of(session: &Session, named: &OneQueue) -> anyhow::Result<String> {
+    if let Some(group) = &named.group {
+        return Ok(group.clone());
+    }
+    let topic = session.topic(&named.topic).await?.name;
+    let queues = session.call(session.client.list_queues(Some(&topic))).await?;
+    let groups: Vec<_> = queues.into_iter().map(|queue| queue.group).collect();
+    match groups.as_slice() {
+        [only] => Ok(only.clone()),
+        [] => bail!("{topic} has no queue yet; mqctl consume {topic} --queue GROUP creates one"),
+        _ => Err(usage(format!("{topic} has several queues; name the group too: {}", groups.join(", ")))),
+    }
+}
+
+/// Describes the queue that the arguments name. If there is none, the error says which there are.
+pub(super) async fn find(session: &Session, named: &OneQueue) -> anyhow::Result<Description> {
+    let (topic, group) = (&named.topic, group_of(session, named).await?);
+    let error: ClientError = match session.call(session.client.describe_queue(topic, &group)).await {
+        Ok(described) => return Ok(described.into()),
+        Err(error) => error.downcast()?,
+    };
+    if error.reason() != ErrorReason::UnknownQueue {
+        return Err(error.into());
+    }
+    Err(ErrorWithHint { error, hint: format!("mqctl queue list {topic} shows those that exist") }.into())
+}
+
+/// `queue list`.
+pub(super) async fn list(session: &Session, args: QueueList) -> anyhow::Result<Exit> {
+    if let Some(topic) = &args.topic {
+        session.topic(topic).await?;
+    }
+    let queues = session.call(session.client.list_queues(args.topic.as_deref())).await?;
+    let described =
+        stream::iter(&queues).map(|queue| session.client.describe_queue(&queue.topic, &queue.group));
+    let described: Vec<_> =
+        session.wait_for(described.buffered(DESCRIPTIONS_CONCURRENT_MAX_COUNT).collect()).await;
+    let mut summaries = Vec::new();
+    for described in described {
+        match described {
+            Ok(described) => summaries.push(Description::from(described).summary),
+            Err(error) if matches!(error.reason(), ErrorReason::UnknownQueue | ErrorReason::UnknownTopic) => {
+            } // deleted meanwhile
+            Err(error) => return Err(error.into()),
+        }
+    }
+    session.output.print(&summaries, |_| {
+        let rows = summaries.iter().map(|queue| {
+            let [ready, locked, parked, dead, oldest] =
+                count_cells(queue.counts, queue.unavailable_partition_count == 0);
+            let (topic, group) = (Cell::new(&queue.topic), Cell::new(&queue.group));
+            [topic, group, ready, locked, parked, dead, oldest, Cell::new(queue.consumer_count)]
+        });
+        table_text(["TOPIC", "GROUP", "READY", "LOCKED", "PARKED", "DEAD", "OLDEST", "CONSUMERS"], None, rows)
+    })?;
+    Ok(Exit::Ok)
+}
+
+/// `queue describe`.
+pub(super) async fn describe(session: &Session, args: OneQueue) -> anyhow::Result<Exit> {
+    let found = find(session, &args).await?;
+    session.output.print(&found, |wide| {
+        let mut parts = vec![format!("topic  {}\ngroup  {}", found.summary.topic, found.summary.group)];
+        parts.push(partitions_text(&found.partitions, wide));
+        let notes = found.partitions.iter().filter_map(|of| {
+            let note = of.error.as_ref().or(of.obstacle.as_ref())?;
+            Some(format!("partition {} delivers nothing: {note}", of.partition))
+        });
+        parts.extend(notes.reduce(|all, next| format!("{all}\n{next}")));
+        parts.extend(consumers_text(&found.partitions));
+        parts.push(config_table(&found.effective_configs, wide).trim_fmt());
+        parts.join("\n\n")
+    })?;
+    Ok(Exit::Ok)
+}
+
+/// `queue peek`: lists the records of one partition after the other.
+pub(super) async fn peek(session: &Session, args: QueuePeek) -> anyhow::Result<Exit> {
+    let queue = find(session, &args.queue).await?.summary;
+    let state = args.state.map_or(RecordState::Unspecified, |state| match state {
+        State::Ready => RecordState::Ready,
+        State::Locked => RecordState::Locked,
+        State::Parked => RecordState::Parked,
+        State::Dead => RecordState::Dead,
+    });
+    let mut found: Vec<(i32, QueuedRecord)> = Vec::new();
+    for partition in args.only.partition.map_or(0..=queue.partition_count - 1, |only| only..=only) {
+        let (topic, group) = (queue.topic.clone(), queue.group.clone());
+        let request = PeekRequest {
+            topic,
+            group,
+            partition,
+            from_offset: args.from,
+            max_records: 0,
+            state: state.into(),
+        };
+        let records =
+            session.call(session.client.peek(request, args.count.saturating_add(1) - found.len())).await?;
+        found.extend(records.into_iter().map(|record| (partition, record)));
+    }
+    let shown = found.iter().take(args.count);
+    let shown: Vec<_> =
+        shown.map(|(partition, record)| Queued::new(&queue.topic, *partition, record)).collect();
+    session.output.print(&shown, |wide| records_text(&shown, wide))?;
+    if found.len() > args.count {
+        session.say(&format!(
+            "there are more than {}: --count shows more",
+            counted(args.count as u64, "record")
+        ));
+    }
+    Ok(Exit::Ok)
+}
+
+fn count_cells(counts: Counts, is_known: bool) -> [Cell; 5] {
+    let count = |count: i64| or_dash(is_known.then_some(count));
+    let age = counts.oldest_appended_at_ms.map(|at_ms| age_text(Timestamp::now().as_millisecond() - at_ms));
+    let Counts { ready_count, locked_count, parked_count, dead_count, .. } = counts;
+    [count(ready_count), count(locked_count), count(parked_count), count(dead_count), or_dash(age)]
+}
+
+fn partitions_text(partitions: &[Partition], wide: bool) -> String {
+    let rows = partitions.iter().map(|of| {
+        let [ready, locked, parked, dead, oldest] = count_cells(of.counts, of.error.is_none());
+        let totals = [of.trimmed_count, of.delivered_count, of.redelivered_count, of.discarded_count];
+        let [trimmed, delivered, again, discarded] =
+            totals.map(|count| or_dash(of.error.is_none().then_some(count)));
+        let (partition, first) = (Cell::new(of.partition), or_dash(of.oldest_offset));
+        [partition, ready, locked, parked, dead, oldest, first, trimmed, delivered, again, discarded]
+    });
+    let headings = [
+        "PARTITION",
+        "READY",
+        "LOCKED",
+        "PARKED",
+        "DEAD",
+        "OLDEST",
+        "FIRST",
+        "TRIMMED",
+        "DELIVERED",
+        "REDELIVERED",
+        "DISCARDED",
+    ];
+    table_text(headings, (!wide).then_some(8), rows)
+}
+
+/// A table of who holds what; `None` without consumers.
+pub(super) fn consumers_text(partitions: &[Partition]) -> Option<String> {
+    let consumers =
+        partitions.iter().flat_map(|of| of.consumers.iter().map(|consumer| (of.partition, consumer)));
+    let mut rows = consumers
+        .map(|(partition, consumer)| {
+            let (locked, has_room) =
+                (Cell::new(consumer.locked_count), Cell::new(yes_or_no(consumer.waiting)));
+            [Cell::new(partition), locked, has_room, Cell::new(printable(&consumer.label))]
+        })
+        .peekable();
+    rows.peek()?;
+    Some(table_text(["PARTITION", "HOLDS", "WAITING", "CONSUMER"], None, rows))
+}
+
+pub(super) fn records_text(records: &[Queued<'_>], wide: bool) -> String {
+    let rows = records.iter().map(|queued| {
+        let record = queued.record.as_ref();
+        [
+            Cell::new(queued.partition),
+            Cell::new(queued.offset),
+            Cell::new(queued.state),
+            Cell::new(queued.failed_attempts),
+            or_dash(detail(queued)),
+            or_dash(record.and_then(|record| record.value).map(beginning)),
+            or_dash(record.and_then(|record| record.key).map(beginning)),
+        ]
+    });
+    table_text(
+        ["PARTITION", "OFFSET", "STATE", "FAILED", "DETAIL", "VALUE", "KEY"],
+        (!wide).then_some(6),
+        rows,
+    )
+}
+
+/// Who holds a record, when it is due, or why it is dead.
+fn detail(queued: &Queued<'_>) -> Option<String> {
+    let due = queued
+        .due_at_ms
+        .map(|at_ms| format!("due in {}", age_text(at_ms - Timestamp::now().as_millisecond())));
+    let death = queued.death_cause.map(|cause| match queued.death_reason {
+        Some(reason) => format!("{cause}: {}", printable(reason)),
+        None => cause.to_owned(),
+    });
+    queued.error.or(queued.holder).map(printable).or(death).or(due)
+}
+
+fn beginning(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    match text.char_indices().nth(SHOWN_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", printable(&text[..end])),
+        None => printable(&text),
+    }
+}
+
+/// Text from other clients, without the characters that would break a table or command the terminal.
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
+}

@@ -1,0 +1,130 @@
+//! `mqctl queue alter`, `redrive`, `cancel`, `purge` and `delete`.
+
+use anyhow::bail;
+use mq_client::v1::{CancelRequest, ConfigureQueueRequest, PurgeRequest, RedriveRequest};
+
+use super::{
+    queue::{find, group_of},
+    topic::config_table,
+};
+use crate::{
+    cli::queue::{OnlyPartition, QueueAlter, QueueCancel, QueueDelete, QueuePurge, QueueRedrive},
+    exit::{Exit, usage},
+    json::{
+        Config,
+        queue::{Altered, Change, Counts, Summary, config},
+    },
+    output::counted,
+    session::{Session, confirm},
+};
+
+/// The group of the queues that AMQP clients declare. A topic that was created for such a queue is deleted with it.
+const AMQP_GROUP: &str = "amqp";
+
+/// `queue alter`: prints the configs that were named.
+pub(super) async fn alter(session: &Session, args: QueueAlter) -> anyhow::Result<Exit> {
+    let (group, topic) = (group_of(session, &args.queue).await?, args.queue.topic);
+    let keys: Vec<String> = args.set.iter().map(|(key, _)| key).chain(&args.unset).cloned().collect();
+    let (set, unset) = (args.set.into_iter().collect(), args.unset);
+    let request = ConfigureQueueRequest { topic: topic.clone(), group: group.clone(), set, unset };
+    let response = session.call(session.client.configure_queue(request)).await?;
+    session.say(&format!("changed {} of the queue of {group} on {topic}", keys.join(", ")));
+    let named = response.configs.into_iter().filter(|config| keys.contains(&config.key));
+    let named: Vec<Config> = named.map(config).collect();
+    let altered = Altered { topic, group, configs: response.queue.unwrap_or_default().configs };
+    session.output.print(&altered, |wide| config_table(&named, wide).trim_fmt())?;
+    Ok(Exit::Ok)
+}
+
+/// `queue redrive`.
+pub(super) async fn redrive(session: &Session, args: QueueRedrive) -> anyhow::Result<Exit> {
+    let queue = find(session, &args.queue).await?.summary;
+    let partition = match args.offsets.is_empty() {
+        true => args.only.partition,
+        false => Some(partition_of_offsets(&queue, args.only)?),
+    };
+    let (topic, group) = (queue.topic.clone(), queue.group.clone());
+    let request = RedriveRequest { topic, group, partition, offsets: args.offsets };
+    let count = session.call(session.client.redrive(request)).await?;
+    report(session, &queue, false, count, &format!("made {} ready again", counted(count, "dead letter")))
+}
+
+/// `queue cancel`.
+pub(super) async fn cancel(session: &Session, args: QueueCancel) -> anyhow::Result<Exit> {
+    let queue = find(session, &args.queue).await?.summary;
+    let (topic, group, named_count) = (queue.topic.clone(), queue.group.clone(), args.offsets.len() as u64);
+    let partition = partition_of_offsets(&queue, args.only)?;
+    let request = CancelRequest { topic, group, partition, offsets: args.offsets };
+    let count = session.call(session.client.cancel_records(request)).await?;
+    report(session, &queue, false, count, &format!("cancelled {count} of {}", counted(named_count, "record")))
+}
+
+/// `queue purge`.
+pub(super) async fn purge(session: &Session, args: QueuePurge) -> anyhow::Result<Exit> {
+    let QueuePurge { delete: QueueDelete { queue, yes, dry_run }, only: OnlyPartition { partition }, dead } =
+        args;
+    let found = find(session, &queue).await?;
+    let queue = &found.summary;
+    let chosen = || found.partitions.iter().filter(|of| partition.is_none_or(|only| only == of.partition));
+    if chosen().next().is_none() {
+        bail!("{} has only {}", queue.topic, counted(queue.partition_count, "partition"));
+    }
+    // Otherwise the user would agree to fewer records than are purged.
+    if let Some((number, error)) = chosen().find_map(|of| Some((of.partition, of.error.as_ref()?))) {
+        bail!("nothing was purged, because the records of partition {number} cannot be counted: {error}");
+    }
+    let counts = Counts::of(chosen());
+    let (expected, noun) = match dead {
+        true => (counts.dead_count, "dead letter"),
+        false => (counts.ready_count + counts.parked_count, "record"),
+    };
+    if dry_run {
+        return report(session, queue, true, expected, &format!("would purge {}", counted(expected, noun)));
+    }
+    let (topic, group) = (queue.topic.clone(), queue.group.clone());
+    if !confirm(&format!("Purge {} from the queue of {group} on {topic}?", counted(expected, noun)), yes)? {
+        session.say("nothing was purged");
+        return Ok(Exit::Error);
+    }
+    let count =
+        session.call(session.client.purge_queue(PurgeRequest { topic, group, partition, dead })).await?;
+    report(session, queue, false, count, &format!("purged {}", counted(count, noun)))
+}
+
+/// `queue delete`.
+pub(super) async fn delete(session: &Session, args: QueueDelete) -> anyhow::Result<Exit> {
+    let queue = find(session, &args.queue).await?.summary;
+    let count = queue.counts.total();
+    let at_least = if queue.unavailable_partition_count > 0 { "at least " } else { "" };
+    let topic_too = if queue.group == AMQP_GROUP { " (and the topic, if AMQP has created it)" } else { "" };
+    let records = counted(count, "unsettled record");
+    let what = format!("the queue of {} on {}{topic_too} with {at_least}{records}", queue.group, queue.topic);
+    if args.dry_run {
+        return report(session, &queue, true, count, &format!("would delete {what}"));
+    }
+    if !confirm(&format!("Delete {what} for good?"), args.yes)? {
+        session.say("nothing was deleted");
+        return Ok(Exit::Error);
+    }
+    session.call(session.client.delete_queue(&queue.topic, &queue.group)).await?;
+    report(session, &queue, false, count, &format!("deleted {what}"))
+}
+
+fn partition_of_offsets(queue: &Summary, only: OnlyPartition) -> anyhow::Result<i32> {
+    let partition = only.partition.or((queue.partition_count == 1).then_some(0));
+    partition.ok_or_else(|| {
+        usage(format!("{} has several partitions: say with -p which the offsets are of", queue.topic))
+    })
+}
+
+fn report(
+    session: &Session,
+    queue: &Summary,
+    dry_run: bool,
+    record_count: i64,
+    done: &str,
+) -> anyhow::Result<Exit> {
+    session.say(done);
+    session.output.print_json(&Change { topic: &queue.topic, group: &queue.group, dry_run, record_count })?;
+    Ok(Exit::Ok)
+}

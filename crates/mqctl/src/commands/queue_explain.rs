@@ -1,0 +1,98 @@
+//! `mqctl explain queue`: why nothing is delivered, who holds what, and which records pin the log.
+
+use mq_client::v1::{ErrorReason, PeekRequest, QueuedRecord};
+
+use super::{
+    cluster::findings_text,
+    queue::{consumers_text, find, records_text},
+};
+use crate::{
+    cli::queue::OneQueue,
+    exit::Exit,
+    json::{
+        Finding, Health,
+        queue::{Description, Explanation, Partition, Queued},
+    },
+    output::counted,
+    session::Session,
+};
+
+pub(super) async fn run(session: &Session, args: OneQueue) -> anyhow::Result<Exit> {
+    let found = find(session, &args).await?;
+    let (topic, group) = (&found.summary.topic, &found.summary.group);
+    let mut findings: Vec<_> = found.partitions.iter().flat_map(|of| findings(topic, of)).collect();
+    findings.sort_by_key(|finding| finding.severity != "error");
+    let health = Health { healthy: found.summary.unavailable_partition_count == 0, findings };
+    let oldest = oldest_records(session, &found).await?;
+    let oldest_records =
+        oldest.iter().map(|(partition, record)| Queued::new(topic, *partition, record)).collect();
+    let explained = Explanation { health, partitions: &found.partitions, oldest_records };
+    session.output.print(&explained, |wide| {
+        let mut parts = vec![match explained.health.findings.as_slice() {
+            [] => format!("nothing is in the way of the queue of {group} on {topic}"),
+            findings => findings_text(findings),
+        }];
+        parts.extend(consumers_text(&found.partitions));
+        if !explained.oldest_records.is_empty() {
+            let table = records_text(&explained.oldest_records, wide);
+            parts.push(format!("The queue needs the log from these records on:\n{table}"));
+        }
+        parts.join("\n\n")
+    })?;
+    Ok(if explained.health.healthy { Exit::Ok } else { Exit::Unhealthy })
+}
+
+fn findings(topic: &str, of: &Partition) -> impl Iterator<Item = Finding> {
+    let subject = format!("{topic}/{}", of.partition);
+    let finding = |severity, code: &str, message, since_ms| Finding {
+        severity,
+        code: code.to_owned(),
+        subject: subject.clone(),
+        message,
+        since_ms,
+    };
+    let unavailable = of.error.as_ref().map(|error| {
+        finding(
+            "error",
+            "QUEUE_UNAVAILABLE",
+            format!("{error}; mqctl explain partition {subject} says why"),
+            None,
+        )
+    });
+    let waiting = of.obstacle.as_ref().map(|obstacle| {
+        let message = format!("{} not delivered: {obstacle}", counted(of.counts.ready_count, "ready record"));
+        finding("warning", "NOT_DELIVERED", message, of.counts.oldest_appended_at_ms)
+    });
+    let dead = (of.counts.dead_count > 0).then(|| {
+        let count = counted(of.counts.dead_count, "dead letter");
+        finding(
+            "warning",
+            "DEAD_LETTERS",
+            format!("{count}: see mqctl queue peek --state dead, then redrive or purge"),
+            None,
+        )
+    });
+    let trimmed = (of.trimmed_count > 0).then(|| {
+        let count = counted(of.trimmed_count, "record");
+        let message = format!(
+            "the log has lost {count} that the queue had not settled; cleanup.policy=acked keeps them"
+        );
+        finding("warning", "TRIMMED_UNSETTLED", message, None)
+    });
+    [unavailable, waiting, dead, trimmed].into_iter().flatten()
+}
+
+/// The oldest record that is not settled in each partition; none if the user may not read them.
+async fn oldest_records(session: &Session, found: &Description) -> anyhow::Result<Vec<(i32, QueuedRecord)>> {
+    let mut oldest = Vec::new();
+    for &Partition { partition, .. } in found.partitions.iter().filter(|of| of.counts.total() > 0) {
+        let (topic, group) = (found.summary.topic.clone(), found.summary.group.clone());
+        let request = PeekRequest { topic, group, partition, ..PeekRequest::default() };
+        match session.wait_for(session.client.peek(request, 1)).await {
+            Ok(records) => oldest.extend(records.into_iter().map(|record| (partition, record))),
+            Err(error) if error.reason() == ErrorReason::Forbidden => break,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(oldest)
+}

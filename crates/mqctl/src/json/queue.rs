@@ -1,0 +1,224 @@
+//! The JSON of the commands that show and change queues.
+
+#![allow(missing_docs, reason = "the names say it, as they do in the JSON")]
+
+use std::collections::BTreeMap;
+
+use mq_client::v1::{self, DeathCause, RecordState};
+use serde::Serialize;
+
+use super::{Config, Health, Record, known};
+use crate::record_format::timestamp_ms;
+
+/// A queue in `queue list`. The counts are those of the partitions that have answered.
+#[derive(Debug, Serialize)]
+pub struct Summary {
+    pub topic: String,
+    pub group: String,
+    pub configs: BTreeMap<String, String>,
+    #[serde(flatten)]
+    pub counts: Counts,
+    pub consumer_count: usize,
+    pub partition_count: i32,
+    pub unavailable_partition_count: usize,
+}
+
+/// The records that are not settled.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Counts {
+    pub ready_count: i64,
+    pub locked_count: i64,
+    pub parked_count: i64,
+    pub dead_count: i64,
+    /// When the oldest record that is ready or locked was appended.
+    pub oldest_appended_at_ms: Option<i64>,
+}
+
+/// `queue describe`.
+#[derive(Debug, Serialize)]
+pub struct Description {
+    #[serde(flatten)]
+    pub summary: Summary,
+    pub partitions: Vec<Partition>,
+    pub effective_configs: Vec<Config>,
+}
+
+/// A queue in one partition.
+#[derive(Debug, Serialize)]
+pub struct Partition {
+    pub partition: i32,
+    /// Why the leader has not answered. The counts are 0 then.
+    pub error: Option<String>,
+    #[serde(flatten)]
+    pub counts: Counts,
+    pub oldest_offset: Option<i64>,
+    pub trimmed_count: i64,
+    pub delivered_count: i64,
+    pub redelivered_count: i64,
+    pub discarded_count: i64,
+    pub obstacle: Option<String>,
+    pub consumers: Vec<Consumer>,
+}
+
+/// A consumer in one partition.
+#[derive(Debug, Serialize)]
+pub struct Consumer {
+    pub label: String,
+    pub locked_count: i64,
+    pub waiting: bool,
+}
+
+/// A record in `queue peek`.
+#[derive(Debug, Serialize)]
+pub struct Queued<'a> {
+    pub partition: i32,
+    pub offset: i64,
+    pub state: &'static str,
+    pub failed_attempts: i32,
+    pub holder: Option<&'a str>,
+    pub due_at_ms: Option<i64>,
+    pub died_at_ms: Option<i64>,
+    pub death_cause: Option<&'static str>,
+    pub death_reason: Option<&'a str>,
+    /// Null if it cannot be read; `error` says why.
+    pub record: Option<Record<'a>>,
+    pub error: Option<&'a str>,
+}
+
+/// `explain queue`.
+#[derive(Debug, Serialize)]
+pub struct Explanation<'a> {
+    #[serde(flatten)]
+    pub health: Health,
+    pub partitions: &'a [Partition],
+    /// The oldest record of each partition that is not settled. Empty without the permission to read.
+    pub oldest_records: Vec<Queued<'a>>,
+}
+
+/// `queue alter`.
+#[derive(Debug, Serialize)]
+pub struct Altered {
+    pub topic: String,
+    pub group: String,
+    pub configs: BTreeMap<String, String>,
+}
+
+/// `queue redrive`, `cancel`, `purge` and `delete`.
+#[derive(Debug, Serialize)]
+pub struct Change<'a> {
+    pub topic: &'a str,
+    pub group: &'a str,
+    pub dry_run: bool,
+    pub record_count: i64,
+}
+
+impl Counts {
+    /// The counts of these partitions together.
+    pub fn of<'a>(partitions: impl IntoIterator<Item = &'a Partition>) -> Counts {
+        partitions.into_iter().fold(Counts::default(), |sum, Partition { counts, .. }| Counts {
+            ready_count: sum.ready_count + counts.ready_count,
+            locked_count: sum.locked_count + counts.locked_count,
+            parked_count: sum.parked_count + counts.parked_count,
+            dead_count: sum.dead_count + counts.dead_count,
+            oldest_appended_at_ms: sum
+                .oldest_appended_at_ms
+                .into_iter()
+                .chain(counts.oldest_appended_at_ms)
+                .min(),
+        })
+    }
+
+    /// The number of records in all states.
+    pub fn total(self) -> i64 {
+        self.ready_count + self.locked_count + self.parked_count + self.dead_count
+    }
+}
+
+impl From<v1::DescribeQueueResponse> for Description {
+    fn from(described: v1::DescribeQueueResponse) -> Description {
+        let v1::Queue { topic, group, partition_count, configs } = described.queue.unwrap_or_default();
+        let partitions: Vec<_> = described.partitions.into_iter().map(Partition::from).collect();
+        let summary = Summary {
+            topic,
+            group,
+            configs,
+            counts: Counts::of(&partitions),
+            // Every consumer asks every partition.
+            consumer_count: partitions.iter().map(|partition| partition.consumers.len()).max().unwrap_or(0),
+            partition_count,
+            unavailable_partition_count: partitions
+                .iter()
+                .filter(|partition| partition.error.is_some())
+                .count(),
+        };
+        Description {
+            summary,
+            partitions,
+            effective_configs: described.configs.into_iter().map(config).collect(),
+        }
+    }
+}
+
+impl From<v1::QueuePartition> for Partition {
+    fn from(described: v1::QueuePartition) -> Partition {
+        let consumer =
+            |v1::QueueConsumer { label, locked_count, waiting }| Consumer { label, locked_count, waiting };
+        Partition {
+            partition: described.partition,
+            error: described.error.map(|error| error.message),
+            counts: Counts {
+                ready_count: described.ready_count,
+                locked_count: described.locked_count,
+                parked_count: described.parked_count,
+                dead_count: described.dead_count,
+                oldest_appended_at_ms: described.oldest_appended_at.map(|time| timestamp_ms(Some(&time))),
+            },
+            oldest_offset: known(described.oldest_offset),
+            trimmed_count: described.trimmed_count,
+            delivered_count: described.delivered_count,
+            redelivered_count: described.redelivered_count,
+            discarded_count: described.discarded_count,
+            obstacle: Some(described.obstacle).filter(|obstacle| !obstacle.is_empty()),
+            consumers: described.consumers.into_iter().map(consumer).collect(),
+        }
+    }
+}
+
+impl<'a> Queued<'a> {
+    /// What a peek has found in this partition.
+    pub fn new(topic: &'a str, partition: i32, queued: &'a v1::QueuedRecord) -> Queued<'a> {
+        let given = |text: &'a str| Some(text).filter(|text| !text.is_empty());
+        Queued {
+            partition,
+            offset: queued.offset,
+            state: match queued.state() {
+                RecordState::Ready => "ready",
+                RecordState::Locked => "locked",
+                RecordState::Parked => "parked",
+                RecordState::Dead => "dead",
+                RecordState::Unspecified => "unknown",
+            },
+            failed_attempts: queued.failed_attempts,
+            holder: given(&queued.holder),
+            due_at_ms: queued.due_at.map(|time| timestamp_ms(Some(&time))),
+            died_at_ms: queued.died_at.map(|time| timestamp_ms(Some(&time))),
+            death_cause: match queued.death_cause() {
+                DeathCause::Rejected => Some("rejected"),
+                DeathCause::Exhausted => Some("exhausted"),
+                DeathCause::Expired => Some("expired"),
+                DeathCause::Overflow => Some("overflow"),
+                DeathCause::Unspecified => None,
+            },
+            death_reason: given(&queued.death_reason),
+            record: queued.record.as_ref().map(|record| Record::new(topic, partition, record)),
+            error: queued.error.as_ref().map(|error| error.message.as_str()),
+        }
+    }
+}
+
+/// A config of a queue.
+pub fn config(described: v1::Config) -> Config {
+    let is_set = described.source() == v1::ConfigSource::Self_;
+    let config = Config::from(described);
+    Config { source: if is_set { "queue" } else { config.source }, ..config }
+}

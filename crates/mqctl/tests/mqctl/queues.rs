@@ -1,0 +1,113 @@
+//! `mqctl queue`, `consume --queue`, `explain queue` and `bench queue` against a real broker.
+
+use mq_client::{
+    Client, QueueOptions,
+    v1::{Ack, AckAction},
+};
+use serde_json::json;
+
+use crate::{
+    broker::{Broker, broker_after, scratch},
+    program::{Mqctl, assert_fields, in_time, outcome, rows},
+};
+
+async fn client(mqctl: &Mqctl) -> Client {
+    Client::connect([&mqctl.endpoint], Default::default()).await.expect("it listens")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consume_settles_what_it_has_printed_and_nothing_else() {
+    let (mqctl, _directory) = broker_after(&["topic create t -p 1", "produce t a b c d e"]).await;
+    assert_eq!(mqctl.ok("consume t --queue g -n 2").await, "a\nb\n");
+    assert_eq!(mqctl.ok("consume t --queue g -n 1").await, "c\n");
+    assert_eq!(mqctl.ok("consume t --queue other -n 1").await, "a\n");
+    let unwritable = format!("{} consume t --queue g > /dev/full", env!("CARGO_BIN_EXE_mqctl"));
+    let failed = mqctl.spawn(tokio::process::Command::new("sh").args(["-c", &unwritable])).finish().await;
+    assert_eq!(outcome(&failed).0, 1);
+    assert_eq!(rows(&mqctl.ok("queue peek t g").await)[1..], ["0 3 ready 0 - d", "0 4 ready 0 - e"]);
+
+    let mut following = mqctl.start("consume t --queue g");
+    following.printed_until("e\n").await;
+    following.interrupt().await;
+    assert_eq!(outcome(&following.finish().await), (0, "", ""));
+    assert_eq!(rows(&mqctl.ok("queue list").await)[1], "t g 0 0 0 0 - 0");
+    assert!(mqctl.fails(2, "queue describe t").await.ends_with("name the group too: g, other"));
+    mqctl.fails(2, "consume t --queue g -o end").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_are_explained_listed_redriven_and_purged() {
+    let (mqctl, _directory) = broker_after(&["topic create t -p 2", "produce t -p 1 a b c d"]).await;
+    let altered = mqctl.json("queue alter t g --set lock.ms=600000").await;
+    assert_eq!(altered, json!({"topic": "t", "group": "g", "configs": {"lock.ms": "600000"}}));
+    let options = QueueOptions { records_max: 3, ..Default::default() };
+    let mut worker = client(&mqctl).await.queue_consumer("g", ["t"], options).await.unwrap();
+    let mut lock_tokens = Vec::new();
+    while lock_tokens.len() < 3 {
+        lock_tokens
+            .extend(in_time(worker.next()).await.unwrap().deliveries.into_iter().map(|it| it.lock_token));
+    }
+    let held = mqctl.json("explain queue t").await;
+    assert_fields(&held["partitions"][1]["consumers"][0], &json!({"locked_count": 3, "waiting": false}));
+    assert_fields(&held["oldest_records"][0], &json!({"partition": 1, "offset": 0, "state": "locked"}));
+    worker.stop();
+    worker.acknowledge(Ack {
+        lock_tokens,
+        action: AckAction::Reject.into(),
+        reason: "bad\x1b".into(),
+        delay_ms: None,
+    });
+    worker.close().await.unwrap();
+
+    let findings = mqctl.json("explain queue t g").await["findings"].clone();
+    assert_eq!([&findings[0]["code"], &findings[1]["code"]], ["NOT_DELIVERED", "DEAD_LETTERS"]);
+    let dead = mqctl.ok("queue peek t --state dead --from 1 -n 1").await;
+    assert!(rows(&dead)[1].ends_with("rejected: bad\u{fffd} b") && rows(&dead).len() == 2, "{dead}");
+    assert!(mqctl.fails(2, "queue redrive t --offset 0").await.contains("say with -p"));
+    mqctl.fails(2, "queue purge t").await;
+    for (command, said) in [
+        ("redrive t -p 1 --offset 0", "made 1 dead letter ready again"),
+        ("cancel t -p 1 --offset 1,9", "cancelled 1 of 2 records"),
+        ("purge t --dry-run", "would purge 2 records"),
+        ("purge t --dead --yes", "purged 1 dead letter"),
+        ("delete t --dry-run", "would delete the queue of g on t with 2 unsettled records"),
+    ] {
+        assert_eq!(mqctl.says(&format!("queue {command}")).await, said);
+    }
+    assert_fields(
+        &mqctl.json("queue describe t").await,
+        &json!({"group": "g", "ready_count": 2, "dead_count": 0}),
+    );
+    mqctl.ok("queue delete t --yes").await;
+    assert!(
+        mqctl.fails(1, "queue describe t g").await.ends_with("mqctl queue list t shows those that exist")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_sends_its_acks_again_when_its_broker_is_back() {
+    let directory = scratch();
+    let (broker, mqctl) = Broker::start(directory.path(), "127.0.0.1:0").await;
+    mqctl.ok("topic create t -p 1").await;
+    mqctl.ok("produce t a").await;
+    let mut worker = client(&mqctl).await.queue_consumer("g", ["t"], Default::default()).await.unwrap();
+    let held = in_time(worker.next()).await.unwrap().deliveries.remove(0);
+    broker.stop().await;
+    worker.accept([held.lock_token]);
+    let (_broker, mqctl) = Broker::start(directory.path(), &mqctl.endpoint).await;
+    mqctl.ok("produce t b").await;
+    in_time(worker.flush()).await.unwrap();
+    assert_eq!(in_time(worker.next()).await.unwrap().deliveries[0].record.as_ref().unwrap().value(), b"b");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_bench_settles_each_of_its_records_and_leaves_no_queue() {
+    let (mqctl, _directory) = broker_after(&["topic create t -p 2", "produce t old"]).await;
+    for (options, count) in
+        [("-n 12000 --record-size 40B --backlog 400KB", 12_000), ("-n 20 --rate 1000", 20)]
+    {
+        let report = mqctl.json(&format!("bench queue t {options}")).await;
+        assert_fields(&report, &json!({"bench": "queue", "sent": count, "verified": count, "errors": []}));
+    }
+    assert_eq!(mqctl.json("queue list").await, json!([]));
+}
