@@ -1,9 +1,11 @@
 //! Measures consumer groups: commits, the `Consume` stream, and a large group that loses a member and its coordinator.
+//! Also a queue in the engine.
 //!
 //! The README of the benchmarks explains the figures.
 
 mod commits;
 mod member;
+mod queues;
 mod rebalances;
 mod streams;
 
@@ -26,7 +28,8 @@ const ON_ONE_BROKER: [(&str, Measure); 3] = [
 
 fn main() -> Result<()> {
     bench::main("groups", |run| {
-        let mut entries = measure_each(run, 1, &ON_ONE_BROKER)?;
+        let mut entries = Vec::from_iter(queues::measure(run)?);
+        entries.extend(measure_each(run, 1, &ON_ONE_BROKER)?);
         entries.extend(measure_each(run, BROKERS, &[("1,000 members", rebalances::measure)])?);
         Ok(entries)
     })
