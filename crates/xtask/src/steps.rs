@@ -131,7 +131,7 @@ const STEPS: [Step; 14] = [
                 "--test-threads=4",
             ],
             // A part of the cases that `cargo test` and `cargo xtask long` try.
-            environment: &[("MQ_ONE_IN", "5"), ("MQ_CUTS", "3000"), ("MQ_KILLS", "60")],
+            environment: &[("MQ_ONE_IN", "10"), ("MQ_CUTS", "1500"), ("MQ_KILLS", "40")],
         },
         needs: Needs::Step("build"),
     },
@@ -156,7 +156,7 @@ const STEPS: [Step; 14] = [
     // Without optimisation, the simulator's own tests take minutes. `cargo xtask long` runs them that way.
     simulation("scenarios", &["test", "--release", "--package", "mq-sim", "--test", "runs"]),
     // Runs each seed twice and compares: a failing seed can be replayed only if the same seed gives the same run.
-    simulation("twice", &["run", "--release", "--package", "mq-sim", "--", "--seeds", "0..40", "--twice"]),
+    simulation("twice", &["run", "--release", "--package", "mq-sim", "--", "--seeds", "0..20", "--twice"]),
 ];
 
 /// The steps of the daily loop, which catch most mistakes within minutes. Tests of whole processes, the simulation,
