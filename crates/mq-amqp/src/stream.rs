@@ -7,7 +7,7 @@ use crate::ledger::{DELIVERY_OVERHEAD_BYTES, Held, Occasion, Outgoing};
 use crate::outbox::Charge;
 use crate::refusal::{PRECONDITION_FAILED, of_consumer};
 use mq_amqp_wire::Value;
-use mq_broker::amqp::{AmqpQueue, Message, Refusal};
+use mq_broker::amqp::{AmqpQueue, Message, Refusal, age_ms};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, Isolation, OffsetSpec, ResolvedPartition};
@@ -147,15 +147,7 @@ impl Start {
             Some("first") => Some(Start::At(Offset(0))),
             Some("last") => Some(Start::Last),
             Some("next") => Some(Start::Next),
-            Some(age) => {
-                const DAY: i64 = 86_400;
-                let units =
-                    [('Y', 365 * DAY), ('M', 30 * DAY), ('D', DAY), ('h', 3_600), ('m', 60), ('s', 1)];
-                let (count, seconds) =
-                    units.iter().find_map(|(unit, it)| Some((age.strip_suffix(*unit)?, it)))?;
-                let age_ms = i64::from(count.parse::<u32>().ok()?).checked_mul(seconds * 1_000)?;
-                Some(Start::TimeMs(mq_broker::wall_ms().saturating_sub(age_ms).max(0)))
-            }
+            Some(age) => Some(Start::TimeMs(mq_broker::wall_ms().saturating_sub(age_ms(age)?).max(0))),
         }
     }
 }

@@ -119,7 +119,9 @@ pub(super) fn configs(declared: &QueueDeclaration, named: &str) -> Result<(Confi
     Ok((numbers.chain(words).collect(), [("cleanup.policy".to_owned(), "acked".to_owned())].into()))
 }
 
-fn age_ms(text: &str) -> Option<i64> {
+/// Parses an age as RabbitMQ writes it, such as `7D`: a number and one of the units `Y`, `M`, `D`, `h`, `m` and `s`.
+#[must_use]
+pub fn age_ms(text: &str) -> Option<i64> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let units = [("Y", 365 * 86_400), ("M", 30 * 86_400), ("D", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
     let seconds = units.iter().find(|known| known.0 == unit)?.1;

@@ -15,6 +15,7 @@ mod owners;
 mod publishing;
 mod routing;
 
+pub use arguments::age_ms;
 pub(crate) use dead_letters::has_dead_letter_exchange;
 pub use host::VirtualHost;
 pub use message::Message;
