@@ -208,7 +208,7 @@ impl Brokers {
     /// A call or a stream has failed. If another broker could do better, this one is avoided until it answers a probe.
     pub(crate) fn note_failure(self: &Arc<Self>, connection: &Connection, error: &ClientError) {
         // A broker that knows no leader may be stopping, or cut off from the others.
-        if error.failure().is_some() && !error.is_about_leader() {
+        if error.is_unknown_call() || (error.failure().is_some() && !error.is_about_leader()) {
             return;
         }
         self.change(|table| {

@@ -166,8 +166,7 @@ impl Client {
             unreachable.clear();
             self.brokers.settled().await;
             let has_other = self.brokers.has_other_than(&broker);
-            let may_repeat =
-                error.retriable() || (access == Access::Read && error.outcome_unknown() && has_other);
+            let may_repeat = error.retriable() || (access == Access::Read && error.may_pass() && has_other);
             // A broker that stops asks for a long pause, which another broker does not need.
             let pause =
                 if has_other && error.is_about_leader() { Duration::ZERO } else { error.retry_after() };

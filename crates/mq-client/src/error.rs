@@ -195,6 +195,16 @@ impl ClientError {
         }
     }
 
+    /// Whether a request that may be carried out twice is worth another attempt.
+    pub(crate) fn may_pass(&self) -> bool {
+        self.retriable() || (self.outcome_unknown() && !self.is_unknown_call())
+    }
+
+    /// Whether the broker does not know the call, for example because it is older than this client.
+    pub(crate) fn is_unknown_call(&self) -> bool {
+        matches!(self, ClientError::Transport { code: Code::Unimplemented, .. })
+    }
+
     /// Whether the broker has refused because a leader is being elected, or is another one than the client thought.
     pub(crate) fn is_about_leader(&self) -> bool {
         matches!(self.reason(), ErrorReason::NoLeader | ErrorReason::NotLeader)

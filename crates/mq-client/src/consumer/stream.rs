@@ -169,7 +169,7 @@ impl Stream {
             ErrorReason::UnknownMember | ErrorReason::ResponsesNotRead | ErrorReason::InstanceInUse => true,
             // Only this consumer uses its member id, so a call that it has given up has joined late.
             ErrorReason::FencedEpoch => true,
-            _ => error.retriable() || error.outcome_unknown(),
+            _ => error.may_pass(),
         };
         if may_retry && self.joining_since.get_or_insert_with(Instant::now).elapsed() < self.reconnect_timeout
         {

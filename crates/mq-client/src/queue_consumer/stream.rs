@@ -126,8 +126,7 @@ impl Stream {
         // A broker that stops asks for a long pause, which another broker does not need.
         let pause = if error.is_about_leader() { RETRY_PAUSE } else { error.retry_after().max(RETRY_PAUSE) };
         self.retry_at = Instant::now() + pause;
-        let may_retry =
-            error.retriable() || error.outcome_unknown() || error.reason() == ErrorReason::ResponsesNotRead;
+        let may_retry = error.may_pass() || error.reason() == ErrorReason::ResponsesNotRead;
         if may_retry
             && self.starting_since.get_or_insert_with(Instant::now).elapsed() < self.reconnect_timeout
         {
@@ -143,5 +142,5 @@ impl Stream {
 fn passing_failure(response: &StreamingPullResponse) -> Option<ClientError> {
     let Some(Event::Acked(result)) = &response.event else { return None };
     let errors = result.failures.iter().filter_map(|failure| failure.error.clone());
-    errors.map(ClientError::from).find(|error| error.retriable() || error.outcome_unknown())
+    errors.map(ClientError::from).find(ClientError::may_pass)
 }

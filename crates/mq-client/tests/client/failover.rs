@@ -203,6 +203,21 @@ fn records_for_a_stream_that_a_silent_broker_never_accepted_go_to_another_one() 
 }
 
 #[test]
+fn a_call_that_the_brokers_do_not_know_is_not_repeated() {
+    run(async {
+        let cluster = Cluster::start(2);
+        let client = cluster.client().await;
+        // Only a client that knows a second broker repeats calls, and a record that arrives there shows that it does.
+        let producer = producer(&client).await;
+        while send(&producer).await.unwrap() != 2 {}
+        let asked = client.endpoint();
+        let error = client.describe_configs(v1::DescribeConfigsRequest::default()).await.unwrap_err();
+        assert!(error.to_string().contains("not in this test"), "{error}");
+        assert_eq!(client.endpoint(), asked, "a broker that answers is not left");
+    });
+}
+
+#[test]
 fn a_new_client_passes_over_a_silent_endpoint() {
     run(async {
         let (cluster, (_silent, silent)) = (Cluster::start(1), listen());
