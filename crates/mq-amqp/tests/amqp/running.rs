@@ -42,6 +42,8 @@ pub(crate) async fn start_cluster(count: usize, tls: Option<Arc<Tls>>) -> Vec<Ru
             peer_endpoint: peer_address.to_string(),
             seeds: seeds.clone(),
             tls: tls.clone(),
+            // A test that ends deletes the directory under its broker. The default would then end all other tests.
+            fatal: Arc::new(|error| panic!("{error}")),
             ..mq_broker::Options::new(directory.path(), BrokerId(id))
         };
         let broker = Broker::start_listening(options, peer).await.unwrap();

@@ -61,6 +61,7 @@ async fn set_config(running: &Running, key: &str, value: &str) {
 async fn a_pass_ends_when_the_cleanup_policy_is_taken_back() {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let mut options = mq_broker::Options::new(directory.path(), mq_types::BrokerId(1));
+    options.fatal = std::sync::Arc::new(|error| panic!("{error}"));
     // The pass rests 99 times as long as it works, so it is slow on a slow machine too.
     (options.retention_interval_ms, options.compaction.busy_percent_max) = (100, 1);
     let running =

@@ -50,6 +50,8 @@ pub(crate) async fn start_cluster(listener_counts: &[usize]) -> Vec<Running> {
             kafka_endpoints: addresses.iter().map(SocketAddr::to_string).collect(),
             peer_endpoint: peer_address.to_string(),
             seeds: seeds.clone(),
+            // A test that ends deletes the directory under its broker. The default would then end all other tests.
+            fatal: std::sync::Arc::new(|error| panic!("{error}")),
             ..mq_broker::Options::new(directory.path(), BrokerId(id))
         };
         let broker = Broker::start_listening(options, peer).await.expect("the broker starts");
