@@ -5,6 +5,7 @@
 
 pub mod cluster;
 pub mod file_system;
+pub mod fixture;
 pub mod ledger;
 pub mod network;
 pub mod process;
