@@ -9,14 +9,18 @@ const VALUE_BYTES_MAX: usize = 64;
 pub(super) const UNLIMITED: i64 = -1;
 
 /// The definition of a config.
-pub(super) struct ConfigDef {
-    pub(super) name: &'static str,
-    pub(super) value_type: ValueType,
-    pub(super) documentation: &'static str,
+pub struct ConfigDef {
+    /// The config's name.
+    pub name: &'static str,
+    /// Which values it may have.
+    pub value_type: ValueType,
+    /// What the config does, with the unit of its value.
+    pub documentation: &'static str,
 }
 
 /// Which values a config may have.
-pub(super) enum ValueType {
+#[expect(missing_docs, reason = "the variants say what their fields are")]
+pub enum ValueType {
     /// An integer. The name of the config says its unit, as far as Kafka's name does.
     Number { default: i64, smallest: i64, largest: i64 },
     /// A decimal number from 0 to 1.
@@ -128,7 +132,11 @@ impl ConfigDef {
         }
     }
 
-    pub(super) fn check(&self, value: &str) -> Result<(), ConfigError> {
+    /// Checks a value that a client wants to set.
+    ///
+    /// # Errors
+    /// The config cannot have this value.
+    pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         let short = value.len() <= VALUE_BYTES_MAX;
         match self.value_type {
             ValueType::Number { smallest, largest, .. } => {
@@ -157,7 +165,8 @@ impl ConfigDef {
         }
     }
 
-    pub(super) fn default_value(&self) -> String {
+    /// The value that is in force if the config is not set.
+    pub fn default_value(&self) -> String {
         match self.value_type {
             ValueType::Number { default, .. } => default.to_string(),
             ValueType::Ratio { default } => default.to_string(),

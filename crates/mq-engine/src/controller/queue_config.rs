@@ -58,7 +58,8 @@ const LENGTH_MAX: ConfigDef = ConfigDef {
 const LENGTH_MAX_BYTES: ConfigDef = ConfigDef {
     name: "length.max.bytes",
     value_type: LIMIT,
-    documentation: "How large their values may be together, in bytes; beyond 32,768 records this is estimated. -1: no limit.",
+    documentation: "How large the values of a partition's ready records may be together, in bytes; see overflow. \
+                    Beyond 32,768 records this is estimated. -1: no limit.",
 };
 const LOCK_MS: ConfigDef = ConfigDef {
     name: "lock.ms",
@@ -135,6 +136,9 @@ pub struct QueueConfig {
 }
 
 impl QueueConfig {
+    /// All configs of queues, sorted by name.
+    pub const DEFINITIONS: &[&ConfigDef] = &CONFIGS;
+
     /// Checks configs that a client wants a queue to have.
     ///
     /// # Errors

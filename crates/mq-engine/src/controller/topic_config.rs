@@ -29,8 +29,9 @@ const DELETE_RETENTION_MS: ConfigDef = ConfigDef {
 };
 const DURABILITY: ConfigDef = ConfigDef {
     name: "durability",
-    value_type: ValueType::Choice { choices: &["majority_fsync"] },
-    documentation: "When a record counts as written. majority_fsync: when a majority of the replicas has synced it.",
+    value_type: ValueType::Choice { choices: &["majority_fsync", "quorum_fsync"] },
+    documentation: "When a record counts as written. majority_fsync: when a majority of the replicas has synced it. \
+                    quorum_fsync is the former name of the same.",
 };
 const MAX_COMPACTION_LAG_MS: ConfigDef = ConfigDef {
     name: "max.compaction.lag.ms",
@@ -151,6 +152,10 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
+    /// All configs of topics, sorted by name.
+    pub const DEFINITIONS: &[&ConfigDef] = &CONFIGS;
+    /// The configs of Kafka that are refused, each with the reason.
+    pub const UNSUPPORTED: &[(&str, &str)] = &UNSUPPORTED;
     /// The name of the config for the largest batch. Its upper bound also depends on the options of the broker.
     pub(super) const MAX_MESSAGE_BYTES: &'static str = MAX_MESSAGE_BYTES.name;
 
