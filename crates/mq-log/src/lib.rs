@@ -5,7 +5,7 @@
 //!
 //! Reading order: [`ShardStore`] (the interface for a shard's writer), `round` (the order in which a round becomes
 //! durable), `log` and `segment`, `frame` (the bytes), `recovery`, [`repair`], [`Reader`], `scrub`, [`deletion`],
-//! [`compaction`].
+//! [`compaction`], [`format_1`].
 
 #[cfg(mq_planted)]
 #[macro_use]
@@ -18,6 +18,7 @@ mod cached_tail;
 pub mod compaction;
 pub mod deletion;
 pub mod disk;
+pub mod format_1;
 mod frame;
 mod gap;
 pub mod inspect;

@@ -105,11 +105,10 @@ pub enum OpenError {
         /// The newest version that this code reads.
         known: u16,
     },
-    /// An older version of mq wrote a segment, in a format for which there is no reader.
+    /// A segment has an older format, which [`crate::format_1::open`] converts.
     #[error(
-        "{} has format version {version}, and this mq reads only version {}. No log was changed. Start the older mq \
-         that wrote it, or move the data directory away and start with an empty one",
-        .file.display(), crate::segment_header::VERSION
+        "{} has format version {version}. No log was changed. Start mqd on this data directory once, which converts it",
+        .file.display()
     )]
     OlderFormat {
         /// The file.

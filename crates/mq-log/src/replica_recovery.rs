@@ -88,6 +88,14 @@ pub(crate) struct FoundReplica<F: crate::DiskFile> {
     high_watermark: Offset,
 }
 
+impl<F: crate::DiskFile> FoundReplica<F> {
+    /// The commit index, its term, and the high watermark; `None`: the replica is lost.
+    pub(crate) fn committed(&self) -> Option<(Index, Term, Offset)> {
+        let end = self.readable_end.as_ref().filter(|_| self.found_log.lost.is_none())?;
+        Some((end.commit, end.term_history.term(end.commit)?, self.high_watermark))
+    }
+}
+
 /// Recovery steps 3 to 6: reads the replica's log and snapshot, and decides on its health.
 pub(crate) fn examine<D: Disk>(
     disk: &D,

@@ -22,8 +22,7 @@ use mq_types::term_history::TermRun;
 use mq_types::{Index, Offset, QuorumId, ReplicaId, SegmentNumber, Term, TermHistory};
 use std::io;
 
-/// The segment format that this code writes, and the only one that it reads. In version 1, which was never released,
-/// checksums covered less of a batch, so all its records would look corrupt.
+/// The segment format that this code writes, and the only one that it reads. `format_1` converts version 1.
 pub(crate) const VERSION: u16 = 2;
 
 const FIXED_BYTES: usize = 48;

@@ -130,8 +130,8 @@ pub enum Problem {
     /// A file was written by a newer version of mq.
     #[error("it was written by a newer mq")]
     NewerFormat,
-    /// A file was written by an older version of mq.
-    #[error("it was written by an older mq, in a format that this one does not read")]
+    /// A segment has an older format, and was not checked.
+    #[error("it has format 1 and was not read; start mqd on its data directory once, which converts it")]
     OlderFormat,
     /// The segment header does not verify.
     #[error("the segment's header does not verify")]

@@ -4,6 +4,9 @@
 mod compaction;
 #[path = "../fixture/mod.rs"]
 mod fixture;
+mod format_1;
+#[path = "../fixture/old_format.rs"]
+mod old_format;
 mod operations;
 mod scenario;
 mod states;

@@ -77,14 +77,14 @@ impl Run {
     }
 }
 
-fn create(quorum: QuorumId, number: u32, snapshot: Option<Snapshot>) -> ReplicaWrite {
+pub(crate) fn create(quorum: QuorumId, number: u32, snapshot: Option<Snapshot>) -> ReplicaWrite {
     let accepted = quorum == CONTROLLER;
     let create =
         NewReplica { start: TrimPoint::INITIAL, membership: membership(1, &[1]), accepted, snapshot };
     ReplicaWrite { create: Some(create), commit: Index(1), ..ReplicaWrite::new(quorum, replica(number)) }
 }
 
-fn snapshot(index: u64) -> Option<Snapshot> {
+pub(crate) fn snapshot(index: u64) -> Option<Snapshot> {
     Some(Snapshot { index: Index(index), data: format!("the image at {index}").into() })
 }
 

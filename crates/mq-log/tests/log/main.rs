@@ -3,12 +3,15 @@
 mod damage;
 #[path = "../fixture/mod.rs"]
 mod fixture;
+#[path = "../fixture/old_format.rs"]
+mod old_format;
 mod sized_log;
 mod watched_disk;
 
 mod disk_conformance;
 mod disk_errors;
 mod forgeries;
+mod format_1;
 mod full_disk;
 mod golden;
 mod inspect;

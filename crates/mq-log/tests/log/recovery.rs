@@ -415,7 +415,7 @@ fn an_older_format_is_neither_opened_nor_repaired_and_no_file_changes() {
         })
     };
     let before = files();
-    let why = format!("{} has format version 1, and this mq reads only version 2", path.display());
+    let why = format!("{} has format version 1. No log was changed. Start mqd", path.display());
     assert!(mq_log::open(disk.clone(), small_options(1, 9)).unwrap_err().to_string().contains(&why));
     assert!(mq_log::repair::plan(&disk).unwrap_err().to_string().contains(&why));
     assert_eq!(files(), before);
