@@ -74,10 +74,10 @@ pub(crate) const LANGUAGES: [Language; 5] = [
 ];
 
 impl Language {
-    /// The examples that the project's README does not show word for word, each as a whole code block.
+    /// The examples that `docs/use/grpc.md` does not show word for word, each as a whole code block.
     pub(crate) fn examples_not_shown(&self) -> Vec<PathBuf> {
-        let readme = read("README.md");
-        let blocks = || readme.split("```").filter_map(|block| block.split_once('\n')).map(|(_, code)| code);
+        let page = read("docs/use/grpc.md");
+        let blocks = || page.split("```").filter_map(|block| block.split_once('\n')).map(|(_, code)| code);
         let paths = self.examples.iter().map(|file| self.examples_dir().join(file));
         paths.filter(|path| !blocks().any(|code| code == read(path))).collect()
     }

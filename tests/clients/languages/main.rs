@@ -26,12 +26,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         return scenario::run(brokers, topic, step);
     }
     let not_shown: Vec<_> = LANGUAGES.iter().flat_map(Language::examples_not_shown).collect();
-    assert!(not_shown.is_empty(), "README.md must show these files word for word: {not_shown:?}");
+    assert!(not_shown.is_empty(), "docs/use/grpc.md must show these files word for word: {not_shown:?}");
 
     let is_named = |name| arguments.iter().any(|&word| word == "all" || word.eq_ignore_ascii_case(name));
     let languages: Vec<_> = LANGUAGES.iter().filter(|language| is_named(language.name)).collect();
     if languages.is_empty() {
-        eprintln!("README.md shows the examples; to run clients too, name their languages, or `all`");
+        eprintln!("the manual shows the examples; to run clients too, name their languages, or `all`");
         return Ok(());
     }
 

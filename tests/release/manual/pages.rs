@@ -32,6 +32,7 @@ pages! {
     cluster: "docs/operate/cluster.md" needs NOTHING,
     security: "docs/operate/security.md" needs NOTHING,
     access: "docs/operate/access.md" needs A_BROKER,
+    deploy: "docs/operate/deploy.md" needs NOTHING,
     upgrade: "docs/operate/upgrade.md" needs A_BROKER,
     monitoring: "docs/operate/monitoring.md" needs A_BROKER,
     troubleshooting: "docs/operate/troubleshooting.md" needs NOTHING,

@@ -32,25 +32,32 @@ pub(super) fn run(steps: &[Step]) -> Result<(), String> {
     let mut script = "set -o pipefail\nip link set lo up\n".to_owned();
     for (number, step) in steps.iter().enumerate() {
         let stop_if = if expects_error(step) { "&&" } else { "||" };
-        // Appending, since a command in the background keeps the file open.
-        script += &format!("{{ {}\n}} >> \"$1/{number}\" 2>&1 {stop_if} exit\n", step.command);
+        script +=
+            &format!("{{ {}\n}} > \"$1/{number}.out\" 2> \"$1/{number}.err\" {stop_if} exit\n", step.command);
         script += &format!(": > \"$1/{number}.ok\"\n");
     }
     let ended =
         bash(home.path()).args(["-c", &script, "bash"]).arg(results.path()).output().expect("bash starts");
 
     for (number, step) in steps.iter().enumerate() {
-        let printed = fs::read(results.path().join(number.to_string())).unwrap_or_default();
-        let printed = String::from_utf8_lossy(&printed);
+        let [stdout, stderr] = ["out", "err"].map(|stream| {
+            let bytes = fs::read(results.path().join(format!("{number}.{stream}"))).unwrap_or_default();
+            String::from_utf8_lossy(&bytes).into_owned()
+        });
+        let printed = if expects_error(step) { &stderr } else { &stdout };
         let problem = if !results.path().join(format!("{number}.ok")).exists() {
             let expected = if expects_error(step) { "an error" } else { "success" };
             format!("expected {expected}, got {}. {}", ended.status, String::from_utf8_lossy(&ended.stderr))
-        } else if !step.shown.is_empty() && !output::matches(&step.shown, &printed) {
+        } else if !step.shown.is_empty() && !output::matches(&step.shown, printed) {
             format!("the page shows:\n{}", step.shown.join("\n"))
         } else {
             continue;
         };
-        return Err(format!("$ {}\n{printed}\n{problem}\n{}", step.command, ends_of_logs(home.path())));
+        return Err(format!(
+            "$ {}\n{stdout}{stderr}\n{problem}\n{}",
+            step.command,
+            ends_of_logs(home.path())
+        ));
     }
     Ok(())
 }
@@ -93,9 +100,9 @@ fn a_page_that_is_wrong_fails() {
     let run_block = |block: &str| {
         run(&super::page::Page::parse("", &format!("```console\n{block}\n```\n")).steps_to_run())
     };
-    assert_eq!(run_block("$ word=one\n$ echo $word\none\n$ echo mqctl: no; false\nmqctl: no"), Ok(()));
+    assert_eq!(run_block("$ word=one\n$ echo $word\none\n$ echo mqctl: no >&2; false\nmqctl: no"), Ok(()));
     for wrong in
-        ["$ false", "$ false | cat", "$ echo one\ntwo", "$ echo mqctl: no\nmqctl: no", "$ echo 'open"]
+        ["$ false", "$ false | cat", "$ echo one\ntwo", "$ echo mqctl: no >&2\nmqctl: no", "$ echo 'open"]
     {
         assert!(run_block(wrong).is_err(), "{wrong}");
     }
