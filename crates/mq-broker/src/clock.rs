@@ -85,7 +85,7 @@ impl Clock {
     }
 }
 
-fn encode(note: &ClockNote) -> [u8; BYTES] {
+pub(crate) fn encode(note: &ClockNote) -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
     bytes[..8].copy_from_slice(MAGIC);
     bytes[8..10].copy_from_slice(&VERSION.to_le_bytes());

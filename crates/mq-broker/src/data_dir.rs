@@ -13,6 +13,11 @@
 //! quorum 0 is created, and with 1 once quorum 0 is durable. So a directory that has lost its quorum 0 is never taken
 //! for a new one. A broker that joins a cluster writes 1 at once.
 
+mod foreign_files;
+mod logs;
+
+pub use foreign_files::ConfiguredFiles;
+
 use crate::clock::{self, Clock};
 use mq_peer::Roster;
 use mq_types::{BrokerId, DirectoryId, Level, Levels};
@@ -22,19 +27,11 @@ use std::path::{Path, PathBuf};
 
 const LOCK: &str = "lock";
 const META: &str = "broker.meta";
-const META_NEW: &str = "broker.meta.new";
 const ROSTER: &str = "roster";
 /// The name of the file that says that `mqd recover` has begun.
 pub(crate) const RECOVERING: &str = "recovering";
 /// Directories with a broker's data. They must be empty or absent where `broker.meta` is missing.
 const DATA_DIRECTORIES: [&str; 2] = ["state", "quorums"];
-/// Other files and directories that a broker creates in its data directory.
-const OTHER_OWN_FILES: [&str; 6] =
-    [ROSTER, mq_types::SOCKET_FILE, "ballast", "deleting", "quarantine", clock::NAME];
-/// A directory that new file systems have at their root.
-const LOST_AND_FOUND: &str = "lost+found";
-/// Foreign files that an error message names.
-const FOREIGN_FILES_SHOWN_MAX_COUNT: usize = 3;
 
 const MAGIC: &[u8; 8] = b"mqbroker";
 const VERSION: u16 = 1;
@@ -87,6 +84,16 @@ pub enum DataDirError {
         /// Names of some of these files.
         found: String,
     },
+    /// The configuration names a file that the broker would overwrite, or that would overwrite one of the broker's.
+    #[error("{key} is {}, but {} belongs to the broker; choose another name", .path.display(), .own.display())]
+    OwnFile {
+        /// The key in the configuration.
+        key: &'static str,
+        /// The key's value.
+        path: PathBuf,
+        /// The broker's file or directory.
+        own: PathBuf,
+    },
     /// Another process holds the lock.
     #[error(
         "another mqd is using the data directory {}; stop it first, or give this one a directory of its own",
@@ -134,6 +141,20 @@ pub enum DataDirError {
         /// The version of its format.
         version: u16,
     },
+    /// The directory has format 1, and the copy of a segment would not fit on its disk.
+    #[error(
+        "{} has format 1, and its conversion needs {needed_bytes} bytes of free space, but there are {available_bytes}; \
+         free some, or delete records with the mq that wrote it, and start again",
+        .path.display()
+    )]
+    NoRoomToConvert {
+        /// The data directory.
+        path: PathBuf,
+        /// The free space that the conversion needs.
+        needed_bytes: u64,
+        /// The free space that there is.
+        available_bytes: u64,
+    },
     /// The cluster has a level that this version does not support.
     #[error(
         "{} belongs to a cluster with level {level}, and this mq supports {}: start a version that supports it",
@@ -177,6 +198,14 @@ pub(crate) struct Meta {
     pub(crate) cluster_created: bool,
 }
 
+impl Meta {
+    /// For a new directory, whose id is drawn here.
+    pub(crate) fn fresh(broker_id: BrokerId) -> Meta {
+        let directory_id = DirectoryId(uuid::Uuid::new_v4().into_bytes());
+        Meta { cluster_id: String::new(), broker_id, directory_id, cluster_created: false }
+    }
+}
+
 /// The data directory of a running broker. No other process can use it until this is dropped.
 #[derive(Debug)]
 pub(crate) struct DataDir {
@@ -190,9 +219,14 @@ impl DataDir {
     /// Creates the directory if it is missing, locks it, and reads `broker.meta`. In an empty directory, writes
     /// `broker.meta` with the ids in `fresh`, which the caller has drawn.
     pub(crate) fn open(path: &Path, fresh: &Meta) -> Result<DataDir, DataDirError> {
+        DataDir::open_with(path, fresh, &[])
+    }
+
+    /// Like [`DataDir::open`], but a new directory may hold the `configured` files, whose paths are relative to it.
+    fn open_with(path: &Path, fresh: &Meta, configured: &[PathBuf]) -> Result<DataDir, DataDirError> {
         assert!(!fresh.cluster_created, "a cluster is created by quorum 0, not by opening a directory");
         create(path)?;
-        refuse_foreign_files(path)?;
+        foreign_files::refuse(path, configured)?;
         let lock = lock(path)?;
         let meta = match fs::read(path.join(META)) {
             Ok(bytes) => decode(&path.join(META), &bytes)?,
@@ -309,32 +343,6 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
         Err(TryLockError::WouldBlock) => Err(DataDirError::Locked { path: path.to_owned() }),
         Err(TryLockError::Error(error)) => Err(failed("lock", &file)(error)),
     }
-}
-
-/// Refuses a directory with files that no broker creates, such as a folder of documents: in a data directory, deleting
-/// a file loses records. Hidden files, and those that a file system has at its root, are accepted.
-fn refuse_foreign_files(path: &Path) -> Result<(), DataDirError> {
-    if path.join(META).exists() {
-        return Ok(());
-    }
-    let ours =
-        [LOCK, META, META_NEW, LOST_AND_FOUND].into_iter().chain(DATA_DIRECTORIES).chain(OTHER_OWN_FILES);
-    let ours: Vec<&str> = ours.collect();
-    let mut foreign_files = Vec::new();
-    for entry in fs::read_dir(path).map_err(failed("read", path))? {
-        let name = entry.map_err(failed("read", path))?.file_name().to_string_lossy().into_owned();
-        if !ours.contains(&name.as_str()) && !name.starts_with('.') {
-            foreign_files.push(name);
-        }
-    }
-    if foreign_files.is_empty() {
-        return Ok(());
-    }
-    foreign_files.sort();
-    let more = foreign_files.len() > FOREIGN_FILES_SHOWN_MAX_COUNT;
-    foreign_files.truncate(FOREIGN_FILES_SHOWN_MAX_COUNT);
-    let found = foreign_files.join(", ") + if more { ", …" } else { "" };
-    Err(DataDirError::Occupied { path: path.to_owned(), found })
 }
 
 /// Refuses a directory that has a broker's data but no `broker.meta`. A new cluster there would hide the old data.

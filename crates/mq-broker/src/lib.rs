@@ -55,7 +55,7 @@ pub use broker::{
 };
 pub use clock::wall_ms;
 pub use compaction::CompactionOptions;
-pub use data_dir::DataDirError;
+pub use data_dir::{ConfiguredFiles, DataDirError};
 pub use group_lag::{GroupStatus, PartitionLag};
 pub use health::{Finding, Severity};
 pub use lost_majority::{RecoverError, SurvivingBroker};

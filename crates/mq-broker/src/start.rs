@@ -25,10 +25,10 @@ use crate::{deletion, health, readiness, ticker};
 use mq_engine::controller::{BrokerInfo, Image};
 use mq_engine::{ClockNote, Engine};
 use mq_log::compaction::{Compactor, CompactorOptions};
-use mq_log::{OpenError, OpenedShard, OsDisk};
+use mq_log::{OpenedShard, OsDisk};
 use mq_peer::{Hello, Roster};
 use mq_types::compaction::CompactionOrder;
-use mq_types::{DirectoryId, Levels, QuorumId, ShardId};
+use mq_types::{Levels, QuorumId, ShardId};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -173,13 +173,7 @@ fn identity(options: &Options, opened: &OpenedStorage) -> Identity {
 }
 
 fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
-    let fresh = Meta {
-        cluster_id: String::new(),
-        broker_id: options.broker_id,
-        directory_id: DirectoryId(uuid::Uuid::new_v4().into_bytes()),
-        cluster_created: false,
-    };
-    let data_dir = DataDir::open(&options.data_dir, &fresh)?;
+    let data_dir = DataDir::open(&options.data_dir, &Meta::fresh(options.broker_id))?;
     let roster = data_dir.read_roster()?;
     let disk = OsDisk::with_open_files_max(data_dir.path(), options.limits.log_files_open_max)
         .allow_syncfs(options.syncfs);
@@ -190,16 +184,10 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
         cached_tail_bytes_max: options.cached_bytes_max.div_ceil(u64::from(options.shards)),
         ..mq_log::Options::new(options.shards, rand::random())
     };
-    let path = || data_dir.path().to_owned();
     // Opened before the logs: opening them takes a little space, and the ballast may be all that is left.
-    let space =
-        Space::open(&disk, &options.limits).map_err(|error| StartError::Space { path: path(), error })?;
-    let shards = mq_log::open(disk.clone(), log).map_err(|error| match &error {
-        OpenError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull => {
-            StartError::DiskFull { path: path(), error }
-        }
-        _ => StartError::Log { path: path(), error },
-    })?;
+    let space = Space::open(&disk, &options.limits)
+        .map_err(|error| StartError::Space { path: data_dir.path().to_owned(), error })?;
+    let shards = data_dir.open_logs(&disk, &log, &space)?;
     assert_eq!(shards.len(), usize::from(options.shards), "a store for every shard");
     let clock = data_dir.open_clock(options.clock_pause_ms)?;
     Ok(OpenedStorage { data_dir: Arc::new(data_dir), roster, disk, shards, space, clock })

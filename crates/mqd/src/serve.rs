@@ -7,6 +7,8 @@ use crate::security::{Security, path};
 use crate::signals::Signals;
 use crate::telemetry;
 use anyhow::Context;
+use mq_broker::{ConfiguredFiles, DataDirError, tls};
+use mq_types::BrokerId;
 use std::fs::File;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -17,17 +19,42 @@ use std::os::unix::fs::OpenOptionsExt;
 /// The configuration is invalid, the broker cannot start, or it did not stop cleanly.
 pub(crate) async fn run(flags: &Serve) -> anyhow::Result<()> {
     let loaded = config::load(flags.config.as_deref(), std::env::vars_os(), &flags.settings())?;
+    let configured = configured_files(&loaded.config, flags);
     if flags.check_config || flags.print_config {
         for ignored in &loaded.ignored {
             eprintln!("mqd: {ignored}");
         }
         if flags.check_config {
             Security::open(&loaded.config)?;
+            configured?;
         }
         let good = "the configuration is good\n".to_owned();
         return print(&if flags.check_config { good } else { config::print(&loaded) });
     }
-    serve(&loaded).await
+    serve(&loaded, &configured?).await
+}
+
+/// Finds the files that the configuration puts into the data directory.
+fn configured_files(config: &Config, flags: &Serve) -> Result<ConfiguredFiles, DataDirError> {
+    let mut files = Vec::from_iter(flags.config.clone().map(|file| ("--config", file)));
+    let keys_file = if config.oidc.keys.contains("://") { "" } else { &config.oidc.keys };
+    for (key, text) in [
+        ("audit.file", config.audit_file.as_str()),
+        ("security.admin_password_file", &config.admin_password_file),
+        ("oidc.keys", keys_file),
+        ("oidc.ca_file", &config.oidc.ca_file),
+    ] {
+        files.extend(path(text).map(|file| (key, file)));
+    }
+    for (key, text) in [("tls.dir", &config.tls_dir), ("tls.peer_dir", &config.tls_peer_dir)] {
+        let Some(directory) = path(text) else { continue };
+        // The files are named too, since the directory may be the data directory itself.
+        files.extend(
+            [tls::CERTIFICATE_FILE, tls::KEY_FILE, tls::CA_FILE].map(|name| (key, directory.join(name))),
+        );
+        files.push((key, directory));
+    }
+    ConfiguredFiles::find(&config.data_dir, &files)
 }
 
 /// Prints to stdout. A closed pipe is no error (`mqd --print-config | head`).
@@ -38,10 +65,15 @@ pub(crate) fn print(text: &str) -> anyhow::Result<()> {
     }
 }
 
-async fn serve(LoadedConfig { config, ignored, .. }: &LoadedConfig) -> anyhow::Result<()> {
+async fn serve(
+    LoadedConfig { config, ignored, .. }: &LoadedConfig,
+    configured: &ConfiguredFiles,
+) -> anyhow::Result<()> {
     // Listen for signals first, so that a stop during recovery is not lost.
     let mut signals = Signals::listen().context("the system gave no signal handlers")?;
+    configured.claim_data_dir(BrokerId(config.broker_id))?;
     let audit = path(&config.audit_file).map(|path| {
+        configured.create_directory_of(&path)?;
         let opened = File::options().append(true).create(true).mode(0o600).open(&path);
         opened.with_context(|| format!("could not open {} (audit.file)", path.display()))
     });
