@@ -10,12 +10,13 @@ use crate::services::producer::Producer;
 use crate::services::queue::Queue;
 use crate::transport::calls::{Call, Calls};
 use crate::transport::connections::{Connections, connection_of};
+use crate::transport::guard::Guarded;
 use crate::transport::listeners::Listeners;
 use crate::transport::logins::{HEALTH_CHECK, Logins};
 use crate::transport::request_body::{self, ENVELOPE_BYTES};
 use http::{HeaderName, Method};
 use mq_broker::Broker;
-use mq_port::{Limits, Pool, RequestBudget};
+use mq_port::{HttpGuard, HttpOptions, Limits, Pool, RequestBudget};
 use mq_proto::v1::access_service_server::AccessServiceServer;
 use mq_proto::v1::admin_service_server::AdminServiceServer;
 use mq_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -32,7 +33,6 @@ use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tower::ServiceBuilder;
-use tower_http::cors::{AllowHeaders, Any, CorsLayer};
 
 /// Limits of the front end.
 #[derive(Clone, Debug)]
@@ -71,6 +71,8 @@ pub struct Options {
     pub responses_bytes_max: usize,
     /// Whether `grpc.health.v1.Health/Check` is answered without a login.
     pub public_health_checks: bool,
+    /// The web pages that may call, and the host names under which the broker is called.
+    pub http: HttpOptions,
 }
 
 impl Default for Options {
@@ -92,6 +94,7 @@ impl Default for Options {
             followed_partitions_max_count: 50_000,
             responses_bytes_max: 256 << 20,
             public_health_checks: false,
+            http: HttpOptions::default(),
         }
     }
 }
@@ -166,9 +169,12 @@ impl Server {
         let (calls_max, budget_of_calls) = (options.calls_max_count, Arc::clone(&pool.response_budget));
         let connections = Connections::new(pool, &options);
         let public_health_checks = options.public_health_checks;
+        let guard = Arc::new(HttpGuard::new("grpc", options.http.clone()));
+        let cors = guard.cors([Method::POST]).expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
         let calls = ServiceBuilder::new()
-            .layer_fn(move |inner| Calls::new(inner, calls_max, Arc::clone(&budget_of_calls), broker.clone()))
-            .layer(cors())
+            .layer_fn(|inner| Guarded { inner, guard: Arc::clone(&guard), broker: broker.clone() })
+            .layer_fn(|inner| Calls::new(inner, calls_max, Arc::clone(&budget_of_calls), broker.clone()))
+            .layer(cors)
             .layer(tonic_web::GrpcWebLayer::new())
             .layer_fn(move |inner| Logins { inner, public_health_checks })
             .map_request(move |request: http::Request<tonic::body::Body>| meter(&request_budget, request))
@@ -242,19 +248,12 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
 }
 
-/// Lets browsers call from any origin, and read the reason of a failed call.
-fn cors() -> CorsLayer {
-    let exposed = [
-        "grpc-status",
-        "grpc-message",
-        "grpc-status-details-bin",
-        "mq-reason",
-        "mq-retriable",
-        "mq-retry-after-ms",
-    ];
-    CorsLayer::new()
-        .allow_origin(Any)
-        .allow_methods([Method::POST, Method::OPTIONS])
-        .allow_headers(AllowHeaders::mirror_request()) // to browsers, "*" does not include `authorization`
-        .expose_headers(exposed.map(HeaderName::from_static))
-}
+/// The headers in which a web page finds the reason of a failed call.
+const EXPOSED_HEADERS: [&str; 6] = [
+    "grpc-status",
+    "grpc-message",
+    "grpc-status-details-bin",
+    "mq-reason",
+    "mq-retriable",
+    "mq-retry-after-ms",
+];

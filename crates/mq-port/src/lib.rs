@@ -2,8 +2,10 @@
 //! the memory for requests and responses. So a further protocol does not raise what clients can make a broker hold.
 //!
 //! Reading order: `listeners`, `pool` (admits connections), `connection`, `request_budget`, `response_budget`, `workers`.
+//! `http_guard` stands alone: it keeps web pages away from the ports that speak HTTP.
 
 mod connection;
+mod http_guard;
 mod listeners;
 mod pool;
 mod request_budget;
@@ -11,6 +13,7 @@ mod response_budget;
 mod workers;
 
 pub use connection::Connection;
+pub use http_guard::{HttpGuard, HttpOptions, HttpRefusal, Protection};
 pub use pool::{Limits, Place, Pool};
 pub use request_budget::{RequestBudget, RequestPermit};
 pub use response_budget::{

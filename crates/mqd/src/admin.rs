@@ -1,7 +1,8 @@
 //! The admin HTTP port: metrics, liveness, readiness and the log level.
 //!
 //! The port is open from before recovery until the broker has stopped. It can change nothing but the log level.
-//! Clients log in as on the gRPC port, and need the permission to describe the cluster, or to alter it.
+//! Clients log in as on the gRPC port, and need the permission to describe the cluster, or to alter it. Web pages
+//! are kept out as there.
 
 use crate::config::LogLevel;
 use crate::telemetry::LogLevelHandle;
@@ -18,6 +19,7 @@ use mq_broker::api::Error;
 use mq_broker::auth::{AuditedChange, ConnectionLogins, Permission, choose_eviction};
 use mq_broker::tls::{self, Accepted, Port, Stream, Tls};
 use mq_broker::{Broker, Session};
+use mq_port::{HttpGuard, HttpOptions, Protection};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -25,6 +27,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tower::{Layer, ServiceExt};
 
 /// Concurrent connections. A further one ends another, or idle strangers would keep health probes out.
 const CONNECTIONS_MAX: usize = 32;
@@ -54,11 +57,16 @@ pub(crate) struct Admin {
     level_handle: LogLevelHandle,
     tls: Option<Arc<Tls>>,
     public_health_checks: bool,
+    guard: HttpGuard,
 }
 
 /// How the requests of a connection log in. `None`: the client should have used TLS.
 #[derive(Clone)]
 struct Client(Option<Arc<ConnectionLogins>>);
+
+/// Whether a connection has TLS.
+#[derive(Clone, Copy)]
+struct HasTls(bool);
 
 /// Whether a user has made an allowed request on a connection.
 #[derive(Clone, Default)]
@@ -77,8 +85,10 @@ impl Admin {
         level_handle: LogLevelHandle,
         tls: Option<Arc<Tls>>,
         public_health_checks: bool,
+        http: HttpOptions,
     ) -> Admin {
-        Admin { broker: OnceLock::new(), level_handle, tls, public_health_checks }
+        let guard = HttpGuard::new("admin", http);
+        Admin { broker: OnceLock::new(), level_handle, tls, public_health_checks, guard }
     }
 
     /// Reports that the broker has started. Call once.
@@ -150,7 +160,8 @@ async fn serve_connection(admin: &Admin, socket: TcpStream, session: Session, ro
         }
         Accepted::NeedsTls(socket) => (None, Stream::Left(socket)),
     };
-    let routes = routes.layer(Extension(Client(client.map(Arc::new))));
+    let has_tls = HasTls(matches!(stream, Stream::Right(_)));
+    let routes = routes.layer((Extension(Client(client.map(Arc::new))), Extension(has_tls)));
     let _ = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADERS_TIMEOUT)
@@ -168,8 +179,37 @@ fn routes(admin: Arc<Admin>) -> Router {
         .fallback(async || (StatusCode::NOT_FOUND, "there are /metrics, /livez, /readyz and /log-level\n"))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(from_fn_with_state(Arc::clone(&admin), authorize))
+        .layer(from_fn_with_state(Arc::clone(&admin), guard))
         .layer(from_fn(in_time))
         .with_state(admin)
+}
+
+/// Refuses the requests of foreign web pages, and answers the preflights of allowed ones, which carry no login.
+async fn guard(
+    State(admin): State<Arc<Admin>>,
+    Extension(HasTls(has_tls)): Extension<HasTls>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_enforced = match admin.broker.get() {
+        Some(broker) => broker.authority().mode() == Mode::Enforce,
+        // The mode is not known yet. A refused liveness probe would have a broker killed in the middle of its recovery.
+        None => request.uri().path() == "/livez",
+    };
+    let protection = match (has_tls, is_enforced) {
+        (true, _) => Protection::Tls,
+        (false, true) => Protection::Login,
+        (false, false) => Protection::None,
+    };
+    if let Err(refusal) = admin.guard.check(&request, protection) {
+        return ([(header::CONNECTION, "close")], refusal.response()).into_response();
+    }
+    // The layer of CORS answers every OPTIONS with 200, which a load balancer's probe would take for "ready".
+    if !request.headers().contains_key(header::ORIGIN) {
+        return next.run(request).await;
+    }
+    let Ok(response) = admin.guard.cors([Method::GET, Method::PUT]).layer(next).oneshot(request).await;
+    response
 }
 
 /// Lets a request through, with its [`Session`], if its client has the permission. A public health check has none.

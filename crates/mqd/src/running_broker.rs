@@ -68,7 +68,9 @@ impl RunningBroker {
         // The admin port already answers during recovery: alive, but not ready.
         let admin_stop = CancellationToken::new();
         let stopping_admin = admin_stop.clone().drop_guard();
-        let admin = Arc::new(Admin::new(level_handle, security.tls.clone(), config.public_health_checks));
+        let tls = security.tls.clone();
+        let admin =
+            Arc::new(Admin::new(level_handle, tls, config.public_health_checks, http_options(config)));
         tokio::spawn(admin::serve(admin_listener, Arc::clone(&admin), admin_stop.clone()));
 
         let begun = Instant::now();
@@ -290,8 +292,8 @@ fn broker_options(
             busy_percent_max: config.compaction_busy_percent,
         },
         scrub: mq_broker::ScrubOptions {
-            bytes_per_second: config.scrub_bytes_per_second,
-            interval_ms: whole_ms(config.scrub_interval),
+            bytes_per_second: config.scrub.bytes_per_second,
+            interval_ms: whole_ms(config.scrub.interval),
         },
         limits: broker_limits(config, files),
         auth,
@@ -332,6 +334,19 @@ fn grpc_options(config: &Config) -> mq_grpc::Options {
         followed_partitions_max_count: config.followed_partitions_max_count as usize,
         responses_bytes_max: to_usize(config.responses_bytes_max),
         public_health_checks: config.public_health_checks,
+        http: http_options(config),
+    }
+}
+
+/// The advertised hosts are names of this broker too.
+fn http_options(config: &Config) -> mq_port::HttpOptions {
+    let endpoints =
+        [&config.grpc_advertise, &config.peer_advertise].into_iter().chain(&config.kafka.advertise);
+    let advertised =
+        endpoints.filter_map(|endpoint| endpoint.rsplit_once(':')).map(|(host, _)| host.to_owned());
+    mq_port::HttpOptions {
+        allowed_origins: config.http.allowed_origins.clone(),
+        hosts: config.http.hosts.iter().cloned().chain(advertised).collect(),
     }
 }
 

@@ -334,6 +334,37 @@ fn listeners_have_different_addresses() {
 }
 
 #[test]
+fn origins_are_brought_into_the_form_that_browsers_send() {
+    let written =
+        "HTTPS://App.Example.org:443/, http://localhost:3000,http://[0:0::1]:80,https://10.0.0.1:80";
+    let printed = ConfigRun::print().env("MQ__HTTP__ALLOWED_ORIGINS", written).accepted();
+    let sent =
+        r#"["https://app.example.org", "http://localhost:3000", "http://[::1]", "https://10.0.0.1:80"]"#;
+    assert_eq!(values(line(&printed, "http", "allowed_origins")), format!("allowed_origins = {sent}"));
+}
+
+#[test]
+fn origins_and_hosts_that_would_match_nothing_or_everything_are_refused() {
+    let origins = "* null app.example.org https://*.example.org https://a.example/path https://a.example?x ftp://a.example \
+                   https:// https://u@a.example https://a.example:0 https://a.example:65536 https://a.example: \
+                   https://bücher.example http://::1 http://127.1 https://a..example https://a.example,,https://b.example";
+    for origin in origins.split(' ') {
+        let said = ConfigRun::check().env("MQ__HTTP__ALLOWED_ORIGINS", origin).refused();
+        assert!(
+            said.contains("http.allowed_origins is") && said.contains("expected up to 16 origins"),
+            "{said}"
+        );
+    }
+    for host in
+        "* *. *example.org a.*.org .example.org a.example:9652 http://a.example bücher.example".split(' ')
+    {
+        let said = ConfigRun::check().env("MQ__HTTP__HOSTS", host).refused();
+        assert!(said.contains("http.hosts is") && said.contains("expected up to 16 host names"), "{said}");
+    }
+    ConfigRun::check().file("http.hosts = ['MQ.example.org.', '*.example.org', '10.0.0.1']").accepted();
+}
+
+#[test]
 fn a_closed_stdout_is_no_error() {
     let ConfigRun { directory, mut command } = ConfigRun::print();
     let (reader, writer) = std::io::pipe().unwrap();

@@ -4,6 +4,7 @@
 //! not. All windows therefore come out of one budget. A new connection gets a part of what is left: a large window
 //! while few connections are open, a small one when there are many.
 
+use super::guard::HasTls;
 use super::handshake_stream::HandshakeStream;
 use super::listeners::{Incoming, Listeners};
 use crate::server::Options;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
@@ -171,11 +173,13 @@ impl Serving {
         let opened = timeout_at(deadline, incoming.open(&self.pool, &self.connection.session));
         let Some(Ok(Ok((stream, client)))) = self.stopping.run_until_cancelled(opened).await else { return };
         let connection = Arc::clone(&self.connection);
+        let has_tls = HasTls(matches!(stream, Either::Left(Either::Right(_))));
         let service = tower::ServiceBuilder::new()
             .map_request(move |request: Request<hyper::body::Incoming>| {
                 let mut request = request.map(Body::new);
                 request.extensions_mut().insert(Arc::clone(&connection));
                 request.extensions_mut().insert(client.clone());
+                request.extensions_mut().insert(has_tls);
                 request
             })
             .service(service);

@@ -2,6 +2,7 @@
 
 pub(crate) mod calls;
 pub(crate) mod connections;
+pub(crate) mod guard;
 mod handshake_stream;
 pub(crate) mod listeners;
 pub(crate) mod logins;

@@ -197,7 +197,9 @@ async fn a_request_above_the_size_limit_is_refused_and_the_connection_stays_open
 /// The headers of a failed call that a browser can read.
 #[tokio::test]
 async fn a_browser_may_read_the_reason() {
-    let running = start().await;
+    let mut options = mq_grpc::Options::default();
+    options.http.allowed_origins.push("http://page.example".to_owned());
+    let running = start_with(options).await;
     let address = running.address.trim_start_matches("http://").to_owned();
     let mut socket = tokio::net::TcpStream::connect(&address).await.expect("the server accepts");
     let body = [0, 0, 0, 0, 0]; // an empty message

@@ -11,6 +11,7 @@ mod fetch;
 mod fetch_stream;
 mod forward;
 mod groups;
+mod guard;
 mod idempotence;
 mod large_batch;
 mod limits;

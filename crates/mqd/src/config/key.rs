@@ -2,7 +2,7 @@
 //!
 //! The keys themselves are listed in `table`.
 
-use super::{Config, LogFormat, LogLevel};
+use super::{Config, LogFormat, LogLevel, web};
 use bytesize::ByteSize;
 use std::fmt;
 use std::net::SocketAddr;
@@ -69,6 +69,10 @@ pub(super) enum Field {
     /// The same as `Endpoints`, but not a single one: an only seed that had lost its disk would ask only itself, and
     /// found a second cluster.
     Seeds(fn(&mut Config) -> &mut Vec<String>),
+    /// Origins of web pages: a list, or a text with commas.
+    Origins(fn(&mut Config) -> &mut Vec<String>),
+    /// Host names without ports: a list, or a text with commas.
+    Hosts(fn(&mut Config) -> &mut Vec<String>),
     Path(fn(&mut Config) -> &mut PathBuf),
     LogLevel(fn(&mut Config) -> &mut LogLevel),
     LogFormat(fn(&mut Config) -> &mut LogFormat),
@@ -79,10 +83,7 @@ impl Field {
     pub(super) fn set(&self, config: &mut Config, raw: &RawValue) -> bool {
         match self {
             Field::Address(field) => fill(field(config), text(raw).and_then(|text| text.parse().ok())),
-            Field::Addresses(field) => fill(
-                field(config),
-                list(raw).and_then(|all| all.iter().map(|text| text.parse().ok()).collect()),
-            ),
+            Field::Addresses(field) => fill(field(config), each(raw, |text| text.parse().ok())),
             Field::Size(field, range) => fill(field(config), size(raw).filter(|size| range.contains(size))),
             Field::Duration(field, range) => {
                 let span = text(raw).and_then(|text| humantime::parse_duration(text).ok());
@@ -106,6 +107,8 @@ impl Field {
             Field::Names(field) => fill(field(config), names(raw)),
             Field::Endpoints(field) => fill(field(config), endpoints(raw)),
             Field::Seeds(field) => fill(field(config), endpoints(raw).filter(|all| all.len() != 1)),
+            Field::Origins(field) => fill(field(config), each(raw, web::origin)),
+            Field::Hosts(field) => fill(field(config), each(raw, web::host)),
             Field::Path(field) => {
                 let good = |text: &&str| !text.is_empty() && !text.contains('\0');
                 fill(field(config), text(raw).filter(good).map(PathBuf::from))
@@ -151,6 +154,14 @@ impl Field {
             Field::Seeds(_) => format!(
                 "2 to {ENDPOINTS_MAX} different addresses with ports, such as \"mq1:9651,mq2:9651,mq3:9651\""
             ),
+            Field::Origins(_) => format!(
+                "up to {ENDPOINTS_MAX} origins, each http:// or https:// and a host in ASCII, without a path or wildcard, \
+                 such as \"https://app.example.org,http://localhost:3000\""
+            ),
+            Field::Hosts(_) => format!(
+                "up to {ENDPOINTS_MAX} host names in ASCII, without a scheme or port, such as \
+                 \"mq.example.org,*.mq.example.org\""
+            ),
             Field::Path(_) => "the path of a directory, such as \"/var/lib/mq\"".to_owned(),
             Field::LogLevel(_) => LogLevel::EXPECTED.to_owned(),
             Field::LogFormat(_) => "\"text\" or \"json\"".to_owned(),
@@ -169,9 +180,11 @@ impl Field {
             Field::Addresses(field) => {
                 toml::Value::from(Vec::from_iter(field(config).iter().map(SocketAddr::to_string))).to_string()
             }
-            Field::Names(field) | Field::Endpoints(field) | Field::Seeds(field) => {
-                toml::Value::from(field(config).clone()).to_string()
-            }
+            Field::Names(field)
+            | Field::Endpoints(field)
+            | Field::Seeds(field)
+            | Field::Origins(field)
+            | Field::Hosts(field) => toml::Value::from(field(config).clone()).to_string(),
             Field::Path(field) => quoted(&field(config).to_string_lossy()),
             Field::LogLevel(field) => quoted(field(config).as_str()),
             Field::LogFormat(field) => quoted(match field(config) {
@@ -236,6 +249,11 @@ fn list(raw: &RawValue) -> Option<Vec<&str>> {
         _ => text(raw)?.split_terminator(',').map(str::trim).collect(),
     };
     (all.len() <= ENDPOINTS_MAX).then_some(all)
+}
+
+/// Parses each value of a list.
+fn each<T>(raw: &RawValue, parse: impl Fn(&str) -> Option<T>) -> Option<Vec<T>> {
+    list(raw)?.into_iter().map(parse).collect()
 }
 
 fn names(raw: &RawValue) -> Option<Vec<String>> {

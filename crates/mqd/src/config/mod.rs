@@ -10,6 +10,7 @@ mod print;
 mod problem;
 mod suggest;
 mod table;
+mod web;
 
 use key::RawValue;
 pub(crate) use log_level::LogLevel;
@@ -48,6 +49,7 @@ pub(crate) struct Config {
     pub(crate) seeds: Vec<String>,
     pub(crate) catch_up_bytes_per_second: u64,
     pub(crate) admin_listen: SocketAddr,
+    pub(crate) http: Http,
     pub(crate) request_bytes_max: u64,
     pub(crate) response_bytes_max: u64,
     pub(crate) produce_timeout_max: Duration,
@@ -86,11 +88,9 @@ pub(crate) struct Config {
     pub(crate) cached_bytes: u64,
     pub(crate) preallocate_bytes: u64,
     pub(crate) syncfs: bool,
-    /// 0: never.
     pub(crate) compaction_key_map_bytes: u64,
     pub(crate) compaction_busy_percent: u32,
-    pub(crate) scrub_bytes_per_second: u64,
-    pub(crate) scrub_interval: Duration,
+    pub(crate) scrub: Scrub,
     pub(crate) log_level: LogLevel,
     pub(crate) log_format: LogFormat,
     pub(crate) allow_insecure_listeners: bool,
@@ -120,6 +120,21 @@ pub(crate) struct Amqp {
     /// Empty: there is no AMQP port.
     pub(crate) listen: Vec<SocketAddr>,
     pub(crate) vhosts: Vec<String>,
+}
+
+/// The keys under `http`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Http {
+    pub(crate) allowed_origins: Vec<String>,
+    pub(crate) hosts: Vec<String>,
+}
+
+/// The keys under `scrub`.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Scrub {
+    /// 0: never.
+    pub(crate) bytes_per_second: u64,
+    pub(crate) interval: Duration,
 }
 
 /// The keys under `oidc`.
@@ -164,6 +179,7 @@ impl Default for Config {
             seeds: Vec::new(),
             catch_up_bytes_per_second: 32 << 20,
             admin_listen: loopback(9652),
+            http: Http::default(),
             request_bytes_max: 16 << 20,
             response_bytes_max: 3 << 20,
             produce_timeout_max: Duration::from_secs(30),
@@ -203,8 +219,7 @@ impl Default for Config {
             syncfs: true,
             compaction_key_map_bytes: 48 << 20,
             compaction_busy_percent: 15,
-            scrub_bytes_per_second: 8 << 20,
-            scrub_interval: Duration::from_secs(7 * 24 * 3600),
+            scrub: Scrub { bytes_per_second: 8 << 20, interval: Duration::from_secs(7 * 24 * 3600) },
             log_level: LogLevel::info(),
             log_format: LogFormat::Text,
             allow_insecure_listeners: false,

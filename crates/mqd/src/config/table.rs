@@ -137,6 +137,20 @@ pub(super) const KEYS: &[Key] = &[
         field: Field::Address(|config| &mut config.admin_listen),
     },
     Key {
+        name: "http.allowed_origins",
+        meaning: "The origins of web pages that may call the gRPC port (by grpc-web) and the admin port, such as\n\
+                  \"https://app.example.org\". Pages of other origins get 403. Programs that are no browsers need no entry.",
+        field: Field::Origins(|config| &mut config.http.allowed_origins),
+    },
+    Key {
+        name: "http.hosts",
+        meaning: "Further names under which this broker is called, such as \"mq.example.org\" or \"*.mq.example.org\".\n\
+                  Until rules are enforced, HTTP/1 without TLS gets 403 for a name that a web site could own. No entry\n\
+                  is needed for gRPC clients, IP addresses, advertised hosts, names without a dot, and names that end\n\
+                  in .localhost, .internal, .svc or .cluster.local.",
+        field: Field::Hosts(|config| &mut config.http.hosts),
+    },
+    Key {
         name: "limits.request_bytes_max",
         meaning: "The largest request. A topic's max.message.bytes cannot exceed what fits into one request.",
         field: Field::Size(|config| &mut config.request_bytes_max, 64 * KIB..=GIB),
@@ -358,13 +372,13 @@ pub(super) const KEYS: &[Key] = &[
         name: "scrub.bytes_per_second",
         meaning: "How fast all logs are read in the background, to find corruption before a reader does. 0: never.\n\
                   mqctl cluster health shows what was found.",
-        field: Field::Size(|config| &mut config.scrub_bytes_per_second, 0..=4 * GIB),
+        field: Field::Size(|config| &mut config.scrub.bytes_per_second, 0..=4 * GIB),
     },
     Key {
         name: "scrub.interval",
         meaning: "The shortest time between the starts of two such scans. The first one begins soon after mqd\n\
                   starts.",
-        field: Field::Duration(|config| &mut config.scrub_interval, seconds(1)..=seconds(365 * 24 * 3600)),
+        field: Field::Duration(|config| &mut config.scrub.interval, seconds(1)..=seconds(365 * 24 * 3600)),
     },
     Key {
         name: "telemetry.level",

@@ -20,6 +20,8 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("peer.advertise", "mq.example.org:9651"),
     ("peer.seeds", "a:1,b:1"),
     ("peer.catch_up_bytes_per_second", "1MiB"),
+    ("http.allowed_origins", "https://app.example.org"),
+    ("http.hosts", "mq.example.org"),
     ("limits.request_bytes_max", "1MiB"),
     ("limits.response_bytes_max", "1MiB"),
     ("limits.produce_timeout_max", "1s"),

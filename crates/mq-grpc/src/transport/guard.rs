@@ -1,0 +1,104 @@
+//! The outermost layer: refuses requests of foreign web pages, and requests that are no gRPC calls. A refused request
+//! is not read, and takes none of the permits of calls.
+
+use super::connections::connection_of;
+use futures::future::Either;
+use http::header::{ALLOW, CONTENT_TYPE};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use mq_broker::Broker;
+use mq_broker::access::Mode;
+use mq_port::{HttpGuard, HttpRefusal, Protection};
+use std::convert::Infallible;
+use std::future::{Ready, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tonic::Status;
+use tonic::body::Body;
+use tower::Service;
+
+const GRPC_TYPE: &[u8] = b"application/grpc";
+/// What may follow [`GRPC_TYPE`] in a call of grpc-web.
+const WEB_ENDINGS: [&[u8]; 4] = [b"-web", b"-web+proto", b"-web-text", b"-web-text+proto"];
+
+/// Whether a request's connection has TLS, as each request carries it.
+#[derive(Clone, Copy)]
+pub(crate) struct HasTls(pub(crate) bool);
+
+/// Passes on calls and preflights that the [`HttpGuard`] allows.
+#[derive(Clone)]
+pub(crate) struct Guarded<S> {
+    pub(crate) inner: S,
+    pub(crate) guard: Arc<HttpGuard>,
+    pub(crate) broker: Broker,
+}
+
+impl<S> Guarded<S> {
+    fn protection(&self, request: &Request<Body>) -> Protection {
+        // The socket needs no login in any mode, and a browser reaches it through a tunnel such as `ssh -L`.
+        let is_socket = connection_of(request).session.is_local();
+        match request.extensions().get() {
+            Some(HasTls(true)) => Protection::Tls,
+            _ if !is_socket && self.broker.authority().mode() == Mode::Enforce => Protection::Login,
+            _ => Protection::None,
+        }
+    }
+}
+
+impl<S> Service<Request<Body>> for Guarded<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Either<S::Future, Ready<Result<Response<Body>, Infallible>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let refused = match self.guard.check(&request, self.protection(&request)) {
+            Ok(()) => refuse_if_no_call(&request),
+            Err(refusal) => Some(forbidden(&refusal)),
+        };
+        match refused {
+            None => Either::Left(self.inner.call(request)),
+            Some(response) => Either::Right(ready(Ok(response.map(Body::new)))),
+        }
+    }
+}
+
+/// The guard's response, with the reason also where clients of grpc-web look for it.
+fn forbidden(refusal: &HttpRefusal) -> Response<String> {
+    let mut response = refusal.response();
+    Status::permission_denied(refusal.to_string())
+        .add_header(response.headers_mut())
+        .expect("our statuses are valid headers");
+    response
+}
+
+/// Over HTTP/2, tonic carries out a request of any method and content type. A browser sends a GET or `text/plain` to any
+/// origin without a preflight.
+fn refuse_if_no_call(request: &Request<Body>) -> Option<Response<String>> {
+    let has_grpc_type = || request.headers().get(CONTENT_TYPE).is_some_and(is_grpc_type);
+    let status = match *request.method() {
+        Method::OPTIONS => return None, // the layer of CORS answers preflights
+        Method::POST if has_grpc_type() => return None,
+        Method::POST => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        _ => StatusCode::METHOD_NOT_ALLOWED,
+    };
+    let why = "this is mq's gRPC port: a call is a POST with the content type application/grpc or application/grpc-web. \
+               /metrics, /livez and /readyz are on the admin port (admin.listen)\n";
+    let response = Response::builder()
+        .status(status)
+        .header(ALLOW, "POST, OPTIONS")
+        .header(CONTENT_TYPE, "text/plain; charset=utf-8");
+    Some(response.body(why.to_owned()).expect("the headers are constants"))
+}
+
+fn is_grpc_type(content_type: &HeaderValue) -> bool {
+    content_type.as_bytes().split_at_checked(GRPC_TYPE.len()).is_some_and(|(start, rest)| {
+        let is_native = matches!(rest.first(), None | Some(b'+' | b';'));
+        start.eq_ignore_ascii_case(GRPC_TYPE) && (is_native || WEB_ENDINGS.contains(&rest))
+    })
+}
