@@ -31,6 +31,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (6, "mq-kafka", Only(&["mq-broker", "mq-kafka-wire", "mq-port", "mq-types"])),
     (6, "mq-amqp", Only(&["mq-amqp-wire", "mq-broker", "mq-port", "mq-types"])),
     (5, "mq-port", Only(&["mq-broker"])),
+    (5, "mq-testkit", Only(&["mq-broker", "mq-types"])),
     (4, "mq-broker", Lower),
     (4, "mq-sim", Lower),
     (3, "mq-auth", Only(&["mq-engine", "mq-tls", "mq-types"])),

@@ -5,15 +5,12 @@ use mq_amqp_wire::{
     Frame, Method, PROTOCOL_HEADER, Payload, Properties, Table, Value, write_content, write_method,
 };
 use std::net::SocketAddr;
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 pub(crate) const FRAME_BYTES_MAX: u32 = 8_192;
 
-pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(30), future).await.expect("it ends in time")
-}
+pub(crate) use mq_testkit::within;
 
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}

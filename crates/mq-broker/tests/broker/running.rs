@@ -6,28 +6,20 @@ use mq_broker::{
     Broker, BrokerSession, Options, Produce, ResolvedPartition, Session, TopicPartition, WhenFull,
 };
 use mq_types::batch::{Batch, BatchBuilder, NewRecord};
-use mq_types::{BrokerId, Compression, QuorumId, TopicId};
+use mq_types::{Compression, QuorumId, TopicId};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-use tempfile::TempDir;
 
-/// Longer than any test takes: a test that waits so long has lost something.
-pub(crate) const LONG: Duration = Duration::from_secs(60);
+pub(crate) use mq_testkit::{LONG, directory};
 
-pub(crate) fn directory() -> TempDir {
-    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory")
-}
-
-/// Two shards and small preallocation. A failed disk fails the test.
+/// Two shards, and the default limits with their ballast.
 pub(crate) fn options(directory: &Path) -> Options {
     Options {
         shards: 2,
         group_metrics_interval_ms: 200,
-        preallocate_step_bytes: 1 << 20,
-        fatal: Arc::new(|error| panic!("{error}")),
-        ..Options::new(directory, BrokerId(1))
+        limits: Default::default(),
+        ..mq_testkit::options(directory)
     }
 }
 

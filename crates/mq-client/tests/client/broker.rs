@@ -1,6 +1,6 @@
 //! A real broker in the process of the test, and calls for its topic "t".
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use mq_broker::Broker;
 use mq_client::{
@@ -24,20 +24,12 @@ pub(crate) struct Running {
 }
 
 pub(crate) async fn start() -> Running {
-    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
-    let options = mq_broker::Options {
-        shards: 1,
-        preallocate_step_bytes: 1 << 20,
-        fatal: Arc::new(|error| panic!("{error}")),
-        ..mq_broker::Options::new(directory.path(), mq_types::BrokerId(1))
-    };
-    let broker = Broker::start(options).await.expect("the broker starts");
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
-    let endpoint = listener.local_addr().expect("it is bound").to_string();
+    let mq_testkit::Started { broker, directory } = mq_testkit::start(|_| {}).await;
+    let (listener, address) = mq_testkit::listen().await;
     let server = mq_grpc::Server::new(broker.clone(), mq_grpc::Options::default());
     tokio::spawn(server.serve(listener, broker.stopping()));
     let options = Options { metadata_refresh_interval: REFRESH_INTERVAL, ..Options::default() };
-    let client = Client::connect([endpoint], options).await.expect("it listens");
+    let client = Client::connect([address.to_string()], options).await.expect("it listens");
     Running { client, broker, _directory: directory }
 }
 

@@ -7,13 +7,10 @@ use mq_kafka_wire::{ErrorCode, Records, Request, fetch, produce, read_response, 
 use mq_types::Compression;
 use mq_types::batch::{Batch, BatchBuilder, NewRecord, next_batch};
 use std::net::SocketAddr;
-use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-pub(crate) async fn within<T>(work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), work).await.expect("it ends in time")
-}
+pub(crate) use mq_testkit::within;
 
 pub(crate) struct Client {
     socket: TcpStream,

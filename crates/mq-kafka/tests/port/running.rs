@@ -1,16 +1,14 @@
 //! Brokers with a Kafka port, in this process.
 
-use crate::client::{Client, within};
+use crate::client::Client;
 use futures::future::join_all;
 use mq_broker::controller::Request;
 use mq_broker::{Broker, BrokerSession, Session, TopicPartition};
 use mq_kafka_wire::Uuid;
 use mq_port::{Limits, Pool};
-use mq_types::{BrokerId, QuorumId};
+use mq_testkit::{Started, listen};
 use std::net::SocketAddr;
-use std::time::Duration;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 
 pub(crate) const REQUEST_BYTES_MAX: usize = 4 << 20;
 
@@ -19,12 +17,6 @@ pub(crate) struct Running {
     /// One for each listener.
     pub(crate) addresses: Vec<SocketAddr>,
     _directory: TempDir,
-}
-
-async fn listen() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
-    let address = listener.local_addr().expect("it is bound");
-    (listener, address)
 }
 
 /// A single broker, with the topic "orders" of two partitions.
@@ -36,25 +28,14 @@ pub(crate) async fn start() -> Running {
 
 /// A broker for each of these numbers of listeners.
 pub(crate) async fn start_cluster(listener_counts: &[usize]) -> Vec<Running> {
-    let peers = join_all(listener_counts.iter().map(|_| listen())).await;
-    let seeds =
-        Vec::from_iter(peers.iter().map(|(_, address)| address.to_string()).filter(|_| peers.len() > 1));
-    let started = (1..).zip(peers).zip(listener_counts).map(async |((id, (peer, peer_address)), count)| {
-        let (listeners, addresses): (Vec<_>, Vec<_>) =
-            join_all((0..*count).map(|_| listen())).await.into_iter().unzip();
-        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
-        let options = mq_broker::Options {
-            shards: 1,
-            limits: mq_broker::Limits { disk_ballast_bytes: 0, ..Default::default() },
-            preallocate_step_bytes: 1 << 20,
-            kafka_endpoints: addresses.iter().map(SocketAddr::to_string).collect(),
-            peer_endpoint: peer_address.to_string(),
-            seeds: seeds.clone(),
-            // A test that ends deletes the directory under its broker. The default would then end all other tests.
-            fatal: std::sync::Arc::new(|error| panic!("{error}")),
-            ..mq_broker::Options::new(directory.path(), BrokerId(id))
-        };
-        let broker = Broker::start_listening(options, peer).await.expect("the broker starts");
+    let ports = join_all(listener_counts.iter().map(|count| join_all((0..*count).map(|_| listen())))).await;
+    let brokers = mq_testkit::start_cluster(ports.len(), &|options| {
+        let own = &ports[options.broker_id.0 as usize - 1];
+        options.kafka_endpoints = own.iter().map(|(_, address)| address.to_string()).collect();
+    })
+    .await;
+    let serve = |(Started { broker, directory }, ports): (Started, Vec<_>)| {
+        let (listeners, addresses) = ports.into_iter().unzip();
         let limits = Limits {
             request_bytes_max: REQUEST_BYTES_MAX,
             responses_bytes_max: 64 << 20,
@@ -64,17 +45,9 @@ pub(crate) async fn start_cluster(listener_counts: &[usize]) -> Vec<Running> {
         };
         let server = mq_kafka::Server::new(Pool::new(broker.clone(), limits), mq_kafka::Options::default());
         tokio::spawn(server.serve(listeners, broker.stopping()));
-        let running = Running { broker, addresses, _directory: directory };
-        let voters =
-            |view: mq_broker::PartitionView| view.members.iter().filter(|member| member.voter).count();
-        let connected = || running.broker.peers().iter().filter(|peer| peer.is_connected).count();
-        let all = listener_counts.len();
-        while connected() + 1 < all || running.local().view(QuorumId::CONTROLLER).map(voters) != Some(all) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        running
-    });
-    within(join_all(started)).await
+        Running { broker, addresses, _directory: directory }
+    };
+    brokers.into_iter().zip(ports).map(serve).collect()
 }
 
 impl Running {

@@ -1,6 +1,6 @@
 //! A real broker in the process of the test.
 
-use std::{path::Path, sync::Arc};
+use std::path::Path;
 
 use tempfile::TempDir;
 use tokio::{
@@ -9,6 +9,8 @@ use tokio::{
 };
 
 use crate::program::{DEADLINE, Mqctl, in_time};
+
+pub(crate) use mq_testkit::directory as scratch;
 
 pub(crate) struct Broker {
     broker: mq_broker::Broker,
@@ -36,14 +38,7 @@ impl Broker {
 }
 
 pub(crate) fn options(directory: &Path) -> mq_broker::Options {
-    let mut options = mq_broker::Options {
-        shards: 1,
-        preallocate_step_bytes: 64 << 10,
-        fatal: Arc::new(|error| panic!("{error}")),
-        ..mq_broker::Options::new(directory, mq_types::BrokerId(1))
-    };
-    options.limits.disk_ballast_bytes = 0;
-    options
+    mq_broker::Options { preallocate_step_bytes: 64 << 10, ..mq_testkit::options(directory) }
 }
 
 /// Refuses connections to this address, and keeps other tests from getting its port until the socket is dropped.
@@ -52,10 +47,6 @@ pub(crate) fn refusing(endpoint: &str) -> TcpSocket {
     socket.set_reuseaddr(true).expect("every socket has this option");
     socket.bind(endpoint.parse().expect("an address")).expect("the port is free");
     socket
-}
-
-pub(crate) fn scratch() -> TempDir {
-    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory")
 }
 
 /// Starts a broker and runs these commands against it. The broker works until the directory is dropped.
