@@ -18,7 +18,6 @@ mod lifecycle;
 mod lost;
 mod members;
 mod operations;
-mod power_cuts;
 mod produce;
 mod producers;
 mod queues;

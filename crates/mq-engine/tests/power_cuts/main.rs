@@ -4,7 +4,13 @@
 //! A run begins with an empty disk and has some power cuts. Its seed determines everything that happens in it.
 //! `promises` compares the log with what was promised. Real processes that are killed are tested elsewhere (`tests/`).
 
+#[path = "../engine/disk.rs"]
+#[allow(dead_code, reason = "the other tests of engines use the rest")]
+mod disk;
 mod promises;
+#[path = "../engine/shell.rs"]
+#[allow(dead_code, reason = "the other tests of engines use the rest")]
+mod shell;
 
 use crate::shell::{Broker, options};
 use mq_engine::api::{Acks, Error, Produce, Reply, Request};
