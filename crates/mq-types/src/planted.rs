@@ -1,8 +1,8 @@
 //! Planted bugs, which show that the tests find bugs.
 //!
-//! Two kinds of builds have the bugs. With `--cfg mq_mutant`, the environment variable `PLANTED_BUG` names the one that
-//! is on. With `--cfg mq_planted`, which is for the simulator, each thread calls `switch_on`. In all other builds
-//! `planted!` is the constant `false`.
+//! Two kinds of builds have the bugs. In a debug build, the environment variable `PLANTED_BUG` switches one on, so the
+//! tests need no second build. With `--cfg mq_planted`, which is for the simulator, each thread calls `switch_on`. In
+//! all other builds, and so in all that are shipped, `planted!` is the constant `false`.
 
 /// Whether this bug is planted.
 #[macro_export]
@@ -13,14 +13,14 @@ macro_rules! planted {
 }
 
 /// Whether this bug is switched on.
-#[cfg(not(any(mq_planted, mq_mutant)))]
+#[cfg(not(any(mq_planted, debug_assertions)))]
 #[must_use]
 pub const fn is_on(_: &str) -> bool {
     false
 }
 
 /// Whether this bug is switched on.
-#[cfg(mq_mutant)]
+#[cfg(all(debug_assertions, not(mq_planted)))]
 #[must_use]
 pub fn is_on(name: &str) -> bool {
     static ON: std::sync::LazyLock<Option<String>> =

@@ -1,14 +1,21 @@
-//! Runs the tests of `tests/cluster/chaos` beyond what `cargo test` does: with more faults, or with a second build.
+//! Runs the tests of `tests/cluster/chaos` beyond what `cargo test` does: with more faults, or with other builds.
 
 use std::{
+    env, fs,
     io::{BufRead, BufReader},
+    path::{self, PathBuf},
     process::{Command, Stdio},
 };
 
 use anyhow::{Context, Result, ensure};
 use cargo_metadata::Metadata;
 
-use crate::{steps::cargo_command, variant::Variant};
+use crate::{cargo::cargo_command, variant::Variant};
+
+/// The last release, from which clusters must be able to upgrade one broker at a time.
+const RELEASED_COMMIT: &str = "26c40ea7c74fa8f93af5321b3faaf189426e4df1";
+/// Names a directory with that release's `mqd`, which then need not be built.
+const RELEASED_DIR_VARIABLE: &str = "MQ_OLD_BIN_DIR";
 
 /// Runs all scenarios with this share of their full number of faults. Returns whether they passed, and adds the last
 /// line of each to `results`.
@@ -16,16 +23,64 @@ pub(crate) fn faults(metadata: &Metadata, percent: u32, results: &mut String) ->
     run(test_command(metadata)?.env("MQ_CHAOS_PERCENT", percent.to_string()), results)
 }
 
-/// Builds an `mqd` that supports one more level, and runs the test of upgrades. Returns whether it passed, and adds
-/// its last line to `results`.
+/// Runs the tests of upgrades: from the released build to the present one, and from that to one that supports one more
+/// level. Returns whether they passed, and adds their last lines to `results`.
 ///
 /// # Errors
 /// Cargo cannot be started, or a build fails.
 pub fn upgrade(metadata: &Metadata, results: &mut String) -> Result<bool> {
     let mut test = test_command(metadata)?;
+    match released_build(metadata)? {
+        Some(dir) => _ = test.env(RELEASED_DIR_VARIABLE, dir),
+        None => {
+            let line =
+                format!("skipped: the upgrade from {RELEASED_COMMIT}, which is not in git's history here\n");
+            eprint!("{line}");
+            results.push_str(&line);
+        }
+    }
     eprintln!("building mqd with the next level");
     let next = Variant::prepare(metadata, "next-level", "mq_next_level")?.build("mqd")?;
-    run(test.env("MQ_NEXT_BIN_DIR", next).args(["--", "--ignored"]), results)
+    test.env("MQ_NEXT_BIN_DIR", next);
+    run(test.args(["--test", "fixtures", "--no-fail-fast", "--", "--ignored", "upgrade"]), results)
+}
+
+/// The directory with the `mqd` of [`RELEASED_COMMIT`], which is built once and kept. `None`: git lacks that commit.
+fn released_build(metadata: &Metadata) -> Result<Option<PathBuf>> {
+    if let Some(dir) = env::var_os(RELEASED_DIR_VARIABLE) {
+        let dir = path::absolute(dir).with_context(|| format!("{RELEASED_DIR_VARIABLE} is no path"))?;
+        ensure!(dir.join("mqd").exists(), "{RELEASED_DIR_VARIABLE}: there is no mqd in {}", dir.display());
+        return Ok(Some(dir));
+    }
+    let dir = metadata.target_directory.join("released").join(RELEASED_COMMIT).into_std_path_buf();
+    if dir.join("mqd").exists() {
+        return Ok(Some(dir));
+    }
+    let git = || {
+        let mut git = Command::new("git");
+        git.current_dir(&metadata.workspace_root);
+        git
+    };
+    let found = git().args(["cat-file", "-e", RELEASED_COMMIT]).output();
+    if !found.is_ok_and(|found| found.status.success()) {
+        return Ok(None);
+    }
+    eprintln!("building mqd of {RELEASED_COMMIT}");
+    let source = dir.join("source");
+    fs::create_dir_all(&source).with_context(|| format!("cannot make {}", source.display()))?;
+    succeed(git().args(["archive", RELEASED_COMMIT, "--output"]).arg(source.join("source.tar")))?;
+    succeed(Command::new("tar").args(["--extract", "--file", "source.tar"]).current_dir(&source))?;
+    let build = ["build", "--locked", "--bin", "mqd", "--target-dir", "target"];
+    succeed(cargo_command(metadata).args(build).current_dir(&source))?;
+    fs::rename(source.join("target/debug/mqd"), dir.join("mqd")).context("cargo has left no mqd")?;
+    fs::remove_dir_all(&source).with_context(|| format!("cannot remove {}", source.display()))?;
+    Ok(Some(dir))
+}
+
+fn succeed(command: &mut Command) -> Result<()> {
+    let status = command.status().with_context(|| format!("cannot start {command:?}"))?;
+    ensure!(status.success(), "{command:?} has ended with {status}");
+    Ok(())
 }
 
 /// Builds the programs, and returns the command that tests them. With the features of one package instead of the whole

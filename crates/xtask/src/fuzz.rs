@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use cargo_metadata::Metadata;
 
-use crate::steps::cargo_program;
+use crate::cargo::cargo_program;
 
 /// The directory of the fuzz targets, relative to the repository.
 const TARGETS: &str = "tests/fuzz/fuzz_targets";

@@ -2,14 +2,18 @@
 //!
 //! This is a library only so that tests can feed each check with bad input. Nothing here is part of a broker.
 
-pub mod background;
+mod cargo;
+pub mod changes;
 pub mod chaos;
 pub mod dist;
 pub mod fuzz;
 pub mod layers;
+pub mod lint;
 pub mod long;
 pub mod mutants;
 pub mod mutate;
+pub mod search;
 pub mod steps;
+pub mod test_runner;
 pub mod tidy;
 mod variant;

@@ -1,16 +1,22 @@
 //! `cargo xtask long`: what takes too long for each commit. With `--minutes`, real clusters suffer many faults and are
-//! upgraded, the tests try all their cases and languages, the simulator hunts the planted bugs, and the rest of the time
-//! is simulated. Otherwise there is only the simulation.
+//! upgraded, mq is installed in each way, all languages run, the simulator hunts the planted bugs, and the rest of the time
+//! is simulated. Otherwise there is only the simulation. Each run simulates seeds that no earlier run has.
 
-use std::{os::unix::process::CommandExt, process::Command, time::Instant};
+use std::{
+    os::unix::process::CommandExt,
+    path::Path,
+    process::Command,
+    time::{Instant, SystemTime},
+};
 
 use anyhow::{Context, Result};
 use cargo_metadata::Metadata;
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use crate::{
-    chaos,
-    steps::{self, Outcome, cargo_command},
+    cargo::{cargo_command, command, execute, succeeds},
+    chaos, dist, search,
+    steps::{self, Outcome},
 };
 
 /// A run of this length has the full number of faults; others have more or fewer.
@@ -19,24 +25,50 @@ const FULL_MINUTES: u32 = 60;
 const SIMULATION_MINUTES_MIN: f64 = 0.5;
 /// A shorter simulation need not meet every rare situation.
 const MARKERS_MINUTES_MIN: f64 = 20.0;
+/// More seeds than any machine runs in a second, so that runs which begin at different times share none.
+const SEEDS_PER_SECOND: u64 = 1_000_000;
 
 /// The arguments of `cargo xtask long`.
 #[derive(Debug, Args)]
 pub struct Long {
-    /// Run all tests at length, then simulate until this time is over. 60 minutes have 100 leader kills, 100 power cuts,
+    /// Run all long steps, then simulate until this time is over. 60 minutes have 100 leader kills, 100 power cuts,
     /// 50 pauses and 50 one-way cuts.
     #[arg(long, value_name = "M", conflicts_with_all = ["hours", "output"])]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1440))]
     minutes: Option<u32>,
+    /// Run this step alone.
+    #[arg(long, value_name = "STEP", conflicts_with_all = ["hours", "output"])]
+    only: Option<Step>,
     /// Only simulate, this many hours; two processors simulate about a hundred of them in half an hour.
     #[arg(long, value_name = "H", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     hours: u32,
-    /// The first seed; seeds near 0 are run at each commit already.
-    #[arg(long, value_name = "SEED", default_value_t = 1_000_000)]
-    first: u64,
+    /// The first seed [default: a new one, from the clock].
+    #[arg(long, value_name = "SEED")]
+    first: Option<u64>,
+    /// The cargo profile of the packages.
+    #[arg(long, default_value = "dist")]
+    profile: String,
     /// The format of the summary.
     #[arg(short, long, default_value = "text", value_parser = ["text", "json"])]
     output: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Step {
+    /// Many faults of real clusters.
+    Chaos,
+    /// Rolling upgrades under load, and back.
+    Upgrade,
+    /// The clients in all languages.
+    Languages,
+    /// `cargo install` from a git URL, and a program outside the workspace.
+    Install,
+    /// The tarball and the Debian package.
+    Packages,
+    /// The simulator must find every planted bug.
+    Hunt,
+    /// New seeds, for the rest of the time.
+    Simulate,
 }
 
 /// Returns whether nothing wrong was found.
@@ -44,53 +76,71 @@ pub struct Long {
 /// # Errors
 /// Cargo cannot be started.
 pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
-    let mut simulator = cargo_command(metadata);
-    simulator.args([
-        "run",
-        "--release",
-        "--package",
-        "mq-sim",
-        "--",
-        "--seeds",
-        &format!("{}..", long.first),
-    ]);
-    let Some(minutes) = long.minutes else {
+    if long.minutes.is_none() && long.only.is_none() {
+        let mut simulator = long.simulator(metadata)?;
         simulator.args(["--markers", "--hours", &long.hours.to_string(), "--output", &long.output]);
         // The simulator replaces this process, so that it can print its summary after ctrl-C.
-        return Err(simulator.exec()).context("cannot start cargo");
-    };
-    let (begun, mut results) = (Instant::now(), String::new());
+        return Err(simulator.exec()).context("cannot start the simulator");
+    }
+    let minutes = long.minutes.unwrap_or(FULL_MINUTES);
+    let (begun, mut results, mut outcomes) = (Instant::now(), String::new(), Vec::new());
     let minutes_left = || f64::from(minutes) - begun.elapsed().as_secs_f64() / 60.0;
-    let step = |name, work: &mut dyn FnMut() -> Result<bool>| {
+    for step in Step::value_variants().iter().filter(|step| long.only.is_none_or(|only| only == **step)) {
+        let name = format!("{step:?}").to_lowercase();
         println!("\n==> {name}: {:.0} of {minutes} minutes are left", minutes_left().max(0.0));
-        (name, Outcome::of(work))
-    };
-    let cargo = |arguments: &[&str]| Ok(cargo_command(metadata).args(arguments).status()?.success());
-    let outcomes = [
-        step("chaos", &mut || chaos::faults(metadata, 100 * minutes / FULL_MINUTES, &mut results)),
-        step("upgrade", &mut || chaos::upgrade(metadata, &mut results)),
-        // With all cases, and with the simulator's tests in a build that checks for overflows of integers.
-        step("test", &mut || {
-            Ok(cargo(&["build", "--workspace", "--bins"])?
-                && cargo(&["test", "--workspace", "--no-fail-fast", "--", "--test-threads=4"])?)
-        }),
-        step("languages", &mut || cargo(&["test", "--workspace", "--test", "languages", "all"])),
-        // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
-        step("hunt", &mut || {
-            cargo(&["run", "--release", "--package", "mq-sim", "--", "--mutants", "--seeds", "0..300"])
-        }),
-        step("simulate", &mut || {
-            // Built first, so that the build counts against the time.
-            Ok(cargo(&["build", "--release", "--package", "mq-sim"])?
-                && simulate(&mut simulator, minutes_left())?)
-        }),
-    ];
+        let outcome = Outcome::of(|| match step {
+            Step::Chaos => chaos::faults(metadata, 100 * minutes / FULL_MINUTES, &mut results),
+            Step::Upgrade => chaos::upgrade(metadata, &mut results),
+            Step::Languages => steps::run_clients(metadata, "languages", &["all"]),
+            Step::Install => test_install(metadata, "cargo", metadata.workspace_root.as_std_path()),
+            Step::Packages => test_packages(metadata, &long.profile),
+            // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
+            Step::Hunt => {
+                succeeds(cargo_command(metadata).args(["run", "--release", "--package", "mq-sim"]).args([
+                    "--",
+                    "--mutants",
+                    "--seeds",
+                    "0..300",
+                ]))
+            }
+            // The time that is left is taken after the build.
+            Step::Simulate => simulate(&mut long.simulator(metadata)?, minutes_left()),
+        });
+        outcomes.push((name, outcome));
+    }
     print!("\n{results}{}", steps::summary(&outcomes));
     Ok(outcomes.iter().all(|(_, outcome)| !outcome.is_failure()))
 }
 
+impl Long {
+    /// Builds the simulator, and returns the command that runs it from the first seed on.
+    fn simulator(&self, metadata: &Metadata) -> Result<Command> {
+        let [mut build, mut simulator] = search::simulator(metadata, "0");
+        execute(&mut build)?;
+        let now = SystemTime::UNIX_EPOCH.elapsed().context("the clock shows a time before 1970")?;
+        let first = self.first.unwrap_or(now.as_secs() * SEEDS_PER_SECOND);
+        eprintln!("the first seed is {first}");
+        simulator.args(["--seeds", &format!("{first}..")]);
+        Ok(simulator)
+    }
+}
+
 fn simulate(simulator: &mut Command, minutes: f64) -> Result<bool> {
     simulator.args(["--minutes", &format!("{:.1}", minutes.max(SIMULATION_MINUTES_MIN))]);
-    simulator.args((minutes >= MARKERS_MINUTES_MIN).then_some("--markers"));
-    Ok(simulator.status().context("cannot start cargo")?.success())
+    succeeds(simulator.args((minutes >= MARKERS_MINUTES_MIN).then_some("--markers")))
+}
+
+fn test_packages(metadata: &Metadata, profile: &str) -> Result<bool> {
+    let packages = dist::run(metadata, profile)?;
+    let tarball_passed = test_install(metadata, "tarball", &packages.tarball)?;
+    let debian_passed =
+        packages.debian.map_or(Ok(true), |package| test_install(metadata, "debian", &package))?;
+    Ok(tarball_passed && debian_passed)
+}
+
+/// Runs a script of `tests/install` on what is to be installed.
+fn test_install(metadata: &Metadata, script: &str, source: &Path) -> Result<bool> {
+    succeeds(
+        command(metadata, metadata.workspace_root.join(format!("tests/install/{script}.sh"))).arg(source),
+    )
 }

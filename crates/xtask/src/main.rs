@@ -6,9 +6,9 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use cargo_metadata::{Metadata, MetadataCommand};
+use cargo_metadata::MetadataCommand;
 use clap::Parser;
-use xtask::{background::Background, chaos, dist, fuzz, layers, long, mutants, mutate, steps, tidy};
+use xtask::{chaos, dist, fuzz, layers, long, mutate, search::Background, steps, tidy};
 
 /// Checks and chores of the repository.
 #[derive(Parser)]
@@ -23,12 +23,16 @@ enum Command {
         /// Run this step alone.
         #[arg(long, value_name = "STEP", value_parser = clap::builder::PossibleValuesParser::new(steps::names()))]
         only: Option<String>,
-        /// Run the steps of the daily loop only: format, rules, and tests without whole processes.
+        /// Run the daily loop only: format, rules, and the short tests of changed crates and their dependents.
         #[arg(long, conflicts_with = "only")]
         quick: bool,
     },
-    /// Build the programs for release, with their debug symbols in files beside them.
-    Dist,
+    /// Make a tarball and a Debian package with the static programs, in target/packages.
+    Dist {
+        /// The cargo profile; `release` builds in half the time, and gives slower programs.
+        #[arg(long, default_value = "dist")]
+        profile: String,
+    },
     /// Fuzz the decoders: of requests, of files on disk, of configuration.
     Fuzz {
         /// How long to run; all targets run at the same time.
@@ -37,7 +41,7 @@ enum Command {
         /// Fuzz this target alone.
         target: Option<String>,
     },
-    /// Test for long: many faults of real clusters, upgrades, and many simulated hours.
+    /// Test for long: many faults of real clusters, upgrades, installs, and simulated hours with new seeds.
     Long(long::Long),
     /// Upgrade a real cluster under load to a build with the next level, back, and forth again.
     Upgrade,
@@ -52,7 +56,7 @@ fn main() -> Result<ExitCode> {
         .exec()
         .context("cargo metadata failed: run this inside the repository")?;
     let clean = match command {
-        Command::Tidy => report_tidy(&metadata)?,
+        Command::Tidy => tidy::report(&metadata)?,
         Command::Layers => {
             io::stdout().write_all(layers::render(&metadata).as_bytes())?;
             true
@@ -61,8 +65,8 @@ fn main() -> Result<ExitCode> {
         Command::Long(long) => long::run(&metadata, &long)?,
         Command::Upgrade => chaos::upgrade(&metadata, &mut String::new())?,
         Command::Mutate(mutate) => mutate::run(&metadata, &mutate)?,
-        Command::Dist => {
-            println!("{}", dist::run(&metadata)?.display());
+        Command::Dist { profile } => {
+            dist::run(&metadata, &profile)?.files().iter().for_each(|file| println!("{}", file.display()));
             true
         }
         Command::Test { only, quick } => {
@@ -74,24 +78,12 @@ fn main() -> Result<ExitCode> {
             let is_all = matches!(selection, steps::Selection::All);
             let background = is_all.then(|| Background::start(&metadata));
             let outcomes = steps::run(selection, |step| match (step.work, &background) {
-                (steps::Work::Tidy, _) => report_tidy(&metadata),
-                (steps::Work::Mutants, _) => mutants::run(&metadata),
-                (steps::Work::Simulation(_), Some(background)) => background.show_next(),
-                _ => step.run_cargo(&metadata),
+                (steps::Work::Search(_), Some(background)) => background.show_next(),
+                _ => step.execute(&metadata),
             });
             print!("{}", steps::summary(&outcomes));
             outcomes.iter().all(|(_, outcome)| !outcome.is_failure())
         }
     };
     Ok(if clean { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Prints one finding per line and their number. Returns true if there are none.
-fn report_tidy(metadata: &Metadata) -> Result<bool> {
-    let findings = tidy::run(metadata)?;
-    for finding in &findings {
-        println!("{finding}");
-    }
-    println!("tidy: {} findings", findings.len());
-    Ok(findings.is_empty())
 }

@@ -1,14 +1,15 @@
 //! `cargo xtask test --only mutants`: plants known bugs, one at a time, and checks that the tests written for them
 //! fail.
 //!
-//! One variant, in `target/mutants`, has all the bugs. The environment variable `PLANTED_BUG` switches one on.
+//! Every debug build has these bugs. The environment variable `PLANTED_BUG` switches one on, also in the brokers that a
+//! test starts.
 
 use std::{fmt::Write, process::Output};
 
 use anyhow::{Context, Result};
 use cargo_metadata::Metadata;
 
-use crate::{steps::cargo_command, variant::Variant};
+use crate::cargo::{build_programs, cargo_command};
 
 /// A planted bug.
 struct Mutant {
@@ -23,40 +24,16 @@ type ExpectedText = &'static str;
 /// A test that detects planted bugs. On failure it prints `broken after COUNT UNITS: WHAT BROKE`.
 struct Detector {
     name: &'static str,
-    /// The arguments of `cargo` that run it. They name the whole workspace: with the features of one package, cargo
-    /// would build the dependencies again.
-    arguments: &'static [&'static str],
-    planted_in: PlantedIn,
+    /// The test program.
+    program: &'static str,
+    /// The part of the names of its tests.
+    filter: &'static str,
 }
 
-/// Which binary contains the planted bug.
-enum PlantedIn {
-    /// A program that the test starts. The test itself is built without the bug.
-    Program(&'static str),
-    /// The test binary, through the crates linked into it.
-    Crates,
-}
-
-const ACK_ORDER: Detector = Detector {
-    name: "ack_order",
-    arguments: &["test", "--workspace", "--test", "ack_order"],
-    planted_in: PlantedIn::Program("mqd"),
-};
-const POWER_CUTS: Detector = Detector {
-    name: "power_cuts",
-    arguments: &["test", "--workspace", "--test", "engine", "power_cuts"],
-    planted_in: PlantedIn::Crates,
-};
-const CRASH_STATES: Detector = Detector {
-    name: "crash_states",
-    arguments: &["test", "--workspace", "--test", "crash", "states"],
-    planted_in: PlantedIn::Crates,
-};
-const TWO_MOVES: Detector = Detector {
-    name: "two_moves",
-    arguments: &["test", "--workspace", "--test", "engine", "two_moves"],
-    planted_in: PlantedIn::Crates,
-};
+const ACK_ORDER: Detector = Detector { name: "ack_order", program: "cluster", filter: "ack_order::" };
+const POWER_CUTS: Detector = Detector { name: "power_cuts", program: "power_cuts", filter: "power_cuts" };
+const CRASH_STATES: Detector = Detector { name: "crash_states", program: "crash", filter: "states::" };
+const TWO_MOVES: Detector = Detector { name: "two_moves", program: "engine", filter: "two_moves" };
 
 const MUTANTS: [Mutant; 5] = [
     Mutant { name: "vote_by_stale_metadata", detectors: &[(&TWO_MOVES, "acknowledged records are deleted")] },
@@ -119,13 +96,13 @@ pub fn judge(passed: bool, printed: &str, reason: &str) -> Verdict {
 /// Plants every bug and runs the tests that must detect it. Returns true if all were detected.
 ///
 /// # Errors
-/// Cargo cannot be started, or a mutant does not compile.
+/// Cargo cannot be started, or the programs do not compile.
 pub fn run(metadata: &Metadata) -> Result<bool> {
     let mut all_found = true;
-    let build = Variant::prepare(metadata, "mutants", "mq_mutant")?;
+    build_programs(metadata)?;
     for mutant in &MUTANTS {
         for (detector, reason) in mutant.detectors {
-            let output = run_test(metadata, &build, mutant.name, detector)?;
+            let output = run_test(metadata, mutant.name, detector)?;
             let mut printed = String::from_utf8_lossy(&output.stdout).into_owned();
             write!(printed, "\n{}", String::from_utf8_lossy(&output.stderr))
                 .expect("a String takes any text");
@@ -146,16 +123,10 @@ pub fn run(metadata: &Metadata) -> Result<bool> {
     Ok(all_found)
 }
 
-/// Runs a test against a mutant.
-fn run_test(metadata: &Metadata, mutant: &Variant<'_>, bug: &str, detector: &Detector) -> Result<Output> {
-    let mut test = match detector.planted_in {
-        PlantedIn::Program(program) => {
-            let mut test = cargo_command(metadata);
-            test.env("MQ_BIN_DIR", mutant.build(program)?);
-            test
-        }
-        PlantedIn::Crates => mutant.cargo(),
-    };
+/// Runs a test with a bug switched on.
+fn run_test(metadata: &Metadata, bug: &str, detector: &Detector) -> Result<Output> {
+    let mut test = cargo_command(metadata);
     test.env_remove("MQ_SEED").env_remove("MQ_CUTS").env("RUST_BACKTRACE", "0").env("PLANTED_BUG", bug);
-    test.args(detector.arguments).output().context("cannot start cargo")
+    test.args(["test", "--workspace", "--test", detector.program, detector.filter]);
+    test.output().context("cannot start cargo")
 }

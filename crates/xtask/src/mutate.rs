@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use cargo_metadata::Metadata;
 use clap::Args;
 
-use crate::steps::{cargo_program, has_cargo_command};
+use crate::cargo::{cargo_program, has_cargo_command};
 
 /// The crates that are changed by default. The rules of replication have planted bugs instead.
 const CRATES: [&str; 6] = ["mq-log", "mq-engine", "mq-broker", "mq-grpc", "mq-client", "mqctl"];

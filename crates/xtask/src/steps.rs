@@ -1,19 +1,23 @@
 //! The steps of `cargo xtask test`, which is what continuous integration runs.
 //!
-//! A failed step does not stop the others, so that one run shows everything that is wrong. Only steps that need the
-//! result of a failed one are skipped.
+//! A failed step does not stop the others, so that one run shows everything that is wrong.
 
 use std::{
     env,
-    ffi::OsString,
     fmt::{self, Write},
     path::PathBuf,
-    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use cargo_metadata::Metadata;
+
+use crate::{
+    cargo::{build_programs, cargo_command, has_cargo_command, succeeds},
+    lint, mutants,
+    search::Search,
+    test_runner, tidy,
+};
 
 /// One step of `cargo xtask test`.
 #[derive(Debug)]
@@ -30,25 +34,26 @@ pub struct Step {
 pub enum Work {
     /// `cargo xtask tidy`, in this process.
     Tidy,
+    /// The linters and type checkers of other languages.
+    Lint,
+    /// The tests of the debug build.
+    Tests,
+    /// The short tests of the crates that have changed, and of those that depend on them.
+    ChangedTests,
     /// The planted bugs, which the tests must detect.
     Mutants,
-    /// A cargo command of the simulator. When all steps run, it runs in the [`Background`](crate::background::Background).
-    Simulation(&'static [&'static str]),
+    /// A test program that runs foreign clients against the debug build, with its arguments.
+    Clients(&'static str, &'static [&'static str]),
+    /// A search in the optimised build. When all steps run, searches run in the background.
+    Search(Search),
     /// Any other cargo command.
-    Cargo {
-        /// The arguments of cargo.
-        arguments: &'static [&'static str],
-        /// Environment variables set for cargo.
-        environment: &'static [(&'static str, &'static str)],
-    },
+    Cargo(&'static [&'static str]),
 }
 
 /// What a step needs to run; without it the step is skipped.
 #[derive(Debug)]
 enum Needs {
     Nothing,
-    /// The named step has not failed.
-    Step(&'static str),
     CargoDeny,
     /// A local copy of cargo-deny's advisory database. Nothing is downloaded.
     Advisories,
@@ -67,7 +72,7 @@ pub enum Outcome {
 
 impl Outcome {
     /// Runs `work`, which returns whether it found nothing wrong. An error is printed, and counts as a failure.
-    pub(crate) fn of(work: impl FnOnce() -> Result<bool>) -> Outcome {
+    pub fn of(work: impl FnOnce() -> Result<bool>) -> Outcome {
         let begun = Instant::now();
         let passed = work().unwrap_or_else(|error| {
             println!("{error:#}");
@@ -93,94 +98,47 @@ impl fmt::Display for Outcome {
     }
 }
 
-const fn cargo(name: &'static str, needs: Needs, arguments: &'static [&'static str]) -> Step {
-    Step { name, work: Work::Cargo { arguments, environment: &[] }, needs }
+const fn step(name: &'static str, work: Work) -> Step {
+    Step { name, work, needs: Needs::Nothing }
 }
 
-const fn simulation(name: &'static str, arguments: &'static [&'static str]) -> Step {
-    Step { name, work: Work::Simulation(arguments), needs: Needs::Nothing }
-}
+const FMT: Step = step("fmt", Work::Cargo(&["fmt", "--all", "--check"]));
+const TIDY: Step = step("tidy", Work::Tidy);
 
 /// All steps in the order in which they report, cheap ones first.
-const STEPS: [Step; 14] = [
-    cargo("fmt", Needs::Nothing, &["fmt", "--all", "--check"]),
-    Step { name: "tidy", work: Work::Tidy, needs: Needs::Nothing },
-    cargo(
-        "deny",
-        Needs::CargoDeny,
-        &["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"],
-    ),
-    cargo(
-        "advisories",
-        Needs::Advisories,
-        &["deny", "--offline", "check", "--hide-inclusion-graph", "advisories"],
-    ),
-    cargo("clippy", Needs::Nothing, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
-    // Tests of whole processes look for the binaries in the target directory; `cargo test` alone would not build them.
-    cargo("build", Needs::Nothing, &["build", "--workspace", "--exclude=mq-sim", "--bins"]),
+const STEPS: [Step; 17] = [
+    FMT,
+    TIDY,
+    step("lint", Work::Lint),
     Step {
-        name: "test",
-        work: Work::Cargo {
-            // Tests of clusters mostly wait, so four at a time are right even for two processors.
-            arguments: &[
-                "test",
-                "--workspace",
-                "--exclude=mq-sim",
-                "--no-fail-fast",
-                "--",
-                "--test-threads=4",
-            ],
-            // A part of the cases that `cargo test` and `cargo xtask long` try.
-            environment: &[("MQ_ONE_IN", "10"), ("MQ_CUTS", "1500"), ("MQ_KILLS", "40")],
-        },
-        needs: Needs::Step("build"),
+        name: "deny",
+        work: Work::Cargo(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
+        needs: Needs::CargoDeny,
     },
+    Step {
+        name: "advisories",
+        work: Work::Cargo(&["deny", "--offline", "check", "--hide-inclusion-graph", "advisories"]),
+        needs: Needs::Advisories,
+    },
+    step("clippy", Work::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])),
+    step("test", Work::Tests),
+    step("doctests", Work::Cargo(&["test", "--workspace", "--exclude=mq-sim", "--doc"])),
     // The stubs of Go and Java take minutes to compile, so `cargo xtask long` has these.
-    cargo(
-        "languages",
-        Needs::Step("build"),
-        &["test", "--workspace", "--test", "languages", "python", "--", "node", "rust"],
-    ),
-    cargo("kafka", Needs::Step("build"), &["test", "--workspace", "--test", "kafka", "all"]),
-    Step { name: "mutants", work: Work::Mutants, needs: Needs::Step("build") },
-    Step {
-        name: "doc",
-        work: Work::Cargo {
-            arguments: &["doc", "--workspace", "--no-deps"],
-            environment: &[("RUSTDOCFLAGS", "-D warnings")],
-        },
-        needs: Needs::Nothing,
-    },
-    // Counts simulated hours under load; idle hours do not count.
-    simulation("simulate", &["run", "--release", "--package", "mq-sim", "--", "--hours", "10"]),
-    // Without optimisation, the simulator's own tests take minutes. `cargo xtask long` runs them that way.
-    simulation("scenarios", &["test", "--release", "--package", "mq-sim", "--test", "runs"]),
+    step("languages", Work::Clients("languages", &["python", "node", "rust"])),
+    step("kafka", Work::Clients("kafka", &["all"])),
+    step("mutants", Work::Mutants),
+    step("doc", Work::Cargo(&["doc", "--workspace", "--no-deps"])),
+    step("scenarios", Work::Search(Search::Tests("runs"))),
+    step("crashes", Work::Search(Search::Tests("crash"))),
+    step("power-cuts", Work::Search(Search::Tests("power_cuts"))),
     // Runs each seed twice and compares: a failing seed can be replayed only if the same seed gives the same run.
-    simulation("twice", &["run", "--release", "--package", "mq-sim", "--", "--seeds", "0..20", "--twice"]),
+    step("twice", Work::Search(Search::Simulator(&["--seeds", "0..20", "--twice"]))),
+    // Counts simulated hours under load; idle hours do not count. The seeds begin at 0, so a green run stays green.
+    step("simulate", Work::Search(Search::Simulator(&["--hours", "10"]))),
 ];
 
-/// The steps of the daily loop, which catch most mistakes within minutes. Tests of whole processes, the simulation,
-/// the planted bugs and the tests that try every possible crash or damage run in [`STEPS`] only.
-const QUICK: [Step; 3] = [
-    cargo("fmt", Needs::Nothing, &["fmt", "--all", "--check"]),
-    Step { name: "tidy", work: Work::Tidy, needs: Needs::Nothing },
-    cargo(
-        "test",
-        Needs::Nothing,
-        &[
-            "test",
-            "--workspace",
-            "--exclude=mq-tests",
-            "--exclude=mq-sim",
-            "--no-fail-fast",
-            "--",
-            "--skip=every_state_that_a_crash",
-            "--skip=power_cuts_anywhere",
-            "--skip=truncated_at_any_byte",
-            "--skip=every_flipped_bit_of_a_segment",
-        ],
-    ),
-];
+/// The steps of the daily loop.
+const QUICK: [Step; 3] = [FMT, TIDY, step("test", Work::ChangedTests)];
 
 /// Which steps to run.
 #[derive(Debug, Clone, Copy)]
@@ -209,28 +167,32 @@ pub fn names() -> Vec<&'static str> {
     STEPS.iter().map(|step| step.name).collect()
 }
 
-/// Runs the selected steps and returns the outcome of each. `execute` returns whether a step found nothing wrong; an
-/// error counts as a failure.
+/// The searches, in the order of their steps.
+pub(crate) fn searches() -> impl Iterator<Item = Search> {
+    STEPS.iter().filter_map(|step| match step.work {
+        Work::Search(search) => Some(search),
+        _ => None,
+    })
+}
+
+/// Runs the selected steps with `execute`, unless they lack what they need, and returns the outcome of each.
 pub fn run(
     selection: Selection<'_>,
-    mut execute: impl FnMut(&Step) -> Result<bool>,
+    mut execute: impl FnMut(&Step) -> Outcome,
 ) -> Vec<(&'static str, Outcome)> {
-    let mut outcomes: Vec<(&'static str, Outcome)> = Vec::new();
-    for step in selection.steps() {
+    let run_step = |step: &'static Step| {
         println!("\n==> {step}");
-        let outcome = match step.skip_reason(&outcomes) {
-            Some(why) => Outcome::Skipped(why),
-            None => Outcome::of(|| execute(step)),
-        };
+        let outcome =
+            step.needs.missing().map_or_else(|| execute(step), |why| Outcome::Skipped(why.to_owned()));
         println!("<== {}: {outcome}", step.name);
-        outcomes.push((step.name, outcome));
-    }
-    outcomes
+        (step.name, outcome)
+    };
+    selection.steps().into_iter().map(run_step).collect()
 }
 
 /// One line for each step, and one with the totals.
 #[must_use]
-pub fn summary(outcomes: &[(&'static str, Outcome)]) -> String {
+pub fn summary(outcomes: &[(impl fmt::Display, Outcome)]) -> String {
     let mut text = String::from("\n");
     for (name, outcome) in outcomes {
         writeln!(text, "{name:<12}{outcome}").expect("a String takes any text");
@@ -243,86 +205,58 @@ pub fn summary(outcomes: &[(&'static str, Outcome)]) -> String {
 }
 
 impl Step {
-    /// Runs the step's cargo command with its output passed through. Returns whether it succeeded.
-    ///
-    /// # Errors
-    /// Cargo cannot be started.
-    pub fn run_cargo(&self, metadata: &Metadata) -> Result<bool> {
-        let (arguments, environment) = match self.work {
-            Work::Cargo { arguments, environment } => (arguments, environment),
-            Work::Simulation(arguments) => (arguments, [].as_slice()),
-            Work::Tidy | Work::Mutants => panic!("the step {} is not a cargo command", self.name),
-        };
-        let status = cargo_command(metadata)
-            .args(arguments)
-            .envs(environment.iter().copied())
-            .status()
-            .with_context(|| format!("cannot start {self}"))?;
-        Ok(status.success())
+    /// Runs the step in the foreground, with its output passed through.
+    #[must_use]
+    pub fn execute(&self, metadata: &Metadata) -> Outcome {
+        Outcome::of(|| match self.work {
+            Work::Tidy => tidy::report(metadata),
+            Work::Lint => lint::run(metadata),
+            Work::Tests => test_runner::run_all(metadata),
+            Work::ChangedTests => test_runner::run_changed(metadata),
+            Work::Mutants => mutants::run(metadata),
+            Work::Clients(program, arguments) => run_clients(metadata, program, arguments),
+            Work::Search(search) => search.run(metadata),
+            Work::Cargo(arguments) => {
+                succeeds(cargo_command(metadata).args(arguments).env("RUSTDOCFLAGS", "-D warnings"))
+            }
+        })
     }
+}
 
-    /// Why the step must be skipped; `None` if it can run.
-    fn skip_reason(&self, done: &[(&'static str, Outcome)]) -> Option<String> {
-        match &self.needs {
+/// Runs a test program of foreign clients against the debug build.
+pub(crate) fn run_clients(metadata: &Metadata, program: &str, arguments: &[&str]) -> Result<bool> {
+    build_programs(metadata)?;
+    succeeds(cargo_command(metadata).args(["test", "--workspace", "--test", program, "--"]).args(arguments))
+}
+
+impl Needs {
+    /// What is missing on this machine; `None` if the step can run.
+    fn missing(&self) -> Option<&'static str> {
+        match self {
             Needs::Nothing => None,
-            Needs::Step(other) => {
-                let failed = done.iter().any(|(name, outcome)| name == other && outcome.is_failure());
-                failed.then(|| format!("the step {other} failed"))
-            }
-            Needs::CargoDeny => {
-                (!has_cargo_command("deny")).then(|| "cargo-deny is not installed".to_owned())
-            }
-            Needs::Advisories if !has_cargo_command("deny") => Some("cargo-deny is not installed".to_owned()),
-            Needs::Advisories => {
-                (!has_advisories()).then(|| "no advisory database on this machine".to_owned())
-            }
+            _ if !has_cargo_command("deny") => Some("cargo-deny is not installed"),
+            Needs::CargoDeny => None,
+            Needs::Advisories => (!has_advisories()).then_some("no advisory database on this machine"),
         }
     }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:", self.name)?;
+        write!(f, "{}: ", self.name)?;
         match self.work {
-            Work::Tidy => f.write_str(" cargo xtask tidy"),
-            Work::Mutants => f.write_str(" every planted bug against the tests that must find it"),
-            Work::Simulation(arguments) => write!(f, " cargo {}", arguments.join(" ")),
-            Work::Cargo { arguments, environment } => {
-                for (name, value) in environment {
-                    write!(f, " {name}=\"{value}\"")?;
-                }
-                write!(f, " cargo {}", arguments.join(" "))
+            Work::Tidy => f.write_str("cargo xtask tidy"),
+            Work::Lint => f.write_str("the linters and type checkers of other languages"),
+            Work::Tests => f.write_str("all tests of the debug build"),
+            Work::ChangedTests => f.write_str("the crates that have changed, and those that depend on them"),
+            Work::Mutants => f.write_str("planted bugs against the tests that must find them"),
+            Work::Clients(program, arguments) => {
+                write!(f, "cargo test --workspace --test {program} -- {}", arguments.join(" "))
             }
+            Work::Search(search) => search.fmt(f),
+            Work::Cargo(arguments) => write!(f, "cargo {}", arguments.join(" ")),
         }
     }
-}
-
-/// The cargo that runs this program, else the one on the path.
-pub(crate) fn cargo_program() -> OsString {
-    env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
-}
-
-/// A cargo in the repository, whose tests start the programs of the debug build.
-pub(crate) fn cargo_command(metadata: &Metadata) -> Command {
-    let mut command = Command::new(cargo_program());
-    command.env("MQ_BIN_DIR", metadata.target_directory.join("debug"));
-    command.current_dir(&metadata.workspace_root).stdin(Stdio::null());
-    command
-}
-
-/// The arguments of cargo for each step of the simulator, in the order of the steps.
-pub(crate) fn simulations() -> impl Iterator<Item = &'static [&'static str]> {
-    STEPS.iter().filter_map(|step| match step.work {
-        Work::Simulation(arguments) => Some(arguments),
-        _ => None,
-    })
-}
-
-/// Whether `cargo NAME` is installed.
-pub(crate) fn has_cargo_command(name: &str) -> bool {
-    let mut command = Command::new(cargo_program());
-    command.args([name, "--version"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    command.status().is_ok_and(|status| status.success())
 }
 
 /// Whether cargo-deny has a database. Every attempt to download one leaves a lock file behind, so only directories

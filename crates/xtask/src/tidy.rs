@@ -78,6 +78,19 @@ pub fn run(metadata: &Metadata) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
+/// Prints one finding per line and their number. Returns true if there are none.
+///
+/// # Errors
+/// As for [`run`].
+pub fn report(metadata: &Metadata) -> Result<bool> {
+    let findings = run(metadata)?;
+    for finding in &findings {
+        println!("{finding}");
+    }
+    println!("tidy: {} findings", findings.len());
+    Ok(findings.is_empty())
+}
+
 /// Checks every Rust and Markdown file below `root`.
 fn check_files(root: &Path) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
@@ -94,7 +107,7 @@ fn check_files(root: &Path) -> Result<Vec<Finding>> {
 }
 
 /// Every file of ours below `root`. Symbolic links are not followed.
-fn files(root: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn files(root: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut directories = vec![root.to_owned()];
     while let Some(directory) = directories.pop() {

@@ -1,4 +1,4 @@
-//! A build of our own crates with one more `cfg`, for tests: with a planted bug, or with the next level.
+//! A build of our own crates with one more `cfg`, for the test of upgrades to the next level.
 //!
 //! A compiler wrapper sets the `cfg`. Cargo treats the wrapper as another compiler and never mixes its output with
 //! normal builds, and the programs go into a directory of their own. So no variant can get into a program that is
@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use cargo_metadata::Metadata;
 
-use crate::steps::cargo_command;
+use crate::cargo::cargo_command;
 
 /// The build directory and compiler wrapper of one variant.
 pub(crate) struct Variant<'a> {

@@ -1,4 +1,4 @@
-//! How the steps of `cargo xtask test` depend on each other. The steps themselves are replaced by a fixed result.
+//! How the steps of `cargo xtask test` are selected and reported. The steps themselves are replaced by a fixed result.
 
 use xtask::steps::{Outcome, Selection, names, run, summary};
 
@@ -7,7 +7,7 @@ fn run_failing(failing: &[&str]) -> (Vec<&'static str>, Vec<(&'static str, Outco
     let mut executed = Vec::new();
     let outcomes = run(Selection::All, |step| {
         executed.push(step.name);
-        Ok(!failing.contains(&step.name))
+        Outcome::of(|| Ok(!failing.contains(&step.name)))
     });
     (executed, outcomes)
 }
@@ -39,30 +39,22 @@ fn a_failure_does_not_keep_the_other_steps_from_running() {
 }
 
 #[test]
-fn tests_are_skipped_with_the_reason_when_the_build_fails() {
-    let (executed, outcomes) = run_failing(&["build"]);
-    assert!(!executed.contains(&"test"), "{executed:?}");
-    let test = outcomes.iter().find(|(name, _)| *name == "test").map(|(_, outcome)| outcome.to_string());
-    assert_eq!(test.as_deref(), Some("skipped: the step build failed"));
-    assert!(!executed.contains(&"mutants"), "{executed:?}");
-}
-
-#[test]
 fn a_step_that_cannot_be_carried_out_has_failed() {
-    let outcomes = run(Selection::Only("fmt"), |_| Err(std::io::Error::other("no such program").into()));
+    let outcomes =
+        run(Selection::Only("fmt"), |_| Outcome::of(|| Err(std::io::Error::other("no such program").into())));
     assert_eq!(failures(&outcomes), ["fmt"]);
 }
 
 #[test]
 fn one_step_can_be_run_alone() {
     for name in names() {
-        let outcomes = run(Selection::Only(name), |_| Ok(true));
+        let outcomes = run(Selection::Only(name), |_| Outcome::of(|| Ok(true)));
         assert_eq!(outcomes.iter().map(|(name, _)| *name).collect::<Vec<_>>(), [name]);
     }
 }
 
 #[test]
 fn the_quick_steps_leave_out_what_takes_long() {
-    let outcomes = run(Selection::Quick, |_| Ok(true));
+    let outcomes = run(Selection::Quick, |_| Outcome::of(|| Ok(true)));
     assert_eq!(outcomes.iter().map(|(name, _)| *name).collect::<Vec<_>>(), ["fmt", "tidy", "test"]);
 }
