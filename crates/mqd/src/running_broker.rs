@@ -60,7 +60,7 @@ impl RunningBroker {
         let grpc_listener = bind("grpc.listen", config.grpc_listen).await?;
         let (kafka_listeners, kafka_addresses) = bind_all("kafka.listen", &config.kafka.listen).await?;
         let (amqp_listeners, amqp_addresses) = bind_all("amqp.listen", &config.amqp.listen).await?;
-        let peer_listener = bind("peer.listen", config.peer_listen).await?;
+        let peer_listener = bind_peer(config, Config::default().peer_listen).await?;
         let admin_listener = bind("admin.listen", config.admin_listen).await?;
         let grpc_address = grpc_listener.local_addr().context("the gRPC listener has no address")?;
         let peer_address = peer_listener.local_addr().context("the peer listener has no address")?;
@@ -215,6 +215,20 @@ async fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
              this user may open"
         ),
     })
+}
+
+/// A single broker takes a free port if the default one is in use, since no other broker looks for it there. Format 1
+/// did not listen for peers, so configurations of that time give all brokers of a machine the same address.
+async fn bind_peer(config: &Config, default: SocketAddr) -> anyhow::Result<TcpListener> {
+    let may_move =
+        config.peer_listen == default && config.seeds.is_empty() && config.peer_advertise.is_empty();
+    match bind("peer.listen", config.peer_listen).await {
+        Err(error) if may_move => {
+            tracing::warn!("{error}. This broker has no peer.seeds, so it takes a free port now");
+            bind("peer.listen", SocketAddr::new(default.ip(), 0)).await
+        }
+        bound => bound,
+    }
 }
 
 /// The listeners, and the addresses that they have got.

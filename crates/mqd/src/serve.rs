@@ -21,8 +21,8 @@ pub(crate) async fn run(flags: &Serve) -> anyhow::Result<()> {
     let loaded = config::load(flags.config.as_deref(), std::env::vars_os(), &flags.settings())?;
     let configured = configured_files(&loaded.config, flags);
     if flags.check_config || flags.print_config {
-        for ignored in &loaded.ignored {
-            eprintln!("mqd: {ignored}");
+        for warning in &loaded.warnings {
+            eprintln!("mqd: {warning}");
         }
         if flags.check_config {
             Security::open(&loaded.config)?;
@@ -66,7 +66,7 @@ pub(crate) fn print(text: &str) -> anyhow::Result<()> {
 }
 
 async fn serve(
-    LoadedConfig { config, ignored, .. }: &LoadedConfig,
+    LoadedConfig { config, warnings, .. }: &LoadedConfig,
     configured: &ConfiguredFiles,
 ) -> anyhow::Result<()> {
     // Listen for signals first, so that a stop during recovery is not lost.
@@ -78,8 +78,8 @@ async fn serve(
         opened.with_context(|| format!("could not open {} (audit.file)", path.display()))
     });
     let level_handle = telemetry::start(&config.log_level, config.log_format, audit.transpose()?);
-    for ignored in ignored {
-        tracing::warn!("{ignored}");
+    for warning in warnings {
+        tracing::warn!("{warning}");
     }
     let mut running = tokio::select! {
         started = RunningBroker::start(config, level_handle) => started?,

@@ -2,81 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
 
+mod config_run;
+
+use config_run::{ConfigRun, line, values};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-
-/// Runs `mqd` with a flag that only checks or prints the configuration.
-struct ConfigRun {
-    directory: tempfile::TempDir,
-    command: Command,
-}
-
-impl ConfigRun {
-    fn new(flag: &str) -> ConfigRun {
-        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_mqd"));
-        command.arg(flag).env_clear().current_dir(directory.path());
-        ConfigRun { directory, command }
-    }
-
-    fn check() -> ConfigRun {
-        ConfigRun::new("--check-config")
-    }
-
-    fn print() -> ConfigRun {
-        ConfigRun::new("--print-config")
-    }
-
-    fn file(mut self, text: &str) -> ConfigRun {
-        std::fs::write(self.directory.path().join("mqd.toml"), text).unwrap();
-        self.command.args(["--config", "mqd.toml"]);
-        self
-    }
-
-    fn env(mut self, name: &str, value: &str) -> ConfigRun {
-        self.command.env(name, value);
-        self
-    }
-
-    fn flag(mut self, flag: &str, value: &str) -> ConfigRun {
-        self.command.args([flag, value]);
-        self
-    }
-
-    fn run(mut self) -> Output {
-        self.command.output().unwrap()
-    }
-
-    /// Runs it and returns stdout. Fails unless the configuration is valid.
-    fn accepted(self) -> String {
-        let output = self.run();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!((output.status.code(), said.as_str()), (Some(0), ""));
-        String::from_utf8(output.stdout).unwrap()
-    }
-
-    /// Runs it and returns stderr. Fails unless the configuration is refused.
-    fn refused(self) -> String {
-        let output = self.run();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0), "{said}");
-        said
-    }
-}
-
-/// The line of a printed configuration that sets this key.
-fn line<'a>(printed: &'a str, section: &str, key: &str) -> &'a str {
-    let from = printed.find(&format!("[{section}]")).unwrap();
-    let found = printed[from..].lines().find(|line| line.starts_with(&format!("{key} = ")));
-    found.unwrap_or_else(|| panic!("no {section}.{key} in\n{printed}"))
-}
-
-/// The printed configuration without comments and sources.
-fn values(printed: &str) -> String {
-    let lines = printed.lines().filter(|line| !line.starts_with('#'));
-    let lines = lines.map(|line| line.rsplit_once(" # ").map_or(line, |(value, _)| value));
-    lines.collect::<Vec<_>>().join("\n")
-}
+use std::process::{Command, Stdio};
 
 const TWO: &str = "[grpc]\nlisten = \"127.0.0.1:1111\"\n\n[broker]\nid = 7\n";
 

@@ -152,7 +152,8 @@ impl Field {
                 )
             }
             Field::Seeds(_) => format!(
-                "2 to {ENDPOINTS_MAX} different addresses with ports, such as \"mq1:9651,mq2:9651,mq3:9651\""
+                "2 to {ENDPOINTS_MAX} different addresses with ports, such as \"mq1:9651,mq2:9651,mq3:9651\", \
+                 or none for a single broker: an only seed that lost its disk would found a second cluster"
             ),
             Field::Origins(_) => format!(
                 "up to {ENDPOINTS_MAX} origins, each http:// or https:// and a host in ASCII, without a path or wildcard, \

@@ -3,13 +3,17 @@
 //!
 //! This is the only module that reads them. Whatever it returns has been checked; nothing is started here.
 
+mod check;
+mod environment;
 mod file;
 mod key;
 mod log_level;
 mod print;
 mod problem;
+mod renamed;
 mod suggest;
 mod table;
+mod warning;
 mod web;
 
 use key::RawValue;
@@ -23,9 +27,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use table::KEYS;
+use warning::Warning;
 
-/// The prefix of all environment variables that mqd reads. `MQ_BROKERS` belongs to mqctl.
-const ENVIRONMENT_PREFIX: &str = "MQ__";
 /// After this many problems the rest of the settings is not checked: the file is probably no configuration.
 const PROBLEMS_MAX_COUNT: usize = 100;
 
@@ -274,19 +277,7 @@ pub(crate) struct LoadedConfig {
     pub(crate) config: Config,
     /// The source of each key that is set. Keys without an entry have their default value.
     sources: BTreeMap<&'static str, Source>,
-    /// Environment variables that were ignored, but were probably meant for mqd.
-    pub(crate) ignored: Vec<IgnoredVariable>,
-}
-
-/// An environment variable whose name resembles one of ours. Other programs may use it, so it causes a warning, not an
-/// error.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("the environment variable {name} is not read; if it is meant for mqd, write {suggestion}")]
-pub(crate) struct IgnoredVariable {
-    /// The name of the variable.
-    name: String,
-    /// Our variable, which differs only in underscores and case.
-    suggestion: String,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 impl LoadedConfig {
@@ -294,13 +285,6 @@ impl LoadedConfig {
     fn source(&self, key: &str) -> Source {
         assert!(KEYS.iter().any(|known| known.name == key), "{key} is not a key");
         self.sources.get(key).cloned().unwrap_or(Source::Default)
-    }
-
-    /// Orders two keys so that the first one is set explicitly, if either is. Messages about a conflict name that one
-    /// first.
-    fn configured_first<'a>(&self, keys: [&'a str; 2]) -> [&'a str; 2] {
-        let [one, other] = keys;
-        if self.source(one) == Source::Default { [other, one] } else { keys }
     }
 }
 
@@ -315,13 +299,14 @@ pub(crate) fn load(
 ) -> Result<LoadedConfig, InvalidConfig> {
     let mut problems = Vec::new();
     let mut settings = file.map_or_else(Vec::new, |path| file::read(path, &mut problems));
-    let mut ignored = Vec::new();
-    settings.extend(from_environment(environment, &mut problems, &mut ignored));
+    let mut warnings = Vec::new();
+    settings.extend(environment::read(environment, &mut problems, &mut warnings));
     for &(flag, key, value) in flags {
         let raw = value.map(|value| RawValue::Untyped(value.to_owned()));
         settings.extend(raw.map(|raw| Setting { key: key.to_owned(), raw, source: Source::Flag(flag) }));
     }
-    let mut loaded = LoadedConfig { config: Config::default(), sources: BTreeMap::new(), ignored };
+    renamed::check(&settings, &mut problems, &mut warnings);
+    let mut loaded = LoadedConfig { config: Config::default(), sources: BTreeMap::new(), warnings };
     for setting in settings {
         if problems.len() >= PROBLEMS_MAX_COUNT {
             break;
@@ -337,138 +322,23 @@ pub(crate) fn load(
     if problems.is_empty() { Ok(loaded) } else { Err(InvalidConfig(problems)) }
 }
 
-/// Collects the environment variables with our prefix. Variables without it are ignored, except that lookalikes are
-/// noted in `ignored`.
-fn from_environment(
-    environment: impl IntoIterator<Item = (OsString, OsString)>,
-    problems: &mut Vec<Problem>,
-    ignored: &mut Vec<IgnoredVariable>,
-) -> Vec<Setting> {
-    let mut ours = Vec::new();
-    for (name, value) in environment {
-        let name = name.to_string_lossy().into_owned();
-        if !name.starts_with(ENVIRONMENT_PREFIX) {
-            let suggestion = KEYS.iter().map(table::Key::environment).find(|ours| is_lookalike(&name, ours));
-            ignored.extend(suggestion.map(|suggestion| IgnoredVariable { name, suggestion }));
-            continue;
-        }
-        let Some(key) = KEYS.iter().find(|key| key.environment() == name) else {
-            let near = suggest::nearest(&name, KEYS.iter().map(table::Key::environment));
-            problems.push(Problem::UnknownVariable { name, near });
-            continue;
-        };
-        match value.into_string() {
-            Ok(value) => {
-                let source = Source::Environment(name);
-                ours.push(Setting { key: key.name.to_owned(), raw: RawValue::Untyped(value), source });
-            }
-            Err(_) => problems.push(Problem::NotUtf8 { name }),
-        }
-    }
-    ours
-}
-
-/// Whether two names differ only in underscores and case, like `MQ_GRPC_LISTEN` and `MQ__GRPC__LISTEN`.
-fn is_lookalike(name: &str, ours: &str) -> bool {
-    let letters = |text: &str| text.replace('_', "").to_uppercase();
-    letters(name) == letters(ours)
-}
-
 impl LoadedConfig {
     fn set(&mut self, setting: Setting) -> Result<(), Problem> {
         let Setting { key: name, raw, source } = setting;
-        let Some(key) = KEYS.iter().find(|key| key.name == name) else {
+        let renamed = renamed::find(&name);
+        let present_name = renamed.map_or(name.as_str(), |renamed| renamed.new);
+        let Some(key) = KEYS.iter().find(|key| key.name == present_name) else {
             if table::is_section(&name) {
                 return Err(Problem::NotASection { at: source, section: name });
             }
             return Err(Problem::UnknownKey { near: suggest::keys(&name), key: name, at: source });
         };
         if !key.field.set(&mut self.config, &raw) {
+            let written = renamed.map_or(key.name, |renamed| renamed.old);
             let expected = key.field.expects();
-            return Err(Problem::BadValue { at: source, key: key.name, value: raw.to_string(), expected });
+            return Err(Problem::BadValue { at: source, key: written, value: raw.to_string(), expected });
         }
         self.sources.insert(key.name, source);
         Ok(())
-    }
-
-    /// Checks rules that involve several keys.
-    fn check(&self, problems: &mut Vec<Problem>) {
-        let config = &self.config;
-        let requires_tls = !config.tls_dir.is_empty() && !config.tls_allow_plaintext;
-        let may_be_exposed = requires_tls || config.allow_insecure_listeners;
-        let mut listeners = vec![
-            ("grpc.listen", config.grpc_listen),
-            ("peer.listen", config.peer_listen),
-            ("admin.listen", config.admin_listen),
-        ];
-        listeners.extend(config.kafka.listen.iter().map(|address| ("kafka.listen", *address)));
-        listeners.extend(config.amqp.listen.iter().map(|address| ("amqp.listen", *address)));
-        for (number, &(key, address)) in listeners.iter().enumerate() {
-            let source = self.source(key);
-            if !address.ip().is_loopback() && !may_be_exposed {
-                problems.push(Problem::Insecure { at: source.clone(), key, address });
-            }
-            for &(other, its) in &listeners[..number] {
-                if address == its && address.port() != 0 {
-                    let [key, other] = self.configured_first([key, other]);
-                    problems.push(Problem::SameAddress { at: self.source(key), key, other, address });
-                }
-            }
-        }
-        let unadvertised = [
-            ("grpc", "clients", config.grpc_listen, config.grpc_advertise.is_empty()),
-            (
-                "peer",
-                "other brokers",
-                config.peer_listen,
-                config.peer_advertise.is_empty() && !config.seeds.is_empty(),
-            ),
-        ];
-        let kafka = config
-            .kafka
-            .listen
-            .iter()
-            .map(|address| ("kafka", "clients", *address, config.kafka.advertise.is_empty()));
-        for (section, callers, address, is_missing) in unadvertised.into_iter().chain(kafka) {
-            if is_missing && address.ip().is_unspecified() && may_be_exposed {
-                let at = self.source(&format!("{section}.listen"));
-                problems.push(Problem::NothingToAdvertise { at, section, callers, address });
-            }
-        }
-        let (endpoints_count, listeners_count) = (config.kafka.advertise.len(), config.kafka.listen.len());
-        if endpoints_count != 0 && endpoints_count != listeners_count {
-            problems.push(Problem::KafkaEndpoints {
-                at: self.source("kafka.advertise"),
-                endpoints_count,
-                listeners_count,
-            });
-        }
-        if config.preallocate_bytes > config.segment_bytes {
-            let [configured, _] = self.configured_first(["log.preallocate_bytes", "log.segment_bytes"]);
-            problems.push(Problem::PreallocatesTooMuch {
-                at: self.source(configured),
-                preallocate_bytes: config.preallocate_bytes,
-                segment_bytes: config.segment_bytes,
-            });
-        }
-    }
-
-    /// Finds keys that need another one. An operator who has set such a key believes in a protection that is not there.
-    fn check_needs(&self, problems: &mut Vec<Problem>) {
-        let config = &self.config;
-        let (tls_dir, issuer) = (("tls.dir", &config.tls_dir), ("oidc.issuer", &config.oidc.issuer));
-        let audience = ("oidc.audience", &config.oidc.audience);
-        let needs = [
-            (("tls.peer_dir", &config.tls_peer_dir), tls_dir),
-            (("tls.user_rules", &config.tls_user_rules), tls_dir),
-            (("oidc.keys", &config.oidc.keys), issuer),
-            (audience, issuer),
-            (issuer, audience),
-        ];
-        for ((key, value), (needed, its_value)) in needs {
-            if !value.is_empty() && its_value.is_empty() {
-                problems.push(Problem::Needs { at: self.source(key), key, needed });
-            }
-        }
     }
 }

@@ -40,6 +40,18 @@ pub(crate) enum Problem {
         /// Existing keys with a similar name.
         near: Vec<String>,
     },
+    /// One source sets a key under both of its names.
+    #[error("{at}: {old} is the old name of {new}, which {new_at} sets too; remove the old one")]
+    BothNames {
+        /// The source of the old name.
+        at: Source,
+        /// The old name.
+        old: &'static str,
+        /// The present name.
+        new: &'static str,
+        /// The source of the present name.
+        new_at: Source,
+    },
     /// A value is given for a section.
     #[error("{at}: \"{section}\" is a section; write [{section}] on a line of its own, and its keys below")]
     NotASection {

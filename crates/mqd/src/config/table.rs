@@ -2,7 +2,6 @@
 //!
 //! The file, the environment, suggestions, `--print-config` and the example file are all based on this table.
 
-use super::ENVIRONMENT_PREFIX;
 use super::key::Field;
 use std::time::Duration;
 
@@ -20,12 +19,6 @@ impl Key {
     /// The section, such as `grpc`, and the key's name within it.
     pub(super) fn split(&self) -> (&'static str, &'static str) {
         self.name.split_once('.').expect("every key of the table has a section")
-    }
-
-    /// The name of the environment variable for this key.
-    pub(super) fn environment(&self) -> String {
-        let (section, key) = self.split();
-        format!("{ENVIRONMENT_PREFIX}{}__{}", section.to_uppercase(), key.to_uppercase())
     }
 }
 

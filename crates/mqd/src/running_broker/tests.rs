@@ -1,6 +1,6 @@
 //! Every key of the configuration has an effect.
 
-use super::{Security, amqp_options, broker_options, grpc_options, kafka_options};
+use super::{Security, amqp_options, bind_peer, broker_options, grpc_options, kafka_options};
 use crate::config::{self, Config};
 use crate::open_files::OpenFileLimits;
 use std::collections::BTreeSet;
@@ -176,4 +176,20 @@ fn every_key_has_an_effect() {
     }
     let known = PASSED_ON.iter().map(|(key, _)| *key).chain(USED_BY_MQD).map(str::to_owned).collect();
     assert_eq!(keys, known, "each key stands in one of the lists");
+}
+
+#[tokio::test]
+async fn only_a_single_broker_leaves_a_peer_port_in_use_and_only_the_default_one() {
+    let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = other.local_addr().unwrap();
+    let single = Config { peer_listen: taken, ..Config::default() };
+    let moved = bind_peer(&single, taken).await.unwrap().local_addr().unwrap();
+    assert!(moved.ip() == taken.ip() && moved != taken, "{moved}");
+
+    let with_seeds = Config { seeds: vec!["a:1".to_owned(), "b:1".to_owned()], ..single.clone() };
+    let advertised = Config { peer_advertise: "a:1".to_owned(), ..single.clone() };
+    for (config, default) in [(with_seeds, taken), (advertised, taken), (single, moved)] {
+        let said = bind_peer(&config, default).await.unwrap_err().to_string();
+        assert!(said.contains("(peer.listen): the port is in use"), "{said}");
+    }
 }

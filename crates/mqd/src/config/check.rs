@@ -1,0 +1,93 @@
+//! The rules that involve several keys. They are checked once every single value is valid.
+
+use super::{LoadedConfig, Problem, Source};
+
+impl LoadedConfig {
+    /// Checks rules that involve several keys.
+    pub(super) fn check(&self, problems: &mut Vec<Problem>) {
+        let config = &self.config;
+        let requires_tls = !config.tls_dir.is_empty() && !config.tls_allow_plaintext;
+        let may_be_exposed = requires_tls || config.allow_insecure_listeners;
+        let mut listeners = vec![
+            ("grpc.listen", config.grpc_listen),
+            ("peer.listen", config.peer_listen),
+            ("admin.listen", config.admin_listen),
+        ];
+        listeners.extend(config.kafka.listen.iter().map(|address| ("kafka.listen", *address)));
+        listeners.extend(config.amqp.listen.iter().map(|address| ("amqp.listen", *address)));
+        for (number, &(key, address)) in listeners.iter().enumerate() {
+            let source = self.source(key);
+            if !address.ip().is_loopback() && !may_be_exposed {
+                problems.push(Problem::Insecure { at: source.clone(), key, address });
+            }
+            for &(other, its) in &listeners[..number] {
+                if address == its && address.port() != 0 {
+                    let [key, other] = self.configured_first([key, other]);
+                    problems.push(Problem::SameAddress { at: self.source(key), key, other, address });
+                }
+            }
+        }
+        let unadvertised = [
+            ("grpc", "clients", config.grpc_listen, config.grpc_advertise.is_empty()),
+            (
+                "peer",
+                "other brokers",
+                config.peer_listen,
+                config.peer_advertise.is_empty() && !config.seeds.is_empty(),
+            ),
+        ];
+        let kafka = config
+            .kafka
+            .listen
+            .iter()
+            .map(|address| ("kafka", "clients", *address, config.kafka.advertise.is_empty()));
+        for (section, callers, address, is_missing) in unadvertised.into_iter().chain(kafka) {
+            if is_missing && address.ip().is_unspecified() && may_be_exposed {
+                let at = self.source(&format!("{section}.listen"));
+                problems.push(Problem::NothingToAdvertise { at, section, callers, address });
+            }
+        }
+        let (endpoints_count, listeners_count) = (config.kafka.advertise.len(), config.kafka.listen.len());
+        if endpoints_count != 0 && endpoints_count != listeners_count {
+            problems.push(Problem::KafkaEndpoints {
+                at: self.source("kafka.advertise"),
+                endpoints_count,
+                listeners_count,
+            });
+        }
+        if config.preallocate_bytes > config.segment_bytes {
+            let [configured, _] = self.configured_first(["log.preallocate_bytes", "log.segment_bytes"]);
+            problems.push(Problem::PreallocatesTooMuch {
+                at: self.source(configured),
+                preallocate_bytes: config.preallocate_bytes,
+                segment_bytes: config.segment_bytes,
+            });
+        }
+    }
+
+    /// Finds keys that need another one. An operator who has set such a key believes in a protection that is not there.
+    pub(super) fn check_needs(&self, problems: &mut Vec<Problem>) {
+        let config = &self.config;
+        let (tls_dir, issuer) = (("tls.dir", &config.tls_dir), ("oidc.issuer", &config.oidc.issuer));
+        let audience = ("oidc.audience", &config.oidc.audience);
+        let needs = [
+            (("tls.peer_dir", &config.tls_peer_dir), tls_dir),
+            (("tls.user_rules", &config.tls_user_rules), tls_dir),
+            (("oidc.keys", &config.oidc.keys), issuer),
+            (audience, issuer),
+            (issuer, audience),
+        ];
+        for ((key, value), (needed, its_value)) in needs {
+            if !value.is_empty() && its_value.is_empty() {
+                problems.push(Problem::Needs { at: self.source(key), key, needed });
+            }
+        }
+    }
+
+    /// Orders two keys so that the first one is set explicitly, if either is. Messages about a conflict name that one
+    /// first.
+    fn configured_first<'a>(&self, keys: [&'a str; 2]) -> [&'a str; 2] {
+        let [one, other] = keys;
+        if self.source(one) == Source::Default { [other, one] } else { keys }
+    }
+}

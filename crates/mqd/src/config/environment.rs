@@ -1,0 +1,57 @@
+//! Reads the settings among the environment variables.
+
+use super::key::RawValue;
+use super::renamed::RENAMED;
+use super::table::KEYS;
+use super::{Problem, Setting, Source, Warning, suggest};
+use std::ffi::OsString;
+
+/// The prefix of the variables that override the file. `MQ_BROKERS` belongs to mqctl.
+pub(crate) const PREFIX: &str = "MQ__";
+
+/// The name of a key's variable: `MQ__GRPC__LISTEN` for `grpc.listen`.
+pub(crate) fn variable(prefix: &str, key: &str) -> String {
+    format!("{prefix}{}", key.replace('.', "__").to_uppercase())
+}
+
+/// Collects the variables with our prefix. Others are ignored, but a lookalike gets a warning.
+pub(super) fn read(
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+    problems: &mut Vec<Problem>,
+    warnings: &mut Vec<Warning>,
+) -> Vec<Setting> {
+    let mut settings = Vec::new();
+    for (name, value) in environment {
+        let name = name.to_string_lossy().into_owned();
+        if !name.starts_with(PREFIX) {
+            let suggestion = variables(PREFIX).find(|ours| is_lookalike(&name, ours));
+            warnings.extend(suggestion.map(|suggestion| Warning::IgnoredVariable { name, suggestion }));
+            continue;
+        }
+        let mut keys = KEYS.iter().map(|key| key.name).chain(RENAMED.iter().map(|renamed| renamed.old));
+        let Some(key) = keys.find(|key| variable(PREFIX, key) == name) else {
+            let near = suggest::nearest(&name, variables(PREFIX));
+            problems.push(Problem::UnknownVariable { name, near });
+            continue;
+        };
+        match value.into_string() {
+            Ok(value) => {
+                let source = Source::Environment(name);
+                settings.push(Setting { key: key.to_owned(), raw: RawValue::Untyped(value), source });
+            }
+            Err(_) => problems.push(Problem::NotUtf8 { name }),
+        }
+    }
+    settings
+}
+
+/// The variables of all keys, under their present names.
+fn variables(prefix: &str) -> impl Iterator<Item = String> {
+    KEYS.iter().map(move |key| variable(prefix, key.name))
+}
+
+/// Whether two names differ only in underscores and case, like `MQ_GRPC_LISTEN` and `MQ__GRPC__LISTEN`.
+fn is_lookalike(name: &str, ours: &str) -> bool {
+    let letters = |text: &str| text.replace('_', "").to_uppercase();
+    letters(name) == letters(ours)
+}

@@ -1,0 +1,44 @@
+//! The old names of keys. A name that was once offered works for ever, in the file and in the environment.
+
+use super::environment::{self, PREFIX};
+use super::{Problem, Setting, Source, Warning};
+use std::mem::discriminant;
+
+/// A key that has had another name.
+pub(crate) struct Renamed {
+    pub(crate) old: &'static str,
+    /// The name in the table of keys.
+    pub(crate) new: &'static str,
+}
+
+/// No line may ever leave this list.
+pub(crate) const RENAMED: &[Renamed] = &[
+    Renamed { old: "limits.answer_bytes_max", new: "limits.response_bytes_max" },
+    Renamed { old: "limits.answers_unread_max", new: "limits.responses_unread_max" },
+    Renamed { old: "limits.positions_max", new: "limits.followed_partitions_max" },
+    Renamed { old: "limits.answers_bytes_max", new: "limits.responses_bytes_max" },
+];
+
+/// The entry for an old name.
+pub(super) fn find(name: &str) -> Option<&'static Renamed> {
+    RENAMED.iter().find(|renamed| renamed.old == name)
+}
+
+/// Warns of each old name. Both names in the file, or both in the environment, are a problem: either could be meant.
+pub(super) fn check(settings: &[Setting], problems: &mut Vec<Problem>, warnings: &mut Vec<Warning>) {
+    for setting in settings {
+        let Some(&Renamed { old, new }) = find(&setting.key) else { continue };
+        let at = setting.source.clone();
+        let is_rival =
+            |other: &&Setting| other.key == new && discriminant(&other.source) == discriminant(&at);
+        if let Some(rival) = settings.iter().find(is_rival) {
+            problems.push(Problem::BothNames { at, old, new, new_at: rival.source.clone() });
+            continue;
+        }
+        let replacement = match at {
+            Source::Environment(_) => format!("{} ({new})", environment::variable(PREFIX, new)),
+            _ => new.to_owned(),
+        };
+        warnings.push(Warning::OldName { at, old, replacement });
+    }
+}
