@@ -8,13 +8,16 @@ use std::ffi::OsString;
 
 /// The prefix of the variables that override the file. `MQ_BROKERS` belongs to mqctl.
 pub(crate) const PREFIX: &str = "MQ__";
+/// The prefix of the variables that the file overrides. An image sets these. Unlike flags or a file in its entrypoint,
+/// they still hold when a user replaces the command.
+pub(super) const DEFAULT_PREFIX: &str = "MQ_DEFAULT__";
 
 /// The name of a key's variable: `MQ__GRPC__LISTEN` for `grpc.listen`.
 pub(crate) fn variable(prefix: &str, key: &str) -> String {
     format!("{prefix}{}", key.replace('.', "__").to_uppercase())
 }
 
-/// Collects the variables with our prefix. Others are ignored, but a lookalike gets a warning.
+/// Collects the variables with one of our prefixes. Others are ignored, but a lookalike gets a warning.
 pub(super) fn read(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
     problems: &mut Vec<Problem>,
@@ -23,20 +26,23 @@ pub(super) fn read(
     let mut settings = Vec::new();
     for (name, value) in environment {
         let name = name.to_string_lossy().into_owned();
-        if !name.starts_with(PREFIX) {
-            let suggestion = variables(PREFIX).find(|ours| is_lookalike(&name, ours));
+        let Some(prefix) = [PREFIX, DEFAULT_PREFIX].into_iter().find(|prefix| name.starts_with(prefix))
+        else {
+            let suggestion =
+                variables(PREFIX).chain(variables(DEFAULT_PREFIX)).find(|ours| is_lookalike(&name, ours));
             warnings.extend(suggestion.map(|suggestion| Warning::IgnoredVariable { name, suggestion }));
             continue;
-        }
+        };
         let mut keys = KEYS.iter().map(|key| key.name).chain(RENAMED.iter().map(|renamed| renamed.old));
-        let Some(key) = keys.find(|key| variable(PREFIX, key) == name) else {
-            let near = suggest::nearest(&name, variables(PREFIX));
+        let Some(key) = keys.find(|key| variable(prefix, key) == name) else {
+            let near = suggest::nearest(&name, variables(prefix));
             problems.push(Problem::UnknownVariable { name, near });
             continue;
         };
         match value.into_string() {
             Ok(value) => {
-                let source = Source::Environment(name);
+                let source =
+                    if prefix == PREFIX { Source::Environment(name) } else { Source::ImageDefault(name) };
                 settings.push(Setting { key: key.to_owned(), raw: RawValue::Untyped(value), source });
             }
             Err(_) => problems.push(Problem::NotUtf8 { name }),

@@ -1,11 +1,12 @@
-//! Loads the configuration: defaults, overridden by one TOML file, then by `MQ__SECTION__KEY` in the environment, then
-//! by flags.
+//! Loads the configuration. Each source overrides those before it: the defaults, an image's defaults
+//! (`MQ_DEFAULT__SECTION__KEY`), one TOML file, `MQ__SECTION__KEY` in the environment, and flags.
 //!
 //! This is the only module that reads them. Whatever it returns has been checked; nothing is started here.
 
 mod check;
 mod environment;
 mod file;
+mod image;
 mod key;
 mod log_level;
 mod print;
@@ -243,6 +244,8 @@ impl Default for Config {
 pub(crate) enum Source {
     /// The key is not set.
     Default,
+    /// The name of an environment variable that replaces a default, and that the file overrides.
+    ImageDefault(String),
     /// A line of the configuration file, from 1.
     File { path: PathBuf, line: usize },
     /// The name of an environment variable.
@@ -256,7 +259,7 @@ impl fmt::Display for Source {
         match self {
             Source::Default => f.write_str("default"),
             Source::File { path, line } => write!(f, "{}:{line}", path.display()),
-            Source::Environment(name) => f.write_str(name),
+            Source::ImageDefault(name) | Source::Environment(name) => f.write_str(name),
             Source::Flag(name) => f.write_str(name),
         }
     }
@@ -305,19 +308,26 @@ pub(crate) fn load(
         let raw = value.map(|value| RawValue::Untyped(value.to_owned()));
         settings.extend(raw.map(|raw| Setting { key: key.to_owned(), raw, source: Source::Flag(flag) }));
     }
+    settings.sort_by_key(|setting| !matches!(setting.source, Source::ImageDefault(_)));
     renamed::check(&settings, &mut problems, &mut warnings);
     let mut loaded = LoadedConfig { config: Config::default(), sources: BTreeMap::new(), warnings };
+    let mut of_image = loaded.config.clone();
     for setting in settings {
+        let is_of_image = matches!(setting.source, Source::ImageDefault(_));
         if problems.len() >= PROBLEMS_MAX_COUNT {
             break;
         }
         if let Err(problem) = loaded.set(setting) {
             problems.push(problem);
         }
+        if is_of_image {
+            of_image.clone_from(&loaded.config);
+        }
     }
     if problems.is_empty() {
         loaded.check(&mut problems);
         loaded.check_needs(&mut problems);
+        loaded.compare_with_image(&of_image, &mut problems);
     }
     if problems.is_empty() { Ok(loaded) } else { Err(InvalidConfig(problems)) }
 }

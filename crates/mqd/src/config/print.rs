@@ -8,6 +8,7 @@ const HEADING: &str = "\
 # The configuration of mqd: every key with its meaning, its value, and the source of the value.
 # Flags override environment variables, which override the file (mqd --config FILE).
 # The environment variable of grpc.listen is MQ__GRPC__LISTEN; those of other keys are named likewise.
+# MQ_DEFAULT__GRPC__LISTEN and the like replace a default, and the file overrides them. The image sets some.
 ";
 
 /// The configuration as TOML.

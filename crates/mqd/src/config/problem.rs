@@ -151,6 +151,20 @@ pub(crate) enum Problem {
         /// How many listeners there are.
         listeners_count: usize,
     },
+    /// The file would start an empty broker, while the image's volume has the data of one.
+    #[error(
+        "{at}: broker.data_dir is {}, which has no broker's data, while the image's {} has; remove the line to go on \
+         with that data, or pass --data-dir to start an empty broker",
+        printable(&.configured.to_string_lossy()), printable(&.of_image.to_string_lossy())
+    )]
+    DataLeftBehind {
+        /// The line of the file.
+        at: Source,
+        /// The directory in the file.
+        configured: PathBuf,
+        /// The image's default.
+        of_image: PathBuf,
+    },
     /// A segment would reserve more disk space than it can hold.
     #[error(
         "{at}: log.preallocate_bytes is {preallocate_bytes} bytes, more than log.segment_bytes with \

@@ -1,6 +1,6 @@
 //! The old names of keys. A name that was once offered works for ever, in the file and in the environment.
 
-use super::environment::{self, PREFIX};
+use super::environment::{self, DEFAULT_PREFIX, PREFIX};
 use super::{Problem, Setting, Source, Warning};
 use std::mem::discriminant;
 
@@ -37,6 +37,7 @@ pub(super) fn check(settings: &[Setting], problems: &mut Vec<Problem>, warnings:
         }
         let replacement = match at {
             Source::Environment(_) => format!("{} ({new})", environment::variable(PREFIX, new)),
+            Source::ImageDefault(_) => format!("{} ({new})", environment::variable(DEFAULT_PREFIX, new)),
             _ => new.to_owned(),
         };
         warnings.push(Warning::OldName { at, old, replacement });

@@ -1,6 +1,7 @@
 //! What is probably a mistake in a configuration, or out of date, but does not stop the start.
 
 use super::Source;
+use std::net::SocketAddr;
 
 /// One warning about the configuration.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -22,5 +23,18 @@ pub(crate) enum Warning {
         old: &'static str,
         /// What to write in that source instead.
         replacement: String,
+    },
+    /// The file makes a broker in a container listen on loopback.
+    #[error(
+        "{at}: grpc.listen is {configured}, which no client outside the container can reach; remove the line to use \
+         the image's {of_image}"
+    )]
+    LoopbackInImage {
+        /// The line of the file.
+        at: Source,
+        /// The address in the file.
+        configured: SocketAddr,
+        /// The image's default.
+        of_image: SocketAddr,
     },
 }
