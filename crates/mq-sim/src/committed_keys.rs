@@ -5,12 +5,13 @@ use crate::payload;
 use mq_checker::history::KeyedRecord;
 use mq_engine::PartitionView;
 use mq_types::persist::ReplicaWrite;
-use mq_types::{Body, Entry, Offset, QuorumId, ReplicaId, Term, TermHistory};
+use mq_types::{Batch, Body, Entry, Offset, QuorumId, ReplicaId, Term, TermHistory};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommittedKeys {
-    /// The checksum and the keys of every batch that was written, committed or not.
+    /// The checksum and the keys of every batch that was written, committed or not. The last write counts: a sole voter
+    /// that crashes before its vote is durable leads the same term again, with other batches.
     batches: BTreeMap<(QuorumId, Term, Offset), (u32, Vec<KeyedRecord>)>,
     /// The terms in each replica's log, which tell its batches from others at the same offsets.
     terms: BTreeMap<(QuorumId, ReplicaId), TermHistory>,
@@ -30,9 +31,12 @@ impl CommittedKeys {
         for entry in &write.entries {
             terms.cut(entry.index);
             terms.append(entry.index, entry.term, entry.base_offset);
-            if let Body::Data(batch) = &entry.body {
-                let known = self.batches.entry((write.quorum, entry.term, entry.base_offset));
-                known.or_insert_with(|| (batch.checksum(), payload::keys(batch)));
+            let Body::Data(batch) = &entry.body else { continue };
+            let place = (write.quorum, entry.term, entry.base_offset);
+            let is_known =
+                self.batches.get(&place).is_some_and(|(checksum, _)| *checksum == batch.checksum());
+            if !is_known && !is_compacted(batch) {
+                self.batches.insert(place, (batch.checksum(), payload::keys(batch)));
             }
         }
     }
@@ -41,7 +45,7 @@ impl CommittedKeys {
     pub(crate) fn original_checksum(&self, quorum: QuorumId, entry: &Entry) -> Option<u32> {
         let Body::Data(batch) = &entry.body else { return None };
         let (checksum, _) = self.batches.get(&(quorum, entry.term, entry.base_offset))?;
-        (batch.record_count() < batch.span()).then_some(*checksum)
+        is_compacted(batch).then_some(*checksum)
     }
 
     /// The records that this view is the first to show as committed.
@@ -59,3 +63,10 @@ impl CommittedKeys {
         committed
     }
 }
+
+fn is_compacted(batch: &Batch) -> bool {
+    batch.record_count() < batch.span()
+}
+
+#[cfg(test)]
+mod tests;
