@@ -20,7 +20,7 @@ pub(crate) struct History {
     /// The violations that the checker has found.
     violations: Vec<Violation>,
     /// The highest commit index that each replica has stored or sent.
-    committed: BTreeMap<(QuorumId, ReplicaId), Index>,
+    committed: BTreeMap<(QuorumId, ReplicaId), Commit>,
     /// The membership that each replica has on disk.
     memberships: BTreeMap<(QuorumId, ReplicaId), Membership>,
     /// `None`: the topics of this run are not compacted.
@@ -29,6 +29,13 @@ pub(crate) struct History {
     pub(crate) hidden: BTreeSet<QuorumId>,
     /// Whether to print every fact.
     is_printed: bool,
+}
+
+#[derive(Debug, Default)]
+struct Commit {
+    through: Index,
+    /// When the replica first showed this commit index.
+    at_us: u64,
 }
 
 impl History {
@@ -76,6 +83,12 @@ impl History {
     /// The membership that a replica has on disk.
     pub(crate) fn membership(&self, quorum: QuorumId, replica: ReplicaId) -> Option<&Membership> {
         self.memberships.get(&(quorum, replica))
+    }
+
+    /// When the commit index of any replica of this quorum last rose.
+    pub(crate) fn last_commit_at_us(&self, quorum: QuorumId) -> u64 {
+        let commits = self.committed.range((quorum, ReplicaId(0))..=(quorum, ReplicaId(u64::MAX)));
+        commits.map(|(_, commit)| commit.at_us).max().unwrap_or(0)
     }
 
     /// A replica starts with what recovery found.
@@ -207,8 +220,8 @@ impl History {
 
     fn committed(&mut self, at_us: u64, quorum: QuorumId, replica: ReplicaId, through: Index) {
         let known = self.committed.entry((quorum, replica)).or_default();
-        if through > *known {
-            *known = through;
+        if through > known.through {
+            *known = Commit { through, at_us };
             self.fact(at_us, Fact::Committed { quorum, replica, through });
         }
     }

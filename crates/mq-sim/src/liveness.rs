@@ -1,11 +1,12 @@
 //! The final check of a run, after all faults have ended: every partition acknowledges, every consumer reaches the
-//! end, and all replicas of a partition hold the same records.
+//! end, idle partitions stop writing, and all replicas of a partition hold the same records.
 
 use crate::broker::broker_id;
 use crate::event_queue::BrokerIndex;
 use crate::history::running_hash;
 use crate::payload;
 use crate::redundancy;
+use crate::time::TICK_US;
 use crate::world::World;
 use mq_checker::history::{Fact, FinalContent, FinalLog, GroupFact, PlacedRecord, RunningHash};
 use mq_engine::PartitionView;
@@ -20,6 +21,7 @@ const STEP_US: u64 = 200_000;
 /// How long each condition may take to become true, in microseconds.
 const ACKNOWLEDGED_US_MAX: u64 = 10_000_000;
 const READ_US_MAX: u64 = 30_000_000;
+const REST_US_MAX: u64 = 20_000_000;
 const EQUAL_US_MAX: u64 = 30_000_000;
 const MEMBERS_US_MAX: u64 = 30_000_000;
 const GROUPS_US_MAX: u64 = 30_000_000;
@@ -58,9 +60,13 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         let until_us = world.context.now_us() + QUEUES_US_MAX;
         wait(world, until_us, "queues do not drain", |world| world.clients.queues_are_drained())?;
     }
+    // While a leader appends, its followers are an entry behind, and only chance would show them equal.
+    let until_us = world.context.now_us() + REST_US_MAX;
+    wait(world, until_us, "idle partitions keep writing", partitions_are_at_rest)?;
     let until_us = world.context.now_us() + EQUAL_US_MAX;
-    wait(world, until_us, "replicas do not converge", replicas_are_equal)?;
-    wait(world, until_us, "producer tables differ", producer_tables_are_equal)?;
+    wait(world, until_us, "replicas do not converge", |world| {
+        replicas_are_equal(world).and_then(|()| producer_tables_are_equal(world))
+    })?;
     world.judge_queues()?;
     for quorum in world.clients.partitions() {
         world.compare_queue_states(quorum)?; // a queue may be opened on any topic
@@ -143,6 +149,16 @@ fn membership_is_settled(world: &World) -> Result<(), String> {
     badly_led.map_or(Ok(()), |quorum| Err(format!("a damaged replica of quorum {quorum} leads")))
 }
 
+/// Whether no partition has committed anything for longer than it takes from one pass of retention to the next.
+fn partitions_are_at_rest(world: &World) -> Result<(), String> {
+    let quiet_us_min = world.config.retention_interval_ms * 1_000 + 2 * TICK_US;
+    let mut busy = world.clients.partitions();
+    busy.retain(|quorum| {
+        world.context.now_us() - world.context.history.last_commit_at_us(*quorum) < quiet_us_min
+    });
+    busy.is_empty().then_some(()).ok_or(format!("{busy:?}"))
+}
+
 fn replicas_are_equal(world: &World) -> Result<(), String> {
     let mut unequal = Vec::new();
     for quorum in world.clients.partitions() {
@@ -168,7 +184,7 @@ fn producer_tables_are_equal(world: &World) -> Result<(), String> {
             .filter_map(|shard| shard.engine.producer_table(quorum));
         let complete: Vec<_> = tables.filter(|table| table.is_complete()).collect();
         if let Some(pair) = complete.windows(2).find(|pair| pair[0] != pair[1]) {
-            return Err(format!("quorum {quorum}: {pair:?}"));
+            return Err(format!("the producer tables of quorum {quorum} differ: {pair:?}"));
         }
     }
     Ok(())

@@ -134,7 +134,7 @@ impl Partition {
         if let Some(offset) = new_start.max(unneeded_until.filter(|until| *until > start)) {
             self.controls.push((None, Control::SetLogStart { offset }));
         }
-        if wall_ms.is_some_and(|now| retention::has_wrong_end(segments, now)) {
+        if wall_ms.is_some_and(|now| retention::needs_present_time(segments, now)) {
             self.note_time(status);
         }
     }

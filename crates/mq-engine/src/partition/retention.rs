@@ -61,14 +61,19 @@ pub(crate) fn new_log_start(
     (start > log_start).then_some(start)
 }
 
-/// Whether the newest entries have an implausible time, because a clock was wrong: it lies in the future, or before
-/// that of older entries.
-pub(crate) fn has_wrong_end(segments: &Segments, wall_ms: i64) -> bool {
+/// Whether an entry with the present time should be appended: the newest entries have an implausible time, in the
+/// future or before that of older entries, and the present time is plausible.
+///
+/// The present time is implausible while an older entry is ahead of it by less than the tolerated skew. A leader that
+/// did not wait then would append another useless entry in every pass of retention.
+pub(crate) fn needs_present_time(segments: &Segments, wall_ms: i64) -> bool {
     let mut times = AppendTimes::new(segments.start(), wall_ms.saturating_add(CLOCK_SKEW_MS_MAX));
     let with_entries = segments.list().iter().filter(|segment| segment.last_appended_at_ms.is_some());
     let ends = with_entries
         .map(|segment| times.add_segment(segment.first_appended_at_ms, segment.last_appended_at_ms));
-    ends.last() == Some(None)
+    let has_wrong_end = ends.last() == Some(None);
+    let is_present_plausible = times.add_segment(None, Some(wall_ms)).is_some();
+    has_wrong_end && (is_present_plausible || mq_types::planted!("implausible_time_noted"))
 }
 
 /// Whether the active segment is old enough to be sealed, so that retention can delete it. A segment without records

@@ -126,6 +126,22 @@ fn records_with_future_times_are_deleted_even_if_no_records_follow() {
     assert_eq!(log_start(&broker, quorum), Offset(100));
 }
 
+/// A minute before the wrong time has come, that time becomes plausible, and the right times after it implausible.
+#[test]
+fn an_idle_partition_gets_one_entry_when_the_time_of_a_clock_that_was_ahead_has_come() {
+    let (mut broker, quorum) = started_at(400 * DAY_MS);
+    append(&mut broker, quorum, 1);
+    let ahead_ms = broker.stored(quorum).entries.last().unwrap().appended_at_ms;
+    broker.now.wall_ms -= 70_000;
+    broker.pass(5_000);
+    assert_eq!(broker.stored(quorum).controls().len(), 1, "the right time follows the wrong one");
+    broker.pass(60_000);
+    assert_eq!(broker.stored(quorum).controls().len(), 1, "another entry would be implausible too");
+    broker.pass(10_000);
+    assert_eq!(broker.stored(quorum).controls().len(), 2);
+    assert!(broker.stored(quorum).entries.last().unwrap().appended_at_ms >= ahead_ms);
+}
+
 /// The clock of a machine without a battery starts in 1970, until NTP corrects it.
 #[test]
 fn records_appended_by_a_clock_that_was_behind_are_kept_as_long_as_others() {

@@ -1,6 +1,6 @@
 //! Tests of the exact sizes and ages at which segments are sealed and deleted.
 
-use super::{has_wrong_end, new_log_start, segment_bytes_max, should_roll};
+use super::{needs_present_time, new_log_start, segment_bytes_max, should_roll};
 use crate::controller::TopicConfig;
 use crate::segments::Segments;
 use mq_types::persist::{SegmentInfo, TrimPoint};
@@ -62,6 +62,14 @@ fn a_segment_is_full_at_an_eighth_of_the_retention_within_bounds() {
 
 #[test]
 fn the_end_of_a_log_has_a_wrong_time_if_it_is_in_the_future_or_before_older_entries() {
-    let is_wrong = |last_ms| has_wrong_end(&segments(&[500_000, last_ms], 1), 1_000_000);
+    let is_wrong = |last_ms| needs_present_time(&segments(&[500_000, last_ms], 1), 1_000_000);
     assert_eq!([1_000, 500_000, 1_060_000, 1_060_001].map(is_wrong), [true, false, false, true]);
+}
+
+#[test]
+fn a_wrong_end_waits_until_the_present_time_is_plausible() {
+    for last_ms in [500_000, 9_000_000] {
+        let is_needed = |wall_ms| needs_present_time(&segments(&[1_000_000, last_ms], 1), wall_ms);
+        assert_eq!([940_000, 999_999, 1_000_000].map(is_needed), [false, false, true], "{last_ms}");
+    }
 }
