@@ -210,7 +210,10 @@ impl BrokerDisk {
 
 impl DiskSpace for BrokerDisk {
     fn has_room(&mut self, had_room: bool) -> bool {
-        self.reserve.as_mut().is_none_or(|reserve| reserve.has_room(had_room))
+        let Some(reserve) = &mut self.reserve else { return true };
+        // Asking for the free space adds up all files. Without a limit, only missing ballast makes that worthwhile.
+        let is_certain = self.capacity_bytes.is_none() && reserve.ballast_bytes() == BALLAST_BYTES;
+        is_certain || reserve.has_room(had_room)
     }
 
     fn release_ballast(&mut self) -> bool {
