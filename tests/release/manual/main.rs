@@ -3,8 +3,9 @@
 //! A page's `console` blocks run in order, in one shell, in a new directory:
 //!
 //! - A command begins with `$ `. It goes on after a `\`, and to the end of a here-document (`<<EOF`).
-//! - The lines after a command are its stdout, if the page shows any. `…` stands for any text, or alone for any lines.
-//! - A command must succeed, unless those lines begin with `mqctl: `. Then they are its stderr, and it must fail.
+//! - The lines after a command are its stdout, or its stderr if it has no stdout. A page need not show them.
+//! - `…` stands for any text, or alone for any lines.
+//! - A command must succeed, unless its shown lines begin with `mqctl: `. Then it must fail.
 //! - A block that cannot run here has the line `<!-- not run: WHY -->` before it.
 //!
 //! Wherever a page has a command of `mqd` or `mqctl`, also in its text, the program must accept the flags. Every `toml`

@@ -44,7 +44,7 @@ pub(super) fn run(steps: &[Step]) -> Result<(), String> {
             let bytes = fs::read(results.path().join(format!("{number}.{stream}"))).unwrap_or_default();
             String::from_utf8_lossy(&bytes).into_owned()
         });
-        let printed = if expects_error(step) { &stderr } else { &stdout };
+        let printed = if stdout.is_empty() { &stderr } else { &stdout };
         let problem = if !results.path().join(format!("{number}.ok")).exists() {
             let expected = if expects_error(step) { "an error" } else { "success" };
             format!("expected {expected}, got {}. {}", ended.status, String::from_utf8_lossy(&ended.stderr))
