@@ -1,5 +1,5 @@
 # Three brokers on three nodes, for Kubernetes 1.28 or newer. Set the image and the size of the volumes first, and
-# create the secrets as README.md says. All ports have TLS, and rules are enforced from the first moment.
+# create the secrets as docs/operate/deploy.md says. All ports have TLS, and rules are enforced from the first moment.
 
 # The address for clients: any broker that is ready.
 apiVersion: v1

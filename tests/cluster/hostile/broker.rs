@@ -24,7 +24,7 @@ pub(crate) const LOG_RECORDS: u8 = 16;
 /// How long a well-behaved client may wait for a response during an attack.
 pub(crate) const SERVED_WITHIN: Duration = Duration::from_secs(15);
 
-/// The most memory that clients can make the broker take, as ARCHITECTURE.md states it, without groups.
+/// The most memory that clients can make the broker take, as docs/operate/sizing.md states it, without groups.
 fn bound_bytes() -> u64 {
     let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
     128 * MIB

@@ -1,5 +1,5 @@
 //! Attacks from outside. Whatever a client sends or refuses to receive, the broker's memory stays below the bound that
-//! ARCHITECTURE.md states, and a well-behaved client is served.
+//! docs/operate/sizing.md states, and a well-behaved client is served.
 
 mod attacker;
 mod broker;

@@ -1,5 +1,5 @@
-//! An open cluster is secured step by step, and opened again, as the README says. Meanwhile a program produces and
-//! consumes without a pause, and must never see an error.
+//! An open cluster is secured step by step, and opened again, as docs/operate/security.md says. Meanwhile a program
+//! produces and consumes without a pause, and must never see an error.
 
 use crate::{WAIT_LIMIT, assert_has, client, password};
 use mq_client::{Client, ConsumerOptions, Credentials, Options, ProducerOptions, ProducerRecord};
