@@ -6,10 +6,10 @@
 mod group;
 mod quorum;
 
-use crate::health::{CONTROLLER, Finding, PEER_UNREACHABLE, Severity, broker_subject, partition_subject};
+use crate::health::{CONTROLLER, Finding, Severity, broker_subject, partition_subject};
 use crate::survey::{REPORT_WAIT, Survey};
 use mq_engine::controller::{Drain, PartitionInfo, Topic};
-use mq_types::BrokerId;
+use mq_types::{BrokerId, FindingCode};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -59,7 +59,8 @@ impl Survey {
     /// The brokers that are down or drained, and everything that the brokers have reported.
     fn broker_findings(&self) -> Vec<Finding> {
         let reported = self.reports.values().flat_map(|report| report.findings.iter().cloned());
-        let (links, own): (Vec<_>, Vec<_>) = reported.partition(|finding| finding.code == PEER_UNREACHABLE);
+        let (links, own): (Vec<_>, Vec<_>) =
+            reported.partition(|finding| finding.code == FindingCode::PeerUnreachable.name());
         let mut findings = Vec::new();
         for &broker in self.image.brokers.keys() {
             let subject = broker_subject(broker);
@@ -84,13 +85,13 @@ impl Survey {
                 "it has not answered within {} ms: it is starting, paused or overloaded; see its log",
                 REPORT_WAIT.as_millis()
             );
-            return Finding::new(Severity::Warning, "BROKER_SILENT", subject, message);
+            return Finding::new(Severity::Warning, FindingCode::BrokerSilent, subject, message);
         };
         let mut message = format!("{}; start it or check the network", first.message);
         if self.controller().leader.is_some() {
             message += &format!("; if it is gone for good, `mqctl cluster remove {broker}`");
         }
-        Finding::new(Severity::Error, "BROKER_DOWN", subject, message).since(first.since_ms)
+        Finding::new(Severity::Error, FindingCode::BrokerDown, subject, message).since(first.since_ms)
     }
 
     fn drain_finding(&self, broker: BrokerId) -> Option<Finding> {
@@ -102,7 +103,7 @@ impl Survey {
             Drain::Replicas => "it is drained of replicas",
         };
         let message = format!("{state}; `mqctl cluster undrain {broker}` ends that");
-        Some(Finding::new(Severity::Info, "BROKER_DRAINED", broker_subject(broker), message))
+        Some(Finding::new(Severity::Info, FindingCode::BrokerDrained, broker_subject(broker), message))
     }
 
     fn level_finding(&self) -> Option<Finding> {
@@ -112,7 +113,8 @@ impl Survey {
             "the cluster has level {level}, and all brokers support level {supported}; once you will not go back to \
              the older version, `mqctl cluster raise-level` ends the upgrade"
         );
-        (supported > level).then(|| Finding::new(Severity::Info, "LEVEL_CAN_BE_RAISED", "cluster", message))
+        (supported > level)
+            .then(|| Finding::new(Severity::Info, FindingCode::LevelCanBeRaised, "cluster", message))
     }
 }
 
@@ -147,7 +149,7 @@ fn shorten(mut findings: Vec<Finding>, subject: &str, where_to_look: &str) -> Ve
     });
     for ((code, severity), count) in counts.into_iter().filter(|(_, count)| *count > FINDINGS_PER_CODE_MAX) {
         let message = format!("and {} more of this kind; {where_to_look}", count - FINDINGS_PER_CODE_MAX);
-        findings.push(Finding::new(severity, &code, subject, message));
+        findings.push(Finding { code, subject: subject.to_owned(), message, severity, since_ms: None });
     }
     findings
 }

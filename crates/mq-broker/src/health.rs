@@ -8,7 +8,7 @@ use crate::peers::PeerStatus;
 use mq_engine::PartitionView;
 use mq_engine::controller::{Assignment, Image, PartitionInfo, Topic};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{BrokerId, QuorumId, ShardId};
+use mq_types::{BrokerId, FindingCode, QuorumId, ShardId};
 use std::path::Path;
 
 /// How bad a finding is.
@@ -25,7 +25,7 @@ pub enum Severity {
 /// One problem that the health check found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// A stable upper-snake word, e.g. `LEADERLESS_PARTITION`.
+    /// The name of a [`FindingCode`]. A broker of another version may report one that this version does not know.
     pub code: String,
     /// The partition or broker that has the problem, e.g. `orders/3`.
     pub subject: String,
@@ -40,12 +40,12 @@ pub struct Finding {
 impl Finding {
     pub(crate) fn new(
         severity: Severity,
-        code: &str,
+        code: FindingCode,
         subject: impl Into<String>,
         message: impl Into<String>,
     ) -> Finding {
         Finding {
-            code: code.to_owned(),
+            code: code.name().to_owned(),
             subject: subject.into(),
             message: message.into(),
             severity,
@@ -68,8 +68,6 @@ pub(crate) fn partition_subject(topic: &Topic, partition: &PartitionInfo) -> Str
 
 /// The subject of findings about quorum 0.
 pub(crate) const CONTROLLER: &str = "controller";
-/// The code of a finding whose subject is a broker that the reporting one cannot connect to.
-pub(crate) const PEER_UNREACHABLE: &str = "PEER_UNREACHABLE";
 /// A log keeps two files open: its newest segment, and the index of that segment.
 const FILES_PER_LOG: usize = 2;
 /// What clients can do while nobody leads quorum 0.
@@ -88,12 +86,13 @@ pub(crate) fn check(inner: &Inner) -> Vec<Finding> {
     let controller = is_leaderless(QuorumId::CONTROLLER).then(|| {
         let message =
             format!("quorum 0 has no leader: {WITHOUT_CONTROLLER}; `mqctl cluster health` says why");
-        Finding::new(Severity::Error, "LEADERLESS_CONTROLLER", CONTROLLER, message)
+        Finding::new(Severity::Error, FindingCode::LeaderlessController, CONTROLLER, message)
     });
     let partitions = own_partitions(inner, &image).filter(|(_, partition)| is_leaderless(partition.quorum));
     let partitions = partitions.map(|(topic, partition)| {
         let message = "the partition has no leader; `mqctl explain partition` says why";
-        Finding::new(Severity::Error, "LEADERLESS_PARTITION", partition_subject(topic, partition), message)
+        let subject = partition_subject(topic, partition);
+        Finding::new(Severity::Error, FindingCode::LeaderlessPartition, subject, message)
     });
     own_findings(inner).into_iter().chain(controller).chain(partitions).take(FINDINGS_MAX).collect()
 }
@@ -107,7 +106,7 @@ pub(crate) fn own_findings(inner: &Inner) -> Vec<Finding> {
     let jump = Some(inner.clock.note()).filter(|note| !note.is_believed()).map(|note| {
         let message =
             clock_jump_message(note.ahead_ms(), inner.clock.pause_ms().saturating_sub(note.steady_ms));
-        Finding::new(Severity::Warning, "CLOCK_JUMPED", broker_subject(broker), message)
+        Finding::new(Severity::Warning, FindingCode::ClockJumped, broker_subject(broker), message)
     });
     let skew = inner.peers.clock_skew_ms().map(|ahead_ms| clock_skew_finding(broker, ahead_ms));
     let peers = inner.peers.statuses().into_iter().filter(|peer| image.brokers.contains_key(&peer.broker));
@@ -136,7 +135,8 @@ fn own_partitions<'image>(
 fn check_peer(own: BrokerId, peer: PeerStatus) -> Option<Finding> {
     let problem = peer.problem.filter(|_| !peer.is_connected)?;
     let message = format!("broker {own} cannot reach it at {}: {problem}", peer.endpoint);
-    let finding = Finding::new(Severity::Warning, PEER_UNREACHABLE, broker_subject(peer.broker), message);
+    let finding =
+        Finding::new(Severity::Warning, FindingCode::PeerUnreachable, broker_subject(peer.broker), message);
     Some(finding.since(Some(peer.since_ms)))
 }
 
@@ -147,7 +147,7 @@ fn clock_skew_finding(broker: BrokerId, ahead_ms: i64) -> Finding {
         "its wall clock is {by} {direction} those of most brokers, so it gives leadership away and deletes nothing by \
          age; set the clock right"
     );
-    Finding::new(Severity::Warning, "CLOCK_SKEW", broker_subject(broker), message)
+    Finding::new(Severity::Warning, FindingCode::ClockSkew, broker_subject(broker), message)
 }
 
 /// A finding if this broker's logs have more files than may be open at the same time.
@@ -155,7 +155,7 @@ pub(crate) fn check_open_files(inner: &Inner) -> Option<Finding> {
     let (logs, open_max) = (inner.views.log_count(), inner.limits.log_files_open_max);
     let missing = (logs * FILES_PER_LOG).checked_sub(open_max).filter(|missing| *missing > 0)?;
     Some(Finding {
-        code: "LOW_OPEN_FILES_LIMIT".to_owned(),
+        code: FindingCode::LowOpenFilesLimit.name().to_owned(),
         since_ms: None,
         subject: broker_subject(inner.meta.broker_id),
         message: format!(
@@ -198,7 +198,7 @@ fn duration_text(ms: u64) -> String {
 
 fn disk_full_finding(broker: BrokerId, ballast_bytes: i64) -> Finding {
     Finding {
-        code: "DISK_FULL".to_owned(),
+        code: FindingCode::DiskFull.name().to_owned(),
         since_ms: None,
         subject: broker_subject(broker),
         message: format!(
@@ -248,7 +248,7 @@ fn check_replica(
     let (code, message) = match view.health {
         ReplicaHealth::Damaged => {
             let report = inner.corrupt_ranges.report(quorum, view.log_start);
-            ("DAMAGED_REPLICA", damaged_message(broker, report.as_ref(), data_dir))
+            (FindingCode::DamagedReplica, damaged_message(broker, report.as_ref(), data_dir))
         }
         ReplicaHealth::Lost(reason) => {
             let effect = match (is_only || view.serving, quorum) {
@@ -266,7 +266,7 @@ fn check_replica(
                  When the broker is stopped, `mqctl log repair {} --dry-run` says what is gone",
                 data_dir.display()
             );
-            ("LOST_REPLICA", message)
+            (FindingCode::LostReplica, message)
         }
         ReplicaHealth::Sound | ReplicaHealth::Deleted => return None,
     };

@@ -9,7 +9,7 @@ use mq_auth::{Authority, Password, Session};
 use mq_engine::access::{ADMIN_ROLE, Change, CreateUser, Mode};
 use mq_engine::controller::Image;
 use mq_tls::{Expiry, LoadError, Tls};
-use mq_types::{BrokerId, ErrorReason};
+use mq_types::{BrokerId, ErrorReason, FindingCode};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -101,12 +101,14 @@ impl Security {
         let finding = |severity, code, message| Finding::new(severity, code, broker_subject(broker), message);
         let warning = |code, message| finding(Severity::Warning, code, message);
         let expiries = self.tls.iter().flat_map(|tls| tls.expiries()).filter_map(|at| expiry_notice(&at));
-        let expiries = expiries.map(|(severity, message)| finding(severity, "CERTIFICATE_EXPIRES", message));
+        let expiries =
+            expiries.map(|(severity, message)| finding(severity, FindingCode::CertificateExpires, message));
         let reload_error = self.reload_error.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let reload = reload_error.map(|error| warning("CERTIFICATES_NOT_RELOADED", not_reloaded(&error)));
+        let reload =
+            reload_error.map(|error| warning(FindingCode::CertificatesNotReloaded, not_reloaded(&error)));
         let keys = self.authority.token_keys_problem().map(|problem| {
             warning(
-                "TOKEN_KEYS_UNREADABLE",
+                FindingCode::TokenKeysUnreadable,
                 format!("the keys from before are accepted for a day at most: {problem}"),
             )
         });
@@ -115,7 +117,7 @@ impl Security {
             let message = "rules are enforced, but TLS is not required: passwords can be read on their way, and \
                            whoever reaches the peer port of a cluster can pose as a broker; set tls.dir, and not \
                            tls.allow_plaintext";
-            warning("TLS_NOT_REQUIRED", message.to_owned())
+            warning(FindingCode::TlsNotRequired, message.to_owned())
         });
         expiries.chain(reload).chain(keys).chain(plaintext).collect()
     }

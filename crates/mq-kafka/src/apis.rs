@@ -116,13 +116,14 @@ apis! {
     alter_client_quotas => quotas::alter_quotas,
 }
 
-fn served() -> impl Iterator<Item = &'static Api> {
+/// The APIs that are served, each with its versions.
+pub fn served_apis() -> impl Iterator<Item = &'static Api> {
     HANDLED_AT_ONCE.iter().chain(HANDLED_IN_TURN)
 }
 
 /// The API of a request, if it is served in this version.
 pub(crate) fn find(key: i16, version: i16) -> Option<&'static Api> {
-    served().find(|api| api.key == key && api.versions.contains(&version))
+    served_apis().find(|api| api.key == key && api.versions.contains(&version))
 }
 
 /// Answers ApiVersions. A version that is too new gets an error in version 0, which every client can read.
@@ -131,7 +132,7 @@ pub(crate) fn versions(header: &RequestHeader) -> Frame {
         true => (header.version, ErrorCode::NONE),
         false => (0, ErrorCode::UNSUPPORTED_VERSION),
     };
-    let mut api_keys = Vec::from_iter(served().map(|api| ApiVersion {
+    let mut api_keys = Vec::from_iter(served_apis().map(|api| ApiVersion {
         api_key: api.key,
         min_version: *api.versions.start(),
         max_version: *api.versions.end(),

@@ -15,4 +15,5 @@ mod login;
 mod refusal;
 mod server;
 
+pub use apis::served_apis;
 pub use server::{Options, Server};

@@ -7,23 +7,29 @@ use std::fmt;
 
 /// Declares the reasons: variant, number and name.
 macro_rules! reasons {
-    ($($(#[$doc:meta])* $variant:ident = $number:literal, $name:literal;)*) => {
+    ($($(#[doc = $doc:literal])+ $variant:ident = $number:literal, $name:literal;)*) => {
         /// The reason of an error that a client may see.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
         pub enum ErrorReason {
-            $($(#[$doc])* $variant = $number,)*
+            $($(#[doc = $doc])+ $variant = $number,)*
         }
 
         impl ErrorReason {
             /// All reasons, by number.
             pub const ALL: &[ErrorReason] = &[$(ErrorReason::$variant,)*];
 
-
             /// The stable name, e.g. `NOT_LEADER`.
             pub fn name(self) -> &'static str {
                 match self {
                     $(ErrorReason::$variant => $name,)*
+                }
+            }
+
+            /// What the reason means, for users: the text of `docs/reference/errors.md`.
+            pub fn meaning(self) -> &'static str {
+                match self {
+                    $(ErrorReason::$variant => concat!($($doc),+).trim_start(),)*
                 }
             }
         }

@@ -12,6 +12,7 @@ pub mod compression;
 pub mod crc32c;
 pub mod entry;
 pub mod error_reason;
+pub mod finding_code;
 pub mod ids;
 pub mod level;
 pub mod message;
@@ -28,6 +29,7 @@ pub use batch::{Batch, BatchError};
 pub use compression::Compression;
 pub use entry::{Body, Entry, EntryKind, EntryMeta};
 pub use error_reason::ErrorReason;
+pub use finding_code::FindingCode;
 pub use ids::{
     BrokerId, DirectoryId, Index, Offset, PartitionId, Position, QuorumId, ReplicaId, SegmentNumber, ShardId,
     Term, TopicId,

@@ -5,6 +5,7 @@ use crate::group_lag::{GroupStatus, PartitionLag};
 use crate::health::{Finding, Severity};
 use mq_engine::controller::Image;
 use mq_engine::groups::{GroupDescription, GroupKind, HeldPartition, MemberDescription};
+use mq_types::FindingCode;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ impl GroupStatus {
         findings.extend(subscribed.into_iter().filter(|topic| image.topic(topic).is_none()).map(|topic| {
             let message =
                 "members subscribe to this topic, which does not exist; create it, or correct its name";
-            Finding::new(Severity::Warning, "MISSING_TOPIC", topic, message)
+            Finding::new(Severity::Warning, FindingCode::MissingTopic, topic, message)
         }));
         findings.extend(self.group_finding());
         let mut findings =
@@ -43,18 +44,18 @@ impl GroupStatus {
             let severity = if lag > 0 { Severity::Warning } else { Severity::Info };
             (
                 severity,
-                "NO_MEMBERS",
+                FindingCode::NoMembers,
                 "nobody reads; start a consumer, or `mqctl group delete` if the group is no longer needed"
                     .to_owned(),
             )
         } else if self.group.is_rebalancing && self.group.kind() == GroupKind::Classic {
             let message =
                 "partitions are being assigned anew; unless the assignor is cooperative, none is read";
-            (Severity::Info, "REBALANCING", message.to_owned())
+            (Severity::Info, FindingCode::Rebalancing, message.to_owned())
         } else if self.group.is_rebalancing {
             (
                 Severity::Info,
-                "REBALANCING",
+                FindingCode::Rebalancing,
                 "partitions are being assigned anew; those that stay are read as usual".to_owned(),
             )
         } else if idle_count > 0 && self.group.protocol_type == GroupDescription::CONSUMER {
@@ -62,7 +63,7 @@ impl GroupStatus {
                 "there is no partition for {idle_count} of the {} members; check what they subscribe to, or add partitions",
                 members.len()
             );
-            (Severity::Info, "IDLE_MEMBERS", message)
+            (Severity::Info, FindingCode::IdleMembers, message)
         } else {
             return None;
         };
@@ -79,7 +80,7 @@ fn member_finding(member: &MemberDescription, now_ms: i64) -> Option<Finding> {
         let problem =
             format!("{what}, and holds {}", names(assignment.partitions.iter().chain(&assignment.revoking)));
         (
-            "MEMBER_SILENT",
+            FindingCode::MemberSilent,
             problem,
             profile.session_timeout_ms,
             now_ms.saturating_sub_unsigned(member.silent_ms),
@@ -89,7 +90,7 @@ fn member_finding(member: &MemberDescription, now_ms: i64) -> Option<Finding> {
         let since_ms = revoked_at_ms.filter(|at_ms| now_ms.saturating_sub(*at_ms) >= SLOW_RELEASE_MS)?;
         let problem =
             format!("holds up the rebalance: it has not released {}", names(assignment.revoking.iter()));
-        ("REBALANCE_STUCK", problem, profile.rebalance_timeout_ms, since_ms)
+        (FindingCode::RebalanceStuck, problem, profile.rebalance_timeout_ms, since_ms)
     };
     let message = format!(
         "the client at {} {problem}; that ends after its timeout of {timeout_ms} ms, or with `mqctl group remove-member`",
@@ -112,8 +113,8 @@ fn awaited_finding(group: &GroupDescription, member: &MemberDescription, now_ms:
         member.profile.address,
         if group.is_syncing { "synced" } else { "joined again" }
     );
-    let finding =
-        Finding::new(Severity::Warning, "REBALANCE_STUCK", format!("member {}", member.id), message);
+    let subject = format!("member {}", member.id);
+    let finding = Finding::new(Severity::Warning, FindingCode::RebalanceStuck, subject, message);
     Some(finding.since(Some(group.changed_at_ms)))
 }
 
@@ -122,7 +123,7 @@ fn partition_finding(lag: &PartitionLag, now_ms: i64) -> Option<Finding> {
     let subject = format!("{}/{}", lag.partition.topic.name, lag.partition.partition);
     let Some(bounds) = lag.bounds else {
         let message = "no leader answers, so the lag is unknown; `mqctl explain partition` says why";
-        return Some(Finding::new(Severity::Error, "PARTITION_UNAVAILABLE", subject, message));
+        return Some(Finding::new(Severity::Error, FindingCode::PartitionUnavailable, subject, message));
     };
     if lag.is_out_of_range() {
         let message = match lag.committed < Some(bounds.log_start) {
@@ -135,7 +136,7 @@ fn partition_finding(lag: &PartitionLag, now_ms: i64) -> Option<Finding> {
                       with `mqctl group seek GROUP --to OFFSET --out-of-range`"
             }
         };
-        return Some(Finding::new(Severity::Error, "OFFSET_OUT_OF_RANGE", subject, message));
+        return Some(Finding::new(Severity::Error, FindingCode::OffsetOutOfRange, subject, message));
     }
     let member = lag.member.as_ref()?;
     let appended_at_ms = now_ms.saturating_sub(lag.lag_ms.filter(|lag_ms| *lag_ms >= SLOW_COMMIT_MS)?);
@@ -143,11 +144,12 @@ fn partition_finding(lag: &PartitionLag, now_ms: i64) -> Option<Finding> {
     Some(if now_ms.saturating_sub(waits_since_ms) >= SLOW_COMMIT_MS {
         let message =
             format!("records wait, but member {member} commits nothing; see its log, or restart it");
-        Finding::new(Severity::Warning, "NOT_COMMITTING", subject, message).since(Some(waits_since_ms))
+        Finding::new(Severity::Warning, FindingCode::NotCommitting, subject, message)
+            .since(Some(waits_since_ms))
     } else {
         let message =
             format!("member {member} is behind; if the lag does not shrink, add members or speed it up");
-        Finding::new(Severity::Info, "LAGGING", subject, message).since(Some(appended_at_ms))
+        Finding::new(Severity::Info, FindingCode::Lagging, subject, message).since(Some(appended_at_ms))
     })
 }
 

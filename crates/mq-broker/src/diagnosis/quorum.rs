@@ -8,8 +8,8 @@ use crate::health::{
 };
 use crate::survey::{QuorumState, ReplicaState, Survey};
 use mq_engine::controller::{Assignment, PartitionInfo, ReportedHealth, Topic};
-use mq_types::BrokerId;
 use mq_types::persist::ReplicaHealth;
+use mq_types::{BrokerId, FindingCode};
 use std::collections::BTreeSet;
 
 /// The way out of a lost majority.
@@ -30,7 +30,8 @@ impl Survey {
         let (assignment, mut state) = (&self.image.controller_assignment, self.controller());
         if state.leader.is_none() {
             let message = format!("{WITHOUT_CONTROLLER}: {}", self.why_leaderless(assignment, &state));
-            let finding = Finding::new(Severity::Error, "LEADERLESS_CONTROLLER", CONTROLLER, message);
+            let finding =
+                Finding::new(Severity::Error, FindingCode::LeaderlessController, CONTROLLER, message);
             return Some(finding.since(leaderless_since_ms(&state)));
         }
         // The other replicas of quorum 0 are learners on purpose.
@@ -49,7 +50,7 @@ impl Survey {
                 "nothing can be written"
             };
             let message = format!("{effect}: {}", self.why_leaderless(assignment, &state));
-            let finding = Finding::new(Severity::Error, "LEADERLESS_PARTITION", subject, message);
+            let finding = Finding::new(Severity::Error, FindingCode::LeaderlessPartition, subject, message);
             return vec![finding.since(leaderless_since_ms(&state))];
         }
         let mut findings = Vec::from_iter(self.under_replicated_finding(&subject, assignment, &state));
@@ -57,7 +58,7 @@ impl Survey {
         // Who runs a single broker knows that there is one copy.
         if placed < wanted && self.image.brokers.len() > 1 && !state.is_under_replicated {
             let message = format!("there are brokers for only {placed} of {wanted} replicas; add a broker");
-            findings.push(Finding::new(Severity::Info, "TOO_FEW_BROKERS", &subject, message));
+            findings.push(Finding::new(Severity::Info, FindingCode::TooFewBrokers, &subject, message));
         }
         if state.moving().is_some() {
             let new = state.replicas.iter().filter(|replica| !replica.is_voter && !replica.is_removing);
@@ -68,11 +69,11 @@ impl Survey {
                 Some(stuck) => {
                     let message =
                         format!("{stuck}; mend that, or choose other brokers with `mqctl partition move`");
-                    Finding::new(Severity::Warning, "MOVE_STUCK", subject, message)
+                    Finding::new(Severity::Warning, FindingCode::MoveStuck, subject, message)
                 }
                 None => {
                     let message = "replicas are being moved; `mqctl partition list --moving` shows how far";
-                    Finding::new(Severity::Info, "MOVING", subject, message)
+                    Finding::new(Severity::Info, FindingCode::Moving, subject, message)
                 }
             });
         }
@@ -87,8 +88,12 @@ impl Survey {
             let lag = replica.lag_entries.filter(|lag| *lag > 0 && !replica.is_in_sync)?;
             let message =
                 format!("broker {broker} has not confirmed {lag} of the log entries of broker {leader}");
-            let finding =
-                Finding::new(Severity::Info, "REPLICA_BEHIND", partition_subject(topic, partition), message);
+            let finding = Finding::new(
+                Severity::Info,
+                FindingCode::ReplicaBehind,
+                partition_subject(topic, partition),
+                message,
+            );
             Some(finding.since(replica.behind_since_ms))
         };
         state.replicas.iter().filter_map(finding).collect()
@@ -135,7 +140,7 @@ impl Survey {
                 format!("{count} placed; the rest follows when another broker is up and has room")
             }
         };
-        Some(Finding::new(Severity::Warning, "UNDER_REPLICATED", subject, message).since(since_ms))
+        Some(Finding::new(Severity::Warning, FindingCode::UnderReplicated, subject, message).since(since_ms))
     }
 
     /// Says of each of these replicas why it does not count; `None`: there are none.

@@ -80,7 +80,8 @@ impl Survey {
     }
 
     fn cut(&mut self, from: u32, to: u32) {
-        let finding = Finding::new(Severity::Warning, PEER_UNREACHABLE, format!("broker {to}"), "refused");
+        let finding =
+            Finding::new(Severity::Warning, FindingCode::PeerUnreachable, format!("broker {to}"), "refused");
         self.report_of(from).findings.push(finding.since(Some(40)));
     }
 
@@ -205,9 +206,9 @@ fn a_move_shows_its_progress_and_what_holds_it_up() {
 #[test]
 fn many_findings_of_one_kind_are_counted_and_hide_no_other() {
     let mut survey = cluster(3, 1);
-    let damaged = |n| Finding::new(Severity::Warning, "DAMAGED_REPLICA", format!("t/{n}"), "");
+    let damaged = |n| Finding::new(Severity::Warning, FindingCode::DamagedReplica, format!("t/{n}"), "");
     survey.report_of(2).findings.extend((0..25).rev().map(damaged));
-    survey.report_of(3).findings.push(Finding::new(Severity::Error, "DISK_FULL", "broker 3", ""));
+    survey.report_of(3).findings.push(Finding::new(Severity::Error, FindingCode::DiskFull, "broker 3", ""));
     let health = survey.health();
     assert_eq!((health.len(), health[0].code.as_str()), (12, "DISK_FULL"));
     assert!(health[11].message.starts_with("and 15 more of this kind"));

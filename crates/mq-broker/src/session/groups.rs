@@ -13,7 +13,7 @@ use mq_engine::groups::{
     ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, Profile, RemoveMember,
     Reply, Request, Subscription, SyncAssignment,
 };
-use mq_types::{BrokerId, ErrorReason};
+use mq_types::{BrokerId, ErrorReason, FindingCode};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -183,7 +183,8 @@ impl BrokerSession {
             "its coordinator {}/{} does not answer, so members cannot join or commit",
             topic.name, info.id
         );
-        let mut findings = vec![Finding::new(Severity::Error, "COORDINATOR_UNAVAILABLE", "group", message)];
+        let mut findings =
+            vec![Finding::new(Severity::Error, FindingCode::CoordinatorUnavailable, "group", message)];
         let coordinator =
             ResolvedPartition { topic: Arc::clone(topic), partition: info.id.0, quorum: info.quorum };
         if self.allows(Permission::cluster(Operation::Describe)) {

@@ -9,6 +9,7 @@ use anyhow::Context;
 use comfy_table::{Cell, Color, ColumnConstraint, ContentArrangement, Table};
 use jiff::Timestamp;
 use mq_client::v1::ListPartitionsRequest;
+use mq_types::FindingCode;
 
 use crate::{
     exit::Exit,
@@ -87,7 +88,7 @@ async fn check(session: &Session) -> anyhow::Result<json::Health> {
 fn no_answer(error: &anyhow::Error) -> json::Health {
     let finding = json::Finding {
         severity: "error",
-        code: "NO_ANSWER".to_owned(),
+        code: FindingCode::NoAnswer.name().to_owned(),
         subject: "cluster".to_owned(),
         message: error.to_string(),
         since_ms: None,

@@ -1,6 +1,7 @@
 //! `mqctl explain`: why a partition or a group makes no progress.
 
 use mq_client::v1::{ExplainRequest, HealthFinding, explain_request::Subject};
+use mq_types::FindingCode;
 
 use super::{
     cluster::findings_text,
@@ -24,7 +25,8 @@ pub(super) async fn partition(session: &Session, args: ExplainPartition) -> anyh
 pub(super) async fn group(session: &Session, group: &str) -> anyhow::Result<Exit> {
     let request = ExplainRequest { subject: Some(Subject::Group(group.to_owned())) };
     let health = health(call(session, group, session.client.explain(request)).await?);
-    let described = match health.findings.iter().any(|found| found.code == "COORDINATOR_UNAVAILABLE") {
+    let unavailable = FindingCode::CoordinatorUnavailable.name();
+    let described = match health.findings.iter().any(|found| found.code == unavailable) {
         true => None,
         false => session.wait_for(session.client.describe_group(group)).await.ok(),
     };

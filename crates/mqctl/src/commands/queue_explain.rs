@@ -1,6 +1,7 @@
 //! `mqctl explain queue`: why nothing is delivered, who holds what, and which records pin the log.
 
 use mq_client::v1::{ErrorReason, PeekRequest, QueuedRecord};
+use mq_types::FindingCode;
 
 use super::{
     cluster::findings_text,
@@ -44,9 +45,9 @@ pub(super) async fn run(session: &Session, args: OneQueue) -> anyhow::Result<Exi
 
 fn findings(topic: &str, of: &Partition) -> impl Iterator<Item = Finding> {
     let subject = format!("{topic}/{}", of.partition);
-    let finding = |severity, code: &str, message, since_ms| Finding {
+    let finding = |severity, code: FindingCode, message, since_ms| Finding {
         severity,
-        code: code.to_owned(),
+        code: code.name().to_owned(),
         subject: subject.clone(),
         message,
         since_ms,
@@ -54,20 +55,20 @@ fn findings(topic: &str, of: &Partition) -> impl Iterator<Item = Finding> {
     let unavailable = of.error.as_ref().map(|error| {
         finding(
             "error",
-            "QUEUE_UNAVAILABLE",
+            FindingCode::QueueUnavailable,
             format!("{error}; mqctl explain partition {subject} says why"),
             None,
         )
     });
     let waiting = of.obstacle.as_ref().map(|obstacle| {
         let message = format!("{} not delivered: {obstacle}", counted(of.counts.ready_count, "ready record"));
-        finding("warning", "NOT_DELIVERED", message, of.counts.oldest_appended_at_ms)
+        finding("warning", FindingCode::NotDelivered, message, of.counts.oldest_appended_at_ms)
     });
     let dead = (of.counts.dead_count > 0).then(|| {
         let count = counted(of.counts.dead_count, "dead letter");
         finding(
             "warning",
-            "DEAD_LETTERS",
+            FindingCode::DeadLetters,
             format!("{count}: see mqctl queue peek --state dead, then redrive or purge"),
             None,
         )
@@ -77,7 +78,7 @@ fn findings(topic: &str, of: &Partition) -> impl Iterator<Item = Finding> {
         let message = format!(
             "the log has lost {count} that the queue had not settled; cleanup.policy=acked keeps them"
         );
-        finding("warning", "TRIMMED_UNSETTLED", message, None)
+        finding("warning", FindingCode::TrimmedUnsettled, message, None)
     });
     [unavailable, waiting, dead, trimmed].into_iter().flatten()
 }

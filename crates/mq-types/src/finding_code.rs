@@ -1,0 +1,129 @@
+//! The codes of the findings that `mqctl cluster health`, `mqctl explain` and `/readyz` report.
+//!
+//! Alerts and scripts match on the names, so none is renamed or reused. The doc comments are the text of
+//! `docs/reference/findings.md`.
+
+/// Declares the codes: variant and name.
+macro_rules! codes {
+    ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal;)*) => {
+        /// The kind of problem that a finding reports.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum FindingCode {
+            $($(#[doc = $doc])+ $variant,)*
+        }
+
+        impl FindingCode {
+            /// All codes.
+            pub const ALL: &[FindingCode] = &[$(FindingCode::$variant,)*];
+
+            /// The stable name, e.g. `BROKER_DOWN`.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(FindingCode::$variant => $name,)*
+                }
+            }
+
+            /// What the finding means and what to do, for users.
+            pub fn meaning(self) -> &'static str {
+                match self {
+                    $(FindingCode::$variant => concat!($($doc),+).trim_start(),)*
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    /// No broker that answers can reach this one. Start it or check the network. If it is gone for good, run
+    /// `mqctl cluster remove`.
+    BrokerDown = "BROKER_DOWN";
+    /// The broker is drained of leadership or of replicas, or is being removed. `mqctl cluster undrain` ends that.
+    BrokerDrained = "BROKER_DRAINED";
+    /// The broker is connected, but has not answered in time: it is starting, paused or overloaded. See its log.
+    BrokerSilent = "BROKER_SILENT";
+    /// A certificate of the broker expires soon, or has expired. Replace the file, which needs no restart.
+    CertificateExpires = "CERTIFICATE_EXPIRES";
+    /// The certificate files have changed, and cannot be loaded. The earlier certificates stay in use, and a restart would
+    /// fail. Correct the files.
+    CertificatesNotReloaded = "CERTIFICATES_NOT_RELOADED";
+    /// The broker's wall clock has jumped, so nothing is deleted by age for `retention.clock_pause`. If the clock is wrong,
+    /// set it right before the pause ends.
+    ClockJumped = "CLOCK_JUMPED";
+    /// The broker's wall clock differs from those of most brokers, so it gives leadership away and deletes nothing by age.
+    /// Set the clock right.
+    ClockSkew = "CLOCK_SKEW";
+    /// The group's coordinator has no leader or cannot be read, so members cannot join or commit. The findings that follow
+    /// say why.
+    CoordinatorUnavailable = "COORDINATOR_UNAVAILABLE";
+    /// A replica's log has corrupt ranges. All other records are read and written as before. When the broker is stopped,
+    /// `mqctl log verify` lists the ranges.
+    DamagedReplica = "DAMAGED_REPLICA";
+    /// A partition of the queue has dead letters. See them with `mqctl queue peek --state dead`, then redrive or purge.
+    DeadLetters = "DEAD_LETTERS";
+    /// The broker's disk is full, and records are refused. Free space, lower retention or purge topics; writing resumes by
+    /// itself.
+    DiskFull = "DISK_FULL";
+    /// Some members of the group have no partition. Check what they subscribe to, or add partitions.
+    IdleMembers = "IDLE_MEMBERS";
+    /// A member commits, but is behind. If the lag does not shrink, add members or speed it up.
+    Lagging = "LAGGING";
+    /// The controller has no leader, so topics cannot be created, altered, moved or deleted. The message names the brokers
+    /// that are missing for a majority.
+    LeaderlessController = "LEADERLESS_CONTROLLER";
+    /// The partition has no leader, so nothing can be written to it. `mqctl explain partition` says why.
+    LeaderlessPartition = "LEADERLESS_PARTITION";
+    /// All brokers support a newer level than the cluster has. Once you will not go back to the older version, run
+    /// `mqctl cluster raise-level`.
+    LevelCanBeRaised = "LEVEL_CAN_BE_RAISED";
+    /// A replica has lost data that it had promised to keep. It is replaced by itself if other replicas have a leader.
+    /// Otherwise stop the broker; `mqctl log repair --dry-run` says what is gone.
+    LostReplica = "LOST_REPLICA";
+    /// The broker's logs have more files than may be open at once, which makes writes to many partitions slow. Raise the
+    /// limit on open files, and start the broker again.
+    LowOpenFilesLimit = "LOW_OPEN_FILES_LIMIT";
+    /// A member sends no heartbeats, and holds its partitions until its session times out. `mqctl group remove-member` ends
+    /// that at once.
+    MemberSilent = "MEMBER_SILENT";
+    /// Members subscribe to a topic that does not exist. Create it, or correct its name.
+    MissingTopic = "MISSING_TOPIC";
+    /// A new replica is on a broker that does not answer or has a full disk. Mend that, or choose other brokers with
+    /// `mqctl partition move`.
+    MoveStuck = "MOVE_STUCK";
+    /// The partition's replicas are being moved. `mqctl partition list --moving` shows how far.
+    Moving = "MOVING";
+    /// No broker answers `mqctl cluster health --watch`, which goes on asking.
+    NoAnswer = "NO_ANSWER";
+    /// The group has no members. Start a consumer, or run `mqctl group delete` if the group is no longer needed.
+    NoMembers = "NO_MEMBERS";
+    /// Records wait, but the member that holds the partition commits nothing. See its log, or restart it.
+    NotCommitting = "NOT_COMMITTING";
+    /// The queue has ready records that are not delivered. The message says what is in the way.
+    NotDelivered = "NOT_DELIVERED";
+    /// The group's committed offset lies outside the log. Stop the members, and choose another offset with
+    /// `mqctl group seek --out-of-range`.
+    OffsetOutOfRange = "OFFSET_OUT_OF_RANGE";
+    /// No leader answers for a partition of the group, so its lag is unknown. `mqctl explain partition` says why.
+    PartitionUnavailable = "PARTITION_UNAVAILABLE";
+    /// One broker cannot connect to another. Check the network, and the address that the other broker advertises.
+    PeerUnreachable = "PEER_UNREACHABLE";
+    /// A partition of the queue does not answer. `mqctl explain partition` says why.
+    QueueUnavailable = "QUEUE_UNAVAILABLE";
+    /// A member holds up a rebalance: it does not release a partition, join or sync. That ends after the rebalance timeout,
+    /// or with `mqctl group remove-member`.
+    RebalanceStuck = "REBALANCE_STUCK";
+    /// The group's partitions are being assigned anew.
+    Rebalancing = "REBALANCING";
+    /// A replica is not in sync. The message says how many entries it has not confirmed.
+    ReplicaBehind = "REPLICA_BEHIND";
+    /// Rules are enforced, but TLS is not required, so passwords can be read on their way. Set `tls.dir`, and not
+    /// `tls.allow_plaintext`.
+    TlsNotRequired = "TLS_NOT_REQUIRED";
+    /// The keys that verify tokens cannot be read. The earlier keys are accepted for a day at most.
+    TokenKeysUnreadable = "TOKEN_KEYS_UNREADABLE";
+    /// The cluster has fewer brokers than the partition is to have replicas. Add a broker.
+    TooFewBrokers = "TOO_FEW_BROKERS";
+    /// Records were deleted from the log before the queue had settled them. `cleanup.policy=acked` keeps such records.
+    TrimmedUnsettled = "TRIMMED_UNSETTLED";
+    /// A partition or the controller has too few replicas in sync. The message says why each of the others is behind.
+    UnderReplicated = "UNDER_REPLICATED";
+}
