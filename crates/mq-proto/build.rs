@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-use protox::prost::Message;
+use protox::{prost::Message, prost_reflect::DescriptorPool};
 
 /// The files with services that brokers serve, and their imports.
 const FILES: [&str; 9] = [
@@ -31,6 +31,25 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".") // decoded keys and values share the buffer of the request
         .btree_map(".") // equal messages have equal bytes
         .codec_path("crate::codec::BoundedCodec")
-        .compile_fds_with_config(descriptors, config)?;
+        .compile_fds_with_config(descriptors.clone(), config)?;
+
+    let generated = out.join("mq.v1.rs");
+    let pool = DescriptorPool::from_file_descriptor_set(descriptors)?;
+    fs::write(&generated, with_aliases(fs::read_to_string(&generated)?, &pool))?;
     Ok(())
+}
+
+/// Lets `from_str_name` take the former names of enum values. Of several names for one number, prost knows the first.
+fn with_aliases(mut code: String, pool: &DescriptorPool) -> String {
+    for enumeration in pool.all_enums() {
+        let values = &enumeration.enum_descriptor_proto().value;
+        for (position, alias) in values.iter().enumerate() {
+            if let Some(first) = values[..position].iter().find(|value| value.number == alias.number) {
+                let arm = format!("\"{}\" =>", first.name());
+                assert!(code.contains(&arm), "prost has generated no match arm {arm}");
+                code = code.replace(&arm, &format!("\"{}\" | {arm}", alias.name()));
+            }
+        }
+    }
+    code
 }

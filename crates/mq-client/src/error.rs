@@ -161,6 +161,12 @@ impl ClientError {
         }
     }
 
+    /// The former name of [`ClientError::name`].
+    #[deprecated(note = "use `name`")]
+    pub fn word(&self) -> &'static str {
+        self.name()
+    }
+
     /// The broker's reason with its details, if the broker refused the request.
     pub fn failure(&self) -> Option<&Failure> {
         match self {

@@ -7,6 +7,8 @@ use crate::security::{Credentials, Tls};
 /// The address on which a broker listens by default.
 pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:9650";
 
+const RESPONSE_BYTES_MAX_DEFAULT: usize = (16 << 20) + (64 << 10);
+
 /// The options of a client. The defaults are the fastest for bulk on loopback and in a LAN, by measurement.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -27,6 +29,9 @@ pub struct Options {
     /// The largest response that is accepted, in bytes. Responses are larger than 4 MiB only for a single larger record
     /// or batch.
     pub response_bytes_max: usize,
+    /// The former name of `response_bytes_max`, which wins if both differ from the default.
+    #[deprecated(note = "use `response_bytes_max`")]
+    pub answer_bytes_max: usize,
     /// The largest HTTP/2 frame that the client receives, in bytes. HTTP/2's default of 16 KiB halves the throughput.
     pub frame_bytes_max: u32,
     /// HTTP/2 flow-control window of one stream, in bytes.
@@ -40,6 +45,18 @@ pub struct Options {
     pub metadata_refresh_interval: Duration,
 }
 
+#[expect(deprecated, reason = "the former name stays in force")]
+impl Options {
+    /// The largest response that is accepted, under whichever name it was set.
+    pub(crate) fn response_bytes_max(&self) -> usize {
+        match self.response_bytes_max {
+            RESPONSE_BYTES_MAX_DEFAULT => self.answer_bytes_max,
+            chosen => chosen,
+        }
+    }
+}
+
+#[expect(deprecated, reason = "the former name needs its default too")]
 impl Default for Options {
     fn default() -> Self {
         Options {
@@ -49,7 +66,8 @@ impl Default for Options {
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(30),
             silence_timeout: Duration::from_secs(2),
-            response_bytes_max: (16 << 20) + (64 << 10),
+            response_bytes_max: RESPONSE_BYTES_MAX_DEFAULT,
+            answer_bytes_max: RESPONSE_BYTES_MAX_DEFAULT,
             frame_bytes_max: 256 << 10,
             stream_window_bytes: 16 << 20,
             connection_window_bytes: 32 << 20,

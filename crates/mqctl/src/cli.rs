@@ -379,7 +379,7 @@ pub enum Acks {
     #[value(alias = "1")]
     Leader,
     /// When synced to the disks of a majority (Kafka's all)
-    #[value(aliases = ["all", "-1"])]
+    #[value(aliases = ["all", "-1", "quorum"])]
     Majority,
 }
 

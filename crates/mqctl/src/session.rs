@@ -53,7 +53,7 @@ pub(crate) const REMINDER_INTERVAL: Duration = Duration::from_secs(10);
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The keys that `-X` accepts.
-const SETTINGS: [&str; 3] = ["client.id", "connect.timeout.ms", "request.timeout.ms"];
+pub const SETTINGS: [&str; 3] = ["client.id", "connect.timeout.ms", "request.timeout.ms"];
 
 impl Session {
     /// Connects to the first broker that answers.

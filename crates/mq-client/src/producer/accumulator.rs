@@ -20,11 +20,20 @@ use crate::{BatchAck, error::ClientError, partitioner::Partitioner};
 
 /// The records of a batch.
 #[derive(Debug)]
-enum Records {
+pub(super) enum Records {
     /// Uncompressed. More records can be added.
     Gathered(BatchBuilder),
     /// Encoded as they are sent, compressed if the producer's options say so.
     Built(Batch),
+}
+
+impl Records {
+    pub(super) fn size_bytes(&self) -> usize {
+        match self {
+            Records::Gathered(builder) => builder.size_bytes(),
+            Records::Built(batch) => batch.len_bytes(),
+        }
+    }
 }
 
 /// A batch without an outcome. Dropping it releases its part of the buffer.
@@ -64,10 +73,7 @@ impl PendingBatch {
     }
 
     pub(super) fn size_bytes(&self) -> usize {
-        match &self.records {
-            Records::Gathered(builder) => builder.size_bytes(),
-            Records::Built(batch) => batch.len_bytes(),
-        }
+        self.records.size_bytes()
     }
 
     /// The encoded batch. The first call compresses it.
@@ -199,12 +205,12 @@ impl Accumulator {
     pub(super) fn push_batch(
         &mut self,
         partition: i32,
-        batch: BatchBuilder,
+        records: Records,
         permit: OwnedSemaphorePermit,
     ) -> watch::Receiver<Outcome> {
         assert!(!self.closing, "no batch is added after the producer was dropped");
         self.close_batch(partition);
-        let batch = PendingBatch::new(partition, Records::Gathered(batch), Some(permit));
+        let batch = PendingBatch::new(partition, records, Some(permit));
         let outcome = batch.outcome.subscribe();
         self.push_closed(batch);
         outcome

@@ -27,12 +27,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use mq_proto::v1::{Acks, Compression, InitProducerRequest, ProduceRequest, ProduceResponse};
-use mq_types::batch::BatchBuilder;
+use bytes::Bytes;
+use mq_proto::v1::{Acks, Compression, ErrorReason, InitProducerRequest, ProduceRequest, ProduceResponse};
+use mq_types::batch::{Batch, BatchBuilder};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use self::{
-    accumulator::{Accumulator, Pushed},
+    accumulator::{Accumulator, Pushed, Records},
     sequences::Sequences,
 };
 pub use self::{
@@ -41,7 +42,7 @@ pub use self::{
 };
 use crate::{
     client::Client,
-    error::ClientError,
+    error::{ClientError, Failure},
     metadata::{TopicMetadata, TopicWatch},
 };
 
@@ -238,13 +239,29 @@ impl Producer {
     /// ```
     pub async fn send_batch(&self, partition: i32, batch: BatchBuilder) -> BatchDelivery {
         assert!(!batch.is_empty(), "a batch has at least one record");
-        let size_bytes = batch.size_bytes();
+        self.hand_over(partition, Records::Gathered(batch)).await
+    }
+
+    /// The same as [`Producer::send_batch`], for one batch that is encoded already, as Kafka's RecordBatch v2. The batch
+    /// keeps its compression. Its producer id, epoch and sequence are replaced by this producer's.
+    pub async fn send_encoded_batch(&self, partition: i32, kafka_batch: Bytes) -> BatchDelivery {
+        match decode_batch(kafka_batch) {
+            Ok(batch) => self.hand_over(partition, Records::Built(batch)).await,
+            Err(message) => {
+                let failure = Failure { reason: ErrorReason::CorruptBatch, message, ..Failure::default() };
+                BatchDelivery::failed(ClientError::Refused(Box::new(failure)), Arc::clone(&self.endpoint))
+            }
+        }
+    }
+
+    async fn hand_over(&self, partition: i32, records: Records) -> BatchDelivery {
+        let size_bytes = records.size_bytes();
         if let Some(max_bytes) = self.exceeded_limit(size_bytes).await {
             let error = ClientError::BatchTooLarge { size_bytes, max_bytes };
             return BatchDelivery::failed(error, Arc::clone(&self.endpoint));
         }
         let permit = self.shared.acquire_buffer(size_bytes).await;
-        let outcome = self.shared.accumulator().push_batch(partition, batch, permit);
+        let outcome = self.shared.accumulator().push_batch(partition, records, permit);
         self.shared.wake.notify_one();
         BatchDelivery::new(outcome, Arc::clone(&self.endpoint))
     }
@@ -300,6 +317,19 @@ impl Drop for Flushing<'_> {
     fn drop(&mut self) {
         self.0.accumulator().flushes -= 1;
     }
+}
+
+/// Decodes a caller's batch. The checksum is verified here, because setting the producer computes a new one, which would
+/// hide any damage from the broker.
+fn decode_batch(bytes: Bytes) -> Result<Batch, String> {
+    let batch = Batch::decode(bytes).map_err(|error| error.to_string())?;
+    if !batch.checksum_matches() {
+        return Err("the batch does not match its checksum".to_owned());
+    }
+    if batch.record_count() == 0 {
+        return Err("the batch has no records".to_owned());
+    }
+    Ok(batch)
 }
 
 /// The timestamp for records without one, in ms since the Unix epoch.

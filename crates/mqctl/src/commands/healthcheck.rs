@@ -15,26 +15,29 @@ use crate::{
 pub(super) async fn run(globals: &Globals, output: Output, args: Healthcheck) -> anyhow::Result<Exit> {
     let Target { endpoints, options } = Target::of(globals)?;
     for endpoint in endpoints {
-        let error =
-            match tokio::time::timeout(args.timeout, Client::describe_broker(&endpoint, &options)).await {
-                Ok(Ok(described)) if described.ready => {
-                    if !globals.quiet {
-                        print_message(&format!("{endpoint} is ready"));
-                    }
-                    continue;
+        let described =
+            tokio::time::timeout(args.timeout, Client::describe_broker(&endpoint, &options)).await;
+        let answers = matches!(described, Ok(Ok(_)));
+        let error = match described {
+            Ok(Ok(described)) if described.ready => {
+                if !globals.quiet {
+                    print_message(&format!("{endpoint} is ready"));
                 }
-                Ok(Ok(_)) => format!("{endpoint} answers, but is catching up or stopping"),
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("no answer from {endpoint} within {} s", args.timeout.as_secs_f32()),
-            };
+                continue;
+            }
+            Ok(Ok(_)) => format!("{endpoint} answers, but is catching up or stopping"),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no answer from {endpoint} within {} s", args.timeout.as_secs_f32()),
+        };
         print_message(&format!("mqctl: {error}"));
         output.print_json(&json::Healthcheck {
             ready: false,
+            answers,
             endpoint: Some(endpoint),
             error: Some(error),
         })?;
         return Ok(Exit::Unhealthy);
     }
-    output.print_json(&json::Healthcheck { ready: true, endpoint: None, error: None })?;
+    output.print_json(&json::Healthcheck { ready: true, answers: true, endpoint: None, error: None })?;
     Ok(Exit::Ok)
 }

@@ -16,7 +16,7 @@ use mq_log::{
 use mq_types::persist::{LostReason, ReplicaHealth};
 use serde_json::{Value, json};
 
-use super::log::metadata;
+use super::log::{metadata, standing};
 use crate::{
     cli::log::LogRepair,
     exit::Exit,
@@ -291,6 +291,7 @@ fn plan_json(dir: &Path, plan: &Plan, repaired: bool) -> Value {
             "quorum": replica.quorum.0,
             "replica": replica.replica.0,
             "health": format!("{:?}", replica.health),
+            "standing": standing(replica.health),
             "cut": cut,
             "refused": refused,
         })

@@ -46,6 +46,8 @@ pub struct Health {
 #[derive(Debug, Serialize)]
 pub struct Healthcheck {
     pub ready: bool,
+    /// Also true for a broker that answers, but is not ready.
+    pub answers: bool,
     pub endpoint: Option<String>,
     pub error: Option<String>,
 }
@@ -127,9 +129,9 @@ impl Broker {
         Broker {
             broker_id: broker.broker_id,
             state: match broker.state() {
-                BrokerState::Unspecified => "unknown",
                 BrokerState::Up => "up",
                 BrokerState::Down => "down",
+                _ => "unknown",
             },
             drain: match broker.drain() {
                 Drain::Unspecified => None,

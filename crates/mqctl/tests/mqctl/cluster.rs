@@ -239,7 +239,7 @@ async fn a_healthcheck_passes_although_another_broker_is_down() {
     let mqctl = Cluster::default().start().await;
     assert_eq!(mqctl.says("healthcheck --timeout 1m").await, format!("{} is ready", mqctl.endpoint));
     let ran = mqctl.run("healthcheck --timeout 1m -q -o json").await;
-    assert_eq!(json_of(&ran), json!({ "ready": true, "endpoint": null, "error": null }));
+    assert_eq!(json_of(&ran), json!({ "ready": true, "answers": true, "endpoint": null, "error": null }));
     assert_eq!(text(&ran.stderr), "");
 }
 
