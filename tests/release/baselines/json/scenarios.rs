@@ -1,0 +1,224 @@
+//! Runs every command of mqctl that prints JSON, in states in which its lists have items and its fields have values.
+
+use std::path::Path;
+
+use mq_client::v1::{Ack, AckAction};
+use mq_client::{Client, ConsumerOptions, Options, QueueOptions};
+use mq_tests::cluster::{BROKERS, Cluster};
+use mq_tests::process::{Mqd, command, free_address, scratch};
+
+use super::super::wait_until_ready;
+use super::Runs;
+
+/// The value of the last record in a log, which is damaged in the end.
+const LAST_VALUE: &str = "a-value-that-is-stored-once";
+
+pub(super) fn run_all(runs: &mut Runs) {
+    let dir = scratch();
+    runs.config_home = dir.path().to_owned();
+    let (data_dir, [grpc, admin, kafka]) =
+        (dir.path().join("single"), std::array::from_fn(|_| free_address()));
+    let mut single = command(&data_dir, grpc, admin);
+    single.args(["--kafka-listen", &kafka.to_string()]);
+    let mut mqd = Mqd::start_by(single, &data_dir, grpc, admin);
+    wait_until_ready(&mqd);
+
+    let runtime = tokio::runtime::Runtime::new().expect("the system gives threads");
+    let client =
+        runtime.block_on(Client::connect([grpc.to_string()], Options::default())).expect("it listens");
+    runs.target = format!("--brokers {grpc}");
+    topics_and_records(runs, dir.path());
+    groups(runs, &runtime, &client);
+    queues(runs, &runtime, &client);
+    benches(runs);
+    cluster(runs, dir.path(), &kafka.to_string());
+
+    runs.target = format!("--local {}", data_dir.display());
+    runs.ok(&["topic create last -p 1", &format!("produce last {LAST_VALUE}")]);
+    access(runs);
+    drop(runtime);
+    assert!(mqd.terminate().success(), "{}", mqd.log());
+    runs.target = String::new();
+    runs.exits(10, &format!("healthcheck --brokers {grpc}"));
+    logs(runs, &data_dir);
+    profiles(runs, dir.path());
+}
+
+fn topics_and_records(runs: &mut Runs, dir: &Path) {
+    let (bytes, large) = (dir.join("bytes"), dir.join("large"));
+    std::fs::write(&bytes, b"\xff,h=\xff;\xff\n").expect("the scratch directory is writable");
+    std::fs::write(&large, format!("k,{}\nno key", "v".repeat(2_000)))
+        .expect("the scratch directory is writable");
+    runs.ok(&[
+        "version",
+        "healthcheck --timeout 1m",
+        "topic create t -p 1 --config retention.ms=-1",
+        "topic alter t --set max.message.bytes=1024",
+        "produce t -k key -H h=1 a b c",
+        &format!("produce t --file {} -f %k,%h;%v\\n", bytes.display()),
+        "consume t -o start:end",
+        "topic list",
+        "topic describe t",
+        "topic trim t --to 1 --yes",
+        "topic create old -p 1 --config retention.ms=-1",
+        "topic delete old --yes",
+        "topic trash list",
+        "topic trash restore old",
+        "topic delete old --yes",
+        "topic trash purge old --yes",
+    ]);
+    runs.exits(1, &format!("produce t --file {} -f %k,%v\\n", large.display()));
+    runs.exits(1, "topic describe nothing");
+}
+
+fn groups(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
+    runs.ok(&["group seek g -t t --to 1", "group seek g -t t --to 2", "group undo g"]);
+    // The member subscribes to a topic that does not exist, so that there is a finding.
+    let options = ConsumerOptions {
+        instance_id: "first".to_owned(),
+        topic_pattern: "t".to_owned(),
+        ..ConsumerOptions::default()
+    };
+    let mut member = runtime.block_on(client.consumer("g", ["t", "nothing"], options)).expect("it joins");
+    runtime.block_on(member.next()).expect("there are records");
+    runtime.block_on(member.commit()).expect("it holds the partition");
+    let described = runs.until("group describe g", &["/partitions/0/member_id", "/partitions/0/lag_ms"]);
+    runs.until("explain group g", &["/findings/0", "/members/0"]);
+    let id = described["members"][0]["member_id"].as_str().expect("a member has an id");
+    runs.ok(&["group list", "group history g", &format!("group remove-member g {id} --dry-run")]);
+    runtime.block_on(member.close()).expect("it leaves");
+    runs.ok(&["group seek idle -t t --to 1", "group delete idle --dry-run"]);
+}
+
+/// Leaves one record dead, one parked and one locked.
+fn queues(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
+    runs.ok(&[
+        "topic create jobs -p 1",
+        "produce jobs -k key -H h=1 dead parked locked",
+        "queue alter jobs q --set lock.ms=600000",
+    ]);
+    let worker = runtime.block_on(async {
+        let mut worker =
+            client.queue_consumer("q", ["jobs"], QueueOptions::default()).await.expect("it starts");
+        let mut tokens = Vec::new();
+        while tokens.len() < 3 {
+            let locked = worker.next().await.expect("there are records");
+            tokens.extend(locked.deliveries.into_iter().map(|delivery| delivery.lock_token));
+        }
+        let ack = |at: usize, action: AckAction| Ack {
+            lock_tokens: vec![tokens[at].clone()],
+            action: action.into(),
+            ..Ack::default()
+        };
+        worker.acknowledge(Ack { reason: "bad".to_owned(), ..ack(0, AckAction::Reject) });
+        worker.acknowledge(Ack { delay_ms: Some(600_000), ..ack(1, AckAction::Release) });
+        worker.flush().await.expect("the locks are held");
+        worker
+    });
+    runs.until(
+        "explain queue jobs q",
+        &["/findings/0", "/partitions/0/consumers/0", "/partitions/0/oldest_appended_at_ms"],
+    );
+    runs.until("queue describe jobs q", &["/partitions/0/consumers/0", "/oldest_appended_at_ms"]);
+    runs.until("queue list", &["/0/oldest_appended_at_ms"]);
+    runs.ok(&["queue peek jobs q", "queue cancel jobs q --offset 1"]);
+    runtime.block_on(worker.close()).expect("it stops");
+    runs.ok(&["queue redrive jobs q", "queue purge jobs q --yes", "queue delete jobs q --yes"]);
+}
+
+fn benches(runs: &mut Runs) {
+    runs.ok(&[
+        "bench produce load --create -p 1 -n 10 --rate 1000",
+        "bench consume load -n 10",
+        "bench e2e load -n 10",
+        "bench queue work --create -p 1 -n 10 --rate 1000",
+    ]);
+    runs.exits(1, "bench produce t -n 1 --record-size 2KiB");
+}
+
+fn cluster(runs: &mut Runs, dir: &Path, kafka: &str) {
+    let mut cluster = Cluster::new(dir);
+    (0..BROKERS).for_each(|broker| cluster.start(broker));
+    cluster.wait_until_ready();
+    runs.target = format!("--brokers {}", cluster.hosts[0].grpc);
+    runs.ok(&[
+        &format!("mirror --from kafka://{kafka} t"),
+        "topic create one -p 3 -r 1",
+        "cluster raise-level --dry-run",
+    ]);
+    runs.until("partition list one", &["/0/leader_id", "/0/high_watermark", "/0/replicas/0/lag_entries"]);
+    runs.until("partition transfer t/0 --dry-run", &["/leader_id"]);
+    for partition in 0..3 {
+        runs.until(&format!("partition move one/{partition} --to 1 --yes"), &["/complete"]);
+    }
+    runs.until("cluster rebalance --dry-run", &["/moves/0"]);
+    runs.until("cluster drain 3 --leaders-only --no-wait", &["/complete"]);
+    runs.until("cluster info", &["/controller_leader_id", "/brokers/2/drain"]);
+    runs.until("cluster brokers", &["/2/drain"]);
+    runs.until("cluster undrain 3", &["/complete"]);
+
+    cluster.kill(2);
+    runs.until("cluster health", &["/findings/0/since_ms"]);
+    runs.until("explain partition t/0", &["/findings/0/since_ms"]);
+    runs.until("cluster remove 3 --dry-run", &["/moves/0"]);
+}
+
+fn access(runs: &mut Runs) {
+    runs.ok(&[
+        "user create root --role admin --generate-password",
+        "role create readers",
+        "user create ann --role readers --generate-password",
+        "user alter ann --generate-password",
+        "user list",
+        "role list",
+        "acl allow role:readers read topic:t --host 127.0.0.0/8",
+        "acl deny ann write topic:t",
+        "acl list",
+        "acl explain ann read topic:t --host 127.0.0.1",
+        "acl remove deny ann write topic:t",
+        "quota set ann --bytes-in 1MB --bytes-out 1MB --requests 10 --connections 10",
+        "quota list",
+        "quota remove ann",
+        "auth observe",
+        "auth enforce",
+        "auth status",
+        "auth open",
+        "user delete ann --yes",
+        "role delete readers --yes",
+    ]);
+}
+
+/// Reads the logs of a stopped broker, before and after a record is damaged.
+fn logs(runs: &mut Runs, data_dir: &Path) {
+    let dir = data_dir.display();
+    runs.ok(&[
+        &format!("log dump {dir}"),
+        &format!("log verify {dir}"),
+        &format!("log repair {dir} --dry-run"),
+    ]);
+    let quorums = std::fs::read_dir(data_dir.join("quorums")).expect("the broker has logs");
+    let files = quorums.flat_map(|quorum| std::fs::read_dir(quorum.expect("it is listed").path())).flatten();
+    let mut damaged_count = 0;
+    for path in files.map(|file| file.expect("it is listed").path()) {
+        let mut bytes = std::fs::read(&path).expect("the file can be read");
+        if let Some(at) = bytes.windows(LAST_VALUE.len()).position(|window| window == LAST_VALUE.as_bytes()) {
+            bytes[at] ^= 1;
+            std::fs::write(&path, bytes).expect("the file can be written");
+            damaged_count += 1;
+        }
+    }
+    assert_eq!(damaged_count, 1, "one segment has the record");
+    for line in
+        [format!("log dump {dir}"), format!("log verify {dir}"), format!("log repair {dir} --dry-run")]
+    {
+        runs.exits(10, &line);
+    }
+}
+
+fn profiles(runs: &mut Runs, dir: &Path) {
+    std::fs::create_dir(dir.join("mqctl")).expect("the scratch directory is writable");
+    let profile = "current = 'one'\n[profiles.one]\nbrokers = ['mq1:9650']\nca = 'ca.crt'\ncert_dir = 'certs'\n\
+                   user = 'ann'\npassword_file = 'password'\ntoken_file = 'token'\n";
+    std::fs::write(dir.join("mqctl/profiles.toml"), profile).expect("the scratch directory is writable");
+    runs.ok(&["profile list"]);
+}

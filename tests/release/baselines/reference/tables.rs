@@ -1,0 +1,145 @@
+//! The pages of configs, findings, errors and Kafka's APIs.
+
+use mq_engine::controller::{ConfigDef, QueueConfig, TopicConfig, ValueType};
+use mq_types::{ErrorReason, FindingCode};
+use syn::{Expr, ExprLit, Item, Lit};
+
+use super::super::{in_repository, parse_rust, read};
+use super::{Page, code_list};
+
+#[test]
+fn the_configs_of_topics_are_on_their_page() {
+    let mut page =
+        Page::new("topic-configs", "Topic configs", "`crates/mq-engine/src/controller/topic_config.rs`");
+    page.text(
+        "Set a config with `mqctl topic create TOPIC --config KEY=VALUE` or `mqctl topic alter TOPIC --set KEY=VALUE`. \
+         `mqctl topic describe TOPIC` shows the values in force.",
+    );
+    add_configs(&mut page, TopicConfig::DEFINITIONS);
+    page.text("## Configs of Kafka that are refused");
+    let refused = TopicConfig::UNSUPPORTED.iter().map(|(key, why)| [format!("`{key}`"), (*why).to_owned()]);
+    page.table(["config", "why"], refused);
+    page.check();
+}
+
+#[test]
+fn the_configs_of_queues_are_on_their_page() {
+    let mut page =
+        Page::new("queue-configs", "Queue configs", "`crates/mq-engine/src/controller/queue_config.rs`");
+    page.text(
+        "Set a config with `mqctl queue alter TOPIC GROUP --set KEY=VALUE`. `mqctl queue describe TOPIC GROUP` shows the \
+         values in force. `key.order` and `priority.max` exclude each other.",
+    );
+    add_configs(&mut page, QueueConfig::DEFINITIONS);
+    page.check();
+}
+
+fn add_configs(page: &mut Page, definitions: &[&ConfigDef]) {
+    let rows = definitions.iter().map(|definition| {
+        let values = match definition.value_type {
+            ValueType::Number { smallest, largest: i64::MAX, .. } => format!("{smallest} or more"),
+            ValueType::Number { smallest, largest, .. } => format!("{smallest} to {largest}"),
+            ValueType::Ratio { .. } => "0.0 to 1.0".to_owned(),
+            ValueType::Choice { choices } => code_list(choices),
+            ValueType::Topic => "the name of a topic".to_owned(),
+        };
+        let default = Some(definition.default_value()).filter(|value| !value.is_empty());
+        let default = default.map_or("none".to_owned(), |value| format!("`{value}`"));
+        [format!("`{}`", definition.name), default, values, definition.documentation.to_owned()]
+    });
+    page.table(["config", "default", "values", "meaning"], rows);
+}
+
+#[test]
+fn the_findings_are_on_their_page() {
+    let mut page = Page::new("findings", "Findings", "`crates/mq-types/src/finding_code.rs`");
+    page.text(
+        "`mqctl cluster health` and `mqctl explain partition`, `group` and `queue` report findings. Each has a severity, a \
+         subject, one of these codes, and a message with the numbers. `error`: something does not work. `warning`: \
+         everything works, but with less safety or speed than promised. `info`: nothing has to be done. Match on the \
+         code; the messages may change.",
+    );
+    let rows = FindingCode::ALL.iter().map(|code| [format!("`{}`", code.name()), code.meaning().to_owned()]);
+    page.table(["code", "meaning, and what to do"], rows);
+    page.check();
+}
+
+#[test]
+fn the_errors_are_on_their_page() {
+    let source = "`crates/mq-types/src/error_reason.rs`, `proto/mq/v1/error.proto` and\n`crates/mq-client/src/error.rs`";
+    let mut page = Page::new("errors", "Errors", source);
+    page.text("## Reasons that brokers give");
+    page.text(
+        "A failed gRPC call has its reason in the trailer `mq-reason`, and in a `google.rpc.ErrorInfo` with the metadata. \
+         A failed item of a request has an `ItemError`. A retriable request was certainly not carried out, and may \
+         succeed later. Go by `retriable` or the trailer `mq-retriable`, not by a list of reasons: there may be new ones.",
+    );
+    let proto = read(&in_repository("proto/mq/v1/error.proto"));
+    let rows = ErrorReason::ALL.iter().map(|reason| {
+        // The tests of mq-grpc compare these brackets with what a broker sends.
+        let (_, line) =
+            proto.split_once(&format!("ERROR_REASON_{reason} = ")).expect("every reason is in the proto");
+        let promised = line.split(['[', ']']).nth(1).expect("[CODE: keys]");
+        let (code, keys) = promised.split_once(": ").unwrap_or((promised, ""));
+        [
+            format!("`{reason}`"),
+            reason.number().to_string(),
+            format!("`{code}`"),
+            if reason.retriable() { "yes" } else { "no" }.to_owned(),
+            code_list(keys.split(", ").filter(|key| !key.is_empty())),
+            reason.meaning().to_owned(),
+        ]
+    });
+    page.table(["reason", "number", "gRPC code", "retriable", "metadata", "meaning"], rows);
+    page.text("## Errors of the Rust client and of mqctl");
+    page.text(
+        "`ClientError::name` and the `reason` that `mqctl -o json` prints are a broker's reason, or one of these. mqctl \
+         adds `USAGE` for invalid arguments, `STATE_GONE` for a data directory that `log repair` cannot recover, and \
+         `FAILED` for all other errors.",
+    );
+    page.table(["name", "meaning"], client_errors().into_iter());
+    page.check();
+}
+
+/// The name and the doc comment of each variant of `ClientError` that is not a broker's refusal.
+fn client_errors() -> Vec<[String; 2]> {
+    let path = in_repository("crates/mq-client/src/error.rs");
+    let source = read(&path);
+    let variants = parse_rust(&path).items.into_iter().find_map(|item| match item {
+        Item::Enum(item) if item.ident == "ClientError" => Some(item.variants),
+        _ => None,
+    });
+    let own =
+        variants.expect("the file has ClientError").into_iter().filter(|variant| variant.ident != "Refused");
+    let rows = own.map(|variant| {
+        let arm = format!("ClientError::{} {{ .. }} => \"", variant.ident);
+        let name =
+            source.split_once(&arm).and_then(|(_, rest)| rest.split('"').next()).expect("each has a name");
+        let docs = variant.attrs.iter().filter_map(|attribute| {
+            match &attribute.meta.require_name_value().ok()?.value {
+                Expr::Lit(ExprLit { lit: Lit::Str(line), .. }) => Some(line.value()),
+                _ => None,
+            }
+        });
+        [format!("`{name}`"), docs.collect::<String>().trim().to_owned()]
+    });
+    rows.collect()
+}
+
+#[test]
+fn kafkas_apis_are_on_their_page() {
+    let mut page = Page::new("kafka-apis", "Kafka's APIs", "`crates/mq-kafka/src/apis.rs`");
+    let mut apis = Vec::from_iter(mq_kafka::served_apis());
+    apis.sort_by_key(|api| api.key);
+    page.text(&format!(
+        "The Kafka port serves these {} APIs, and names them with the same versions in its answer to `ApiVersions`.",
+        apis.len()
+    ));
+    let rows = apis.iter().map(|api| {
+        let (oldest, newest) = (api.versions.start(), api.versions.end());
+        let versions = if oldest == newest { oldest.to_string() } else { format!("{oldest} to {newest}") };
+        [api.key.to_string(), api.name.to_owned(), versions]
+    });
+    page.table(["key", "API", "versions"], rows);
+    page.check();
+}
