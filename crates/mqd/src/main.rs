@@ -8,6 +8,8 @@ mod config;
 mod demo;
 mod open_files;
 mod recover;
+#[cfg(test)]
+mod reference;
 mod running_broker;
 mod security;
 mod serve;

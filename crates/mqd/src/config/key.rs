@@ -50,7 +50,7 @@ impl fmt::Display for RawValue {
 }
 
 /// The field of [`Config`] that a key sets, with the type and range of its values.
-pub(super) enum Field {
+pub(crate) enum Field {
     Address(fn(&mut Config) -> &mut SocketAddr),
     /// A list, or a text with commas.
     Addresses(fn(&mut Config) -> &mut Vec<SocketAddr>),
@@ -119,7 +119,7 @@ impl Field {
     }
 
     /// Describes the valid values, for messages.
-    pub(super) fn expects(&self) -> String {
+    pub(crate) fn expects(&self) -> String {
         match self {
             Field::Address(_) => {
                 "an IP address and a port, such as \"127.0.0.1:9650\" or \"[::1]:9650\"".to_owned()
@@ -170,7 +170,7 @@ impl Field {
     }
 
     /// Prints the field's value as TOML that [`Field::set`] accepts.
-    pub(super) fn to_toml(&self, config: &mut Config) -> String {
+    pub(crate) fn to_toml(&self, config: &mut Config) -> String {
         match self {
             Field::Address(field) => quoted(&field(config).to_string()),
             Field::Size(field, _) => quoted(&show_size(*field(config))),

@@ -4,16 +4,16 @@
 //! This is the only module that reads them. Whatever it returns has been checked; nothing is started here.
 
 mod check;
-mod environment;
+pub(crate) mod environment;
 mod file;
 mod image;
 mod key;
 mod log_level;
 mod print;
 mod problem;
-mod renamed;
+pub(crate) mod renamed;
 mod suggest;
-mod table;
+pub(crate) mod table;
 mod warning;
 mod web;
 

@@ -1,23 +1,24 @@
 //! The table of all configuration keys.
 //!
-//! The file, the environment, suggestions, `--print-config` and the example file are all based on this table.
+//! The file, the environment, suggestions, `--print-config`, the example file and the reference page are all based on
+//! this table.
 
 use super::key::Field;
 use std::time::Duration;
 
 /// A configuration key.
-pub(super) struct Key {
+pub(crate) struct Key {
     /// The name, as `section.key`. Keys of one section are adjacent in [`KEYS`].
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// What the key means, for users. Lines are shorter than 110 columns.
-    pub(super) meaning: &'static str,
+    pub(crate) meaning: &'static str,
     /// The field of the configuration that this key sets.
-    pub(super) field: Field,
+    pub(crate) field: Field,
 }
 
 impl Key {
     /// The section, such as `grpc`, and the key's name within it.
-    pub(super) fn split(&self) -> (&'static str, &'static str) {
+    pub(crate) fn split(&self) -> (&'static str, &'static str) {
         self.name.split_once('.').expect("every key of the table has a section")
     }
 }
@@ -36,7 +37,7 @@ const fn seconds(seconds: u64) -> Duration {
 }
 
 /// All keys, section by section.
-pub(super) const KEYS: &[Key] = &[
+pub(crate) const KEYS: &[Key] = &[
     Key {
         name: "broker.id",
         meaning: "The broker's number in its cluster. A data directory belongs to the id that first used it.",
