@@ -6,10 +6,11 @@
 mod mqd;
 
 use mq_client::{Client, Credentials, Options, v1};
-use mqd::{Mqd, directory};
-use std::io::{ErrorKind, Read, Write};
+use mqd::{Mqd, command, directory};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
+use std::process::Stdio;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +38,12 @@ const ADMIN_ROUTES: [&str; 7] = [
     "OPTIONS /log-level",
     "GET /unknown",
 ];
+
+/// A loopback address that no other process uses.
+fn own_address(port: u16) -> String {
+    let [_, b, c, d] = std::process::id().to_be_bytes();
+    format!("127.{}.{c}.{d}:{port}", b + 1)
+}
 
 fn request(route: &str, headers: &[&str], body: &str) -> String {
     let headers = String::from_iter(headers.iter().flat_map(|header| [header, "\r\n"]));
@@ -148,6 +155,26 @@ fn probes_pass_under_listed_advertised_and_private_names_and_without_one() {
 }
 
 #[test]
+fn a_broker_that_starts_is_alive_under_any_name_and_says_nothing_else() {
+    let directory = directory();
+    let [admin, peer, absent] = [19_752, 19_751, 19_753].map(own_address);
+    let mut command = command(directory.path());
+    command.args(["--admin-listen", &admin, "--peer-listen", &peer, "--seeds", &format!("{peer},{absent}")]);
+    let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut log = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+    let responses = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+        assert!(log.by_ref().take(100).any(|line| line.contains("waiting for a cluster")));
+        ["GET /livez", "GET /readyz"]
+            .map(|route| send(admin.parse().unwrap(), route, &["host: mq.example.com"], ""))
+    }));
+    child.kill().unwrap();
+    child.wait().unwrap();
+    let [alive, ready] = responses.unwrap();
+    assert_response(&alive, 200, "alive");
+    assert_response(&ready, 403, "http.hosts");
+}
+
+#[test]
 fn what_a_browser_sends_without_a_preflight_changes_nothing() {
     let directory = directory();
     let mqd = Mqd::start(directory.path(), &[]);
@@ -198,8 +225,7 @@ async fn enforced_rules_allow_any_host_but_no_other_origin_and_not_on_the_socket
 #[test]
 fn the_other_ports_close_the_connection_before_they_reach_the_body() {
     let directory = directory();
-    let [_, b, c, d] = std::process::id().to_be_bytes();
-    let [kafka, amqp, peer] = [19_092, 15_672, 19_651].map(|port| format!("127.{}.{c}.{d}:{port}", b + 1));
+    let [kafka, amqp, peer] = [19_092, 15_672, 19_651].map(own_address);
     let listeners = [
         ("MQ__KAFKA__LISTEN", &*kafka),
         ("MQ__AMQP__LISTEN", &amqp),

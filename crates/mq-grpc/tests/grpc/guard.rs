@@ -18,13 +18,14 @@ async fn create(
     let message =
         v1::CreateTopicRequest { topic: topic.to_owned(), partition_count: 1, ..Default::default() };
     let message = message.encode_to_vec();
-    let frame = [&[0, 0, 0, 0, u8::try_from(message.len()).unwrap()], &message[..]].concat();
+    let frame = [&[0, 0, 0, 0, u8::try_from(message.len()).expect("it is short")], &message[..]].concat();
     let mut request = Request::builder().method(method).uri("/mq.v1.AdminService/CreateTopic");
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    let request = request.body(Body::new(String::from_utf8(frame).unwrap())).unwrap();
-    let status = within(running.channel().oneshot(request)).await.unwrap().status();
+    let body = Body::new(String::from_utf8(frame).expect("it is ASCII"));
+    let request = request.body(body).expect("the headers are valid");
+    let status = within(running.channel().oneshot(request)).await.expect("it is answered").status();
     let describe = v1::DescribeTopicRequest { topic: topic.to_owned() };
     (status, AdminServiceClient::new(running.channel()).describe_topic(describe).await.is_ok())
 }
