@@ -37,6 +37,15 @@ pub fn program(name: &str) -> PathBuf {
     path
 }
 
+/// The `mqd` of another build, in the directory that this variable names. Without one, prints that the test is skipped.
+pub fn other_mqd(variable: &str) -> Option<PathBuf> {
+    let dir = std::env::var_os(variable);
+    if dir.is_none() {
+        crate::print_always(&format!("skipped: {variable} names no other build of mqd"));
+    }
+    Some(Path::new(&dir?).join("mqd"))
+}
+
 /// A new directory on the real file system, removed when dropped.
 pub fn scratch() -> tempfile::TempDir {
     let target = std::env::current_exe().expect("a process knows its program");
@@ -66,7 +75,12 @@ pub fn free_address() -> SocketAddr {
 
 /// The command that starts a broker on this directory and at these addresses.
 pub fn command(data_dir: &Path, grpc: SocketAddr, admin: SocketAddr) -> Command {
-    let mut command = Command::new(program("mqd"));
+    command_of(&program("mqd"), data_dir, grpc, admin)
+}
+
+/// The same as [`command`], with another build of `mqd`.
+pub fn command_of(mqd: &Path, data_dir: &Path, grpc: SocketAddr, admin: SocketAddr) -> Command {
+    let mut command = Command::new(mqd);
     command
         .arg("--data-dir")
         .arg(data_dir)
