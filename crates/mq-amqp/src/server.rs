@@ -1,6 +1,7 @@
 //! The listeners for AMQP's clients, and their options.
 
 use crate::connection;
+use futures::future::BoxFuture;
 use mq_port::Pool;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -37,12 +38,20 @@ impl Server {
 
     /// Serves until `stopped` is ready, confirms the messages that were read, tells the clients, and returns. Dropping
     /// the future closes all connections.
-    pub async fn serve(self, listeners: Vec<TcpListener>, stopped: impl Future<Output = ()>) {
-        let server = &Arc::new(self);
-        let serve = |_, place, socket| connection::serve(Arc::clone(server), place, socket);
-        tokio::join!(server.pool.listen("amqp", listeners, &server.stopping, serve), async {
-            stopped.await;
-            server.stopping.cancel();
-        });
+    ///
+    /// The future is boxed so that the server is compiled in this crate, and not again in each caller.
+    pub fn serve(
+        self,
+        listeners: Vec<TcpListener>,
+        stopped: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let server = &Arc::new(self);
+            let serve = |_, place, socket| connection::serve(Arc::clone(server), place, socket);
+            tokio::join!(server.pool.listen("amqp", listeners, &server.stopping, serve), async {
+                stopped.await;
+                server.stopping.cancel();
+            });
+        })
     }
 }

@@ -20,6 +20,7 @@ use crate::security::Security;
 use crate::shutdown::{EndOnDrop, Threads};
 use crate::unsent_records::UnsentRecords;
 use crate::views::Views;
+use futures::future::BoxFuture;
 use mq_engine::PartitionView;
 use mq_engine::controller::Topic;
 use mq_engine::fetch::Isolation;
@@ -290,8 +291,8 @@ impl Broker {
     }
 
     /// Completes when this broker is no longer ready.
-    pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.inner.stopping.clone().cancelled_owned()
+    pub fn stopping(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.inner.stopping.clone().cancelled_owned())
     }
 
     /// The problems of this broker, and what to do about each.

@@ -22,6 +22,7 @@ use crate::unsent_records::UnsentRecords;
 use crate::views::Views;
 use crate::writer::{Writer, WriterContext};
 use crate::{deletion, health, readiness, ticker};
+use futures::future::BoxFuture;
 use mq_engine::controller::{BrokerInfo, Image};
 use mq_engine::{ClockNote, Engine};
 use mq_log::compaction::{Compactor, CompactorOptions};
@@ -76,7 +77,7 @@ impl Broker {
     /// # Errors
     /// The broker does not run. The message says what to do.
     pub async fn start(options: Options) -> Result<Broker, StartError> {
-        start(options, None).await
+        start_boxed(options, None).await
     }
 
     /// Locks the data directory, recovers its logs, starts, and waits until the partitions have leaders. A broker with a
@@ -86,8 +87,17 @@ impl Broker {
     /// # Errors
     /// The broker does not run. The message says what to do.
     pub async fn start_listening(options: Options, peer_port: TcpListener) -> Result<Broker, StartError> {
-        start(options, Some(peer_port)).await
+        start_boxed(options, Some(peer_port)).await
     }
+}
+
+/// An `async fn` is compiled in each crate that awaits it, together with the tasks that it spawns. A boxed future is
+/// compiled here, once, and with this crate's optimisation.
+fn start_boxed(
+    options: Options,
+    peer_port: Option<TcpListener>,
+) -> BoxFuture<'static, Result<Broker, StartError>> {
+    Box::pin(start(options, peer_port))
 }
 
 async fn start(options: Options, peer_port: Option<TcpListener>) -> Result<Broker, StartError> {

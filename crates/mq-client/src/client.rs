@@ -4,8 +4,9 @@
 //! because the broker could not be reached. A request whose outcome is unknown is sent again only if it changes nothing
 //! and another broker is up. All other errors are returned to the caller.
 
-use std::{sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc, time::Duration};
 
+use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use mq_proto::v1::ItemError;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -27,6 +28,16 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 pub struct Client {
     pub(crate) brokers: Arc<Brokers>,
 }
+
+/// The response to one attempt of a call.
+pub(crate) trait Reply<Res>: Future<Output = Result<Response<Res>, Status>> + Send + 'static {}
+impl<Res, Sent: Future<Output = Result<Response<Res>, Status>> + Send + 'static> Reply<Res> for Sent {}
+
+/// The response of any call. With it the loop of retries is compiled once, and not for each of some sixty calls.
+type AnyResponse = Box<dyn Any + Send>;
+/// Makes one attempt of a call at this broker, with this timeout.
+type SendAttempt<'a> =
+    dyn Fn(Connection, Duration) -> BoxFuture<'static, Result<AnyResponse, Status>> + Sync + 'a;
 
 /// What a request does, which decides whether it may be carried out twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -102,19 +113,19 @@ impl Client {
     }
 
     /// Makes a call that must not be carried out twice.
-    pub(crate) async fn call<Req: Clone, Res, Sent: Future<Output = Result<Response<Res>, Status>>>(
+    pub(crate) async fn call<Req: Clone + Sync, Res: Send + 'static, Sent: Reply<Res>>(
         &self,
         request: Req,
-        send: impl Fn(Connection, Request<Req>) -> Sent,
+        send: impl Fn(Connection, Request<Req>) -> Sent + Sync,
     ) -> Result<Res, ClientError> {
         self.retry(Access::Write, request, send).await
     }
 
     /// Makes a call that changes nothing.
-    pub(crate) async fn query<Req: Clone, Res, Sent: Future<Output = Result<Response<Res>, Status>>>(
+    pub(crate) async fn query<Req: Clone + Sync, Res: Send + 'static, Sent: Reply<Res>>(
         &self,
         request: Req,
-        send: impl Fn(Connection, Request<Req>) -> Sent,
+        send: impl Fn(Connection, Request<Req>) -> Sent + Sync,
     ) -> Result<Res, ClientError> {
         self.retry(Access::Read, request, send).await
     }
@@ -133,12 +144,22 @@ impl Client {
         true
     }
 
-    async fn retry<Req: Clone, Res, Sent: Future<Output = Result<Response<Res>, Status>>>(
+    async fn retry<Req: Clone + Sync, Res: Send + 'static, Sent: Reply<Res>>(
         &self,
         access: Access,
         request: Req,
-        send: impl Fn(Connection, Request<Req>) -> Sent,
+        send: impl Fn(Connection, Request<Req>) -> Sent + Sync,
     ) -> Result<Res, ClientError> {
+        let attempt = |broker, timeout| {
+            let mut message = Request::new(request.clone());
+            message.set_timeout(timeout);
+            send(broker, message).map_ok(|response| Box::new(response.into_inner()) as AnyResponse).boxed()
+        };
+        let response = self.retry_any(access, &attempt).boxed().await?;
+        Ok(*response.downcast().expect("the response is that of this call"))
+    }
+
+    async fn retry_any(&self, access: Access, send: &SendAttempt<'_>) -> Result<AnyResponse, ClientError> {
         let mut backoff = self.backoff();
         let mut unreachable: Vec<Attempt> = Vec::new();
         loop {
@@ -150,12 +171,10 @@ impl Client {
             let Some(broker) = next.filter(|_| unreachable.is_empty() || !time_left.is_zero()) else {
                 return Err(ClientError::Unreachable { attempts: unreachable });
             };
-            let mut message = Request::new(request.clone());
-            message.set_timeout(time_left);
-            let sent = send(broker.clone(), message);
+            let sent = send(broker.clone(), time_left);
             let response = async { sent.await.map_err(|status| broker.error(&status)) };
             let error = match self.brokers.unless_silent(&broker, response).await {
-                Ok(response) => return Ok(response.into_inner()),
+                Ok(response) => return Ok(response),
                 Err(error) => error,
             };
             self.brokers.note_failure(&broker, &error);

@@ -14,6 +14,7 @@ use crate::transport::guard::Guarded;
 use crate::transport::listeners::Listeners;
 use crate::transport::logins::{HEALTH_CHECK, Logins};
 use crate::transport::request_body::{self, ENVELOPE_BYTES};
+use futures::future::BoxFuture;
 use http::{HeaderName, Method};
 use mq_broker::Broker;
 use mq_port::{HttpGuard, HttpOptions, Limits, Pool, RequestBudget};
@@ -24,7 +25,6 @@ use mq_proto::v1::consumer_service_server::ConsumerServiceServer;
 use mq_proto::v1::group_service_server::GroupServiceServer;
 use mq_proto::v1::producer_service_server::ProducerServiceServer;
 use mq_proto::v1::queue_service_server::QueueServiceServer;
-use std::future::Future;
 use std::sync::Arc;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
@@ -140,7 +140,13 @@ impl Server {
     /// NOT_SERVING, long polls are answered, and streams end with UNAVAILABLE. Returns when the last connection has
     /// ended. A client that does not receive can delay that, so callers should not wait for ever. Dropping the future
     /// ends all streams.
-    pub async fn serve(self, listener: TcpListener, stopped: impl Future<Output = ()> + Send) {
+    ///
+    /// The future is boxed so that the server is compiled in this crate, and not again in each caller.
+    pub fn serve(self, listener: TcpListener, stopped: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        Box::pin(self.run(listener, stopped))
+    }
+
+    async fn run(self, listener: TcpListener, stopped: BoxFuture<'static, ()>) {
         let Server { pool, options, socket } = self;
         let broker = pool.broker.clone();
         let stopping = CancellationToken::new();

@@ -1,6 +1,7 @@
 //! The listeners for Kafka's clients, and their options.
 
 use crate::connection;
+use futures::future::BoxFuture;
 use mq_port::Pool;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -63,12 +64,20 @@ impl Server {
     ///
     /// The listeners are in the order of the broker's `kafka_endpoints`. The clients of the n-th listener are told the
     /// n-th endpoint of every broker.
-    pub async fn serve(self, listeners: Vec<TcpListener>, stopped: impl Future<Output = ()>) {
-        let server = &Arc::new(self);
-        let serve = |number, place, socket| connection::serve(Arc::clone(server), number, place, socket);
-        tokio::join!(server.pool.listen("kafka", listeners, &server.stopping, serve), async {
-            stopped.await;
-            server.stopping.cancel();
-        });
+    ///
+    /// The future is boxed so that the server is compiled in this crate, and not again in each caller.
+    pub fn serve(
+        self,
+        listeners: Vec<TcpListener>,
+        stopped: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let server = &Arc::new(self);
+            let serve = |number, place, socket| connection::serve(Arc::clone(server), number, place, socket);
+            tokio::join!(server.pool.listen("kafka", listeners, &server.stopping, serve), async {
+                stopped.await;
+                server.stopping.cancel();
+            });
+        })
     }
 }

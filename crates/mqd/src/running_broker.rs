@@ -198,7 +198,7 @@ fn serve_amqp(server: mq_amqp::Server, listeners: Vec<TcpListener>) -> (impl Fut
     let stop = AmqpStop::default();
     let (ordered, done) = (stop.ordered.clone().cancelled_owned(), stop.done.clone());
     let serving = async move {
-        server.serve(listeners, ordered).await;
+        server.serve(listeners, Box::pin(ordered)).await;
         done.cancel();
     };
     (serving, stop)

@@ -94,7 +94,7 @@ async fn a_consumer_continues_on_another_endpoint_without_getting_uncommitted_re
     let endpoints = [listener.local_addr().unwrap().to_string(), running.client.endpoint()];
     let (stop, stopped) = oneshot::channel::<()>();
     let server = mq_grpc::Server::new(running.broker.clone(), mq_grpc::Options::default());
-    let served = tokio::spawn(server.serve(listener, async { stopped.await.unwrap_or(()) }));
+    let served = tokio::spawn(server.serve(listener, Box::pin(async { stopped.await.unwrap_or(()) })));
     let mut consumer = join(&Client::connect(endpoints, Options::default()).await.unwrap(), None).await;
     assert_eq!(pass(&running, &mut consumer, 0).await, [0]);
     drop(stop);

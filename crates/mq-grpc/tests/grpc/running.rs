@@ -1,6 +1,6 @@
 //! A broker with a front end on a port of its own, and short forms of the requests that the tests send.
 
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use mq_broker::{Broker, BrokerSession, Session};
 use mq_grpc::Server;
 use mq_proto::v1;
@@ -9,17 +9,13 @@ use mq_proto::v1::cluster_service_client::ClusterServiceClient;
 use mq_proto::v1::consumer_service_client::ConsumerServiceClient;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::sync::Arc;
-use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-/// Longer than any test takes: a test that waits so long has lost something.
-pub(crate) const LONG: Duration = Duration::from_secs(60);
+pub(crate) use mq_testkit::{LONG, within};
 
 /// A broker that serves on a loopback port.
 pub(crate) struct Running {
@@ -40,59 +36,34 @@ pub(crate) async fn start_with(options: mq_grpc::Options) -> Running {
 }
 
 pub(crate) async fn start_on(options: mq_grpc::Options, shards: u16, limits: mq_broker::Limits) -> Running {
-    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
-    let broker = Broker::start(mq_broker::Options {
-        shards,
-        limits,
-        preallocate_step_bytes: 1 << 20,
-        fatal: Arc::new(|error| panic!("{error}")),
-        grpc_endpoint: "advertised.example:9650".to_owned(),
-        rack: "here".to_owned(),
-        ..mq_broker::Options::new(directory.path(), mq_types::BrokerId(1))
+    let started = mq_testkit::start(|broker| {
+        broker.shards = shards;
+        broker.limits = limits;
+        broker.grpc_endpoint = "advertised.example:9650".to_owned();
+        broker.rack = "here".to_owned();
     })
-    .await
-    .expect("the broker starts");
-    serve(broker, options, directory).await
+    .await;
+    serve(started.broker, options, started.directory).await
 }
 
 /// A cluster of the brokers 1 to 3, all of which vote in quorum 0.
 pub(crate) async fn start_three() -> Vec<Running> {
-    let listeners = try_join_all(["127.0.0.1:0"; 3].map(tokio::net::TcpListener::bind)).await.expect("ports");
-    let address =
-        |listener: &tokio::net::TcpListener| listener.local_addr().expect("it is bound").to_string();
-    let seeds: Vec<_> = listeners.iter().map(address).collect();
-    let started = (1..).zip(listeners).map(async |(id, listener)| {
-        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
-        let options = mq_broker::Options {
-            limits: mq_broker::Limits { disk_ballast_bytes: 0, ..Default::default() },
-            preallocate_step_bytes: 1 << 20,
-            grpc_endpoint: format!("broker-{id}:9650"),
-            peer_endpoint: address(&listener),
-            seeds: seeds.clone(),
-            retention_interval_ms: 100,
-            ..mq_broker::Options::new(directory.path(), mq_types::BrokerId(id))
-        };
-        let broker = Broker::start_listening(options, listener).await.expect("the broker starts");
-        let running = serve(broker, mq_grpc::Options::default(), directory).await;
-        let voters =
-            |view: mq_broker::PartitionView| view.members.iter().filter(|member| member.voter).count();
-        let connected = || running.broker.peers().iter().filter(|peer| peer.is_connected).count();
-        while connected() < 2 || running.local().view(mq_types::QuorumId::CONTROLLER).map(voters) != Some(3) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        running
-    });
-    within(join_all(started)).await
+    let brokers = mq_testkit::start_cluster(3, &|options| {
+        options.shards = 2;
+        options.grpc_endpoint = format!("broker-{}:9650", options.broker_id);
+        options.retention_interval_ms = 100;
+    })
+    .await;
+    join_all(brokers.into_iter().map(|started| serve(started.broker, Default::default(), started.directory)))
+        .await
 }
 
 pub(crate) async fn serve(broker: Broker, options: mq_grpc::Options, directory: TempDir) -> Running {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
-    let address = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let (listener, address) = mq_testkit::listen().await;
+    let address = format!("http://{address}");
     let (stop, stopped) = oneshot::channel();
     let server = Server::new(broker.clone(), options);
-    let served = tokio::spawn(server.serve(listener, async move {
-        let _ = stopped.await;
-    }));
+    let served = tokio::spawn(server.serve(listener, Box::pin(async { stopped.await.unwrap_or(()) })));
     let channel = connect(&address).await;
     Running { broker, address, stop: Some(stop), served, channel, _directory: directory }
 }
@@ -215,11 +186,6 @@ impl Running {
         assert_eq!(deleted.partitions[0].error, None);
         assert_eq!(deleted.partitions[0].log_start_offset, before);
     }
-}
-
-/// Waits for a result, but not longer than any test takes.
-pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(LONG, future).await.expect("it takes no longer than any test")
 }
 
 pub(crate) fn record(key: Option<&str>, value: &str) -> v1::Record {
