@@ -128,7 +128,7 @@ pub enum Command {
     /// Measure throughput and latency
     #[command(subcommand, after_help = examples::BENCH)]
     Bench(bench::Bench),
-    /// Generate certificates, or shell completion scripts
+    /// Generate certificates, shell completion scripts or man pages
     #[command(subcommand, after_help = examples::GENERATE)]
     Generate(Generate),
     /// Check that each broker in --brokers is ready: exit code 0 if so, else 10
@@ -463,6 +463,12 @@ pub enum Generate {
     Completion {
         /// The shell
         shell: Shell,
+    },
+    /// Write a man page for each command
+    #[command(after_help = examples::MAN)]
+    Man {
+        /// The directory for the pages
+        dir: PathBuf,
     },
 }
 

@@ -127,6 +127,10 @@ Examples:
   mqctl generate completion zsh > \"${fpath[1]}/_mqctl\"
   mqctl generate completion fish > ~/.config/fish/completions/mqctl.fish";
 
+pub(crate) const MAN: &str = "\
+Examples:
+  mqctl generate man ~/.local/share/man/man1";
+
 pub(crate) const HEALTHCHECK: &str = "\
 Examples:
   mqctl healthcheck

@@ -32,6 +32,11 @@ Examples:
   mqd recover --data-dir mq-data --describe b1  several survivors: first this on each of them,
   mqd recover --data-dir mq-data b1 b2          then this on each, with the descriptions of all";
 
+const GENERATE_EXAMPLES: &str = "\
+Examples:
+  mqd generate completion bash > /etc/bash_completion.d/mqd
+  mqd generate man ~/.local/share/man/man1";
+
 /// mq: a durable, replicated log with a gRPC API. Without a command, mqd serves one broker.
 #[derive(Debug, Parser)]
 #[command(name = "mqd", version, after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
@@ -51,6 +56,24 @@ pub(crate) enum Command {
     /// Makes a new cluster of the brokers that are left, when a majority is gone for good.
     #[command(after_help = RECOVER_EXAMPLES)]
     Recover(Recover),
+    /// Writes a completion script for a shell, or man pages.
+    #[command(subcommand, after_help = GENERATE_EXAMPLES)]
+    Generate(Generate),
+}
+
+/// Files for other tools.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Generate {
+    /// Prints a completion script for a shell.
+    Completion {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Writes a man page for each command.
+    Man {
+        /// The directory for the pages
+        dir: PathBuf,
+    },
 }
 
 /// The flags for serving.

@@ -6,6 +6,7 @@ mod admin;
 mod cli;
 mod config;
 mod demo;
+mod generate;
 mod open_files;
 mod recover;
 #[cfg(test)]
@@ -39,6 +40,7 @@ fn main() -> ExitCode {
     let ended = match &cli.command {
         Some(cli::Command::Demo(demo)) => runtime.block_on(demo::run(demo)),
         Some(cli::Command::Recover(flags)) => recover::run(flags),
+        Some(cli::Command::Generate(what)) => generate::run(what),
         None => runtime.block_on(serve::run(&cli.serve)),
     };
     runtime.shutdown_timeout(SHUTDOWN_WAIT);

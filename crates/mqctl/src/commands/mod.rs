@@ -7,9 +7,9 @@ mod certs;
 mod change;
 mod cluster;
 mod cluster_change;
-mod completion;
 mod consume;
 mod explain;
+mod generate;
 mod group;
 mod group_change;
 mod healthcheck;
@@ -89,7 +89,8 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
             mirror::run(&Session::open(&globals, output(args.output)).await?, &args).await
         }
         Command::Bench(command) => bench::run(&globals, format, command).await,
-        Command::Generate(Generate::Completion { shell }) => completion::run(shell),
+        Command::Generate(Generate::Completion { shell }) => generate::completion(shell),
+        Command::Generate(Generate::Man { dir }) => generate::man_pages(&dir),
         Command::Healthcheck(args) => healthcheck::run(&globals, output(args.output), args).await,
         Command::Version(args) => version::run(output(args.output)),
     }
