@@ -2,16 +2,23 @@
 //!
 //! Once the cluster has that level, each broker greets the controller with a new message. The leader commits a new
 //! command for it, and all brokers store the greetings in a snapshot of a new format. The older build can read none of
-//! the three, so the test fails if one is used too early.
+//! the three, so the test fails if one is used too early. For clients, the level adds the topic `next-level`.
 
-use crate::controller::{ClusterCommand, Command, Image, Reply};
+use crate::api::Error;
+use crate::controller::{ClusterCommand, Command, Feature, Image, Reply};
 use crate::turn::Turn;
 use crate::{Effect, Engine, Event, Input, PeerMessage, Recipient};
 use mq_types::{BrokerId, Levels, ShardId};
 
+const NEXT_LEVEL: Feature = Feature { name: "the topic \"next-level\"", level: Levels::SUPPORTED.newest };
+
 impl Image {
     pub(crate) fn has_next_level(&self) -> bool {
-        self.level == Levels::SUPPORTED.newest
+        self.has(NEXT_LEVEL)
+    }
+
+    pub(crate) fn check_next_level_topic(&self, name: &str) -> Result<(), Error> {
+        if name == "next-level" { self.require(NEXT_LEVEL) } else { Ok(()) }
     }
 
     pub(crate) fn add_greeting(&mut self, broker: BrokerId) -> Reply {

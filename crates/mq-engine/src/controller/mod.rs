@@ -12,6 +12,7 @@ mod config_def;
 #[expect(clippy::module_inception, reason = "a file is named for the noun it holds")]
 mod controller;
 mod coordinators;
+mod feature;
 mod group_configs;
 mod image;
 mod image_wire;
@@ -32,8 +33,9 @@ mod wire;
 
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use command::{ClusterCommand, Command, PlannedMove};
-pub use config_def::{ConfigEntry, ConfigError};
+pub use config_def::{ConfigDef, ConfigEntry, ConfigError, ValueType};
 pub use controller::{Controller, Options, RecoverError};
+pub use feature::Feature;
 pub use group_configs::GroupConfigs;
 pub use image::{BrokerInfo, Drain, Image, InvalidImage, PartitionInfo, Topic};
 pub use placement::{LeaderView, TooFewBrokers, place_replicas};

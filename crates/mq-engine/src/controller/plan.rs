@@ -108,6 +108,8 @@ fn plan_create_topic(
     configs: BTreeMap<String, String>,
 ) -> Result<Plan, api::Error> {
     check_topic_name(&name).map_err(|error| invalid("topic", error))?;
+    #[cfg(mq_next_level)]
+    image.check_next_level_topic(&name)?;
     // Before the limits: a client that repeats its request must hear that the topic exists, not that there is no room.
     image.check_name_free(&name)?;
     check_partition_count(image, options, partition_count, partition_count)?;

@@ -3,7 +3,7 @@
 use crate::images::{brokers, create, delete, directory, refused, replica};
 use crate::operator::{Operator, info, join};
 use mq_engine::controller::{
-    BrokerInfo, Command, Drain, Move, Options, Rejection, Reply, ReportedHealth, Request,
+    BrokerInfo, Command, Drain, Feature, Move, Options, Rejection, Reply, ReportedHealth, Request,
 };
 use mq_types::{BrokerId, Level, Levels, QuorumId};
 use proptest::prelude::*;
@@ -300,4 +300,26 @@ fn the_level_rises_only_when_all_brokers_support_it_and_then_keeps_old_ones_out(
     assert_eq!(operator.ask(raise(Some(1))).unwrap_err(), said);
     let old = Rejection::LevelUnsupported { broker: BrokerId(3), levels: Levels::default(), level: Level(2) };
     refused(&mut (*operator.image()).clone(), &join(3, info(3)), &old);
+}
+
+#[test]
+fn a_feature_that_waits_for_its_level_says_what_is_left_to_do() {
+    let mut operator = Operator::of(2, &[]);
+    let feature = Feature { name: "the config x", level: Level(2) };
+    let levels = Levels { oldest: Level(1), newest: Level(2) };
+    let assert_waits = |operator: &Operator, first_step: &str| {
+        assert!(!operator.image().has(feature));
+        let said = format!(
+            "level: the config x needs level 2, and the cluster has level 1; {first_step} run `mqctl cluster raise-level`"
+        );
+        assert_eq!(operator.image().require(feature).unwrap_err().to_string(), said);
+    };
+    assert_waits(&operator, "upgrade brokers 1, 2, then");
+    operator.apply(&join(1, BrokerInfo { levels, ..info(1) }));
+    assert_waits(&operator, "upgrade broker 2, then");
+    operator.apply(&join(2, BrokerInfo { levels, ..info(2) }));
+    assert_waits(&operator, "once you will not go back to the older version,");
+    operator.ask(Request::RaiseLevel { level: None, validate_only: false }).unwrap();
+    assert_eq!(operator.image().require(feature), Ok(()));
+    assert_eq!(operator.image().require(Feature { level: Level::FIRST, ..feature }), Ok(()));
 }
