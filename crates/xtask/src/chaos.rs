@@ -10,7 +10,10 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use cargo_metadata::Metadata;
 
-use crate::{cargo::cargo_command, variant::Variant};
+use crate::{
+    cargo::{cargo_command, command, execute},
+    variant::Variant,
+};
 
 /// The last release, from which clusters must be able to upgrade one broker at a time.
 const RELEASED_COMMIT: &str = "26c40ea7c74fa8f93af5321b3faaf189426e4df1";
@@ -56,11 +59,7 @@ fn released_build(metadata: &Metadata) -> Result<Option<PathBuf>> {
     if dir.join("mqd").exists() {
         return Ok(Some(dir));
     }
-    let git = || {
-        let mut git = Command::new("git");
-        git.current_dir(&metadata.workspace_root);
-        git
-    };
+    let git = || command(metadata, "git");
     let found = git().args(["cat-file", "-e", RELEASED_COMMIT]).output();
     if !found.is_ok_and(|found| found.status.success()) {
         return Ok(None);
@@ -68,19 +67,13 @@ fn released_build(metadata: &Metadata) -> Result<Option<PathBuf>> {
     eprintln!("building mqd of {RELEASED_COMMIT}");
     let source = dir.join("source");
     fs::create_dir_all(&source).with_context(|| format!("cannot make {}", source.display()))?;
-    succeed(git().args(["archive", RELEASED_COMMIT, "--output"]).arg(source.join("source.tar")))?;
-    succeed(Command::new("tar").args(["--extract", "--file", "source.tar"]).current_dir(&source))?;
+    execute(git().args(["archive", RELEASED_COMMIT, "--output"]).arg(source.join("source.tar")))?;
+    execute(Command::new("tar").args(["--extract", "--file", "source.tar"]).current_dir(&source))?;
     let build = ["build", "--locked", "--bin", "mqd", "--target-dir", "target"];
-    succeed(cargo_command(metadata).args(build).current_dir(&source))?;
+    execute(cargo_command(metadata).args(build).current_dir(&source))?;
     fs::rename(source.join("target/debug/mqd"), dir.join("mqd")).context("cargo has left no mqd")?;
     fs::remove_dir_all(&source).with_context(|| format!("cannot remove {}", source.display()))?;
     Ok(Some(dir))
-}
-
-fn succeed(command: &mut Command) -> Result<()> {
-    let status = command.status().with_context(|| format!("cannot start {command:?}"))?;
-    ensure!(status.success(), "{command:?} has ended with {status}");
-    Ok(())
 }
 
 /// Builds the programs, and returns the command that tests them. With the features of one package instead of the whole

@@ -13,4 +13,5 @@ mod numbered_lines;
 mod processes;
 mod proxy;
 mod run;
+mod upgrades;
 mod workload;

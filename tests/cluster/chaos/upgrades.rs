@@ -1,0 +1,176 @@
+//! Upgrades and levels, with the released build of `mqd` and with one that supports one more level than the present one.
+
+use super::processes::{restart_all, stop};
+use super::run::{Run, require};
+use mq_client::{Client, ClientError};
+use mq_proto::v1;
+use mq_proto::v1::cluster_service_client::ClusterServiceClient;
+use mq_tests::cluster::{BROKERS, Cluster};
+use mq_tests::process::{Mqd, command_of, free_address, other_mqd, program, scratch};
+use mq_types::Levels;
+use std::net::SocketAddr;
+use std::path::Path;
+
+/// The newest level that the released build supports, and those of the other two.
+const RELEASED: i32 = 1;
+const PRESENT: i32 = Levels::SUPPORTED.newest.0 as i32;
+const NEXT: i32 = PRESENT + 1;
+/// What the build with the next level logs when it has used its new message, command and format.
+const NEXT_LEVEL_USED: &str = "the next level is in use";
+const RAISE_COMMAND: &str = "`mqctl cluster raise-level`";
+
+#[test]
+#[ignore = "needs the released build of mqd: cargo xtask upgrade"]
+fn the_released_build_is_upgraded_rolled_back_and_upgraded_for_good() {
+    let Some(released) = other_mqd("MQ_OLD_BIN_DIR") else { return };
+    let (dir, present) = (scratch(), program("mqd"));
+    let mut run =
+        Run::start("restarts between the released and the present build", cluster_of(dir.path(), &released));
+    for (mqd, newest) in [(&present, PRESENT), (&released, RELEASED), (&present, PRESENT)] {
+        change_to(&mut run, mqd);
+        wait_for_levels(&mut run, RELEASED, newest);
+    }
+    assert_eq!(raise(&run, 0).expect("all brokers answer"), PRESENT);
+    wait_for_levels(&mut run, PRESENT, PRESENT);
+    restart_all(&mut run);
+    run.finish();
+}
+
+#[test]
+#[ignore = "needs a build of mqd with the next level: cargo xtask upgrade"]
+fn an_upgrade_can_be_rolled_back_until_the_level_is_raised() {
+    let Some(next) = other_mqd("MQ_NEXT_BIN_DIR") else { return };
+    let (dir, present) = (scratch(), program("mqd"));
+    let mut run = Run::start("upgrades and rollbacks", Cluster::new(dir.path()));
+    change_to(&mut run, &next);
+    wait_for_levels(&mut run, PRESENT, NEXT);
+    change_to(&mut run, &present);
+    wait_for_levels(&mut run, PRESENT, PRESENT);
+    let refusal = raise(&run, NEXT).expect_err("no broker supports the next level").to_string();
+    assert!(refusal.contains(&format!("level {NEXT}")), "{refusal}");
+    change_to(&mut run, &next);
+    wait_for_levels(&mut run, PRESENT, NEXT);
+    let users = |cluster: &Cluster| {
+        (0..BROKERS).filter(|broker| cluster.log(*broker).contains(NEXT_LEVEL_USED)).count()
+    };
+    assert_eq!(users(&run.cluster), 0);
+    run.runtime.block_on(assert_feature_waits(&run.client));
+    assert_eq!(raise(&run, NEXT).expect("all brokers support the next level"), NEXT);
+    wait_for_levels(&mut run, NEXT, NEXT);
+    run.runtime.block_on(use_feature(&run.client)).expect("the level is raised");
+    run.wait_for(|cluster| {
+        require(users(cluster) == BROKERS, || "a broker does not use the level".to_owned())
+    });
+    run.recover();
+
+    stop(&mut run, 0);
+    let logged_bytes = run.cluster.log(0).len();
+    run.cluster.hosts[0].program = present;
+    run.cluster.start(0);
+    assert_eq!(run.cluster.take(0).wait_for_end().code(), Some(1));
+    let refusal = run.cluster.log(0).split_off(logged_bytes);
+    assert!(refusal.contains(&format!("level {NEXT}")), "{refusal}");
+
+    // The refused build has damaged nothing, and all brokers can read what they wrote at the new level.
+    run.cluster.hosts[0].program = next;
+    run.cluster.start(0);
+    run.recover();
+    restart_all(&mut run);
+    wait_for_levels(&mut run, NEXT, NEXT);
+    run.finish();
+}
+
+#[tokio::test]
+#[ignore = "needs a build of mqd with the next level: cargo xtask upgrade"]
+async fn a_new_cluster_has_the_newest_level_that_all_its_seeds_support() {
+    let Some(next) = other_mqd("MQ_NEXT_BIN_DIR") else { return };
+    for (last_mqd, level) in [(next.clone(), NEXT), (program("mqd"), PRESENT)] {
+        let dir = scratch();
+        let mut cluster = cluster_of(dir.path(), &next);
+        cluster.hosts[BROKERS - 1].program = last_mqd;
+        (0..BROKERS).for_each(|broker| cluster.start(broker));
+        cluster.wait_until_ready();
+        for host in &cluster.hosts {
+            assert_eq!(level_of(&connect(host.grpc).await).await, level);
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a build of mqd with the next level: cargo xtask upgrade"]
+async fn a_single_broker_has_the_newest_level_unless_its_data_is_older() {
+    let Some(next) = other_mqd("MQ_NEXT_BIN_DIR") else { return };
+    let dir = scratch();
+    let start = async |mqd: &Path, name: &str| {
+        let (data_dir, grpc, admin) = (dir.path().join(name), free_address(), free_address());
+        let process = Mqd::start_by(command_of(mqd, &data_dir, grpc, admin), &data_dir, grpc, admin);
+        (process, connect(grpc).await)
+    };
+    let (_new, client) = start(&next, "new").await;
+    assert_eq!(level_of(&client).await, NEXT);
+    use_feature(&client).await.expect("a new broker has all features");
+
+    for mqd in [&program("mqd"), &next, &program("mqd")] {
+        let (_old, client) = start(mqd, "old").await;
+        assert_eq!(level_of(&client).await, PRESENT);
+    }
+    let (_old, client) = start(&next, "old").await;
+    assert_feature_waits(&client).await;
+    assert_eq!(client.raise_level(v1::RaiseLevelRequest::default()).await.expect("it is supported"), NEXT);
+    use_feature(&client).await.expect("the level is raised");
+}
+
+async fn connect(address: SocketAddr) -> Client {
+    Client::connect([address.to_string()], mq_client::Options::default()).await.expect("the broker serves")
+}
+
+async fn level_of(client: &Client) -> i32 {
+    client.describe_cluster(&[]).await.expect("the broker answers").level
+}
+
+/// Asks for what the next level adds for clients, and changes nothing.
+async fn use_feature(client: &Client) -> Result<v1::Topic, ClientError> {
+    let topic = "next-level".to_owned();
+    client.create_topic(v1::CreateTopicRequest { topic, validate_only: true, ..Default::default() }).await
+}
+
+/// Both the refusal and the cluster's health name the command that ends the wait.
+async fn assert_feature_waits(client: &Client) {
+    let refusal = use_feature(client).await.expect_err("the level is not raised");
+    assert_eq!(refusal.failure().and_then(|failure| failure.metadata("field")), Some("level"), "{refusal}");
+    let message = refusal.to_string();
+    assert!(message.contains(&format!("needs level {NEXT}")) && message.contains(RAISE_COMMAND), "{message}");
+    let findings = client.check_health().await.expect("the broker answers").findings;
+    let finding = findings.iter().find(|finding| finding.code == "LEVEL_CAN_BE_RAISED");
+    assert!(finding.is_some_and(|finding| finding.message.contains(RAISE_COMMAND)), "{findings:?}");
+}
+
+fn cluster_of(dir: &Path, mqd: &Path) -> Cluster {
+    let mut cluster = Cluster::new(dir);
+    cluster.hosts.iter_mut().for_each(|host| host.program = mqd.to_owned());
+    cluster
+}
+
+/// Restarts one broker after the other with this build.
+fn change_to(run: &mut Run, mqd: &Path) {
+    run.cluster.hosts.iter_mut().for_each(|host| host.program = mqd.to_owned());
+    restart_all(run);
+}
+
+/// Level 0 is the newest that all brokers support.
+fn raise(run: &Run, level: i32) -> Result<i32, ClientError> {
+    run.runtime.block_on(run.client.raise_level(v1::RaiseLevelRequest { level, validate_only: false }))
+}
+
+/// Waits until each broker says that the cluster has this level, and that all brokers support `newest` at most.
+fn wait_for_levels(run: &mut Run, level: i32, newest: i32) {
+    let runtime = run.runtime.clone();
+    for mut broker in run.workload.channels.clone().map(ClusterServiceClient::new) {
+        run.wait_for(|_| {
+            let described = runtime.block_on(broker.describe_cluster(v1::DescribeClusterRequest::default()));
+            let cluster = described.map_err(|status| status.to_string())?.into_inner();
+            let supported: Vec<_> = cluster.brokers.iter().map(|broker| broker.newest_level).collect();
+            require(cluster.level == level && supported == [newest; BROKERS], || format!("{cluster:?}"))
+        });
+    }
+}
