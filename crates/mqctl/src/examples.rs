@@ -129,7 +129,9 @@ Examples:
 
 pub(crate) const MAN: &str = "\
 Examples:
-  mqctl generate man ~/.local/share/man/man1";
+  mqctl generate man ~/.local/share/man/man1
+  mqctl generate man /usr/local/share/man/man1
+  mqctl generate man ./man";
 
 pub(crate) const HEALTHCHECK: &str = "\
 Examples:
