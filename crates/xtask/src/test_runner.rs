@@ -15,7 +15,7 @@ use crate::{
 const WORKSPACE: [&str; 2] = ["--workspace", "--exclude=mq-sim"];
 /// What `cargo test` leaves to the searches, in place of nextest's filter.
 const SEARCHES: [&str; 3] =
-    ["--skip=every_state_that_a_crash", "--skip=power_cuts_anywhere", "--skip=every_damage::"];
+    ["--skip=every_state_that_a_crash", "--skip=power_cuts_anywhere", "--skip=truncated_at_any_byte"];
 const NO_NEXTEST: &str =
     "cargo-nextest is not installed, so this takes longer: cargo install --locked cargo-nextest";
 

@@ -6,43 +6,25 @@ mod stored;
 
 use crate::shell::Broker;
 use bytes::Bytes;
+use mq_engine::RequestId;
 use mq_engine::api::{self, Acks, Error, Outcome, Produce};
 use mq_engine::controller::{self, Configure, QueueAction, QueueChange};
-use mq_engine::fetch::Isolation;
 use mq_engine::groups::{Marker, Producer};
 use mq_engine::queues::{
-    Ack, Acknowledge, Cause, ConsumerId, DELIVER_AT_HEADER, Facts, Holder, LEASE_MS, Offsets, Operation,
-    PRIORITY_HEADER, Peek, Pull, Pulled, Reply, Role, Scan, Scanned, Selection, Summary, TTL_HEADER, Token,
-    Verdict,
+    Ack, Acknowledge, Cause, ConsumerId, DELIVER_AT_HEADER, Holder, LEASE_MS, Offsets, Operation,
+    PRIORITY_HEADER, Peek, Pull, Pulled, Reply, Role, Selection, Summary, TTL_HEADER, Token, Verdict,
 };
-use mq_engine::{PartitionView, RequestId};
+use mq_types::QuorumId;
 use mq_types::batch::{
     BatchBuilder, NewRecord, ProducerIdentity, TransactionPart, ValidateOptions, ValidatedBatch, validate,
     validate_in,
 };
 use mq_types::compression::Compression;
-use mq_types::{Body, Entry, QuorumId};
 
 const QUORUM: QuorumId = QuorumId::FIRST_PARTITION;
 const LIMITS: ValidateOptions = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
 const PLAIN: NewRecord<'_> =
     NewRecord { timestamp_ms: 0, key: None, value: Some(b"0123456789"), headers: &[] };
-
-/// The shell's part of a scan.
-pub(crate) fn scan(scan: &Scan, entries: &[Entry], view: &PartitionView) -> Scanned {
-    let mut records = Vec::new();
-    for entry in entries.iter().filter(|entry| entry.base_offset.0 < scan.locations.end) {
-        let Body::Data(batch) = &entry.body else { continue };
-        if batch.end_offset().0 > scan.locations.start && !batch.attributes().is_control() {
-            let kept =
-                Isolation::Committed.filter(view, vec![batch.clone()]).expect("the outcomes are known");
-            let found = kept.iter().flat_map(|batch| batch.records(1 << 20).expect("it is valid")).flatten();
-            let wanted = found.filter(|record| scan.locations.contains(&record.offset.0));
-            records.extend(wanted.map(|record| Facts::of(&record, entry.appended_at_ms)));
-        }
-    }
-    Scanned { records, until: scan.locations.end }
-}
 
 /// A broker with one queue.
 struct Queue {

@@ -3,6 +3,8 @@
 use crate::disk::Disk;
 use mq_engine::api::{self, Acks, Outcome, Produce, Request};
 use mq_engine::controller::{self, BrokerInfo, Command, Image, Topic};
+use mq_engine::fetch::Isolation;
+use mq_engine::queues::{Facts, Scan, Scanned};
 use mq_engine::{
     Effect, Engine, Event, Input, Now, Options, PartitionView, PeerMessage, Recipient, RequestId, WriteNumber,
 };
@@ -10,7 +12,7 @@ use mq_log::{MemDisk, OpenedShard, PersistError, ReadError, Reader, ShardStore};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
 use mq_types::persist::{LogStatus, RecoveredReplica, ReplicaWrite};
-use mq_types::{BrokerId, DirectoryId, Message, Offset, QuorumId, ShardId, TopicId};
+use mq_types::{Body, BrokerId, DirectoryId, Entry, Message, Offset, QuorumId, ShardId, TopicId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -211,8 +213,7 @@ impl Broker {
                 Effect::Compact(order) => panic!("these tests have no compacted topics: {order:?}"),
                 Effect::Scan(scan) => {
                     let (view, shard) = (&self.views[&scan.quorum], &mut self.shards[shard]);
-                    let outcome =
-                        Ok(crate::queues::scan(&scan, &shard.disk.replicas[&scan.quorum].entries, view));
+                    let outcome = Ok(scan_entries(&scan, &shard.disk.replicas[&scan.quorum].entries, view));
                     shard.inputs.push(Input::Scanned { scan, outcome });
                 }
                 Effect::Queues { .. } => {}
@@ -409,4 +410,20 @@ pub(crate) fn batch(records: u32) -> ValidatedBatch {
     }
     let limits = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
     validate(&builder.finish(Compression::None), &limits).expect("it is well-formed")
+}
+
+/// The shell's part of a scan.
+fn scan_entries(scan: &Scan, entries: &[Entry], view: &PartitionView) -> Scanned {
+    let mut records = Vec::new();
+    for entry in entries.iter().filter(|entry| entry.base_offset.0 < scan.locations.end) {
+        let Body::Data(batch) = &entry.body else { continue };
+        if batch.end_offset().0 > scan.locations.start && !batch.attributes().is_control() {
+            let kept =
+                Isolation::Committed.filter(view, vec![batch.clone()]).expect("the outcomes are known");
+            let found = kept.iter().flat_map(|batch| batch.records(1 << 20).expect("it is valid")).flatten();
+            let wanted = found.filter(|record| scan.locations.contains(&record.offset.0));
+            records.extend(wanted.map(|record| Facts::of(&record, entry.appended_at_ms)));
+        }
+    }
+    Scanned { records, until: scan.locations.end }
 }

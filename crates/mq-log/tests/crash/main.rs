@@ -10,3 +10,4 @@ mod old_format;
 mod operations;
 mod scenario;
 mod states;
+mod truncation;

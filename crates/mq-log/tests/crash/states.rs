@@ -194,7 +194,7 @@ fn fingerprint(disk: &MemDisk) -> u64 {
 fn search(shards: Shards) {
     let (disk, _) = run_whole(shards);
     let mut search = Search { random: ChaCha8Rng::seed_from_u64(7), tally: Tally::default() };
-    for operation in (0..disk.operations()).step_by(one_in()) {
+    for operation in 0..disk.operations() {
         if let Err(what) = search.operation(operation, shards) {
             panic!("broken after {} crash states: {what}\nin operation {operation}", search.tally.states);
         }
@@ -205,7 +205,7 @@ fn search(shards: Shards) {
          crashes in a recovery, {process_crashes} of the process alone",
         disk.operations()
     );
-    assert!(states > 5_000 / one_in() as u64 && second_crashes > states / 4, "too little was tried");
+    assert!(states > 5_000 && second_crashes > states / 4, "too little was tried");
 }
 
 #[test]
