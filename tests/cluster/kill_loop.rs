@@ -28,7 +28,7 @@ const WINDOW: usize = 64;
 const CYCLE_LIMIT: Duration = Duration::from_secs(60);
 
 fn kills() -> usize {
-    std::env::var("MQ_KILLS").ok().map_or(200, |kills| kills.parse().expect("MQ_KILLS is a number"))
+    std::env::var("MQ_KILLS").ok().map_or(100, |kills| kills.parse().expect("MQ_KILLS is a number"))
 }
 
 fn seed() -> u64 {

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use cargo_metadata::Metadata;
 
 use crate::{
-    cargo::{cargo_command, command, execute},
+    cargo::{build_programs, cargo_command, command, execute},
     variant::Variant,
 };
 
@@ -23,7 +23,7 @@ const RELEASED_DIR_VARIABLE: &str = "MQ_OLD_BIN_DIR";
 /// Runs all scenarios with this share of their full number of faults. Returns whether they passed, and adds the last
 /// line of each to `results`.
 pub(crate) fn faults(metadata: &Metadata, percent: u32, results: &mut String) -> Result<bool> {
-    run(test_command(metadata)?.env("MQ_CHAOS_PERCENT", percent.to_string()), results)
+    run(test_command(metadata)?.arg("chaos::").env("MQ_CHAOS_PERCENT", percent.to_string()), results)
 }
 
 /// Runs the tests of upgrades: from the released build to the present one, and from that to one that supports one more
@@ -45,7 +45,7 @@ pub fn upgrade(metadata: &Metadata, results: &mut String) -> Result<bool> {
     eprintln!("building mqd with the next level");
     let next = Variant::prepare(metadata, "next-level", "mq_next_level")?.build("mqd")?;
     test.env("MQ_NEXT_BIN_DIR", next);
-    run(test.args(["--test", "fixtures", "--no-fail-fast", "--", "--ignored", "upgrade"]), results)
+    run(test.args(["--test", "release", "--no-fail-fast", "--", "--ignored", "upgrade"]), results)
 }
 
 /// The directory with the `mqd` of [`RELEASED_COMMIT`], which is built once and kept. `None`: git lacks that commit.
@@ -76,14 +76,11 @@ fn released_build(metadata: &Metadata) -> Result<Option<PathBuf>> {
     Ok(Some(dir))
 }
 
-/// Builds the programs, and returns the command that tests them. With the features of one package instead of the whole
-/// workspace, cargo would build the dependencies again.
+/// Builds the programs, and returns the command that tests them.
 fn test_command(metadata: &Metadata) -> Result<Command> {
-    let built =
-        cargo_command(metadata).args(["build", "--workspace", "--bin", "mqd", "--bin", "mqctl"]).status();
-    ensure!(built.context("cannot start cargo")?.success(), "mqd or mqctl does not compile");
+    build_programs(metadata)?;
     let mut test = cargo_command(metadata);
-    test.args(["test", "--workspace", "--test", "chaos"]);
+    test.args(["test", "--workspace", "--test", "cluster"]);
     Ok(test)
 }
 

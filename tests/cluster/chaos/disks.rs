@@ -1,7 +1,7 @@
 //! Scenarios in which disks lose their power, are wiped, slow or full.
 
-use crate::history::PARTITIONS;
-use crate::run::{Run, faults, others, require};
+use super::history::PARTITIONS;
+use super::run::{Run, faults, others, require};
 use mq_proto::v1;
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::file_system::FileSystem;

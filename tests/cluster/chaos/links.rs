@@ -1,8 +1,8 @@
 //! Scenarios in which the network between the brokers loses or damages what they send.
 
-use crate::history::PARTITIONS;
-use crate::proxy::Proxy;
-use crate::run::{Run, faults, others, require};
+use super::history::PARTITIONS;
+use super::proxy::Proxy;
+use super::run::{Run, faults, others, require};
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::network::Network;
 use mq_tests::print_always;

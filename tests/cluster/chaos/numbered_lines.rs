@@ -1,6 +1,6 @@
 //! One `mqctl produce` writes numbered lines to a partition whose leader is killed again and again.
 
-use crate::run::{faults, others, require};
+use super::run::{faults, others, require};
 use mq_client::Client;
 use mq_proto::v1;
 use mq_tests::cluster::{BROKERS, Cluster};

@@ -1,7 +1,7 @@
 //! Scenarios in which brokers are killed, paused and restarted.
 
-use crate::history::PARTITIONS;
-use crate::run::{Run, faults};
+use super::history::PARTITIONS;
+use super::run::{Run, faults};
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::process::scratch;
 use rustix::process::Signal;

@@ -1,8 +1,8 @@
 //! A cluster under load, and the steps that all scenarios share: wait for something, and judge the history in the end.
 
-use crate::final_logs;
-use crate::history::{PARTITIONS, Progress, Via};
-use crate::workload::{TOPIC, Workload, reap};
+use super::final_logs;
+use super::history::{PARTITIONS, Progress, Via};
+use super::workload::{TOPIC, Workload, reap};
 use mq_client::Client;
 use mq_proto::v1;
 use mq_proto::v1::admin_service_client::AdminServiceClient;

@@ -4,7 +4,7 @@
 //! Clients do not wait for a response before they send the next request. So a broker that wakes up finds requests that
 //! were sent long after it was deposed.
 
-use crate::history::{Failure, History, PARTITIONS, Sent, Via, quorum};
+use super::history::{Failure, History, PARTITIONS, Sent, Via, quorum};
 use mq_checker::history::{CallId, Fact, StreamId};
 use mq_client::{BatchBuilder, Client, ClientError, NewRecord, ProducerOptions};
 use mq_proto::v1;

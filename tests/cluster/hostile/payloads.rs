@@ -1,6 +1,6 @@
 //! Requests that are small on the wire and large in memory, and bytes that are no requests.
 
-use crate::broker::{DECOMPRESSED_BYTES_MAX, produce, produce_batch};
+use super::broker::{DECOMPRESSED_BYTES_MAX, produce, produce_batch};
 use bytes::{BufMut, BytesMut};
 use mq_proto::v1;
 use mq_types::Compression;
@@ -92,7 +92,7 @@ pub(crate) fn bombs() -> Vec<(&'static str, v1::ProduceRequest, &'static str)> {
 
 /// Bytes of no protocol, and of other protocols.
 pub(crate) fn garbage() -> Vec<Vec<u8>> {
-    let mut settings = BytesMut::from(crate::attacker::PREFACE);
+    let mut settings = BytesMut::from(super::attacker::PREFACE);
     settings.put_slice(&[0xff; 64]);
     vec![
         vec![0; 1 << 16],

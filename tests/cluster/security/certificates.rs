@@ -1,7 +1,7 @@
 //! Certificates: logins with them, and their renewal.
 
-use crate::socket::{exchange, http, tls};
-use crate::{assert_has, client, password, wait_for};
+use super::socket::{exchange, http, tls};
+use super::{assert_has, client, password, wait_for};
 use mq_client::{Credentials, ProducerOptions, ProducerRecord};
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::process::scratch;

@@ -1,6 +1,6 @@
 //! What an operator types.
 
-use crate::assert_has;
+use super::assert_has;
 use mq_tests::process::{program, scratch};
 use mq_tests::secured::{Secured, generate_certs, mqctl, stderr, stdout};
 use std::fs;
@@ -90,7 +90,7 @@ fn a_profile_remembers_a_login_but_no_secret() {
     let refused = stderr(&run(".", &format!("--brokers {} auth status", broker.mqd.grpc)));
     assert!(refused.contains("needs TLS") && refused.contains("add --profile prod"), "{refused}");
     let stored = fs::read_to_string(dir.path().join(".config/mqctl/profiles.toml")).unwrap();
-    assert!(!stored.contains(&crate::password(&broker.certs.join("admin.password"))));
+    assert!(!stored.contains(&super::password(&broker.certs.join("admin.password"))));
 }
 
 #[test]

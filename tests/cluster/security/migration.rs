@@ -1,7 +1,7 @@
 //! An open cluster is secured step by step, and opened again, as docs/operate/security.md says. Meanwhile a program
 //! produces and consumes without a pause, and must never see an error.
 
-use crate::{WAIT_LIMIT, assert_has, client, password};
+use super::{WAIT_LIMIT, assert_has, client, password};
 use mq_client::{Client, ConsumerOptions, Credentials, Options, ProducerOptions, ProducerRecord};
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::process::scratch;

@@ -1,8 +1,8 @@
 //! Without credentials, no port says more than a refusal. That holds for each single call too, which the tests of
 //! `mq-grpc` show.
 
-use crate::socket::{exchange, http, plain, tls};
-use crate::{assert_has, password, wait_for};
+use super::socket::{exchange, http, plain, tls};
+use super::{assert_has, password, wait_for};
 use mq_peer::{Frame, Hello, wire};
 use mq_tests::process::scratch;
 use mq_tests::secured::{Secured, generate_certs, mqctl, stderr};

@@ -1,6 +1,6 @@
 //! Raw connections to a broker's ports, for what no well-behaved client would send.
 
-use crate::WAIT_LIMIT;
+use super::WAIT_LIMIT;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

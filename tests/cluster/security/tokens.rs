@@ -1,8 +1,8 @@
 //! Tokens against a real broker, and the log's silence about all credentials.
 
-use crate::provider::{AUDIENCE, ISSUER, SigningKey, claims};
-use crate::socket::{exchange, http, tls};
-use crate::{assert_has, client, password};
+use super::provider::{AUDIENCE, ISSUER, SigningKey, claims};
+use super::socket::{exchange, http, tls};
+use super::{assert_has, client, password};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_client::{ConsumerOptions, Credentials, ProducerOptions, ProducerRecord};
 use mq_tests::process::scratch;

@@ -1,0 +1,13 @@
+//! Tests of the programs as they are shipped: real processes, real disks and real networks.
+
+mod ack_order;
+mod bad_input;
+mod bench;
+mod chaos;
+mod cli;
+mod failed_sync;
+mod full_disk;
+mod grpc_web;
+mod hostile;
+mod kill_loop;
+mod security;
