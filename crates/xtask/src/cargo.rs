@@ -39,9 +39,10 @@ pub(crate) fn command(metadata: &Metadata, program: impl Into<OsString>) -> Comm
 
 /// Builds the programs that tests start: `mqd`, `mqctl` and the examples. The step `test` has built the first two already.
 pub(crate) fn build_programs(metadata: &Metadata) -> Result<()> {
-    let arguments =
-        ["build", "--workspace", "--exclude=mq-sim", "--exclude=mq-fuzz", "--exclude=xtask", "--bins"];
-    execute(cargo_command(metadata).args(arguments))
+    let mut build = cargo_command(metadata);
+    build.args(["build", "--workspace", "--exclude=mq-sim", "--exclude=mq-fuzz", "--bins"]);
+    // Naming a test gives the dependencies the features that they have in tests.
+    execute(build.arg("--test=cluster"))
 }
 
 /// Whether `cargo NAME` is installed.

@@ -115,13 +115,11 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
 impl Long {
     /// Builds the simulator, and returns the command that runs it from the first seed on.
     fn simulator(&self, metadata: &Metadata) -> Result<Command> {
-        let [mut build, mut simulator] = search::simulator(metadata, "0");
-        execute(&mut build)?;
+        execute(&mut search::build(metadata, "0"))?;
         let now = SystemTime::UNIX_EPOCH.elapsed().context("the clock shows a time before 1970")?;
         let first = self.first.unwrap_or(now.as_secs() * SEEDS_PER_SECOND);
         eprintln!("the first seed is {first}");
-        simulator.args(["--seeds", &format!("{first}..")]);
-        Ok(simulator)
+        Ok(search::simulator(metadata, "0", &["--seeds", &format!("{first}..")]))
     }
 }
 

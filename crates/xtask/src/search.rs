@@ -46,16 +46,13 @@ impl Search {
         priority: &str,
         mut run: impl FnMut(Command) -> Result<bool>,
     ) -> Result<bool> {
-        match self {
+        let search = match self {
             Search::Tests(program) => {
-                run(cargo(metadata, priority, "test", &["--test", program, "--", "--nocapture"]))
+                cargo(metadata, priority, "test", &["--test", program, "--", "--nocapture"])
             }
-            Search::Simulator(arguments) => {
-                let [build, mut simulator] = simulator(metadata, priority);
-                simulator.args(arguments);
-                Ok(run(build)? && run(simulator)?)
-            }
-        }
+            Search::Simulator(arguments) => simulator(metadata, priority, arguments),
+        };
+        Ok(run(build(metadata, priority))? && run(search)?)
     }
 }
 
@@ -70,11 +67,24 @@ impl fmt::Display for Search {
     }
 }
 
-/// The command that builds the simulator, and the one that runs it. `cargo run` cannot name the whole workspace.
-pub(crate) fn simulator(metadata: &Metadata, priority: &str) -> [Command; 2] {
-    let mut program = command(metadata, "nice");
-    program.args(["-n", priority]).arg(metadata.target_directory.join("search/mq-sim"));
-    [cargo(metadata, priority, "build", &["--bin", "mq-sim"]), program]
+/// The command that builds all searches. One by one, the last crate of each would leave the other processors idle.
+pub(crate) fn build(metadata: &Metadata, priority: &str) -> Command {
+    let mut build = cargo(metadata, priority, "build", &["--bin", "mq-sim"]);
+    for search in searches() {
+        if let Search::Tests(program) = search {
+            build.args(["--test", program]);
+        }
+    }
+    build
+}
+
+/// The command that runs the simulator of [`build`]. `cargo run` cannot name the whole workspace.
+pub(crate) fn simulator(metadata: &Metadata, priority: &str, arguments: &[&str]) -> Command {
+    let mut simulator = command(metadata, "nice");
+    simulator.args(["-n", priority]).arg(metadata.target_directory.join("search/mq-sim")).args(arguments);
+    // Each seed needs the memory that the last one has freed, so the allocator keeps it.
+    simulator.env("MIMALLOC_PURGE_DELAY", "-1");
+    simulator
 }
 
 fn cargo(metadata: &Metadata, priority: &str, verb: &str, arguments: &[&str]) -> Command {
