@@ -102,21 +102,22 @@ fn build() -> io::Result<PathBuf> {
     let planted = target.join("planted");
     fs::create_dir_all(&planted)?;
     let wrapper = planted.join("rustc");
-    let script = "#!/bin/sh\nexec \"$@\" --cfg mq_planted\n";
+    // A check for overflows is an assert too.
+    let script = "#!/bin/sh\nexec \"$@\" --cfg mq_planted -C overflow-checks=off\n";
     // Writing the wrapper again would make cargo rebuild everything.
     if fs::read_to_string(&wrapper).ok().as_deref() != Some(script) {
         fs::write(&wrapper, script)?;
         fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
     }
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--release", "--package", "mq-sim"]).current_dir(workspace());
+    cargo.args(["build", "--profile", "search", "--workspace", "--bin", "mq-sim"]).current_dir(workspace());
     cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     cargo.env("CARGO_TARGET_DIR", &planted).env("CARGO_BUILD_BUILD_DIR", &target);
     let built = cargo.status()?;
     if !built.success() {
         return Err(io::Error::other(format!("the build with the planted bugs failed ({built})")));
     }
-    Ok(planted.join("release").join("mq-sim"))
+    Ok(planted.join("search").join("mq-sim"))
 }
 
 /// Checks that planted bugs with these names exist.

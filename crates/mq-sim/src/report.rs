@@ -223,7 +223,7 @@ fn ended(end: StopReason) -> &'static str {
 
 impl SeedFailure {
     fn of(failure: &Failure) -> SeedFailure {
-        let replay = format!("cargo run --release -p mq-sim -- {}", failure.replay);
+        let replay = format!("cargo run --profile search -p mq-sim -- {}", failure.replay);
         let Failure { seed, what, options, .. } = failure.clone();
         SeedFailure { seed, what, replay, options }
     }

@@ -9,7 +9,7 @@ use crate::run_config::{RunConfig, Scenario};
 use crate::run_stats::RunStats;
 use crate::transcript::{Transcript, TranscriptDetail};
 use clap::ValueEnum;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -121,6 +121,8 @@ pub struct Report {
 thread_local! {
     /// Location and message of this thread's last panic.
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// The seed that this thread runs.
+    static SEED: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Runs the seeds of a plan.
@@ -135,6 +137,12 @@ pub(crate) fn with_panics_noted<T>(act: impl FnOnce() -> T) -> T {
     panic::set_hook(Box::new(|info| {
         let place = info.location().map(ToString::to_string).unwrap_or_default();
         let what = info.payload_as_str().unwrap_or("a panic without a message");
+        if cfg!(panic = "abort") {
+            let seed = SEED.get();
+            eprintln!(
+                "seed {seed}: panic at {place}: {what}\nbuild with `--profile search` to go on after a panic"
+            );
+        }
         PANIC.set(Some(format!("panic at {place}: {what}")));
     }));
     let done = act();
@@ -238,6 +246,7 @@ pub(crate) fn run_seed(plan: &Plan, seed: u64) -> (Option<Outcome>, Option<Failu
 }
 
 fn caught(config: &RunConfig, detail: TranscriptDetail) -> Result<Outcome, String> {
+    SEED.set(config.seed);
     panic::catch_unwind(AssertUnwindSafe(|| run::run(config, detail)))
         .map_err(|_| PANIC.take().unwrap_or_else(|| "a panic without a message".to_owned()))
 }

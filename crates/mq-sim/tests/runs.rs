@@ -12,7 +12,7 @@ fn plan(seeds: std::ops::Range<u64>, scenario: Scenario) -> Plan {
 fn check(report: &Report, seeds: u64) {
     if let Some(failure) = report.failures.first() {
         panic!(
-            "seed {}: {} (cargo run --release -p mq-sim -- {})",
+            "seed {}: {} (cargo run --profile search -p mq-sim -- {})",
             failure.seed, failure.what, failure.replay
         );
     }

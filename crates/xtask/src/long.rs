@@ -14,8 +14,9 @@ use cargo_metadata::Metadata;
 use clap::{Args, ValueEnum};
 
 use crate::{
-    cargo::{cargo_command, command, execute, succeeds},
-    chaos, dist, search,
+    cargo::{command, execute, succeeds},
+    chaos, dist,
+    search::{self, Search},
     steps::{self, Outcome},
 };
 
@@ -95,14 +96,7 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
             Step::Install => test_install(metadata, "cargo", metadata.workspace_root.as_std_path()),
             Step::Packages => test_packages(metadata, &long.profile),
             // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
-            Step::Hunt => {
-                succeeds(cargo_command(metadata).args(["run", "--release", "--package", "mq-sim"]).args([
-                    "--",
-                    "--mutants",
-                    "--seeds",
-                    "0..300",
-                ]))
-            }
+            Step::Hunt => Search::Simulator(&["--mutants", "--seeds", "0..300"]).run(metadata),
             // The time that is left is taken after the build.
             Step::Simulate => simulate(&mut long.simulator(metadata)?, minutes_left()),
         });
