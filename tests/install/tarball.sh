@@ -13,16 +13,18 @@ done
 bash -n root/share/bash-completion/completions/mqctl
 demo root/bin/mqd
 
-# As in the image, there is no library beside the programs, and a host name stands in /etc/hosts only.
+# As in a container, there is no library beside the programs, and a host name stands in /etc/hosts only.
 if ! unshare --map-root-user --mount --net true 2>/dev/null; then
     echo "host names: skipped: no namespaces can be made"
     exit 0
 fi
-mkdir root/etc
+mkdir root/{dev,etc,proc}
 echo '127.0.0.1 broker.test' >root/etc/hosts
 # shellcheck disable=SC2016 # the inner shell expands these
 unshare --map-root-user --mount --net bash -euc '
     ip link set lo up
+    mount --rbind /dev root/dev
+    mount --rbind /proc root/proc
     timeout 60 chroot root /bin/mqd --data-dir /data 2>log &
     trap "kill $!; wait" EXIT
     for _ in $(seq 100); do
