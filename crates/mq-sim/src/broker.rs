@@ -232,12 +232,13 @@ impl Broker {
                 directory,
                 grpc_endpoint: format!("b{broker}:9650"),
                 peer_endpoint: format!("b{broker}:9651"),
+                levels: mq_types::Levels::SUPPORTED,
                 ..BrokerInfo::default()
             },
             // A broker whose disk was replaced joins the existing cluster. Creating another one would split the
             // cluster.
             new_cluster_id: self.creates_cluster.then(|| "sim".to_owned()),
-            new_cluster_level: mq_types::Level::FIRST,
+            new_cluster_level: mq_types::Levels::SUPPORTED.newest,
             controller: controller::Options {
                 snapshot_interval_entries: self.config.snapshot_interval_entries,
                 coordinators_count: self.config.groups.coordinators,

@@ -122,7 +122,7 @@ fn options() -> Options {
         seed: 1,
         info: BrokerInfo::default(),
         new_cluster_id: None,
-        new_cluster_level: mq_types::Level::FIRST,
+        new_cluster_level: mq_types::Levels::SUPPORTED.newest,
         controller: controller::Options::default(),
         retention_interval_ms: 1_000,
         segment_bytes_default: 2_000,

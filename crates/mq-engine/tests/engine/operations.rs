@@ -157,7 +157,7 @@ fn a_refused_join_is_not_answered_with_the_replica_of_another_directory() {
 fn an_old_version_starts_until_the_level_is_raised() {
     for is_raised in [false, true] {
         let (disk, mut options) = (MemDisk::new(), broker_options(0));
-        options.info.levels.newest = Level(2);
+        options.info.levels.newest = Level(3);
         let mut broker = Broker::start_on_log(options, disk.clone());
         broker.settle();
         broker.ask(api::Request::Controller(Request::RaiseLevel { level: None, validate_only: !is_raised }));
@@ -167,7 +167,7 @@ fn an_old_version_starts_until_the_level_is_raised() {
         let refusal =
             Engine::new(broker_options(0), opened.remove(0).recovered).err().map(|error| error.to_string());
         let said =
-            "the cluster has level 2, and this version supports level 1; run a version that supports level 2";
+            "the cluster has level 3, and this version supports levels 1 to 2; run a version that supports level 3";
         assert_eq!(refusal.as_deref(), is_raised.then_some(said));
     }
 }

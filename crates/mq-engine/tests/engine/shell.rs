@@ -86,10 +86,11 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         info: BrokerInfo {
             directory: DIRECTORY,
             grpc_endpoint: format!("b{broker}:9650"),
+            levels: mq_types::Levels::SUPPORTED,
             ..BrokerInfo::default()
         },
         new_cluster_id: Some("test".to_owned()),
-        new_cluster_level: mq_types::Level::FIRST,
+        new_cluster_level: mq_types::Levels::SUPPORTED.newest,
         controller: controller::Options {
             trash_grace_ms: 60_000,
             snapshot_interval_entries: 20,
