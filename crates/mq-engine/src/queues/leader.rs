@@ -295,6 +295,10 @@ impl Leader {
                 self.opening = Some(around.entry);
                 return Ok(Some(Reply::Changed(0)));
             }
+            Operation::CountDiscards(discards) => {
+                queue.totals.count_discards(discards.cause(), discards.count);
+                Reply::Changed(0)
+            }
             Operation::Describe(is_use) => Reply::Described(Box::new(queue.describe(is_use, around))),
             Operation::Peek(peek) => Reply::Peeked(queue.peek(&peek, around)),
         };

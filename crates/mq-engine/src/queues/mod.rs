@@ -15,6 +15,7 @@
 //! queues), `leader`. Both shells use `scan` and `holder`.
 
 mod backlog;
+mod discards;
 mod holder;
 mod leader;
 mod order;
@@ -25,6 +26,7 @@ mod service;
 mod state;
 
 pub use backlog::{Cause, Death};
+pub use discards::{DiscardCause, Discards};
 pub use holder::Holder;
 pub use order::Orders;
 pub use reply::{ACK_AGE_BOUNDS_MS, ConsumerSummary, Delivery, Item, Peeked, Pulled, Reply, Summary, Totals};
@@ -32,6 +34,8 @@ pub use request::{
     Ack, Acknowledge, ConsumerId, LEASE_MS, Offsets, Operation, PEEK_ITEMS_MAX, PULL_WAIT_MS_MAX, Peek,
     Presence, Pull, Request, Role, Selection, Token, Tokens, Verdict,
 };
-pub use scan::{DELIVER_AT_HEADER, Facts, PRIORITY_HEADER, Scan, Scanned, TTL_HEADER};
+pub use scan::{
+    APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, Facts, PRIORITY_HEADER, Scan, Scanned, TTL_HEADER,
+};
 pub(crate) use service::Queues;
 pub use state::QueueState;

@@ -185,7 +185,7 @@ pub struct Totals {
     /// Those of them that may have been delivered before.
     #[prost(uint64, tag = "2")]
     pub redelivered: u64,
-    /// Records that have died, and were settled because the queue keeps no dead letters.
+    /// Records that were discarded, for any [`DiscardCause`](super::DiscardCause).
     #[prost(uint64, tag = "3")]
     pub discarded: u64,
     /// How many records were accepted so long after they were appended: see [`ACK_AGE_BOUNDS_MS`].
@@ -194,6 +194,9 @@ pub struct Totals {
     /// The sum of these times.
     #[prost(uint64, tag = "5")]
     pub ack_ages_sum_ms: u64,
+    /// `discarded` by the number of the cause; empty if it is 0, or if the leader's version does not tell causes apart.
+    #[prost(uint64, repeated, tag = "6")]
+    pub discarded_by_cause: Vec<u64>,
 }
 
 impl Totals {

@@ -16,7 +16,7 @@ pub struct Request {
     #[prost(uint64, tag = "1")]
     pub queue: u64,
     /// What to do; `None`: something that this version does not know.
-    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub operation: Option<Operation>,
 }
 
@@ -47,6 +47,9 @@ pub enum Operation {
     /// Forgets all states: the records from this offset on are ready, and all others settled.
     #[prost(uint64, tag = "9")]
     Restart(u64),
+    /// Adds to the leader's totals, and changes no record.
+    #[prost(message, tag = "10")]
+    CountDiscards(super::Discards),
 }
 
 impl Operation {

@@ -11,6 +11,10 @@ pub const DELIVER_AT_HEADER: &str = "mq-deliver-at";
 pub const TTL_HEADER: &str = "mq-ttl-ms";
 /// The header with a record's priority, in decimal digits. Higher ones are delivered first.
 pub const PRIORITY_HEADER: &str = "mq-priority";
+/// The header of a record that was appended again, with the offset of its original.
+pub const COPY_OF_HEADER: &str = "mq-copy-of";
+/// The header of such a copy that says when its original was appended: ms since the Unix epoch, in decimal digits.
+pub const APPENDED_AT_HEADER: &str = "mq-appended-at";
 
 /// Asks the shell to read committed records as a reader of committed transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +51,8 @@ pub struct Facts {
     pub key: u64,
     /// When it was appended, in ms since the Unix epoch.
     pub appended_at_ms: i64,
+    /// See [`APPENDED_AT_HEADER`].
+    pub original_appended_at_ms: Option<i64>,
     /// See [`DELIVER_AT_HEADER`].
     pub due_ms: Option<i64>,
     /// See [`TTL_HEADER`].
@@ -60,13 +66,14 @@ impl Facts {
     pub fn of(record: &Record, appended_at_ms: i64) -> Facts {
         let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
         let mut size_bytes = length(&record.key) + length(&record.value);
-        let (mut due_ms, mut ttl_ms, mut priority) = (None, None, None);
+        let (mut due_ms, mut ttl_ms, mut priority, mut original_appended_at_ms) = (None, None, None, None);
         for header in &record.headers {
             size_bytes += header.key.len() + length(&header.value) + size_of_val(header);
             let field = match header.key.as_str() {
                 DELIVER_AT_HEADER => &mut due_ms,
                 TTL_HEADER => &mut ttl_ms,
                 PRIORITY_HEADER => &mut priority,
+                APPENDED_AT_HEADER => &mut original_appended_at_ms,
                 _ => continue,
             };
             let text = header.value.as_deref().and_then(|value| str::from_utf8(value).ok());
@@ -80,9 +87,24 @@ impl Facts {
             value_bytes: u32::try_from(length(&record.value)).unwrap_or(u32::MAX),
             key: record.key.as_deref().map_or(0, hash),
             appended_at_ms,
+            original_appended_at_ms,
             due_ms,
             ttl_ms,
             priority: priority.map_or(0, |priority| u8::try_from(priority).unwrap_or(u8::MAX)),
         }
+    }
+
+    /// When the record that queues know by this offset was appended first. The header counts only for a record that is
+    /// read from a copy: a client that produces a copy's headers again makes a new record, with its whole time to live.
+    pub fn first_appended_at_ms(&self, offset: u64) -> i64 {
+        self.original_appended_at_ms.filter(|_| self.location != offset).unwrap_or(self.appended_at_ms)
+    }
+
+    /// The headers to set on a copy of the record that queues know by this offset.
+    pub fn headers_of_copy(&self, offset: u64) -> [(&'static str, String); 2] {
+        [
+            (COPY_OF_HEADER, offset.to_string()),
+            (APPENDED_AT_HEADER, self.first_appended_at_ms(offset).to_string()),
+        ]
     }
 }

@@ -166,8 +166,7 @@ fn an_old_version_starts_until_the_level_is_raised() {
             mq_log::open(disk.crash(Crash::Machine { seed: 7 }), mq_log::Options::new(1, [3; 32])).unwrap();
         let refusal =
             Engine::new(broker_options(0), opened.remove(0).recovered).err().map(|error| error.to_string());
-        let said =
-            "the cluster has level 3, and this version supports levels 1 to 2; run a version that supports level 3";
+        let said = "the cluster has level 3, and this version supports levels 1 to 2; run a version that supports level 3";
         assert_eq!(refusal.as_deref(), is_raised.then_some(said));
     }
 }

@@ -1,6 +1,8 @@
 //! Queues on one broker: limits, times, priorities, consumers that take turns, an operator's changes, and the bytes that
 //! are stored. The simulator has the changes of leaders.
 
+mod copies;
+mod discards;
 mod limits;
 mod stored;
 

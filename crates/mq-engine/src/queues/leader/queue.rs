@@ -224,7 +224,9 @@ impl Queue {
 
     /// Makes a record a dead letter, or settles it if the queue keeps none.
     pub(super) fn bury(&mut self, offset: u64, cause: Cause, reason: &str, around: &mut Surroundings<'_>) {
-        self.totals.discarded += u64::from(!self.config.keeps_dead_letters);
+        if !self.config.keeps_dead_letters {
+            self.totals.count_discards(cause.into(), 1);
+        }
         let death =
             || Death { cause: cause.into(), reason: reason.to_owned(), at_ms: around.turn.now.wall_ms };
         let change = if self.config.keeps_dead_letters { Change::Bury(death()) } else { Change::Settle(()) };

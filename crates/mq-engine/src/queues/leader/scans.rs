@@ -148,7 +148,7 @@ impl Queue {
         may_be_taken: bool,
         around: &mut Surroundings<'_>,
     ) -> Result<bool, String> {
-        let known = self.known(facts, status);
+        let known = self.known(offset, facts, status);
         if may_be_taken && self.taken.get(offset).is_some() {
             self.note_taken(offset, known);
             return Ok(true);
@@ -193,15 +193,16 @@ impl Queue {
         }
     }
 
-    fn known(&self, facts: &Facts, status: &Status) -> Known {
+    fn known(&self, offset: u64, facts: &Facts, status: &Status) -> Known {
         let ttl_ms =
             self.config.ttl_ms.into_iter().chain(facts.ttl_ms).min().filter(|_| !status.was_redriven);
-        let waits_since_ms = facts.appended_at_ms.max(facts.due_ms.unwrap_or(i64::MIN));
+        let appended_at_ms = facts.first_appended_at_ms(offset);
+        let waits_since_ms = appended_at_ms.max(facts.due_ms.unwrap_or(i64::MIN));
         Known {
             size_bytes: facts.size_bytes,
             value_bytes: facts.value_bytes,
             key: if self.config.has_key_order { facts.key } else { 0 },
-            appended_at_ms: facts.appended_at_ms,
+            appended_at_ms,
             expires_at_ms: ttl_ms.map_or(i64::MAX, |ttl_ms| waits_since_ms.saturating_add(ttl_ms)),
             attempts: status.attempts,
             was_delivered: status.was_delivered,
