@@ -1,6 +1,7 @@
 //! Gathers the acks of one read into few requests, and knows which of those are not answered yet.
 
 use crate::ledger::Origin;
+use crate::refusal::is_deleted;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -10,12 +11,13 @@ use std::sync::Arc;
 /// An ack joins one of the last so many groups, or begins a new one.
 const GROUPS_SEARCHED_MAX_COUNT: usize = 16;
 
-/// The acks of one connection.
+/// The acks of one connection, or of one commit.
 #[derive(Default)]
 pub(crate) struct Acks {
     gathered: Vec<(Arc<Origin>, Verdict, Vec<Token>)>,
-    /// Their outcomes do not matter: AMQP cannot tell a client that a lock was lost.
-    unanswered: FuturesUnordered<BoxFuture<'static, ()>>,
+    /// Each says whether its acks have counted.
+    unanswered: FuturesUnordered<BoxFuture<'static, bool>>,
+    has_failed: bool,
     may_make_ready: bool,
 }
 
@@ -34,10 +36,14 @@ impl Acks {
 
     /// Hands what has gathered to the broker.
     pub(crate) fn send(&mut self) {
-        while let Some(Some(())) = self.unanswered.next().now_or_never() {}
+        while let Some(Some(has_counted)) = self.unanswered.next().now_or_never() {
+            self.has_failed |= !has_counted;
+        }
         for (origin, verdict, tokens) in self.gathered.drain(..) {
             let answer = origin.source.subscription.acknowledge(&origin.from, Ack::new(verdict, tokens));
-            self.unanswered.push(answer.map(drop).boxed());
+            let has_counted =
+                answer.map(|it| it.map_or_else(|error| is_deleted(&error), |lost| lost.is_empty()));
+            self.unanswered.push(has_counted.boxed());
         }
     }
 
@@ -46,9 +52,16 @@ impl Acks {
         self.may_make_ready
     }
 
+    /// Whether an ack was too late for its lock, or may not be stored. Only a commit can tell the client so.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
     /// Waits for the answers to all that was sent.
     pub(crate) async fn until_answered(&mut self) {
-        while self.unanswered.next().await.is_some() {}
+        while let Some(has_counted) = self.unanswered.next().await {
+            self.has_failed |= !has_counted;
+        }
         self.may_make_ready = false;
     }
 }

@@ -4,7 +4,8 @@ use crate::acks::Acks;
 use crate::connection::Client;
 use crate::consumer::Consumer;
 use crate::ledger::{Ledger, Source};
-use crate::refusal::{CHANNEL_ERROR, NOT_FOUND, NOT_IMPLEMENTED, unexpected};
+use crate::refusal::{CHANNEL_ERROR, NOT_FOUND, NOT_IMPLEMENTED, PRECONDITION_FAILED, unexpected};
+use crate::transaction::{Transaction, not_transactional};
 use futures::future::join_all;
 use mq_amqp_wire::Method;
 use mq_broker::amqp::Refusal;
@@ -24,6 +25,8 @@ pub(crate) struct Channel {
     pub(crate) last_queue: Option<String>,
     /// The number of the last message that was published; `None`: the client wants no confirms.
     pub(crate) published_count: Option<u64>,
+    /// `None`: the client has not selected transactions.
+    pub(crate) transaction: Option<Transaction>,
     /// The prefetch of each consumer that begins from now on; 0: no limit.
     pub(crate) prefetch: u16,
     /// The prefetch of all consumers together; 0: no limit.
@@ -39,6 +42,7 @@ impl Channel {
             holders: BTreeMap::new(),
             last_queue: None,
             published_count: None,
+            transaction: None,
             prefetch: 0,
             shared_prefetch: 0,
             is_flowing: true,
@@ -66,16 +70,29 @@ impl Channel {
                 if !requeue {
                     return Err(NOT_IMPLEMENTED.because("requeue=false"));
                 }
-                self.ledger.settle(0, true, Verdict::Release, acks)?;
+                self.ledger.recover(Verdict::Release, acks);
                 matches!(request, Method::BasicRecover { .. }).then_some(Method::BasicRecoverOk)
+            }
+            Method::ConfirmSelect { .. } if self.transaction.is_some() => {
+                return Err(PRECONDITION_FAILED.because("cannot switch from tx to confirm mode"));
             }
             Method::ConfirmSelect { no_wait } => {
                 self.published_count.get_or_insert(0);
                 (!no_wait).then_some(Method::ConfirmSelectOk)
             }
             Method::AccessRequest { .. } => Some(Method::AccessRequestOk { ticket: 1 }),
-            Method::TxSelect | Method::TxCommit | Method::TxRollback => {
-                return Err(NOT_IMPLEMENTED.because("transactions are not supported; use publisher confirms"));
+            Method::TxSelect if self.published_count.is_some() => {
+                return Err(PRECONDITION_FAILED.because("cannot switch from confirm to tx mode"));
+            }
+            Method::TxSelect => {
+                self.transaction.get_or_insert_default();
+                self.ledger.select_transactions();
+                Some(Method::TxSelectOk)
+            }
+            Method::TxRollback => {
+                *self.transaction.as_mut().ok_or_else(not_transactional)? = Transaction::default();
+                self.ledger.roll_back();
+                Some(Method::TxRollbackOk)
             }
             // Clients answer the broker's `basic.cancel`, although it asks them not to.
             Method::BasicCancelOk { .. } | Method::ChannelCloseOk => None,
@@ -116,6 +133,9 @@ impl Channel {
     /// Ends the consumers, and gives back what the client has not acknowledged.
     pub(crate) async fn release(&mut self, client: &Client) {
         join_all(std::mem::take(&mut self.consumers).into_values().map(|it| it.cancel(client))).await;
+        if let Some(transaction) = &self.transaction {
+            transaction.until_committed().await;
+        }
         self.holders.clear();
         join_all(self.ledger.take_sources().iter().map(|source| source.subscription.close())).await;
     }

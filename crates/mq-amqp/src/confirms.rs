@@ -1,4 +1,4 @@
-//! Waits for the outcomes of a connection's messages in their order, and tells the client.
+//! Waits for the outcomes of each channel's messages in their order, and tells the client.
 //!
 //! A channel is closed only after [`Confirms::until_done`], so no confirm reaches a later channel with its number.
 
@@ -8,13 +8,16 @@ use mq_broker::amqp::Published;
 use mq_broker::api::Error;
 use mq_port::RequestPermit;
 use mq_types::ErrorReason;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Messages of one connection whose outcomes are open. Further ones wait in the socket.
+/// Messages of one channel whose outcomes are open. Further ones wait in the socket. Those of all channels together
+/// are bounded by their permits.
 const PENDING_MAX_COUNT: usize = 32_768;
 /// How often a message that waits is checked for waiting on a full disk.
 const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -22,8 +25,8 @@ const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A message that the broker has taken.
 pub(crate) struct Pending {
     pub(crate) published: Published,
-    /// The channel, and the message's number there; `None`: the client wants no confirm.
-    pub(crate) confirm: Option<(u16, u64)>,
+    /// The message's number in its channel; `None`: the client wants no confirm.
+    pub(crate) confirm: Option<u64>,
     pub(crate) _permit: RequestPermit,
 }
 
@@ -35,10 +38,17 @@ enum Item {
 
 /// The dispatcher's side.
 pub(crate) struct Confirms {
-    queue: mpsc::Sender<Item>,
+    client: Arc<Client>,
+    /// Of the channels that have published. Each has its own, so a queue without a leader delays no other channel.
+    confirmers: BTreeMap<u16, Handle>,
     has_pending: bool,
     /// Why a message without a confirm was not stored. Closing the connection is the only way to say so.
-    failure: watch::Receiver<Option<String>>,
+    failure: watch::Sender<Option<String>>,
+}
+
+struct Handle {
+    queue: mpsc::Sender<Item>,
+    has_pending: bool,
     _task: JoinSet<()>,
 }
 
@@ -52,43 +62,87 @@ impl Slot<'_> {
 }
 
 impl Confirms {
-    pub(crate) fn start(client: Arc<Client>) -> Confirms {
-        let ((queue, items), (failed, failure)) = (mpsc::channel(PENDING_MAX_COUNT), watch::channel(None));
-        let mut task = JoinSet::new();
-        task.spawn(Confirmer { client, failed, unsent: None, is_blocked: false }.run(items));
-        Confirms { queue, has_pending: false, failure, _task: task }
+    pub(crate) fn new(client: Arc<Client>) -> Confirms {
+        Confirms {
+            client,
+            confirmers: BTreeMap::new(),
+            has_pending: false,
+            failure: watch::Sender::new(None),
+        }
     }
 
-    pub(crate) async fn reserve(&mut self) -> Slot<'_> {
+    pub(crate) async fn reserve(&mut self, channel: u16) -> Slot<'_> {
+        let handle = self.confirmers.entry(channel).or_insert_with(|| {
+            let (queue, items) = mpsc::channel(PENDING_MAX_COUNT);
+            let (client, failure) = (Arc::clone(&self.client), self.failure.clone());
+            let mut task = JoinSet::new();
+            task.spawn(Confirmer { client, channel, failure, unsent: None }.run(items));
+            Handle { queue, has_pending: false, _task: task }
+        });
         self.has_pending = true;
-        Slot(self.queue.reserve().await.expect("the confirmer lives as long as its queue"))
+        handle.has_pending = true;
+        Slot(handle.queue.reserve().await.expect("the confirmer lives as long as its queue"))
     }
 
     /// Waits until the confirms of all messages so far are in the outbox. Returns the same as [`Confirms::failure`].
     pub(crate) async fn until_done(&mut self) -> Option<String> {
         if self.has_pending {
-            let (mark, reached) = oneshot::channel();
-            let _ = self.queue.send(Item::Mark(mark)).await;
-            let _ = reached.await;
+            for handle in self.confirmers.values_mut().filter(|handle| handle.has_pending) {
+                let (mark, reached) = oneshot::channel();
+                let _ = handle.queue.send(Item::Mark(mark)).await;
+                let _ = reached.await;
+                handle.has_pending = false;
+            }
             self.has_pending = false;
         }
         self.failure.borrow().clone()
     }
 
+    /// Ends the confirmer of a channel that is closed.
+    pub(crate) fn forget(&mut self, channel: u16) {
+        let handle = self.confirmers.remove(&channel);
+        assert!(handle.is_none_or(|it| !it.has_pending), "a channel is closed after its last confirm");
+    }
+
     /// Completes when a message is lost whose client wants no confirms.
-    pub(crate) async fn failure(&mut self) -> String {
-        let failure = self.failure.wait_for(Option::is_some).await;
-        failure.ok().and_then(|why| why.clone()).expect("the confirmer lives as long as its queue")
+    pub(crate) async fn failure(&self) -> String {
+        let mut failure = self.failure.subscribe();
+        let failure = failure.wait_for(Option::is_some).await;
+        failure.ok().and_then(|why| why.clone()).expect("`self` has a sender")
+    }
+}
+
+impl Client {
+    /// Waits for the outcome of a message, and tells the client if it waits for room on a disk.
+    pub(crate) async fn outcome(&self, published: &Published) -> Result<(), Error> {
+        if published.is_done() && !self.is_told_blocked.load(Ordering::Relaxed) {
+            return published.outcome().await;
+        }
+        loop {
+            let outcome = timeout(BLOCKED_CHECK_INTERVAL, published.outcome()).await;
+            self.tell_blocked();
+            if let Ok(outcome) = outcome {
+                return outcome;
+            }
+        }
+    }
+
+    /// Sends `connection.blocked` or `connection.unblocked` if the broker's state is not what the client has heard.
+    pub(crate) fn tell_blocked(&self) {
+        let is_blocked = self.terms.hears_blocked && self.host.is_blocked();
+        if self.is_told_blocked.swap(is_blocked, Ordering::Relaxed) != is_blocked {
+            let blocked = Method::ConnectionBlocked { reason: "low on disk".to_owned() };
+            self.outbox.send(0, if is_blocked { &blocked } else { &Method::ConnectionUnblocked });
+        }
     }
 }
 
 struct Confirmer {
     client: Arc<Client>,
-    failed: watch::Sender<Option<String>>,
-    /// Stored messages that one ack will confirm: their channel, the last one's number, and whether they are several.
-    unsent: Option<(u16, u64, bool)>,
-    /// Whether the client was told that the broker is blocked.
-    is_blocked: bool,
+    channel: u16,
+    failure: watch::Sender<Option<String>>,
+    /// The ack for the stored messages that are not confirmed yet.
+    unsent: Option<Method>,
 }
 
 impl Confirmer {
@@ -96,7 +150,10 @@ impl Confirmer {
         while let Some(item) = items.recv().await {
             match item {
                 Item::Message(pending) => {
-                    let outcome = self.outcome(&pending.published).await;
+                    if !pending.published.is_done() {
+                        self.send_ack();
+                    }
+                    let outcome = self.client.outcome(&pending.published).await;
                     self.report(pending.confirm, outcome);
                 }
                 Item::Mark(mark) => {
@@ -110,50 +167,27 @@ impl Confirmer {
         }
     }
 
-    async fn outcome(&mut self, published: &Published) -> Result<(), Error> {
-        if published.is_done() && !self.is_blocked {
-            return published.outcome().await;
-        }
-        self.send_ack();
-        loop {
-            let outcome = timeout(BLOCKED_CHECK_INTERVAL, published.outcome()).await;
-            if self.client.terms.hears_blocked && self.client.host.is_blocked() != self.is_blocked {
-                self.is_blocked = !self.is_blocked;
-                let blocked = Method::ConnectionBlocked { reason: "low on disk".to_owned() };
-                self.client
-                    .outbox
-                    .send(0, if self.is_blocked { &blocked } else { &Method::ConnectionUnblocked });
-            }
-            if let Ok(outcome) = outcome {
-                return outcome;
-            }
-        }
-    }
-
-    fn report(&mut self, confirm: Option<(u16, u64)>, outcome: Result<(), Error>) {
+    fn report(&mut self, confirm: Option<u64>, outcome: Result<(), Error>) {
         match (confirm, outcome) {
-            (Some((channel, number)), Ok(())) => {
-                if self.unsent.is_some_and(|(other, ..)| other != channel) {
-                    self.send_ack();
-                }
-                self.unsent = Some((channel, number, self.unsent.is_some()));
+            (Some(delivery_tag), Ok(())) => {
+                self.unsent = Some(Method::BasicAck { delivery_tag, multiple: self.unsent.is_some() });
             }
-            (Some((channel, delivery_tag)), Err(_)) => {
+            (Some(delivery_tag), Err(_)) => {
                 self.send_ack();
                 let nack = Method::BasicNack { delivery_tag, multiple: false, requeue: false };
-                self.client.outbox.send(channel, &nack);
+                self.client.outbox.send(self.channel, &nack);
             }
             // A queue that refuses messages when it is full was declared to lose them.
             (None, Err(error)) if error.reason() != ErrorReason::QueueFull => {
-                self.failed.send_replace(Some(format!("a message may not have been stored: {error}")));
+                self.failure.send_replace(Some(format!("a message may not have been stored: {error}")));
             }
             (None, _) => {}
         }
     }
 
     fn send_ack(&mut self) {
-        if let Some((channel, delivery_tag, multiple)) = self.unsent.take() {
-            self.client.outbox.send(channel, &Method::BasicAck { delivery_tag, multiple });
+        if let Some(ack) = self.unsent.take() {
+            self.client.outbox.send(self.channel, &ack);
         }
     }
 }

@@ -6,12 +6,14 @@ use crate::input::Input;
 use crate::outbox::Outbox;
 use crate::refusal::{CONNECTION_FORCED, Ending};
 use crate::server::Server;
+use crate::transaction::TransactionBudget;
 use mq_broker::BrokerSession;
 use mq_broker::amqp::VirtualHost;
 use mq_broker::tls::{self, Accepted, Port, Stream};
 use mq_port::{CallBudget, Connection, Place, Pool};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::io::ReadHalf;
 use tokio::task::JoinSet;
@@ -28,10 +30,13 @@ pub(crate) struct Client {
     pub(crate) pool: Arc<Pool>,
     pub(crate) connection: Arc<Connection>,
     pub(crate) budget: CallBudget,
+    pub(crate) transaction_budget: TransactionBudget,
     pub(crate) broker: BrokerSession,
     pub(crate) host: VirtualHost,
     pub(crate) terms: Terms,
     pub(crate) outbox: Arc<Outbox>,
+    /// Whether the client was told that the broker is blocked.
+    pub(crate) is_told_blocked: AtomicBool,
 }
 
 impl Client {
@@ -74,10 +79,12 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
                 pool: Arc::clone(pool),
                 connection: Arc::clone(connection),
                 budget: CallBudget::new(Arc::clone(&pool.response_budget), Arc::clone(connection)),
+                transaction_budget: TransactionBudget::new(Arc::clone(&server.transaction_bytes)),
                 host: broker.virtual_host(&terms.virtual_host),
                 broker,
                 terms,
                 outbox: Arc::clone(&socket.outbox),
+                is_told_blocked: AtomicBool::new(false),
             };
             exchange(&server, Arc::new(client), &mut socket).await
         }

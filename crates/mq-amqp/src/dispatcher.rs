@@ -21,6 +21,7 @@ use mq_broker::queues::Verdict;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncRead;
 use tokio::task::JoinSet;
@@ -41,6 +42,8 @@ pub(crate) struct Dispatcher {
     pub(crate) confirms: Confirms,
     pub(crate) acks: Acks,
     pub(crate) consumers: JoinSet<Option<Ended>>,
+    /// Commits that are under way. Each ends with the number of its channel.
+    pub(crate) commits: JoinSet<u16>,
     /// When the frames that are being handled were read.
     pub(crate) received_at: Instant,
     /// The requests and the bytes of messages among them, for the quotas.
@@ -53,9 +56,10 @@ impl Dispatcher {
             channels: BTreeMap::new(),
             closing: BTreeSet::new(),
             arrivals: Arrivals::default(),
-            confirms: Confirms::start(Arc::clone(&client)),
+            confirms: Confirms::new(Arc::clone(&client)),
             acks: Acks::default(),
             consumers: JoinSet::new(),
+            commits: JoinSet::new(),
             received_at: Instant::now(),
             used: (0, 0),
             client,
@@ -88,6 +92,9 @@ impl Dispatcher {
                     Some(ended) = self.consumers.join_next() => {
                         Box::pin(self.consumer_ended(ended.map_err(|error| INTERNAL_ERROR.ends(error))?)).await?;
                     }
+                    Some(number) = self.commits.join_next() => {
+                        Box::pin(self.check_commit(number.map_err(|error| INTERNAL_ERROR.ends(error))?)).await?;
+                    }
                     _ = ticks.tick() => {
                         input.shrink();
                         Box::pin(self.check_deadlines(silent_since)).await?;
@@ -110,6 +117,9 @@ impl Dispatcher {
     }
 
     async fn handle(&mut self, Frame { channel: number, payload }: Frame) -> Result<(), Ending> {
+        if !self.commits.is_empty() {
+            Box::pin(self.finish_commit(number)).await?;
+        }
         let (id, handled) = match payload {
             Payload::Heartbeat => return Ok(()),
             Payload::Method(Method::ConnectionClose { .. }) if number == 0 => {
@@ -205,6 +215,8 @@ impl Dispatcher {
         }
         match request {
             Method::BasicQos { .. } | Method::BasicCancel { .. } | Method::ChannelFlow { .. } => {}
+            Method::TxCommit => return Ok(self.commit(number).await),
+            Method::TxRollback => {}
             // Records that are being accepted are still locked, so a loop of gets and acks need not wait for them.
             Method::BasicGet { .. } if !self.acks.may_make_ready() => self.until_published().await?,
             _ => self.catch_up().await?,
@@ -246,7 +258,7 @@ impl Dispatcher {
     }
 
     /// Closes the channel, or for a hard error the connection.
-    async fn refuse(&mut self, number: u16, refusal: Refusal, id: MethodId) -> Result<(), Ending> {
+    pub(crate) async fn refuse(&mut self, number: u16, refusal: Refusal, id: MethodId) -> Result<(), Ending> {
         if !is_soft(&refusal) {
             return Err(Ending::Refused(refusal, id));
         }
@@ -261,6 +273,7 @@ impl Dispatcher {
 
     async fn close_channel(&mut self, number: u16) {
         self.arrivals.forget(number);
+        self.confirms.forget(number);
         if let Some(channel) = self.channels.get_mut(&number) {
             channel.release(&self.client).await;
             self.channels.remove(&number);
@@ -291,6 +304,10 @@ impl Dispatcher {
             )));
         }
         self.arrivals.tick(TICK)?;
+        // A client that has heard it publishes nothing, so no message of its own would bring the news of the end.
+        if self.client.is_told_blocked.load(Ordering::Relaxed) {
+            self.client.tell_blocked();
+        }
         let late = |(number, channel): (&u16, &mut Channel)| Some((*number, channel.tick().err()?));
         for (number, refusal) in Vec::from_iter(self.channels.iter_mut().filter_map(late)) {
             self.refuse(number, refusal, NO_METHOD).await?;

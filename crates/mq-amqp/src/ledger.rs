@@ -70,8 +70,25 @@ pub(crate) struct Ledger {
 struct Entries {
     last_tag: u64,
     held: BTreeMap<u64, Held>,
+    /// What the open transaction has settled. `None`: the channel has no transactions.
+    uncommitted: Option<Vec<Settled>>,
     /// No lock expires before this.
     check_at: Option<Instant>,
+}
+
+/// A delivery with the client's verdict.
+struct Settled {
+    tag: u64,
+    held: Held,
+    verdict: Verdict,
+}
+
+impl Entries {
+    /// Where the locks are from that the channel holds.
+    fn origins(&self) -> impl Iterator<Item = &Origin> {
+        let uncommitted = self.uncommitted.iter().flatten().map(|settled| &settled.held);
+        self.held.values().chain(uncommitted).filter_map(Held::origin)
+    }
 }
 
 impl Ledger {
@@ -148,7 +165,8 @@ impl Ledger {
         });
     }
 
-    /// Passes the client's verdict on. With `multiple` it is for all deliveries up to the tag, or with tag 0 for all.
+    /// Passes the client's verdict on, or keeps it for the commit. With `multiple` it is for all deliveries up to the
+    /// tag, or with tag 0 for all.
     pub(crate) fn settle(
         &self,
         tag: u64,
@@ -156,27 +174,48 @@ impl Ledger {
         verdict: Verdict,
         acks: &mut Acks,
     ) -> Result<(), Refusal> {
-        let held = &mut self.lock().held;
-        let mut add = |held| {
-            if let Held::Lock(origin, token) = held {
-                acks.add(origin, verdict, token);
-            }
+        let Entries { held, uncommitted, .. } = &mut *self.lock();
+        let mut add = |(tag, held): (u64, Held)| match uncommitted {
+            Some(uncommitted) => uncommitted.push(Settled { tag, held, verdict }),
+            None => held.settle(verdict, acks),
         };
         match (tag, multiple) {
-            (0, true) => std::mem::take(held).into_values().for_each(add),
-            (_, true) if held.contains_key(&tag) => {
-                held.extract_if(..=tag, |_, _| true).for_each(|(_, it)| add(it));
-            }
+            (0, true) => std::mem::take(held).into_iter().for_each(add),
+            (_, true) if held.contains_key(&tag) => held.extract_if(..=tag, |_, _| true).for_each(add),
             _ => add(held
-                .remove(&tag)
+                .remove_entry(&tag)
                 .ok_or_else(|| PRECONDITION_FAILED.because(format_args!("unknown delivery tag {tag}")))?),
         }
         Ok(())
     }
 
+    /// Gives back all deliveries without a verdict. That is no part of a transaction.
+    pub(crate) fn recover(&self, verdict: Verdict, acks: &mut Acks) {
+        std::mem::take(&mut self.lock().held).into_values().for_each(|held| held.settle(verdict, acks));
+    }
+
+    /// From now on, verdicts wait for [`Ledger::commit`].
+    pub(crate) fn select_transactions(&self) {
+        self.lock().uncommitted.get_or_insert_default();
+    }
+
+    /// Passes on the verdicts of the open transaction.
+    pub(crate) fn commit(&self, acks: &mut Acks) {
+        for Settled { held, verdict, .. } in self.lock().uncommitted.iter_mut().flat_map(std::mem::take) {
+            held.settle(verdict, acks);
+        }
+    }
+
+    /// Forgets the verdicts of the open transaction. Their deliveries stay with the client.
+    pub(crate) fn roll_back(&self) {
+        let Entries { held, uncommitted, .. } = &mut *self.lock();
+        held.extend(uncommitted.iter_mut().flat_map(std::mem::take).map(|it| (it.tag, it.held)));
+    }
+
     /// How many deliveries the client has yet to acknowledge.
     pub(crate) fn held_count(&self) -> usize {
-        self.lock().held.len()
+        let entries = self.lock();
+        entries.held.len() + entries.uncommitted.as_ref().map_or(0, Vec::len)
     }
 
     /// Fails if a lock has expired. Its record goes to other consumers, and closing the channel is how AMQP says so.
@@ -185,7 +224,7 @@ impl Ledger {
         if entries.check_at.is_none_or(|at| at > now) {
             return Ok(());
         }
-        let first = entries.held.values().filter_map(Held::origin).min_by_key(|origin| origin.expires_at);
+        let first = entries.origins().min_by_key(|origin| origin.expires_at);
         if let Some(origin) = first.filter(|origin| origin.expires_at <= now) {
             return Err(PRECONDITION_FAILED.because(format_args!(
                 "delivery acknowledgement on channel {} timed out. Timeout value used: {} ms. This timeout value can \
@@ -199,8 +238,8 @@ impl Ledger {
 
     /// Forgets all deliveries. Returns what holds their locks.
     pub(crate) fn take_sources(&self) -> Vec<Arc<Source>> {
-        let held = std::mem::take(&mut self.lock().held);
-        let sources = held.values().filter_map(Held::origin).map(|it| (Arc::as_ptr(&it.source), &it.source));
+        let entries = std::mem::take(&mut *self.lock());
+        let sources = entries.origins().map(|it| (Arc::as_ptr(&it.source), &it.source));
         BTreeMap::from_iter(sources).into_values().cloned().collect()
     }
 
@@ -210,6 +249,12 @@ impl Ledger {
 }
 
 impl Held {
+    fn settle(self, verdict: Verdict, acks: &mut Acks) {
+        if let Held::Lock(origin, token) = self {
+            acks.add(origin, verdict, token);
+        }
+    }
+
     fn origin(&self) -> Option<&Origin> {
         match self {
             Held::Lock(origin, _) => Some(origin),

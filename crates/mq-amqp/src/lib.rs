@@ -4,7 +4,7 @@
 //! tasks, all on one thread:
 //!
 //! ```text
-//! socket --> dispatcher --publishes--> confirmer --> outbox --> writer --> socket
+//! socket --> dispatcher --publishes--> confirmers -> outbox --> writer --> socket
 //!               |  '--starts--> consumers --> ledger --^
 //!               '--acks, by delivery tag--------^
 //! ```
@@ -13,7 +13,7 @@
 //!
 //! Reading order: `server`, `connection` (from the first byte to the last), `handshake`, `input`, `outbox`, `dispatcher`
 //! (which function handles which method), `channel`, `declarations`, `arrivals` and `publishing` and `confirms` (messages
-//! in), `consuming` and `consumer` and `stream` (messages out), `ledger` and `acks`, `refusal`.
+//! in), `consuming` and `consumer` and `stream` (messages out), `ledger` and `acks`, `transaction`, `refusal`.
 
 mod acks;
 mod arrivals;
@@ -32,5 +32,6 @@ mod publishing;
 mod refusal;
 mod server;
 mod stream;
+mod transaction;
 
 pub use server::{Options, Server};

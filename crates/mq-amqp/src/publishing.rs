@@ -2,6 +2,7 @@
 
 use crate::arrivals::Arrival;
 use crate::confirms::Pending;
+use crate::connection::Client;
 use crate::consuming::DIRECT_REPLY_TO;
 use crate::dispatcher::Dispatcher;
 use crate::outbox::Charge;
@@ -11,7 +12,7 @@ use mq_broker::amqp::{Message, Refusal};
 use mq_port::RequestPermit;
 
 /// About what a message takes besides its properties and its body, until it is stored.
-const MESSAGE_OVERHEAD_BYTES: usize = 256;
+pub(crate) const MESSAGE_OVERHEAD_BYTES: usize = 256;
 const NO_ROUTE: u16 = 312;
 
 impl Dispatcher {
@@ -51,9 +52,13 @@ impl Dispatcher {
             message.properties.reply_to = Some(queue.to_owned().into());
         }
         self.used.1 += size_bytes;
+        if let Some(transaction) = &mut channel.transaction {
+            let routed = Box::pin(client.host.route(&message, self.received_at)).await?;
+            return transaction.add(client, message, routed, is_mandatory);
+        }
         let size_bytes = size_bytes + MESSAGE_OVERHEAD_BYTES;
         // All waiting comes first: a message that the broker has taken must get its confirm.
-        let slot = self.confirms.reserve().await;
+        let slot = self.confirms.reserve(number).await;
         let mut permit = match permit {
             Some(permit) => permit,
             None => client.pool.request_budget.acquire(&client.connection, size_bytes).await,
@@ -62,21 +67,30 @@ impl Dispatcher {
         // The broker bounds what it has taken. While a disk is full that stays, and must not keep out other requests.
         permit.keep_share_only();
         if is_mandatory && !published.is_routed() {
-            let charge =
-                Charge { _memory: Box::pin(client.budget.acquire_in_time(size_bytes)).await?, _turn: None };
-            let Message { exchange, routing_key, properties, body } = message;
-            let returned =
-                Method::BasicReturn { code: NO_ROUTE, text: "NO_ROUTE".to_owned(), exchange, routing_key };
-            client.outbox.send_charged(charge, |out| {
-                write_method(out, number, &returned);
-                write_content(out, number, &properties, &body, client.terms.frame_bytes_max);
-            });
+            Box::pin(send_return(client, number, message, size_bytes)).await?;
         }
         let confirm = channel.published_count.as_mut().map(|count| {
             *count += 1;
-            (number, *count)
+            *count
         });
         slot.fill(Pending { published, confirm, _permit: permit });
         Ok(())
     }
+}
+
+/// Gives a message of about `size_bytes` back to its publisher, because no queue takes it.
+pub(crate) async fn send_return(
+    client: &Client,
+    channel: u16,
+    message: Message,
+    size_bytes: usize,
+) -> Result<(), Refusal> {
+    let charge = Charge { _memory: client.budget.acquire_in_time(size_bytes).await?, _turn: None };
+    let Message { exchange, routing_key, properties, body } = message;
+    let returned = Method::BasicReturn { code: NO_ROUTE, text: "NO_ROUTE".to_owned(), exchange, routing_key };
+    client.outbox.send_charged(charge, |out| {
+        write_method(out, channel, &returned);
+        write_content(out, channel, &properties, &body, client.terms.frame_bytes_max);
+    });
+    Ok(())
 }

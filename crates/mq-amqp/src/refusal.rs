@@ -30,6 +30,7 @@ pub(crate) type MethodId = (u16, u16);
 /// For refusals that no method has caused.
 pub(crate) const NO_METHOD: MethodId = (0, 0);
 pub(crate) const BASIC_PUBLISH: MethodId = (60, 40);
+pub(crate) const TX_COMMIT: MethodId = (90, 20);
 
 impl Code {
     pub(crate) fn because(self, why: impl Display) -> Refusal {

@@ -1,10 +1,11 @@
 //! The listeners for AMQP's clients, and their options.
 
-use crate::connection;
+use crate::{connection, transaction};
 use futures::future::BoxFuture;
 use mq_port::Pool;
 use std::sync::Arc;
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 /// The options of the front end. The limits on connections and memory are those of its [`Pool`].
@@ -28,12 +29,15 @@ pub struct Server {
     pub(crate) options: Options,
     /// Cancelled when no more frames are to be read.
     pub(crate) stopping: CancellationToken,
+    /// A permit for each byte that uncommitted messages may take.
+    pub(crate) transaction_bytes: Arc<Semaphore>,
 }
 
 impl Server {
     /// A front end for the broker of this pool.
     pub fn new(pool: Arc<Pool>, options: Options) -> Server {
-        Server { pool, options, stopping: CancellationToken::new() }
+        let transaction_bytes = Arc::new(Semaphore::new(transaction::BROKER_BYTES_MAX));
+        Server { pool, options, stopping: CancellationToken::new(), transaction_bytes }
     }
 
     /// Serves until `stopped` is ready, confirms the messages that were read, tells the clients, and returns. Dropping

@@ -59,7 +59,7 @@ async fn a_breach_of_the_protocol_closes_the_connection_with_its_code() {
         (505, [announce(1), announce(1)].concat()),
         (530, frames(101, &[Method::ChannelOpen])),
         (530, frames(1, &[twice.clone(), twice])),
-        (540, frames(1, &[Method::TxSelect])),
+        (540, frames(1, &[Method::BasicRecover { requeue: false }])),
         (540, frames(1, &[immediate])),
     ] {
         let mut client = running.connect().await;

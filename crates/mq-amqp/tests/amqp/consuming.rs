@@ -5,7 +5,7 @@ use crate::running::{Running, start};
 use mq_amqp_wire::{Method, Properties, Value};
 
 /// A broker whose queue "q" has the messages "0", "1" and so on.
-async fn filled(count: u32, arguments: &[(&str, Value)]) -> (Running, Client) {
+pub(crate) async fn filled(count: u32, arguments: &[(&str, Value)]) -> (Running, Client) {
     let running = start().await;
     let mut client = running.connect().await;
     client.ok(&declare("q", false, arguments)).await;
@@ -13,7 +13,7 @@ async fn filled(count: u32, arguments: &[(&str, Value)]) -> (Running, Client) {
     (running, client)
 }
 
-async fn expect(client: &mut Client, deliveries: &[(u64, &str, bool)]) {
+pub(crate) async fn expect(client: &mut Client, deliveries: &[(u64, &str, bool)]) {
     for &(tag, body, is_redelivered) in deliveries {
         let got = client.delivery().await;
         assert_eq!((got.tag, &got.body[..], got.is_redelivered), (tag, body.as_bytes(), is_redelivered));

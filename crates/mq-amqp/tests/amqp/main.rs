@@ -9,3 +9,4 @@ mod consuming;
 mod logins;
 mod publishing;
 mod running;
+mod transactions;

@@ -20,7 +20,7 @@ pub(crate) use dead_letters::has_dead_letter_exchange;
 pub use host::VirtualHost;
 pub use message::Message;
 pub(crate) use owners::Owners;
-pub use publishing::Published;
+pub use publishing::{Published, Routed};
 
 use crate::ResolvedQueue;
 use crate::api::Error;

@@ -2,13 +2,14 @@
 
 use super::routing::{self, Route};
 use super::{Message, Refusal, VirtualHost};
-use crate::api::Error;
+use crate::api::{Error, SizeLimit};
 use crate::broker::Inner;
 use crate::clock;
 use crate::queueing::{Receipt, lock};
 use mq_amqp_wire::Value;
-use mq_engine::controller::Image;
+use mq_engine::controller::{Image, TopicConfig};
 use mq_types::ErrorReason;
+use mq_types::batch::BatchBuilder;
 use mq_types::partitioner::partition_for_key;
 use std::sync::Arc;
 use std::time::Instant;
@@ -53,6 +54,24 @@ impl Published {
     }
 }
 
+/// The queues of a message that is published later.
+pub struct Routed {
+    queues: Vec<String>,
+    is_delayed: bool,
+}
+
+impl Routed {
+    /// Whether the message goes to any queue.
+    pub fn has_queues(&self) -> bool {
+        !self.queues.is_empty()
+    }
+
+    /// About how much memory this takes.
+    pub fn size_bytes(&self) -> usize {
+        self.queues.iter().map(|name| size_of::<String>() + name.len()).sum()
+    }
+}
+
 impl VirtualHost {
     /// Queues a message for all its queues, behind those that were published before. `received_at`: when it was read from
     /// the socket. The caller bounds how many messages wait for their outcome.
@@ -63,28 +82,98 @@ impl VirtualHost {
         self.check(message)?;
         loop {
             let image = self.image();
-            let host = image.topology.hosts.get(&self.name);
-            let exchange = routing::exchange(host, &message.exchange);
-            if exchange.is_some_and(|exchange| exchange.is_internal) {
-                let named = self.named("exchange", &message.exchange);
-                return Err(Refusal::access_refused(format_args!("cannot publish to internal {named}")));
+            match self.find_route(&image, message, received_at)? {
+                Some(route) => return self.publish_to(&image, &route, message).await,
+                None => Box::pin(self.catch_up_since(received_at)).await?,
             }
-            let route = host.map(|host| routing::route(host, message)).unwrap_or_default();
-            // The queue may have been declared a moment ago, through another broker, and wait for this very reply.
-            if route.queues.is_empty() && lock(&self.caught_up_at).is_none_or(|at| at < received_at) {
-                let asked_at = Instant::now();
-                Box::pin(self.catch_up()).await?;
-                *lock(&self.caught_up_at) = Some(asked_at.max(received_at));
+        }
+    }
+
+    /// Checks and routes a message, for [`VirtualHost::publish_routed`].
+    ///
+    /// # Errors
+    /// The exchange does not exist, or the message is not valid, or too large for one of its queues.
+    pub async fn route(&self, message: &Message, received_at: Instant) -> Result<Routed, Refusal> {
+        self.check(message)?;
+        loop {
+            let image = self.image();
+            let Some(route) = self.find_route(&image, message, received_at)? else {
+                self.catch_up_since(received_at).await?;
                 continue;
-            }
-            if exchange.is_none() {
-                return Err(Refusal::not_found(self.named("exchange", &message.exchange)));
-            }
-            let receipts = self.session.inner().publish_message(&image, &self.name, &route, message).await;
-            return match receipts.iter().find_map(Receipt::size_error) {
-                Some(error) => Err(error.clone().into()),
-                None => Ok(Published { receipts }),
             };
+            self.check_size(&image, &route, message)?;
+            let queues = route.queues.into_iter().map(str::to_owned).collect();
+            return Ok(Routed { queues, is_delayed: route.is_delayed });
+        }
+    }
+
+    /// Queues a message for those of its queues that still exist.
+    ///
+    /// # Errors
+    /// It is too large for a topic whose limit was lowered meanwhile. Others may get it.
+    pub async fn publish_routed(&self, message: &Message, routed: &Routed) -> Result<Published, Refusal> {
+        let queues = routed.queues.iter().map(String::as_str).collect();
+        self.publish_to(&self.image(), &Route { queues, is_delayed: routed.is_delayed }, message).await
+    }
+
+    /// `None`: this broker must catch up with the controller first.
+    fn find_route<'a>(
+        &self,
+        image: &'a Image,
+        message: &Message,
+        received_at: Instant,
+    ) -> Result<Option<Route<'a>>, Refusal> {
+        let host = image.topology.hosts.get(&self.name);
+        let exchange = routing::exchange(host, &message.exchange);
+        if exchange.is_some_and(|exchange| exchange.is_internal) {
+            let named = self.named("exchange", &message.exchange);
+            return Err(Refusal::access_refused(format_args!("cannot publish to internal {named}")));
+        }
+        let route = host.map(|host| routing::route(host, message)).unwrap_or_default();
+        // The queue may have been declared a moment ago, through another broker, and wait for this very reply.
+        if route.queues.is_empty() && lock(&self.caught_up_at).is_none_or(|at| at < received_at) {
+            return Ok(None);
+        }
+        if exchange.is_none() {
+            return Err(Refusal::not_found(self.named("exchange", &message.exchange)));
+        }
+        Ok(Some(route))
+    }
+
+    async fn catch_up_since(&self, received_at: Instant) -> Result<(), Error> {
+        let asked_at = Instant::now();
+        self.catch_up().await?;
+        *lock(&self.caught_up_at) = Some(asked_at.max(received_at));
+        Ok(())
+    }
+
+    async fn publish_to(
+        &self,
+        image: &Image,
+        route: &Route<'_>,
+        message: &Message,
+    ) -> Result<Published, Refusal> {
+        let receipts = self.session.inner().publish_message(image, &self.name, route, message).await;
+        match receipts.iter().find_map(Receipt::size_error) {
+            Some(error) => Err(error.clone().into()),
+            None => Ok(Published { receipts }),
+        }
+    }
+
+    fn check_size(&self, image: &Image, route: &Route<'_>, message: &Message) -> Result<(), Error> {
+        let topic = |name: &&str| image.topics.get(&image.topology.queue(&self.name, name)?.topic());
+        let limits =
+            route.queues.iter().filter_map(topic).map(|it| TopicConfig::of(it).max_message_bytes as usize);
+        let size_bytes = message.with_record(clock::wall_ms(), route.is_delayed, |record| {
+            BatchBuilder::new().size_bytes_with(record)
+        });
+        match limits.min().filter(|max_bytes| size_bytes > *max_bytes) {
+            Some(max_bytes) => Err(Error::BatchTooLarge {
+                limit: SizeLimit::Batch,
+                size_bytes: Some(size_bytes as u64),
+                max_bytes: max_bytes as u64,
+            }),
+            None => Ok(()),
         }
     }
 

@@ -1,0 +1,177 @@
+//! `tx.select`, `tx.commit` and `tx.rollback`: a channel keeps its messages and acks back until it commits.
+//!
+//! As in RabbitMQ, a commit is not atomic. Its acks are sent only when its messages are stored, so a worker that
+//! acknowledges a job and publishes the result may do the job twice, but cannot lose it.
+
+use crate::acks::Acks;
+use crate::connection::Client;
+use crate::dispatcher::Dispatcher;
+use crate::ledger::Ledger;
+use crate::publishing::{MESSAGE_OVERHEAD_BYTES, send_return};
+use crate::refusal::{Ending, PRECONDITION_FAILED, RESOURCE_ERROR, TX_COMMIT};
+use bytes::Bytes;
+use mq_amqp_wire::{Method, Properties};
+use mq_broker::amqp::{Message, Published, Refusal, Routed};
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
+
+/// The uncommitted messages of one connection.
+const CONNECTION_BYTES_MAX: usize = 64 << 20;
+/// Those of all connections, beyond the reserve of each.
+pub(crate) const BROKER_BYTES_MAX: usize = 256 << 20;
+/// What a connection can always have, so that a few large transactions do not fail all small ones.
+const RESERVED_BYTES: usize = 128 << 10;
+
+/// The memory for the uncommitted messages of one connection. Nobody waits for it: it is freed by a commit, which a
+/// client that is not read could not send.
+pub(crate) struct TransactionBudget {
+    connection: Arc<Semaphore>,
+    reserve: Arc<Semaphore>,
+    broker: Arc<Semaphore>,
+}
+
+/// The memory of one message; given back when dropped.
+struct Memory {
+    _of_connection: OwnedSemaphorePermit,
+    _of_broker: OwnedSemaphorePermit,
+}
+
+impl TransactionBudget {
+    /// `broker` has [`BROKER_BYTES_MAX`] permits.
+    pub(crate) fn new(broker: Arc<Semaphore>) -> TransactionBudget {
+        let connection = Arc::new(Semaphore::new(CONNECTION_BYTES_MAX));
+        TransactionBudget { connection, reserve: Arc::new(Semaphore::new(RESERVED_BYTES)), broker }
+    }
+
+    fn take(&self, size_bytes: usize) -> Result<Memory, Refusal> {
+        let permits = u32::try_from(size_bytes).unwrap_or(u32::MAX);
+        let take = |from: &Arc<Semaphore>| Arc::clone(from).try_acquire_many_owned(permits);
+        let of_connection = take(&self.connection).map_err(|_| {
+            PRECONDITION_FAILED.because(format_args!(
+                "the uncommitted messages of a connection may have {CONNECTION_BYTES_MAX} bytes; commit more often"
+            ))
+        })?;
+        let of_broker = take(&self.reserve).or_else(|_| take(&self.broker)).map_err(|_| {
+            RESOURCE_ERROR.because(format_args!(
+                "the uncommitted messages of all connections may have {BROKER_BYTES_MAX} bytes; try again later"
+            ))
+        })?;
+        Ok(Memory { _of_connection: of_connection, _of_broker: of_broker })
+    }
+}
+
+/// The messages of a channel's open transaction. Its acks are in the [`Ledger`].
+#[derive(Default)]
+pub(crate) struct Transaction {
+    messages: Vec<Uncommitted>,
+    /// The outcome of the last commit, until the dispatcher has seen it.
+    commit: Option<Arc<SetOnce<Result<(), Refusal>>>>,
+}
+
+struct Uncommitted {
+    /// Without its properties.
+    message: Message,
+    /// As on the wire. A table that is taken apart may be twenty times as large.
+    properties: Bytes,
+    routed: Routed,
+    is_mandatory: bool,
+    memory: Memory,
+}
+
+impl Transaction {
+    /// Keeps a message for the commit. It goes to the queues that it is routed to now.
+    pub(crate) fn add(
+        &mut self,
+        client: &Client,
+        mut message: Message,
+        routed: Routed,
+        is_mandatory: bool,
+    ) -> Result<(), Refusal> {
+        let mut properties = Vec::new();
+        std::mem::take(&mut message.properties).write(&mut properties);
+        let names_bytes = message.exchange.len() + message.routing_key.len() + routed.size_bytes();
+        let size_bytes = MESSAGE_OVERHEAD_BYTES + names_bytes + properties.len() + message.body.len();
+        let memory = client.transaction_budget.take(size_bytes)?;
+        // Copied, because a slice would keep the whole buffer of its read.
+        message.body = Bytes::copy_from_slice(&message.body);
+        let properties = properties.into_boxed_slice().into();
+        self.messages.push(Uncommitted { message, properties, routed, is_mandatory, memory });
+        Ok(())
+    }
+
+    /// Waits until no commit is under way.
+    pub(crate) async fn until_committed(&self) {
+        if let Some(commit) = &self.commit {
+            commit.wait().await;
+        }
+    }
+}
+
+impl Dispatcher {
+    /// Hands a transaction's messages to the broker. A task does the rest, so that other channels go on meanwhile, and
+    /// their commits share a sync.
+    pub(crate) async fn commit(&mut self, number: u16) -> Result<(), Refusal> {
+        let channel = self.channels.get_mut(&number).expect("it is open");
+        let transaction = channel.transaction.as_mut().ok_or_else(not_transactional)?;
+        let mut published = Vec::new();
+        for uncommitted in std::mem::take(&mut transaction.messages) {
+            let Uncommitted { mut message, properties, routed, is_mandatory, memory } = uncommitted;
+            let size_bytes = MESSAGE_OVERHEAD_BYTES + properties.len() + message.body.len();
+            message.properties = Properties::read(properties).expect("this broker has written them");
+            published.push((self.client.host.publish_routed(&message, &routed).await?, memory));
+            if is_mandatory && !routed.has_queues() {
+                send_return(&self.client, number, message, size_bytes).await?;
+            }
+        }
+        let (ledger, outcome) = (Arc::clone(&channel.ledger), Arc::new(SetOnce::new()));
+        transaction.commit = Some(Arc::clone(&outcome));
+        self.commits.spawn(async move {
+            let _ = outcome.set(complete(&ledger, published).await);
+            number
+        });
+        Ok(())
+    }
+
+    /// Waits for the channel's commit, if it has one under way.
+    pub(crate) async fn finish_commit(&mut self, number: u16) -> Result<(), Ending> {
+        if let Some(transaction) = self.channels.get(&number).and_then(|it| it.transaction.as_ref()) {
+            transaction.until_committed().await;
+        }
+        self.check_commit(number).await
+    }
+
+    /// Closes the channel if its commit has failed.
+    pub(crate) async fn check_commit(&mut self, number: u16) -> Result<(), Ending> {
+        let transaction = self.channels.get_mut(&number).and_then(|it| it.transaction.as_mut());
+        let commit = transaction.and_then(|it| it.commit.take_if(|commit| commit.initialized()));
+        match commit.and_then(|commit| commit.get().cloned()) {
+            Some(Err(refusal)) => self.refuse(number, refusal, TX_COMMIT).await,
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Waits for a commit's messages, then sends its acks, and answers when those are durable too.
+async fn complete(ledger: &Ledger, published: Vec<(Published, Memory)>) -> Result<(), Refusal> {
+    let partial = || PRECONDITION_FAILED.because("partial tx completion");
+    let mut is_stored = true;
+    for (published, _memory) in published {
+        is_stored &= ledger.client.outcome(&published).await.is_ok();
+    }
+    if !is_stored {
+        return Err(partial());
+    }
+    let mut acks = Acks::default();
+    ledger.commit(&mut acks);
+    acks.send();
+    acks.until_answered().await;
+    if acks.has_failed() {
+        return Err(partial());
+    }
+    ledger.client.outbox.send(ledger.channel, &Method::TxCommitOk);
+    Ok(())
+}
+
+pub(crate) fn not_transactional() -> Refusal {
+    PRECONDITION_FAILED.because("channel is not transactional")
+}
