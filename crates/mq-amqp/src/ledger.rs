@@ -71,13 +71,13 @@ struct Entries {
     last_tag: u64,
     held: BTreeMap<u64, Held>,
     /// What the open transaction has settled. `None`: the channel has no transactions.
-    uncommitted: Option<Vec<Settled>>,
+    uncommitted: Option<Vec<Judged>>,
     /// No lock expires before this.
     check_at: Option<Instant>,
 }
 
 /// A delivery with the client's verdict.
-struct Settled {
+struct Judged {
     tag: u64,
     held: Held,
     verdict: Verdict,
@@ -86,7 +86,7 @@ struct Settled {
 impl Entries {
     /// Where the locks are from that the channel holds.
     fn origins(&self) -> impl Iterator<Item = &Origin> {
-        let uncommitted = self.uncommitted.iter().flatten().map(|settled| &settled.held);
+        let uncommitted = self.uncommitted.iter().flatten().map(|judged| &judged.held);
         self.held.values().chain(uncommitted).filter_map(Held::origin)
     }
 }
@@ -176,7 +176,7 @@ impl Ledger {
     ) -> Result<(), Refusal> {
         let Entries { held, uncommitted, .. } = &mut *self.lock();
         let mut add = |(tag, held): (u64, Held)| match uncommitted {
-            Some(uncommitted) => uncommitted.push(Settled { tag, held, verdict }),
+            Some(uncommitted) => uncommitted.push(Judged { tag, held, verdict }),
             None => held.settle(verdict, acks),
         };
         match (tag, multiple) {
@@ -201,7 +201,7 @@ impl Ledger {
 
     /// Passes on the verdicts of the open transaction.
     pub(crate) fn commit(&self, acks: &mut Acks) {
-        for Settled { held, verdict, .. } in self.lock().uncommitted.iter_mut().flat_map(std::mem::take) {
+        for Judged { held, verdict, .. } in self.lock().uncommitted.iter_mut().flat_map(std::mem::take) {
             held.settle(verdict, acks);
         }
     }
