@@ -106,6 +106,10 @@ impl Table {
         self.entries.iter().filter(move |entry| entry.rank(self.cluster_id.as_deref()) <= worst)
     }
 
+    fn is_probed(&self) -> bool {
+        self.entries.iter().all(|entry| entry.health != Health::Unknown)
+    }
+
     fn position(&self, connection: &Connection) -> Option<usize> {
         self.entries.iter().position(|entry| entry.connection == *connection)
     }
@@ -133,10 +137,15 @@ impl Brokers {
 
     /// Waits until a broker is up, or every endpoint was probed once.
     pub(crate) async fn settled(&self) {
-        let is_settled = |Table { entries, .. }: &Table| {
-            entries[0].health == Health::Up || entries.iter().all(|entry| entry.health != Health::Unknown)
-        };
+        let is_settled = |table: &Table| table.entries[0].health == Health::Up || table.is_probed();
         let _ = self.table.subscribe().wait_for(is_settled).await;
+    }
+
+    /// Waits until another broker than this one is up, or every endpoint was probed once. [`Brokers::settled`] would not
+    /// do: a broker that is about to end can still answer a probe.
+    pub(crate) async fn others_probed(&self, connection: &Connection) {
+        let is_known = |table: &Table| table.has_other_than(connection) || table.is_probed();
+        let _ = self.table.subscribe().wait_for(is_known).await;
     }
 
     /// The broker for requests that any broker can take.

@@ -8,7 +8,7 @@ use std::{any::Any, sync::Arc, time::Duration};
 
 use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use mq_proto::v1::ItemError;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -184,8 +184,12 @@ impl Client {
             }
             unreachable.clear();
             self.brokers.settled().await;
+            let needs_other = !error.retriable() && access == Access::Read && error.may_pass();
+            if needs_other {
+                let _ = timeout_at(backoff.deadline, self.brokers.others_probed(&broker)).await;
+            }
             let has_other = self.brokers.has_other_than(&broker);
-            let may_repeat = error.retriable() || (access == Access::Read && error.may_pass() && has_other);
+            let may_repeat = error.retriable() || (needs_other && has_other);
             // A broker that stops asks for a long pause, which another broker does not need.
             let pause =
                 if has_other && error.is_about_leader() { Duration::ZERO } else { error.retry_after() };

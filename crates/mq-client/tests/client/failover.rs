@@ -4,12 +4,14 @@
 
 use std::{
     net::TcpListener,
+    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use mq_client::{Client, Options, Producer, ProducerOptions, ProducerRecord, ReaderOptions, v1};
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::timeout};
+use tonic::Status;
 
 use crate::{
     messages::at,
@@ -148,6 +150,31 @@ fn a_client_survives_the_only_broker_that_it_was_given() {
             client.describe_topic("t").await.unwrap();
         }
         assert_eq!(send(&producer(&client).await).await, Ok(2));
+    });
+}
+
+#[test]
+fn a_read_that_broke_off_waits_for_the_first_answer_of_another_broker() {
+    run(async {
+        let [(first, given), (second, advertised)] = [listen(), listen()];
+        let brokers = [(1, &given), (2, &advertised)].map(|(broker_id, endpoint)| v1::Broker {
+            broker_id,
+            grpc_endpoint: endpoint.clone(),
+            ..Default::default()
+        });
+        let peer = |broker_id| {
+            let cluster =
+                v1::DescribeClusterResponse { broker_id, brokers: brokers.to_vec(), ..Default::default() };
+            Peer { cluster, ..Peer::new() }
+        };
+        // Broker 1 still answers probes, as a broker does that is about to end.
+        peer(1).on_describe(|_| Err(Status::unknown("connection reset"))).serve(first.try_into().unwrap());
+        let options = Options { silence_timeout: Duration::from_secs(3600), ..Options::default() };
+        let client = Client::connect([&given], options).await.unwrap();
+        let mut described = pin!(client.describe_topic("t"));
+        timeout(Duration::from_millis(500), &mut described).await.expect_err("broker 2 may yet answer");
+        peer(2).serve(second.try_into().unwrap());
+        assert_eq!(described.await.unwrap().name, "t");
     });
 }
 
