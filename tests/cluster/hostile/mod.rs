@@ -50,15 +50,25 @@ async fn flood(
     count
 }
 
+/// Whether the broker stops reading a [`flood`], or closes the connection. That all frames were accepted says nothing: the
+/// kernel may have room for them, and a broker that has closed its side discards them for a while.
+async fn is_flood_ended(
+    attacker: &mut Attacker,
+    reads: bool,
+    make: impl FnMut(&mut Attacker) -> Vec<u8>,
+) -> bool {
+    const MOST: usize = 100_000;
+    flood(attacker, MOST, reads, make).await < MOST || attacker.closed_within(LONG).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn endless_streams_and_resets_close_the_attackers_connection() {
     let mut broker = Broker::start().await;
     let address = broker.mqd.grpc;
-    let most = 100_000;
     for reads in [true, false] {
         let mut open = Attacker::connect_http2(address, 0).await;
-        let taken = flood(&mut open, most, reads, |attacker| attacker.call(PRODUCE).1).await;
-        assert!(taken < most, "100,000 open streams were taken");
+        let is_ended = is_flood_ended(&mut open, reads, |attacker| attacker.call(PRODUCE).1).await;
+        assert!(is_ended, "100,000 open streams were taken");
         broker.check_serves("100,000 streams").await;
 
         let mut resets = Attacker::connect_http2(address, 0).await;
@@ -67,8 +77,7 @@ async fn endless_streams_and_resets_close_the_attackers_connection() {
             frames.extend(frame(RST_STREAM, 0, id, &[0, 0, 0, 8]));
             frames
         };
-        let taken = flood(&mut resets, most, reads, reset).await;
-        assert!(taken < most, "100,000 resets were taken");
+        assert!(is_flood_ended(&mut resets, reads, reset).await, "100,000 resets were taken");
         broker.check_serves("resets").await;
 
         // The broker must reset each of these streams.
@@ -78,8 +87,7 @@ async fn endless_streams_and_resets_close_the_attackers_connection() {
             frames.extend(frame(WINDOW_UPDATE, 0, id, &[0; 4]));
             frames
         };
-        let taken = flood(&mut provoked, most, reads, provoke).await;
-        assert!(taken < most, "100,000 provoked resets were taken");
+        assert!(is_flood_ended(&mut provoked, reads, provoke).await, "100,000 provoked resets were taken");
         broker.check_serves("provoked resets").await;
     }
 }
@@ -92,10 +100,8 @@ async fn endless_headers_and_floods_of_small_frames_do_no_harm() {
     let id = 1;
     assert!(endless.send(&frame(HEADERS, 0, id, &header_block(PRODUCE))).await, "it is the first frame");
     let more: Vec<u8> = (0..1_000).flat_map(|_| field("x", "y")).collect();
-    let taken =
-        flood(&mut endless, 100_000, true, |_| frame(CONTINUATION, 0, id, &more[..16_000.min(more.len())]))
-            .await;
-    assert!(taken < 100_000, "headers for ever were taken");
+    let go_on = |_: &mut Attacker| frame(CONTINUATION, 0, id, &more[..16_000.min(more.len())]);
+    assert!(is_flood_ended(&mut endless, true, go_on).await, "headers for ever were taken");
     broker.check_serves("headers without end").await;
 
     for reads in [true, false] {
