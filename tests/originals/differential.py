@@ -124,8 +124,8 @@ class Runner:
                     continue
                 name = self.programs.intended(transcript[:index], step, expected, answer)
                 if name not in self.listed:
-                    unlisted = f"\n  {DIFFERENCES.name} does not list `{name}`" if name else ""
-                    outcome.failure = describe(transcript, index, text(answer) + unlisted)
+                    remark = f"{DIFFERENCES.name} does not list `{name}`" if name else first_difference(expected, answer)
+                    outcome.failure = describe(transcript, index, f"{text(answer)}\n  {remark}")
                     break
                 outcome.intended.append(name)
                 if name in self.programs.DIVERGING:
@@ -208,6 +208,17 @@ def describe(transcript, index, answer_of_mq):
     step, expected = transcript[index]
     lines += [f"  {index:3} {text(step)}", f"  original: {text(expected)}", f"  mq:       {answer_of_mq}"]
     return "\n".join(lines)
+
+
+def first_difference(original, mq, path=""):
+    """Where two long answers part."""
+    if isinstance(original, list) and isinstance(mq, list):
+        original, mq = dict(enumerate(original)), dict(enumerate(mq))
+    if isinstance(original, dict) and isinstance(mq, dict):
+        for key in original | mq:
+            if original.get(key) != mq.get(key):
+                return first_difference(original.get(key), mq.get(key), f"{path}/{key}")
+    return f"at {path or '/'}: the original has {text(original)}, mq has {text(mq)}"
 
 
 def seed_range(argument):
