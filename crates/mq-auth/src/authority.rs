@@ -110,12 +110,15 @@ impl Authority {
         self.check(session, permission, |rights| rights.allows(permission))
     }
 
-    /// Checks that there is some topic that the client may write to.
+    /// Checks that there is some topic that the client may write to, or that a rule gives it producer ids.
     ///
     /// # Errors
     /// As for [`Authority::authorize`].
     pub fn authorize_producer(&self, session: &Session) -> Result<(), Error> {
-        self.check(session, "write to any topic", |rights| rights.allows_some_topic(Operation::Write))
+        self.check(session, "write to any topic", |rights| {
+            rights.allows_some_topic(Operation::Write)
+                || rights.allows(Permission::cluster(Operation::IdempotentWrite))
+        })
     }
 
     /// Checks that the client is an administrator, in every mode.
@@ -235,7 +238,7 @@ fn judge<'policy>(
 fn rights<'policy>(policy: &'policy Policy, session: &'policy Session) -> Result<Rights<'policy>, Error> {
     let why = match &session.principal {
         Principal::User(login) => {
-            return policy.rights_of(login, session.ip()).map_err(|why| Error::SessionExpired { why });
+            return policy.rights_of(login, session).map_err(|why| Error::SessionExpired { why });
         }
         Principal::Rejected(rejection) if rejection.policy_version != policy.version => {
             return Err(Error::SessionExpired { why: "its login had failed, and users have changed since" });

@@ -138,7 +138,7 @@ impl Authority {
     pub(crate) fn is_current(&self, session: &Session) -> bool {
         let policy = self.policy.load();
         match &session.principal {
-            Principal::User(login) => policy.rights_of(login, session.ip()).is_ok(),
+            Principal::User(login) => policy.rights_of(login, session).is_ok(),
             Principal::Rejected(rejection) => {
                 rejection.policy_version == policy.version && Instant::now() < rejection.holds_until
             }

@@ -2,7 +2,7 @@
 //! occurs in the rules of the user, of its roles and of everybody. It does not depend on the number of rules.
 
 use crate::permission::Permission;
-use crate::session::{Login, Proof};
+use crate::session::{Login, Proof, Session};
 use foldhash::HashMap;
 use ipnet::IpNet;
 use mq_engine::access::{ADMIN_ROLE, Access, Operation, Quota, ResourceType, Rule, Subject, built_in_rules};
@@ -87,11 +87,12 @@ impl Policy {
     pub(crate) fn rights_of<'policy>(
         &'policy self,
         login: &'policy Login,
-        ip: IpAddr,
+        session: &Session,
     ) -> Result<Rights<'policy>, &'static str> {
-        let rights = self.rights_of_user(&login.user, ip);
+        let rights = self.rights_of_user(&login.user, session.ip());
+        let expires_at_ms = login.expires_at_ms.filter(|_| !session.outlasts_expiry);
         match (&login.proof, rights.user) {
-            _ if login.expires_at_ms.is_some_and(|at_ms| at_ms <= crate::now_ms()) => {
+            _ if expires_at_ms.is_some_and(|at_ms| at_ms <= crate::now_ms()) => {
                 Err("its token or certificate has expired")
             }
             (Proof::Token { key, .. }, _) if key.strong_count() == 0 => {
@@ -134,6 +135,12 @@ impl<'policy> Rights<'policy> {
                     deciding = Some(&compiled.rule);
                 }
             });
+        }
+        if deciding.is_none()
+            && (permission.kind, permission.operation) == (ResourceType::Topic, Operation::Create)
+        {
+            // As in Kafka, the cluster's rule can allow all topics, and denies none.
+            return self.deciding_rule(Permission::cluster(Operation::Create)).filter(|rule| !rule.deny);
         }
         deciding
     }

@@ -15,6 +15,8 @@ pub struct Session {
     pub address: SocketAddr,
     /// The listener that accepted the client's connection, as the configuration names it, e.g. `grpc`.
     pub listener: Cow<'static, str>,
+    /// See [`Session::for_admitted_request`].
+    pub(crate) outlasts_expiry: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -64,7 +66,12 @@ pub(crate) struct Rejection {
 impl Session {
     /// The session of a client that has shown no credentials.
     pub fn anonymous(address: SocketAddr, listener: &'static str) -> Session {
-        Session { principal: Principal::Anonymous, address, listener: listener.into() }
+        Session {
+            principal: Principal::Anonymous,
+            address,
+            listener: listener.into(),
+            outlasts_expiry: false,
+        }
     }
 
     /// The session of somebody with the rights of the broker's own process, who may do everything. An address must
@@ -78,7 +85,15 @@ impl Session {
 
     /// The session of a call that another broker has checked and forwarded. It has no rights of its own.
     pub fn forwarded(user: &str, address: SocketAddr, listener: String) -> Session {
-        Session { principal: Principal::Forwarded(user.into()), address, listener: listener.into() }
+        let principal = Principal::Forwarded(user.into());
+        Session { principal, address, listener: listener.into(), outlasts_expiry: false }
+    }
+
+    /// The session for one request that was admitted, in a protocol whose clients cannot renew their login while they
+    /// wait for a response. It does not end when its token or certificate expires; all else ends it as usual.
+    #[must_use]
+    pub fn for_admitted_request(&self) -> Session {
+        Session { outlasts_expiry: true, ..self.clone() }
     }
 
     /// Whether this is a [`Session::local`] one.

@@ -10,6 +10,12 @@ use mq_kafka_wire::{ErrorCode, Frame, RequestHeader, read_request, write_bare, w
 use mq_kafka_wire::{sasl_authenticate, sasl_handshake};
 use mq_port::Connection;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+/// How long a client may take to renew an expired login. It could not do so while it waited for a response, and a
+/// member that loses its connection between its join and its sync starts all over.
+const RENEWAL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The login of one connection.
 pub(crate) struct Login {
@@ -19,6 +25,8 @@ pub(crate) struct Login {
     phase: Phase,
     /// After version 0 of the handshake, the messages of SASL come as frames without a header.
     is_bare: bool,
+    /// When the connection is closed unless the client has renewed its expired login.
+    renew_by: Option<Instant>,
 }
 
 enum Phase {
@@ -44,6 +52,7 @@ impl Login {
             },
             phase: Phase::Idle,
             is_bare: false,
+            renew_by: None,
         };
         if let Some(certificate) = certificate {
             let credentials = Credentials::from_certificate(certificate);
@@ -52,22 +61,26 @@ impl Login {
         login
     }
 
-    /// The broker as this client may call it.
+    /// The broker as this client may call it for one request. As in Kafka, the request may outlast the client's token.
     pub(crate) fn admit(&self, api: &str) -> Result<BrokerSession, Fault> {
         if let Err(error) = self.broker.authority().admit_call(self.broker.session(), api) {
             self.broker.count_rejection(&error);
             return Err(Fault::NotLoggedIn(error.to_string()));
         }
         self.connection.admit();
-        Ok(self.broker.clone())
+        Ok(self.broker.clone().logged_in(self.broker.session().for_admitted_request()))
     }
 
     /// Completes when a client that was let in is not logged in any more, so that it cannot keep its connection.
-    pub(crate) async fn until_ended(&self) -> Fault {
+    pub(crate) async fn until_ended(&mut self) -> Fault {
         if !self.connection.is_admitted() {
             std::future::pending::<()>().await;
         }
-        Fault::NotLoggedIn(self.broker.until_session_ends().await.to_string())
+        let error = self.broker.until_session_ends().await;
+        if self.broker.session().expires_at_ms().is_some_and(|at_ms| at_ms <= mq_broker::wall_ms()) {
+            sleep_until(*self.renew_by.get_or_insert_with(|| Instant::now() + RENEWAL_TIME_MAX)).await;
+        }
+        Fault::NotLoggedIn(error.to_string())
     }
 
     pub(crate) fn check_not_failed(&self) -> Result<(), Fault> {
@@ -147,6 +160,7 @@ impl Login {
 
     async fn adopt(&mut self, session: Session) {
         self.broker = self.broker.clone().logged_in(session);
+        self.renew_by = None;
         self.broker.wait_for_quota(Meter::Connections).await;
         self.broker.charge(Meter::Connections, 1);
         if self.broker.session().logged_in_user().is_some() {

@@ -4,7 +4,7 @@ use mq_client::v1::{Operation, Resource, ResourceType, Rule};
 
 use crate::suggest::nearest;
 
-const OPERATIONS: [(&str, Operation); 8] = [
+const OPERATIONS: [(&str, Operation); 11] = [
     ("describe", Operation::Describe),
     ("read", Operation::Read),
     ("write", Operation::Write),
@@ -12,6 +12,9 @@ const OPERATIONS: [(&str, Operation); 8] = [
     ("delete", Operation::Delete),
     ("alter", Operation::Alter),
     ("alter-configs", Operation::AlterConfigs),
+    ("describe-configs", Operation::DescribeConfigs),
+    ("idempotent-write", Operation::IdempotentWrite),
+    ("cluster-action", Operation::ClusterAction),
     ("all", Operation::All),
 ];
 

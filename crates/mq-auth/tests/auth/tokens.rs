@@ -119,7 +119,9 @@ async fn a_session_ends_when_its_token_expires_or_its_key_is_withdrawn() {
     let (old, new) = (SigningKey::new("old"), SigningKey::new("new"));
     let (fixture, file) = with_keys(&json!([old.jwk(), new.jwk()])).await;
     let short = log_in(&fixture, &new.sign(&claims(2))).await;
+    let held = short.for_admitted_request();
     assert_eq!(fixture.authority.until_session_ends(&short).await.reason(), SessionExpired);
+    assert!(fixture.allows(&held, "read topic:t") && !fixture.allows(&held, "delete topic:t"));
 
     let (of_old, of_new) =
         (log_in(&fixture, &old.sign(&claims(600))).await, log_in(&fixture, &new.sign(&claims(600))).await);
@@ -127,6 +129,7 @@ async fn a_session_ends_when_its_token_expires_or_its_key_is_withdrawn() {
     let (ended, ()) =
         tokio::join!(fixture.authority.until_session_ends(&of_old), replace_keys(&fixture, &file, &keys));
     assert_eq!((ended.reason(), fixture.refusal(&of_new)), (SessionExpired, None));
+    assert_eq!(fixture.refusal(&of_old.for_admitted_request()), Some(SessionExpired));
     assert_eq!(fixture.refusal(&log_in(&fixture, &old.sign(&claims(600))).await), Some(Unauthenticated));
 
     std::fs::write(&file, "half writ").unwrap();

@@ -52,6 +52,20 @@ impl BrokerSession {
         Ok(Arc::clone(&self.inner.images.current().access))
     }
 
+    /// The same as [`BrokerSession::access`], but for everybody while the cluster is open and has no users: there is
+    /// nothing to hide then.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::access`].
+    pub fn access_to_describe(&self) -> Result<Arc<Access>, Error> {
+        let access = Arc::clone(&self.inner.images.current().access);
+        if access.users.is_empty() && self.authority().mode() == Mode::Open {
+            Ok(access)
+        } else {
+            self.access()
+        }
+    }
+
     /// The rule that decides whether a user may do something from an address. `None`: no rule applies, so it may not.
     ///
     /// # Errors

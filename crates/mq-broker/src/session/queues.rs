@@ -118,7 +118,7 @@ impl BrokerSession {
     /// # Errors
     /// A config is not valid for a group, or the controller has no leader.
     pub async fn configure_group(&self, group: &str, change: controller::GroupConfigs) -> Result<(), Error> {
-        self.count_if_error(self.authorize_group(Alter, group))?;
+        self.count_if_error(self.authorize_group(AlterConfigs, group))?;
         self.change_queues("", group, QueueAction::ConfigureGroup(change)).await
     }
 

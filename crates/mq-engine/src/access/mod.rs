@@ -8,7 +8,7 @@ mod validate;
 
 pub use change::{AlterUser, Change, CreateUser, Rules, SetQuota};
 pub use rule::{Operation, Resource, ResourceType, Rule, Subject, built_in_rules};
-pub use validate::{check_role_name, check_user_name};
+pub use validate::{KAFKA_OPERATIONS, check_role_name, check_user_name};
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -77,16 +77,22 @@ pub enum Operation {
     Read = 1,
     /// Append records to a topic; use a transactional id.
     Write = 2,
-    /// Create a topic, or restore it from the trash.
+    /// Create a topic, or restore it from the trash. On the cluster: any topic that no rule denies.
     Create = 3,
     /// Delete a topic, its oldest records, or a group.
     Delete = 4,
     /// Add partitions to a topic; seek a group or remove its members; move replicas and drain brokers.
     Alter = 5,
-    /// Change a topic's configs.
+    /// Change configs. Allowed on a group by a rule that allows to alter it.
     AlterConfigs = 6,
     /// In rules: every operation.
     All = 7,
+    /// See configs. Allowed to whoever may describe, unless a rule denies this alone.
+    DescribeConfigs = 8,
+    /// Get the id of an idempotent producer. Allowed to whoever may write to some topic.
+    IdempotentWrite = 9,
+    /// What Kafka's brokers ask of each other. No call needs it, since mq's brokers have a port of their own.
+    ClusterAction = 10,
 }
 
 impl Rule {
@@ -106,21 +112,46 @@ impl Rule {
 
     /// Whether the rule says anything about this operation.
     pub fn covers(&self, asked: Operation) -> bool {
-        let own = self.operation();
-        let implies_describe = !self.deny && own != Operation::Create;
-        own == asked || own == Operation::All || (asked == Operation::Describe && implies_describe)
+        use Operation::{
+            All, Alter, AlterConfigs, ClusterAction, Create, Describe, DescribeConfigs, IdempotentWrite,
+        };
+        match (self.operation(), asked) {
+            (All, _) | (Describe, DescribeConfigs) => true,
+            (own, _) if own == asked => true,
+            (Alter, AlterConfigs) => self.resource.kind() == ResourceType::Group,
+            (Create | IdempotentWrite | ClusterAction, _) => false,
+            (_, Describe | DescribeConfigs) => !self.deny,
+            _ => false,
+        }
+    }
+
+    /// Whether a broker of the first level would misread the rule, or ignore it.
+    pub(super) fn is_of_second_level(&self) -> bool {
+        use Operation::{AlterConfigs, ClusterAction, Create, DescribeConfigs, IdempotentWrite};
+        match self.operation() {
+            DescribeConfigs | IdempotentWrite | ClusterAction => true,
+            Create | AlterConfigs => self.resource.kind() != ResourceType::Topic,
+            _ => false,
+        }
     }
 }
 
 impl ResourceType {
     /// The operations that mean something for this type.
     pub fn operations(self) -> &'static [Operation] {
-        use Operation::{All, Alter, AlterConfigs, Create, Delete, Describe, Read, Write};
+        use Operation::{
+            All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+            IdempotentWrite, Read, Write,
+        };
         match self {
-            ResourceType::Topic => &[Describe, Read, Write, Create, Delete, Alter, AlterConfigs, All],
-            ResourceType::Group => &[Describe, Read, Delete, Alter, All],
+            ResourceType::Topic => {
+                &[Describe, Read, Write, Create, Delete, Alter, DescribeConfigs, AlterConfigs, All]
+            }
+            ResourceType::Group => &[Describe, Read, Delete, Alter, DescribeConfigs, AlterConfigs, All],
             ResourceType::Transaction => &[Describe, Write, All],
-            ResourceType::Cluster => &[Describe, Alter, All],
+            ResourceType::Cluster => {
+                &[Describe, Create, Alter, DescribeConfigs, AlterConfigs, IdempotentWrite, ClusterAction, All]
+            }
         }
     }
 }
@@ -195,6 +226,9 @@ impl fmt::Display for Operation {
             Operation::Alter => "alter",
             Operation::AlterConfigs => "alter-configs",
             Operation::All => "all",
+            Operation::DescribeConfigs => "describe-configs",
+            Operation::IdempotentWrite => "idempotent-write",
+            Operation::ClusterAction => "cluster-action",
         })
     }
 }

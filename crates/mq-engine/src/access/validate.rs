@@ -3,7 +3,12 @@
 use super::rule::{EVERYBODY, ROLE_PREFIX};
 use super::{Access, Change, Mode, Operation, Resource, ResourceType, Rule, Rules};
 use crate::api::Error;
+use crate::controller::{Feature, Image};
+use mq_types::Level;
 use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
+
+/// The operations that only Kafka's ACLs need.
+pub const KAFKA_OPERATIONS: Feature = Feature { name: "a rule with this operation", level: Level::SECOND };
 
 /// Every broker keeps all users, roles and rules in memory, and compiles them at each change.
 const USERS_MAX: usize = 10_000;
@@ -80,6 +85,18 @@ impl Access {
             }
             Change::RemoveRules(Rules { rules }) => check_rules(rules),
             Change::DeleteUser(_) | Change::DeleteRole(_) | Change::SetQuota(_) => Ok(()),
+        }
+    }
+}
+
+impl Change {
+    /// Checks that all brokers would understand the change.
+    pub(crate) fn check_level(&self, image: &Image) -> Result<(), Error> {
+        match self {
+            Change::AddRules(Rules { rules }) if rules.iter().any(Rule::is_of_second_level) => {
+                image.require(KAFKA_OPERATIONS)
+            }
+            _ => Ok(()),
         }
     }
 }

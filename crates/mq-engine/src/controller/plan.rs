@@ -76,6 +76,7 @@ pub(super) fn plan(
         Request::Rebalance { .. } => propose(plan_cluster::rebalance(image, view)),
         Request::ChangeAccess { change, .. } => {
             image.access.validate(&change)?;
+            change.check_level(image)?;
             propose(ClusterCommand::ChangeAccess(change))
         }
         Request::ChangeQueues(change) => {

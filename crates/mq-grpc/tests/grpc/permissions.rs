@@ -4,7 +4,7 @@
 use crate::running::{Running, at_anchor, at_offset, from, partition_of, start, to_partition};
 use crate::users::rules;
 use mq_broker::QueueDefaults;
-use mq_broker::access::{Change, ResourceType, Rules};
+use mq_broker::access::{Change, Operation, ResourceType, Rules};
 use mq_proto::{FILE_DESCRIPTOR_SET, v1};
 use prost::Message;
 use prost::bytes::{BufMut, Bytes};
@@ -170,7 +170,10 @@ fn all_but(missing: &str) -> Vec<String> {
     let missing = &rules("u", &[missing]).rules[0];
     let includes = |text: &String| {
         let rule = &rules("u", &[text]).rules[0];
-        rule.resource == missing.resource && rule.covers(missing.operation())
+        // Whoever may create on the cluster may create every topic.
+        let is_about_it = rule.resource == missing.resource
+            || (rule.resource.kind() == ResourceType::Cluster && missing.operation() == Operation::Create);
+        is_about_it && rule.covers(missing.operation())
     };
     all.filter(|text| !includes(text)).collect()
 }

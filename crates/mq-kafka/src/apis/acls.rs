@@ -4,7 +4,9 @@
 
 use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
-use mq_broker::access::{Change, Operation, Resource, ResourceType, Rule, Rules, Subject};
+use mq_broker::access::{
+    Access, Change, KAFKA_OPERATIONS, Mode, Operation, Resource, ResourceType, Rule, Rules, Subject,
+};
 use mq_broker::auth::Permission;
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::create_acls::{self, AclCreation as Acl, AclCreationResult};
@@ -13,6 +15,7 @@ use mq_kafka_wire::delete_acls::{
 };
 use mq_kafka_wire::describe_acls::{self, AclDescription, DescribeAclsResource};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// In every field of a filter that has a number.
 const ANY: i8 = 1;
@@ -34,8 +37,7 @@ const RESOURCE_TYPES: [(i8, ResourceType); 4] = [
     (5, ResourceType::Transaction),
 ];
 
-/// Kafka's DescribeConfigs, 10, is a part of describing here.
-const OPERATIONS: [(i8, Operation); 9] = [
+const OPERATIONS: [(i8, Operation); 11] = [
     (2, Operation::All),
     (3, Operation::Read),
     (4, Operation::Write),
@@ -43,8 +45,10 @@ const OPERATIONS: [(i8, Operation); 9] = [
     (6, Operation::Delete),
     (7, Operation::Alter),
     (8, Operation::Describe),
-    (10, Operation::Describe),
+    (9, Operation::ClusterAction),
+    (10, Operation::DescribeConfigs),
     (11, Operation::AlterConfigs),
+    (12, Operation::IdempotentWrite),
 ];
 
 pub(super) fn from_kafka<T: Copy>(table: &[(i8, T)], number: i8) -> Option<T> {
@@ -71,7 +75,29 @@ pub(super) fn operations_if_asked(call: &Call, kind: ResourceType, name: &str, i
     if is_asked { allowed_operations(call, kind, name) } else { i32::MIN }
 }
 
-fn to_rule(acl: Acl) -> Result<Rule, Refusal> {
+/// Below the level that has the operation, to allow DescribeConfigs is to allow Describe, which includes it.
+fn operation_of(call: &Call, number: i8, is_denied: bool) -> Option<Operation> {
+    match from_kafka(&OPERATIONS, number)? {
+        Operation::DescribeConfigs if !is_denied && !call.broker.image().has(KAFKA_OPERATIONS) => {
+            Some(Operation::Describe)
+        }
+        operation => Some(operation),
+    }
+}
+
+/// The cluster's users and rules, for an administrator. Where rules are not enforced, the others get the answer of a
+/// Kafka without an authorizer, which tools take for "there are no ACLs".
+fn access(call: &Call) -> Result<Arc<Access>, Refusal> {
+    call.broker.access().map_err(|error| match call.broker.authority().mode() {
+        Mode::Enforce => error.into(),
+        Mode::Open | Mode::Observe => Refusal::new(
+            ErrorCode::SECURITY_DISABLED,
+            format!("the cluster enforces no ACLs, and only an administrator manages them: {error}"),
+        ),
+    })
+}
+
+fn to_rule(call: &Call, acl: Acl) -> Result<Rule, Refusal> {
     let invalid = |message: &str| Refusal::new(ErrorCode::INVALID_REQUEST, message);
     let subject = match acl.principal.split_once(':') {
         Some(("User", name)) if !name.starts_with("role:") => name.to_owned(),
@@ -82,9 +108,9 @@ fn to_rule(acl: Acl) -> Result<Rule, Refusal> {
     let kind = kind.ok_or_else(|| {
         invalid("there are rules only for topics, groups, transactional ids and the cluster")
     })?;
-    let operation = from_kafka(&OPERATIONS, acl.operation);
-    let operation =
-        operation.ok_or_else(|| invalid("mq has no such operation; whoever may write can be idempotent"))?;
+    let operation = operation_of(call, acl.operation, acl.permission_type == DENY);
+    let operation = operation
+        .ok_or_else(|| invalid("mq has no such operation: no delegation tokens, and no two-phase commit"))?;
     let (name, is_prefix) = match (kind, acl.resource_pattern_type) {
         (ResourceType::Cluster, LITERAL) => (String::new(), false),
         (_, LITERAL) if acl.resource_name == WILDCARD => (String::new(), true),
@@ -126,7 +152,8 @@ fn to_acl(rule: &Rule) -> Acl {
     }
 }
 
-fn passes(filter: &Filter, rule: &Rule) -> bool {
+/// `operation` is that of the filter.
+fn passes(filter: &Filter, operation: Option<Operation>, rule: &Rule) -> bool {
     let acl = to_acl(rule);
     let number_passes = |asked: i8, found: i8| asked == ANY || asked == found;
     let text_passes = |asked: &Option<String>, found: &str| asked.as_ref().is_none_or(|asked| asked == found);
@@ -141,13 +168,14 @@ fn passes(filter: &Filter, rule: &Rule) -> bool {
         && number_passes(filter.resource_type_filter, acl.resource_type)
         && text_passes(&filter.principal_filter, &acl.principal)
         && text_passes(&filter.host_filter, &acl.host)
-        && (filter.operation == ANY || from_kafka(&OPERATIONS, filter.operation) == Some(rule.operation()))
+        && (filter.operation == ANY || operation == Some(rule.operation()))
         && number_passes(filter.permission_type, acl.permission_type)
 }
 
 /// The rules that pass a filter, without those of the built-in roles.
 fn find(call: &Call, filter: &Filter) -> Result<Vec<Rule>, Refusal> {
-    Ok(call.broker.access()?.rules.iter().filter(|rule| passes(filter, rule)).cloned().collect())
+    let operation = operation_of(call, filter.operation, false);
+    Ok(access(call)?.rules.iter().filter(|rule| passes(filter, operation, rule)).cloned().collect())
 }
 
 pub(super) async fn describe_acls(call: &Call, request: describe_acls::Request) -> describe_acls::Response {
@@ -185,7 +213,8 @@ pub(super) async fn create_acls(call: &Call, request: create_acls::Request) -> c
     let mut results = Vec::new();
     for acl in request.creations {
         let created = async {
-            let rules = vec![to_rule(acl)?];
+            access(call)?;
+            let rules = vec![to_rule(call, acl)?];
             Ok(call.broker.change_access(Change::AddRules(Rules { rules }), false).await?)
         };
         let (error_code, error_message) = status_of(&created.await);

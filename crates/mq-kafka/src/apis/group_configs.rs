@@ -19,6 +19,11 @@ const CONFIGS: [(&str, &str, &str); 3] = [
 ];
 
 pub(super) fn describe(call: &Call, group: &str) -> Result<Vec<Config>, Refusal> {
+    call.authorize(Permission::group(Operation::DescribeConfigs, group))?;
+    configs_of(call, group)
+}
+
+fn configs_of(call: &Call, group: &str) -> Result<Vec<Config>, Refusal> {
     let set = call.broker.group_configs(group)?;
     Ok(Vec::from(CONFIGS.map(|(name, key, default)| Config {
         name: name.to_owned(),
@@ -35,8 +40,8 @@ pub(super) async fn alter(
     configs: &[AlterableConfig],
     validate_only: bool,
 ) -> Result<(), Refusal> {
-    call.authorize(Permission::group(Operation::Alter, group))?;
-    let (present, mut changes) = (describe(call, group)?, GroupConfigs::default());
+    call.authorize(Permission::group(Operation::AlterConfigs, group))?;
+    let (present, mut changes) = (configs_of(call, group)?, GroupConfigs::default());
     for config in configs {
         let Some((name, key, _)) = CONFIGS.into_iter().find(|(name, ..)| *name == config.name) else {
             let message = format!("the configs of groups are {}", CONFIGS.map(|(name, ..)| name).join(", "));

@@ -16,7 +16,7 @@ const EXACT_NAME: i8 = 0;
 const DEFAULT_ENTITY: i8 = 1;
 
 pub(super) async fn describe_quotas(call: &Call, request: describe::Request) -> describe::Response {
-    let access = call.broker.access().map_err(Refusal::from);
+    let access = call.broker.access_to_describe().map_err(Refusal::from);
     let (error_code, error_message) = status_of(&access);
     let Ok(access) = access else {
         return describe::Response { error_code, error_message, ..Default::default() };

@@ -36,7 +36,7 @@ fn no_credentials() -> Refusal {
 }
 
 pub(super) async fn describe_credentials(call: &Call, request: describe::Request) -> describe::Response {
-    let access = call.broker.access().map_err(Refusal::from);
+    let access = call.broker.access_to_describe().map_err(Refusal::from);
     let (error_code, error_message) = status_of(&access);
     let Ok(access) = access else {
         return describe::Response { error_code, error_message, ..Default::default() };

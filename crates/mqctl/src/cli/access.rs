@@ -177,7 +177,7 @@ pub enum Effect {
 pub struct Rules {
     /// A user, role:NAME, or '*' for everybody who is logged in
     pub subject: String,
-    /// Separated by commas: describe, read, write, create, delete, alter, alter-configs, all
+    /// Separated by commas: describe, read, write, create, delete, alter, describe-configs, alter-configs, idempotent-write, all
     #[arg(value_name = "OPERATIONS", value_parser = operations)]
     pub operations: std::vec::Vec<Operation>,
     /// topic:NAME, group:NAME, transaction:ID or cluster; a * at the end of a name stands for any rest
@@ -200,7 +200,7 @@ pub struct AclExplain {
     /// The user
     #[arg(value_name = "USER")]
     pub name: String,
-    /// describe, read, write, create, delete, alter or alter-configs
+    /// describe, read, write, create, delete, alter, describe-configs or alter-configs
     #[arg(value_parser = operation)]
     pub operation: Operation,
     /// topic:NAME, group:NAME, transaction:ID or cluster

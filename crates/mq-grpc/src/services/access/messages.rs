@@ -16,7 +16,7 @@ const RESOURCE_TYPES: [(v1::ResourceType, ResourceType); 4] = [
     (v1::ResourceType::Cluster, ResourceType::Cluster),
     (v1::ResourceType::Transaction, ResourceType::Transaction),
 ];
-const OPERATIONS: [(v1::Operation, Operation); 8] = [
+const OPERATIONS: [(v1::Operation, Operation); 11] = [
     (v1::Operation::All, Operation::All),
     (v1::Operation::Read, Operation::Read),
     (v1::Operation::Write, Operation::Write),
@@ -25,6 +25,9 @@ const OPERATIONS: [(v1::Operation, Operation); 8] = [
     (v1::Operation::Alter, Operation::Alter),
     (v1::Operation::Describe, Operation::Describe),
     (v1::Operation::AlterConfigs, Operation::AlterConfigs),
+    (v1::Operation::DescribeConfigs, Operation::DescribeConfigs),
+    (v1::Operation::IdempotentWrite, Operation::IdempotentWrite),
+    (v1::Operation::ClusterAction, Operation::ClusterAction),
 ];
 
 fn from_api<Api: Copy + Into<i32>, Own: Copy>(
