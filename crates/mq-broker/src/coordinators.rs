@@ -19,8 +19,13 @@ use std::time::Duration;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How many bytes of heartbeats, joins and syncs, and of other requests, may wait for the coordinators of one broker.
+/// How many bytes each of heartbeats, of large joins and syncs, and of other requests may wait for the coordinators of one broker.
 const IN_FLIGHT_BYTES_MAX: u32 = 32 << 20;
+/// A join or a sync is *large* beyond this size, in bytes.
+const SMALL_JOIN_BYTES_MAX: usize = 4 << 10;
+/// How many bytes of large joins and syncs the clients of one broker may have in flight. The others wait for their turn.
+/// This is half of the window in which they are forwarded, so heartbeats get past them.
+const LARGE_JOINS_BYTES_MAX: u32 = 8 << 20;
 /// What the smallest request counts for, in bytes: its call needs memory too.
 pub(crate) const GROUP_REQUEST_BYTES_MIN: u32 = 1 << 10;
 
@@ -28,6 +33,9 @@ pub(crate) const GROUP_REQUEST_BYTES_MIN: u32 = 1 << 10;
 /// must keep out nothing else, and members must not time out because producers have filled a shard.
 pub(crate) struct Coordinators {
     heartbeat_bytes: Arc<Semaphore>,
+    /// For the large joins and syncs that this broker's coordinators hold, and for those of this broker's clients.
+    held_join_bytes: Arc<Semaphore>,
+    sent_join_bytes: Semaphore,
     request_bytes: Arc<Semaphore>,
     description_bytes: Arc<Semaphore>,
     /// Held while the coordinators are created, so that a wave of first joins makes one request to the controller.
@@ -39,6 +47,8 @@ impl Default for Coordinators {
         let permits = || Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize));
         Coordinators {
             heartbeat_bytes: permits(),
+            held_join_bytes: permits(),
+            sent_join_bytes: Semaphore::new(LARGE_JOINS_BYTES_MAX as usize),
             request_bytes: permits(),
             description_bytes: permits(),
             creating: Mutex::default(),
@@ -58,6 +68,11 @@ impl Coordinators {
 /// How much a request takes of a budget of `bytes_max`. A larger request takes all of it.
 pub(crate) fn group_request_bytes(request: &groups::Request, bytes_max: u32) -> u32 {
     u32::try_from(request.encoded_len()).unwrap_or(u32::MAX).clamp(GROUP_REQUEST_BYTES_MIN, bytes_max)
+}
+
+fn is_large_join(request: &groups::Request) -> bool {
+    matches!(request, groups::Request::Join(_) | groups::Request::Sync(_))
+        && request.encoded_len() > SMALL_JOIN_BYTES_MAX
 }
 
 /// Whether a request may be carried out twice.
@@ -110,6 +125,13 @@ impl Inner {
         request: groups::Request,
     ) -> Result<groups::Reply, Error> {
         let may_be_held = request.is_sign_of_life();
+        let _turn = match is_large_join(&request) {
+            true => {
+                let bytes = group_request_bytes(&request, LARGE_JOINS_BYTES_MAX);
+                self.coordinators.sent_join_bytes.acquire_many(bytes).await.ok()
+            }
+            false => None,
+        };
         let outcome = tokio::select! {
             outcome = self.call_leader(caller, Request::Group { quorum, request }) => outcome,
             () = self.stopping.cancelled(), if may_be_held => Err(NO_LEADER),
@@ -134,6 +156,7 @@ impl Inner {
     ) -> Result<groups::Reply, Error> {
         self.check_running()?;
         let (budget, kind) = match request.is_sign_of_life() {
+            true if is_large_join(&request) => (&self.coordinators.held_join_bytes, "large joins"),
             true => (&self.coordinators.heartbeat_bytes, "heartbeats"),
             false => (&self.coordinators.request_bytes, "requests"),
         };

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{future, io};
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
@@ -114,7 +114,7 @@ async fn exchange(client: &Arc<Client>, stream: &mut Stream) -> Result<(), Fault
     let (input, output) = tokio::io::split(stream);
     let (queue, replies) = mpsc::channel(REQUESTS_IN_FLIGHT_MAX_COUNT);
     let reading = read_requests(client, login, BufReader::new(input), queue);
-    let mut writing = pin!(write_replies(output, replies));
+    let mut writing = pin!(answer_requests(client, output, replies));
     let read = tokio::select! {
         biased;
         () = client.server.stopping.cancelled() => Ok(()),
@@ -123,6 +123,23 @@ async fn exchange(client: &Arc<Client>, stream: &mut Stream) -> Result<(), Fault
     };
     client.is_closing.store(true, Ordering::Relaxed);
     timeout(DRAIN_TIME_MAX, writing).await.unwrap_or(Ok(())).and(read)
+}
+
+/// Carries out the requests that were read, also once the client has gone: the first response to a client that has
+/// closed resets the connection, and its commit or leave may be behind that.
+async fn answer_requests(
+    client: &Client,
+    output: impl AsyncWrite + Unpin,
+    mut replies: mpsc::Receiver<PendingReply>,
+) -> Result<(), Fault> {
+    let written = write_replies(output, &mut replies).await;
+    if matches!(written, Err(Fault::Ended(_))) {
+        client.is_closing.store(true, Ordering::Relaxed);
+        while let Some(reply) = replies.recv().await {
+            reply.await?;
+        }
+    }
+    written
 }
 
 async fn read_requests(
@@ -156,7 +173,7 @@ async fn read_requests(
             pause = pause.max(pause_for_bytes);
         } else {
             let (answering, answered) = oneshot::channel::<()>();
-            slot.send(apis::answer(call, body).inspect(move |_| drop((permit, answering))).boxed());
+            slot.send(answer_while_logged_in(call, body).inspect(move |_| drop((permit, answering))).boxed());
             tokio::select! {
                 biased;
                 _ = answered => {}
@@ -168,6 +185,19 @@ async fn read_requests(
         }
     }
     Ok(())
+}
+
+/// Closes the connection instead of answering if the login has ended meanwhile, e.g. by a new password. Kafka has no
+/// error code for that: the response would tell of a failed authorisation, which clients hand to their programs.
+async fn answer_while_logged_in(call: Call, body: Bytes) -> Result<Option<Reply>, Fault> {
+    // An administrator who changes its own password is told that this has worked.
+    let may_end_login = call.header.key == wire::alter_user_scram_credentials::KEY;
+    let broker = call.broker.clone();
+    let reply = apis::answer(call, body).await?;
+    match broker.authority().admit(broker.session()) {
+        Err(error) if !may_end_login => Err(Fault::NotLoggedIn(error.to_string())),
+        _ => Ok(reply),
+    }
 }
 
 enum Received {

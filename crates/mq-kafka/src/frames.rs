@@ -76,7 +76,7 @@ async fn read_exactly(input: &mut (impl AsyncRead + Unpin), size_bytes: usize) -
 /// Writes the replies as they become ready, until the queue ends. Replies that are ready together share one write.
 pub(crate) async fn write_replies(
     output: impl AsyncWrite + Unpin,
-    mut queue: Receiver<PendingReply>,
+    queue: &mut Receiver<PendingReply>,
 ) -> Result<(), Fault> {
     let mut output = BufWriter::new(output);
     loop {

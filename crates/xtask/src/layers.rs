@@ -37,7 +37,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (3, "mq-auth", Only(&["mq-engine", "mq-tls", "mq-types"])),
     (3, "mq-peer", Only(&["mq-engine", "mq-types"])),
     (3, "mq-writer", Lower),
-    (2, "mq-engine", Only(&["mq-raft", "mq-types"])),
+    (2, "mq-engine", Only(&["mq-kafka-wire", "mq-raft", "mq-types"])),
     (2, "mqctl", Only(&["mq-client", "mq-kafka-wire", "mq-log", "mq-tls", "mq-types", "mq-proto"])),
     (1, "mq-raft", Lower),
     (1, "mq-log", Lower),

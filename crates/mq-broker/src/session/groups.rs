@@ -61,7 +61,7 @@ impl BrokerSession {
         let audit = self.audit_group_change(&request);
         let mut reply =
             self.count_if_error(audited(audit, self.inner.call_group(&self.caller, request)).await)?;
-        self.hide_in(&mut reply);
+        self.count_if_error(self.hide_in(&mut reply))?;
         Ok(reply)
     }
 
@@ -74,12 +74,15 @@ impl BrokerSession {
         if let Reply::Heartbeat(HeartbeatReply { subscription: Some(subscription), .. }) = &reply
             && let Err(refusal) = self.authorize_member(&group, Some(subscription))
         {
-            // A member that may no longer read would keep its partitions from the others for as long as it calls.
-            let remove = RemoveMember { group, member, validate_only: false };
-            let _ = self.inner.call_group(&self.caller, Request::RemoveMember(remove)).await;
+            // A member that may no longer read would keep its partitions from the others for as long as it calls. One
+            // whose login has expired goes on with a new one.
+            if refusal.reason() == ErrorReason::Forbidden {
+                let remove = RemoveMember { group, member, validate_only: false };
+                let _ = self.inner.call_group(&self.caller, Request::RemoveMember(remove)).await;
+            }
             return Err(refusal);
         }
-        self.hide_in(&mut reply);
+        self.hide_in(&mut reply)?;
         Ok(reply)
     }
 
@@ -117,7 +120,7 @@ impl BrokerSession {
             let mut reply = self.count_if_error(listed)?;
             let Reply::Groups(page) = &reply else { return Err(WRONG_REPLY) };
             let next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
-            self.hide_in(&mut reply);
+            self.count_if_error(self.hide_in(&mut reply))?;
             match (&reply, next) {
                 (Reply::Groups(page), Some(next)) if page.groups.is_empty() => list.after = next,
                 _ => return Ok(reply),

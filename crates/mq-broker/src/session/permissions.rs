@@ -185,7 +185,11 @@ impl BrokerSession {
     }
 
     /// Takes the groups and topics that the client may not describe out of a coordinator's reply.
-    pub(super) fn hide_in(&self, reply: &mut groups::Reply) {
+    ///
+    /// # Errors
+    /// The client's login has ended while it waited. It may then describe nothing, and would take a reply without
+    /// offsets or partitions for the truth.
+    pub(super) fn hide_in(&self, reply: &mut groups::Reply) -> Result<(), Error> {
         use groups::Reply::{
             Changes, Done, Endings, Enlisted, Group, Groups, Heartbeat, Joined, Offsets, Pending, Producer,
             Synced, Transactions,
@@ -194,7 +198,7 @@ impl BrokerSession {
             page.groups.retain(|group| self.allows(Permission::group(Describe, &group.name)));
         }
         if matches!(reply, Done(())) || self.allows(Permission::all_topics(Describe)) {
-            return;
+            return Ok(());
         }
         let image = self.inner.images.current();
         let shows = |name: &str| self.allows(Permission::topic(Describe, name));
@@ -205,6 +209,7 @@ impl BrokerSession {
         };
         let hide_in_group = |group: &mut GroupDescription| {
             group.offsets.retain(|offset| shows_id(offset.position.partition.topic()));
+            group.shared_topics.retain(|topic| shows(topic));
             for member in &mut group.members {
                 member.subscription.topics.retain(|topic| shows(topic));
                 let matched = Permission::topics_matching(&member.subscription.pattern);
@@ -230,5 +235,6 @@ impl BrokerSession {
             Done(()) | Joined(_) | Synced(_) | Pending(()) => {}
             Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) => {}
         }
+        self.authority().admit(self.session())
     }
 }

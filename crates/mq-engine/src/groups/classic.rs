@@ -1,7 +1,6 @@
 //! The requests and replies of Kafka's classic protocol, in which one member assigns the partitions of all.
 //!
-//! The coordinator reads neither metadata nor assignments. Like the other requests, the types are their own wire
-//! format, and some are part of the log.
+//! Like the other requests, the types are their own wire format, and some are part of the log.
 
 use super::Profile;
 use bytes::Bytes;
@@ -35,6 +34,9 @@ pub struct Join {
     /// cannot take back what a later request has done.
     #[prost(bool, tag = "7")]
     pub is_repeat: bool,
+    /// Whether the id is too old to be that of a new member. The member is then refused if it is unknown.
+    #[prost(bool, tag = "8")]
+    pub is_returning: bool,
 }
 
 /// A way to assign, e.g. `range`.

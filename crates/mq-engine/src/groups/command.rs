@@ -256,7 +256,7 @@ pub(super) struct Holding {
 /// The group has subscribed to a name or a pattern for the first time.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct FirstSubscribed {
-    /// The name of a topic, or a pattern after a slash.
+    /// The name of a topic, a pattern after a slash, or `share:` and the topic of a share group.
     #[prost(string, tag = "1")]
     pub(super) key: String,
     /// Quorum ids ascend, so the partitions with at least this one were created later.

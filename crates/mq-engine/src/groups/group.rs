@@ -85,6 +85,14 @@ impl Group {
         GROUP_BYTES + self.membership_bytes + self.places.size_bytes()
     }
 
+    pub(super) fn membership_bytes(&self) -> usize {
+        self.membership_bytes
+    }
+
+    pub(super) fn classic_members(&self) -> impl Iterator<Item = &Member> {
+        self.members.values().map(|state| &*state.member).filter(|member| member.is_classic())
+    }
+
     pub(super) fn next_epoch(&self) -> i32 {
         self.info.epoch.saturating_add(1)
     }

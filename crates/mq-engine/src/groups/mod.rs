@@ -7,6 +7,7 @@
 
 mod assignor;
 mod classic;
+mod classic_consumer;
 mod command;
 mod coordinator;
 mod group;

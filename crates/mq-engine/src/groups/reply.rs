@@ -240,13 +240,21 @@ pub struct GroupDescription {
     /// Whether all members of a classic group have joined, and wait for their assignments.
     #[prost(bool, tag = "12")]
     pub is_syncing: bool,
+    /// The topics that the group has ever subscribed to as a share group, sorted. Its queues on them are its own.
+    #[prost(string, repeated, tag = "13")]
+    pub shared_topics: Vec<String>,
 }
 
 impl GroupDescription {
     /// The protocol type of groups whose members share partitions.
     pub const CONSUMER: &'static str = "consumer";
 
-    /// Whether the members are those of a share group.
+    /// Whether the group has only ever had commits and seeks.
+    pub fn has_never_had_members(&self) -> bool {
+        self.kind() == GroupKind::Consumer && self.epoch == 0
+    }
+
+    /// Whether this is a share group, or was one before its members left.
     pub fn is_sharing(&self) -> bool {
         self.kind() == GroupKind::Consumer && self.assignor == Subscription::SHARING
     }

@@ -424,8 +424,8 @@ pub struct Delete {
     pub validate_only: bool,
 }
 
-/// A request to delete offsets with their history, all or none. No member may subscribe to their topics, and a classic
-/// group must have no members at all.
+/// A request to delete offsets with their history, all or none. No member may subscribe to their topics
+/// (GROUP_NOT_EMPTY), or be something other than a consumer (GROUP_KIND_MISMATCH).
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteOffsets {
     /// The group.

@@ -9,6 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const UNIFORM: &str = "uniform";
 pub(super) const RANGE: &str = "range";
 
+/// In [`Group::first_subscribed`], this precedes the topics of a share group. No topic's name has a colon.
+const SHARED_PREFIX: &str = "share:";
+
 /// How large a compiled pattern may be. This also limits the time to match a name, during which the shard waits.
 const COMPILED_BYTES_MAX: usize = 32 << 10;
 
@@ -40,7 +43,9 @@ impl Subscription {
 
     /// The keys of this subscription in [`Group::first_subscribed`].
     pub(super) fn keys(&self) -> impl Iterator<Item = String> {
-        self.topics.iter().cloned().chain((!self.pattern.is_empty()).then(|| self.pattern_key()))
+        let prefix = if self.is_sharing() { SHARED_PREFIX } else { "" };
+        let names = self.topics.iter().map(move |topic| format!("{prefix}{topic}"));
+        names.chain((!self.pattern.is_empty()).then(|| self.pattern_key()))
     }
 
     fn pattern_key(&self) -> String {
@@ -52,6 +57,12 @@ impl Group {
     pub(super) fn patterns(&self) -> BTreeSet<&str> {
         let patterns = self.subscriptions.keys().map(|subscription| subscription.pattern.as_str());
         patterns.filter(|pattern| !pattern.is_empty()).collect()
+    }
+
+    /// The topics that the group has ever subscribed to as a share group.
+    pub(super) fn shared_topics(&self) -> impl Iterator<Item = &str> {
+        let keys = self.first_subscribed.range(SHARED_PREFIX.to_owned()..);
+        keys.map_while(|(key, _)| key.strip_prefix(SHARED_PREFIX))
     }
 
     /// The assignor that more members ask for.

@@ -12,6 +12,9 @@ use mq_broker::groups::{
 use mq_kafka_wire::join_group::{self, JoinGroupResponseMember};
 use mq_kafka_wire::leave_group::{self, MemberIdentity, MemberResponse};
 use mq_kafka_wire::{ErrorCode, heartbeat, sync_group};
+use std::time::Duration;
+use uuid::fmt::Hyphenated;
+use uuid::{Builder, Uuid};
 
 /// From this version of JoinGroup on, a new member is first told its id. Otherwise each attempt that times out would
 /// leave a member behind.
@@ -19,9 +22,25 @@ const ID_FIRST_VERSION: i16 = 4;
 /// How much of the client's id a member's id begins with. With a UUID, that fits the coordinator's limit.
 const ID_PREFIX_BYTES_MAX: usize = 27;
 
+/// The id ends with a UUID of version 7, which has the time at which it was made.
 pub(super) fn new_member_id(call: &Call) -> String {
     let client_id = call.profile(None).client_id;
-    format!("{}-{}", &client_id[..client_id.floor_char_boundary(ID_PREFIX_BYTES_MAX)], uuid::Uuid::new_v4())
+    let [_, _, _, _, _, _, random @ ..] = Uuid::new_v4().into_bytes();
+    let unique =
+        Builder::from_unix_timestamp_millis(mq_broker::wall_ms().cast_unsigned(), &random).into_uuid();
+    format!("{}-{unique}", &client_id[..client_id.floor_char_boundary(ID_PREFIX_BYTES_MAX)])
+}
+
+/// Whether an id was given out within a session timeout. As in Kafka, no new member can join with it after that: its
+/// client was removed, and must hear so, or it would go on with partitions that others have had since.
+fn is_fresh(member: &str, session_timeout_ms: u32) -> bool {
+    let unique = member.get(member.len().saturating_sub(Hyphenated::LENGTH)..).map(Uuid::try_parse);
+    let Some(made_at) = unique.and_then(Result::ok).and_then(|unique| unique.get_timestamp()) else {
+        return false;
+    };
+    let (seconds, nanos) = made_at.to_unix();
+    let until = Duration::new(seconds, nanos) + Duration::from_millis(session_timeout_ms.into());
+    Duration::from_millis(mq_broker::wall_ms().cast_unsigned()) <= until
 }
 
 pub(super) async fn join_group(call: &Call, request: join_group::Request) -> join_group::Response {
@@ -66,6 +85,7 @@ async fn join(call: &Call, request: join_group::Request, member: String) -> Resu
     let protocols = request.protocols.into_iter().map(|it| Protocol { name: it.name, metadata: it.metadata });
     let join = Join {
         group: request.group_id,
+        is_returning: !is_fresh(&member, session_timeout_ms),
         member,
         is_new,
         profile: Profile {

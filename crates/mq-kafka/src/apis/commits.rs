@@ -6,8 +6,8 @@ use crate::refusal::{Refusal, code_of};
 use mq_broker::access::Operation;
 use mq_broker::auth::Permission;
 use mq_broker::groups::{
-    Commit, DeleteOffsets, FetchOffsets, GroupKind, METADATA_BYTES_MAX, PartitionOffset, Reply, Request,
-    TopicPartition,
+    ClassicHeartbeat, Commit, DeleteOffsets, FetchOffsets, METADATA_BYTES_MAX, PartitionOffset, Reply,
+    Request, TopicPartition,
 };
 use mq_kafka_wire::offset_commit::{
     self, OffsetCommitRequestPartition, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -111,27 +111,31 @@ pub(super) async fn position(
 async fn commit(call: &Call, mut commit: Commit) -> (ErrorCode, BTreeSet<TopicPartition>) {
     let mut not_held = BTreeSet::new();
     let mut code = code_of(&call.group(Request::Commit(commit.clone())).await);
-    if code == ErrorCode::ILLEGAL_GENERATION {
+    if code == ErrorCode::ILLEGAL_GENERATION && !is_of_classic_member(call, &commit).await {
         let Ok(group) = groups::describe(call, &commit.group).await else {
             return (ErrorCode::COORDINATOR_NOT_AVAILABLE, not_held);
         };
-        if group.kind() == GroupKind::Consumer {
-            let member = group.members.iter().filter(|member| member.id == commit.member);
-            let held = member
-                .flat_map(|member| member.assignment.partitions.iter().chain(&member.assignment.revoking));
-            let held = BTreeSet::from_iter(held.map(|held| held.partition));
-            not_held.extend(
-                commit.offsets.extract_if(.., |it| !held.contains(&it.partition)).map(|it| it.partition),
-            );
-            let again = call.group(Request::Commit(commit)).await;
-            code =
-                code_of(&again.map_err(|it| {
-                    it.replacing(ErrorCode::ILLEGAL_GENERATION, ErrorCode::STALE_MEMBER_EPOCH)
-                }));
-        }
+        let member = group.members.iter().filter(|member| member.id == commit.member);
+        let held =
+            member.flat_map(|member| member.assignment.partitions.iter().chain(&member.assignment.revoking));
+        let held = BTreeSet::from_iter(held.map(|held| held.partition));
+        not_held
+            .extend(commit.offsets.extract_if(.., |it| !held.contains(&it.partition)).map(|it| it.partition));
+        let again = call.group(Request::Commit(commit)).await;
+        code = code_of(
+            &again.map_err(|it| it.replacing(ErrorCode::ILLEGAL_GENERATION, ErrorCode::STALE_MEMBER_EPOCH)),
+        );
     }
     let is_unknown = [ErrorCode::NON_EMPTY_GROUP, ErrorCode::GROUP_ID_NOT_FOUND].contains(&code);
     (if is_unknown { ErrorCode::UNKNOWN_MEMBER_ID } else { code }, not_held)
+}
+
+/// Asks by a heartbeat of generation 0, which changes nothing and which only a classic member is fenced for. A
+/// description would carry the metadata of all members, for each late commit of a rebalance.
+async fn is_of_classic_member(call: &Call, commit: &Commit) -> bool {
+    let (group, member) = (commit.group.clone(), commit.member.clone());
+    let probe = Request::ClassicHeartbeat(ClassicHeartbeat { group, member, ..Default::default() });
+    code_of(&call.group(probe).await) != ErrorCode::UNKNOWN_MEMBER_ID
 }
 
 /// Before version 8, a request has one group, whose result is the response.
@@ -257,7 +261,8 @@ fn describe_topic<'offsets>(
 ) -> OffsetFetchResponseTopics {
     let partitions = asked.partition_indexes.into_iter().map(|partition_index| {
         let found = find(partition_index);
-        let position = found.ok().flatten().filter(|position| position.leader_epoch != NO_OFFSET_EPOCH);
+        let stored = found.ok().flatten();
+        let position = stored.filter(|position| position.leader_epoch != NO_OFFSET_EPOCH);
         OffsetFetchResponsePartitions {
             partition_index,
             committed_offset: position.map_or(-1, |position| position.offset as i64),
@@ -266,7 +271,7 @@ fn describe_topic<'offsets>(
                 .map(|it| it.leader_epoch)
                 .filter(|epoch| *epoch > 0)
                 .unwrap_or(-1),
-            metadata: Some(position.map(|position| position.metadata.clone()).unwrap_or_default()),
+            metadata: Some(stored.map(|stored| stored.metadata.clone()).unwrap_or_default()),
             error_code: found.err().unwrap_or(ErrorCode::NONE),
         }
     });
@@ -294,6 +299,12 @@ pub(super) async fn offset_delete(call: &Call, request: offset_delete::Request) 
         let deleted = match code_of(&call.group(delete).await) {
             ErrorCode::NONE => ErrorCode::NONE,
             ErrorCode::NON_EMPTY_GROUP => ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC,
+            ErrorCode::INCONSISTENT_GROUP_PROTOCOL => {
+                return offset_delete::Response {
+                    error_code: ErrorCode::NON_EMPTY_GROUP,
+                    ..Default::default()
+                };
+            }
             error_code => return offset_delete::Response { error_code, ..Default::default() },
         };
         let partitions =

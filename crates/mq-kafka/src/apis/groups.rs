@@ -78,19 +78,19 @@ pub(super) async fn list_groups(call: &Call, request: list_groups::Request) -> l
     list_groups::Response { error_code, groups, ..Default::default() }
 }
 
-/// The groups that this broker lists: those of the coordinators, and those that have nothing but queues.
+/// The groups that this broker lists. A queue that no share group has consumed is none.
 async fn listed_here(call: &Call) -> Result<Vec<ListedGroup>, Refusal> {
-    let (brokers, mut queues) = (Brokers::of(call, &call.broker.image()), Queues::of(call));
-    let list = |group: &GroupDescription, is_share_group: bool| {
+    let brokers = Brokers::of(call, &call.broker.image());
+    let list = |group: GroupDescription| {
         let (group_type, protocol_type) = match group.kind() {
-            _ if is_share_group => (SHARE, SHARE),
+            _ if group.is_sharing() => (SHARE, SHARE),
             GroupKind::Classic => ("classic", group.protocol_type.as_str()),
             GroupKind::Consumer => ("consumer", group.protocol_type.as_str()),
         };
         brokers.lists_group(&group.name).then(|| ListedGroup {
             group_id: group.name.clone(),
             protocol_type: protocol_type.to_owned(),
-            group_state: state(group).to_owned(),
+            group_state: state(&group).to_owned(),
             group_type: group_type.to_owned(),
         })
     };
@@ -100,15 +100,20 @@ async fn listed_here(call: &Call) -> Result<Vec<ListedGroup>, Refusal> {
         else {
             return Err(wrong_reply());
         };
-        for group in &page.groups {
-            groups.extend(list(group, queues.is_share_group(group)));
-            queues.0.remove(&group.name);
-        }
         next = page.groups.last().filter(|_| page.has_more).map(|last| last.name.clone());
+        groups.extend(page.groups.into_iter().map(as_in_kafka).filter_map(list));
     }
-    let rest = queues.0.into_keys().map(|name| GroupDescription { name, ..Default::default() });
-    groups.extend(rest.filter_map(|group| list(&group, true)));
     Ok(groups)
+}
+
+/// To Kafka's clients, a group that only commits is a *simple* one: classic, and without a protocol type.
+fn as_in_kafka(mut group: GroupDescription) -> GroupDescription {
+    if group.has_never_had_members() {
+        group.set_kind(GroupKind::Classic);
+        group.protocol_type.clear();
+        group.assignor.clear();
+    }
+    group
 }
 
 /// Describes every group as a classic one, so that older tools show all members.
@@ -168,38 +173,34 @@ fn describe_member(kind: GroupKind, member: MemberDescription) -> DescribedGroup
     }
 }
 
-/// Deletes groups with their queues. Their configs stay, as in Kafka.
+/// Deletes groups, and the queues of share groups. Their configs stay, as in Kafka.
 pub(super) async fn delete_groups(call: &Call, request: delete_groups::Request) -> delete_groups::Response {
-    let (mut queues, mut results) = (Queues::of(call), Vec::new());
+    let (queues, mut results) = (Queues::of(call), Vec::new());
     for group_id in request.groups_names {
-        let of_group = queues.0.remove(&group_id).unwrap_or_default();
-        results.push(DeletableGroupResult {
-            error_code: code_of(&delete(call, &group_id, &of_group).await),
-            group_id,
-        });
+        let error_code = code_of(&delete(call, &group_id, queues.of_group(&group_id)).await);
+        results.push(DeletableGroupResult { error_code, group_id });
     }
     delete_groups::Response { results, ..Default::default() }
 }
 
-/// The coordinator's part goes last, so that a refusal because of a queue leaves the committed offsets.
+/// A queue that only has the group's name stays: its workers come by other protocols, and would lose their records.
+/// The coordinator's part goes last, because it tells which queues are the group's.
 async fn delete(call: &Call, group: &str, queues: &[ResolvedQueue]) -> Result<(), Refusal> {
-    let at_coordinator = async |validate_only| match call
-        .group(Request::Delete(Delete { group: group.to_owned(), validate_only }))
-        .await
-    {
-        Err(unknown) if unknown.code == ErrorCode::GROUP_ID_NOT_FOUND && !queues.is_empty() => Ok(()),
-        other => other.map(drop),
-    };
+    let at_coordinator =
+        |validate_only| call.group(Request::Delete(Delete { group: group.to_owned(), validate_only }));
     if !queues.is_empty() {
-        at_coordinator(true).await?;
-        delete_queues(call, queues).await?;
+        let Reply::Group(found) = at_coordinator(true).await? else { return Err(wrong_reply()) };
+        let is_own = |queue: &&ResolvedQueue| {
+            found.is_sharing() && found.shared_topics.binary_search(&queue.topic.name).is_ok()
+        };
+        delete_queues(call, &Vec::from_iter(queues.iter().filter(is_own).cloned())).await?;
     }
-    at_coordinator(false).await
+    at_coordinator(false).await.map(drop)
 }
 
 pub(super) async fn describe(call: &Call, group: &str) -> Result<GroupDescription, Refusal> {
     match call.group(Request::Describe(Describe { group: group.to_owned() })).await? {
-        Reply::Group(description) => Ok(description),
+        Reply::Group(description) => Ok(as_in_kafka(description)),
         _ => Err(wrong_reply()),
     }
 }

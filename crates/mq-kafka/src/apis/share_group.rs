@@ -4,6 +4,7 @@
 //! Each member is assigned all partitions of its topics, since their leaders deal out the records.
 
 use super::acls::operations_if_asked;
+use super::classic_group::new_member_id;
 use super::consumer_group::{LEAVING, SESSION_TIMEOUT_MS};
 use super::groups;
 use crate::call::{Call, wrong_reply};
@@ -25,7 +26,7 @@ const DESCRIBED_PARTITIONS_MAX_COUNT: usize = 1 << 20;
 
 /// The queues that a client may describe, by their groups. Those of AMQP's clients are no share groups: deleting one
 /// would delete its topic.
-pub(super) struct Queues(pub(super) BTreeMap<String, Vec<ResolvedQueue>>);
+pub(super) struct Queues(BTreeMap<String, Vec<ResolvedQueue>>);
 
 impl Queues {
     pub(super) fn of(call: &Call) -> Queues {
@@ -40,10 +41,26 @@ impl Queues {
         self.0.get(group).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether this is a share group. Once its members have left, only its queues tell.
-    pub(super) fn is_share_group(&self, group: &GroupDescription) -> bool {
+    /// Whether the group can be described as a share group. That also shows queues that other protocols consume.
+    fn is_share_group(&self, group: &GroupDescription) -> bool {
         group.is_sharing() || (group.member_count == 0 && self.0.contains_key(&group.name))
     }
+}
+
+/// Makes a group a share group of these topics, by a member that joins and leaves.
+pub(super) async fn register(call: &Call, group: &str, topics: Vec<String>) -> Result<(), Refusal> {
+    let (group, member) = (group.to_owned(), new_member_id(call));
+    let known = Heartbeat { group, member, profile: call.profile(None), ..Default::default() };
+    let subscription = Some(subscription_to(topics));
+    call.group(Request::Heartbeat(Heartbeat { subscription, ..known.clone() })).await?;
+    let leave = Some(Leave { coming_back: false });
+    call.group(Request::Heartbeat(Heartbeat { leave, ..known })).await.map(drop)
+}
+
+fn subscription_to(mut topics: Vec<String>) -> Subscription {
+    // To Kafka, an impossible name is a topic that does not exist yet.
+    topics.retain(|topic| mq_types::name::check_topic_name(topic).is_ok());
+    Subscription { topics, pattern: String::new(), assignor: Subscription::SHARING.to_owned() }
 }
 
 pub(super) async fn heartbeat(call: &Call, request: heartbeat::Request) -> heartbeat::Response {
@@ -58,11 +75,7 @@ async fn beat(call: &Call, request: heartbeat::Request) -> Result<heartbeat::Res
     let (is_leaving, is_subscribing) =
         (request.member_epoch == LEAVING, request.subscribed_topic_names.is_some());
     let told = call.client.share_assignment.take().filter(|_| !is_subscribing);
-    let subscription = request.subscribed_topic_names.map(|mut topics| {
-        // To Kafka, an impossible name is a topic that does not exist yet.
-        topics.retain(|topic| mq_types::name::check_topic_name(topic).is_ok());
-        Subscription { topics, pattern: String::new(), assignor: Subscription::SHARING.to_owned() }
-    });
+    let subscription = request.subscribed_topic_names.map(subscription_to);
     let rack = request.rack_id.unwrap_or_default();
     let heartbeat = Heartbeat {
         group: request.group_id.clone(),

@@ -3,7 +3,7 @@
 
 use super::fetch::LEADERS_WAIT;
 use super::groups;
-use super::share_group::{Queues, numbers};
+use super::share_group::{Queues, numbers, register};
 use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
 use futures::future::join_all;
@@ -82,8 +82,8 @@ async fn describe_topic(
 }
 
 pub(super) async fn alter(call: &Call, request: alter::Request) -> alter::Response {
-    let allowed = check_empty(call, Operation::Alter, &request.group_id).await;
-    let mut responses = Vec::new();
+    let mut allowed = check_empty(call, Operation::Alter, &request.group_id).await;
+    let (mut responses, mut opened_topics) = (Vec::new(), Vec::new());
     for alter::RequestTopic { topic_name, partitions: asked } in
         request.topics.into_iter().filter(|_| allowed.is_ok())
     {
@@ -105,8 +105,12 @@ pub(super) async fn alter(call: &Call, request: alter::Request) -> alter::Respon
             let (error_code, error_message) = status_of(&restarted.await);
             partitions.push(alter::ResponsePartition { partition_index, error_code, error_message });
         }
+        opened_topics.extend(queue.is_ok().then(|| topic_name.clone()));
         let topic_id = queue.map_or(Uuid::ZERO, |queue| Uuid(queue.topic.id.0));
         responses.push(alter::ResponseTopic { topic_name, topic_id, partitions });
+    }
+    if !opened_topics.is_empty() {
+        allowed = register(call, &request.group_id, opened_topics).await;
     }
     let (error_code, error_message) = status_of(&allowed);
     alter::Response { error_code, error_message, responses, ..Default::default() }

@@ -13,7 +13,7 @@ use mq_kafka_wire::{ErrorCode, Uuid, consumer_protocol, delete_groups, describe_
 use mq_kafka_wire::{join_group, leave_group, offset_commit, offset_fetch, sync_group};
 use std::time::Duration;
 
-const GROUP: &str = "billing";
+pub(crate) const GROUP: &str = "billing";
 
 /// A commit of these partitions of "orders", without a member.
 pub(crate) fn commit_request(group: &str, offsets: &[(i32, i64)]) -> offset_commit::Request {
@@ -114,6 +114,8 @@ pub(crate) async fn sync(client: &mut Client, joined: &join_group::Response) -> 
 async fn classic_members_join_share_commit_and_leave() {
     let running = start().await;
     let (mut first, mut second) = (running.connect().await, running.connect().await);
+    let long_gone = join_request("test-0192a0c8-7000-7000-8000-000000000000");
+    assert_eq!(first.call(&long_gone).await.error_code, ErrorCode::UNKNOWN_MEMBER_ID);
     let told = first.call(&join_request("")).await;
     assert_eq!(told.error_code, ErrorCode::MEMBER_ID_REQUIRED);
     let (member_id, group_id) = (told.member_id, GROUP.to_owned());

@@ -23,7 +23,7 @@ use ring::{digest, hmac, pbkdf2};
 const PASSWORD: &str = "correct horse";
 // Kafka's numbers of operations.
 pub(crate) const READ: i8 = 3;
-const WRITE: i8 = 4;
+pub(crate) const WRITE: i8 = 4;
 
 /// A broker that enforces its rules, a connection of its administrator, and one of "ada", who has no rules.
 pub(crate) async fn start_secured() -> (Running, Client, Client) {
@@ -39,7 +39,7 @@ pub(crate) async fn start_secured() -> (Running, Client, Client) {
     (running, admin, ada)
 }
 
-async fn set_password(admin: &mut Client, mechanism: i8, salted_password: Vec<u8>) {
+pub(crate) async fn set_password(admin: &mut Client, mechanism: i8, salted_password: Vec<u8>) {
     let (name, salt, salted_password) =
         ("ada".to_owned(), Bytes::from_static(b"salt"), salted_password.into());
     let upsertions =

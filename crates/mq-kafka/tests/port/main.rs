@@ -1,9 +1,11 @@
 //! The Kafka port of brokers in this process, request by request. `tests/clients/kafka` has Kafka's real clients.
 
+mod access;
 mod administration;
 mod client;
 mod cluster;
 mod connections;
+mod group_tools;
 mod groups;
 mod logins;
 mod records;

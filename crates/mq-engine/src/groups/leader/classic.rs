@@ -9,7 +9,7 @@ mod barriers;
 pub(super) use barriers::Barriers;
 
 use super::heartbeats::Awaited;
-use super::{Leader, check_user, fenced, unknown_member};
+use super::{FULL_RETRY_MS, Leader, check_user, fenced, unknown_member};
 use crate::RequestId;
 use crate::api::Error;
 use crate::groups::command::{Assignments, Fact, Member};
@@ -70,7 +70,8 @@ impl Leader {
             return Ok(Some(state));
         }
         // A member that was removed must hear of it, or it would go on with partitions that others have had since.
-        if may_add && (*is_new || profile.instance.is_empty() && !self.barriers.was_removed(name, id)) {
+        let was_member = || join.is_returning || self.barriers.was_removed(name, id);
+        if may_add && (*is_new || profile.instance.is_empty() && !was_member()) {
             return Ok(None);
         }
         self.classic_member(name, id, &profile.instance, &profile.user).map(Some)
@@ -118,11 +119,27 @@ impl Leader {
             return Err(mismatch(name, "none of the protocols is supported by all its members"));
         }
         self.check_member_limits(group, old.is_none())?;
+        let growth_bytes = member.size_bytes().saturating_sub(old.map_or(0, Member::size_bytes));
+        self.admit_classic_bytes(group, growth_bytes)?;
         match old {
-            None => self.admit(name, member.size_bytes()),
+            None => self.admit(name, growth_bytes),
             // Metadata grow with the member's assignment. A refusal would hold up the rebalance.
-            Some(old) => self.admit_assignments(member.size_bytes().saturating_sub(old.size_bytes())),
+            Some(_) => self.admit_assignments(growth_bytes),
         }
+    }
+
+    /// Classic members choose how large their metadata and assignments are. So those of one group get only half of the
+    /// coordinator's memory, and the other groups can still gain members and be assigned partitions.
+    fn admit_classic_bytes(&self, group: &Group, needed_bytes: usize) -> Result<(), Error> {
+        let (used_bytes, bytes_max) = (group.membership_bytes(), self.options.state_bytes_max / 2);
+        if needed_bytes == 0 || used_bytes + needed_bytes <= bytes_max {
+            return Ok(());
+        }
+        let problem = format!(
+            "the request needs {needed_bytes} bytes, and the members of its group take {used_bytes} of {bytes_max}; \
+             use fewer members, or smaller metadata and assignments"
+        );
+        Err(Error::Overloaded { problem, retry_after_ms: FULL_RETRY_MS })
     }
 
     /// The reply to a sync; `None`: it is held.
@@ -150,10 +167,12 @@ impl Leader {
 
     /// Records the assignments of the present generation, and hands them to the members that wait.
     fn assign(&mut self, name: &str, given: &[MemberAssignment]) -> Result<(), Error> {
-        let members = &self.group(name)?.members;
-        let of_members = given.iter().filter(|given| members.contains_key(&given.member));
+        let group = self.group(name)?;
+        let of_members = given.iter().filter(|given| group.members.contains_key(&given.member));
         let by_member = BTreeMap::from_iter(of_members.map(|given| (&given.member, &given.assignment)));
-        self.admit_assignments(by_member.values().map(|bytes| bytes.len()).sum())?;
+        let size_bytes = by_member.values().map(|bytes| bytes.len()).sum();
+        self.admit_classic_bytes(group, size_bytes)?;
+        self.admit_assignments(size_bytes)?;
         let assignments = by_member
             .into_iter()
             .map(|(member, bytes)| MemberAssignment { member: member.clone(), assignment: copy(bytes) });
@@ -253,10 +272,6 @@ impl Leader {
 }
 
 impl Group {
-    fn classic_members(&self) -> impl Iterator<Item = &Member> {
-        self.members.values().map(|state| &*state.member)
-    }
-
     /// Whether the join of `old`, or of its successor, is no reason for a rebalance.
     fn keeps_generation(&self, old: &Member, join: &Join) -> bool {
         let is_stable = self.phase() == Phase::Stable;

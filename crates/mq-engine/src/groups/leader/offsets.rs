@@ -1,5 +1,6 @@
 //! Who may change committed offsets, and when offsets and groups are deleted.
 
+use super::classic::mismatch;
 use super::{Leader, fenced};
 use crate::api::Error;
 use crate::groups::command::{Fact, NewOffsets, Partitions};
@@ -10,6 +11,7 @@ use crate::groups::{
     Changes, Commit, Delete, DeleteOffsets, GroupDescription, OffsetChange, PartitionOffset, Seek,
     TopicPartition, Undo,
 };
+use mq_types::TopicId;
 use std::collections::BTreeSet;
 
 /// How many steps the history of a partition has.
@@ -98,10 +100,11 @@ impl Leader {
     pub(super) fn delete_offsets(&mut self, delete: DeleteOffsets) -> Result<(), Error> {
         let DeleteOffsets { group: name, mut partitions } = delete;
         let group = self.group(&name)?;
-        let subscribed = group.subscribed_topics(&self.image).into_values().map(|of| of.topic.id);
-        let read = BTreeSet::from_iter(subscribed.chain(group.holdings.keys().map(|held| held.topic())));
-        // What classic members read is in bytes that the coordinator does not understand.
-        if group.is_classic() || partitions.iter().any(|partition| read.contains(&partition.topic())) {
+        if group.classic_members().any(|member| member.protocol_type != GroupDescription::CONSUMER) {
+            return Err(mismatch(&name, "its members are no consumers, and may use any offset"));
+        }
+        let read = self.topics_in_use(group);
+        if read.is_none_or(|read| partitions.iter().any(|partition| read.contains(&partition.topic()))) {
             self.check_without_members(&name)?;
         }
         partitions.retain(|partition| group.places.by_partition.contains_key(partition));
@@ -109,6 +112,18 @@ impl Leader {
             self.record(&name, Fact::OffsetsDeleted(Partitions { partitions }));
         }
         Ok(())
+    }
+
+    /// The topics that members subscribe to or hold; `None`: the bytes of a classic member do not tell.
+    fn topics_in_use(&self, group: &Group) -> Option<BTreeSet<TopicId>> {
+        let subscribed = group.subscribed_topics(&self.image).into_values().map(|of| of.topic.id);
+        let mut topics =
+            BTreeSet::from_iter(subscribed.chain(group.holdings.keys().map(|held| held.topic())));
+        for member in group.classic_members() {
+            let names = member.classic_subscription()?.topics;
+            topics.extend(names.iter().filter_map(|name| self.image.names.get(name)));
+        }
+        Some(topics)
     }
 
     /// Deletes the groups that have not been used for too long, by a wall clock that is believed.
@@ -123,10 +138,18 @@ impl Leader {
             })
         };
         for name in self.groups_without_members(is_expired) {
-            self.delete_group(&name);
-            self.end_decision();
+            if !self.has_share_queues(&name) {
+                self.delete_group(&name);
+                self.end_decision();
+            }
         }
         self.expire_transactional_ids(wall_ms);
+    }
+
+    /// Whether a share group may still have queues. Without the group, nothing would tell that they are its own.
+    fn has_share_queues(&self, name: &str) -> bool {
+        let has_queue = |topic| self.image.topic(topic).is_some_and(|topic| topic.queues.contains_key(name));
+        self.draft.groups[name].shared_topics().any(|topic| has_queue(topic) || !self.is_image_current())
     }
 
     /// Lets the retention of all groups begin now, because the stored times may be too early.

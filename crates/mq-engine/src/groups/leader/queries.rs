@@ -7,7 +7,7 @@ use crate::groups::command::{Holding, Place};
 use crate::groups::group::{Group, MemberState, Phase};
 use crate::groups::{
     Assignment, Changes, CommittedOffset, FetchOffsets, GroupDescription, GroupPage, HeldPartition, History,
-    List, MemberDescription, OffsetChange, Offsets, TopicPartition,
+    List, MemberDescription, OffsetChange, Offsets, Subscription, TopicPartition,
 };
 use prost::Message;
 use std::cmp::Reverse;
@@ -110,7 +110,11 @@ impl Leader {
             offset.position.metadata = String::new();
             offset
         });
+        let shared_topics = Vec::from_iter(group.shared_topics().map(str::to_owned));
         let (protocol_type, assignor) = match (group.is_classic(), group.members.values().next()) {
+            (false, None) if group.places.by_partition.is_empty() && !shared_topics.is_empty() => {
+                (GroupDescription::CONSUMER, Subscription::SHARING)
+            }
             (false, _) => (GroupDescription::CONSUMER, group.assignor()),
             (true, None) => (group.generation.protocol_type.as_str(), ""),
             (true, Some(any)) => (any.member.protocol_type.as_str(), group.generation.protocol.as_str()),
@@ -129,6 +133,7 @@ impl Leader {
             protocol_type: protocol_type.to_owned(),
             epoch: group.info.epoch,
             is_syncing: group.info.is_syncing,
+            shared_topics,
             members: if with_details { members.collect() } else { Vec::new() },
             offsets: if with_details { offsets.collect() } else { Vec::new() },
         })

@@ -25,6 +25,7 @@ fn joining(member: &str, protocols: &[&str]) -> Join {
         member: member.to_owned(),
         is_new: false,
         is_repeat: false,
+        is_returning: false,
         profile: Profile { instance: instance(member), rebalance_timeout_ms: 3_000, ..Profile::default() },
         protocol_type: "consumer".to_owned(),
         protocols: protocols.iter().map(protocol).collect(),
@@ -319,8 +320,8 @@ fn a_restart_finds_the_generation_and_its_assignments_in_the_log_and_in_a_snapsh
 }
 
 #[test]
-fn joins_are_validated_and_metadata_and_assignments_count_against_the_memory() {
-    let mut groups = Groups::start(1, Options { state_bytes_max: 12_000, ..Options::default() }).stable("x");
+fn joins_are_validated_and_the_metadata_and_assignments_of_a_group_get_half_of_the_memory() {
+    let mut groups = Groups::start(1, Options { state_bytes_max: 16_000, ..Options::default() }).stable("x");
     let with = |profile| Request::Join(Join { profile, ..joining("y", &["range"]) });
     for (request, field) in [
         (rejoin(""), "member_id"),
@@ -331,14 +332,14 @@ fn joins_are_validated_and_metadata_and_assignments_count_against_the_memory() {
     }
     groups.ok(with(Profile { rebalance_timeout_ms: u32::MAX, ..Profile::default() }));
     assert_eq!(groups.describe().members[1].profile.rebalance_timeout_ms, 3_600_000);
-    let large = |member: &str| Join { member: member.to_owned(), ..joining(&"m".repeat(3_000), &["range"]) };
+    let large = |member: &str| Join { member: member.to_owned(), ..joining(&"m".repeat(5_000), &["range"]) };
     assert_eq!(
         [groups.says(Request::Join(large("z"))), groups.says(Request::Join(large("y")))],
         ["OVERLOADED", PENDING]
     );
     groups.ok(rejoin("x"));
-    assert_eq!(groups.refusal(sync("x", 2, &[("y", &"a".repeat(3_000))])), ErrorReason::Overloaded);
-    groups.ok(sync("x", 2, &[("y", &"a".repeat(2_000))]));
+    assert_eq!(groups.refusal(sync("x", 2, &[("y", &"a".repeat(1_000))])), ErrorReason::Overloaded);
+    groups.ok(sync("x", 2, &[("y", &"a".repeat(500))]));
     groups.ok(quit("y", "", ""));
     groups.ok(Request::Join(large("x")));
 }

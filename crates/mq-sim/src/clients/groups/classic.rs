@@ -174,6 +174,7 @@ impl ClassicMember {
             member: self.id(),
             is_new: self.joined.is_empty(),
             is_repeat: self.is_pending,
+            is_returning: !self.joined.is_empty(),
             profile: Profile {
                 instance: self.instance(),
                 session_timeout_ms: timeout_ms,
