@@ -61,7 +61,7 @@ async fn built_in_roles_do_what_their_names_say() {
             String::from_iter(asked.map(|asked| if fixture.allows(&session, asked) { 'y' } else { '-' }));
         assert_eq!(allowed, expected, "{role}");
         assert_eq!(fixture.authority.authorize_administrator(&session).is_ok(), role == "admin");
-        assert_eq!(fixture.authority.authorize_producer(&session).is_ok(), &expected[2..3] == "y");
+        assert_eq!(fixture.authority.authorize_producer(&session).is_ok(), role != "reader", "{role}");
     }
 }
 

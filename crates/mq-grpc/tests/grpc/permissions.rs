@@ -158,7 +158,7 @@ async fn is_refused(running: &Running, user: &str, call: &str, request: &[u8]) -
 }
 
 /// Every permission on `t`, `g` and the cluster that does not include `missing`.
-fn all_but(missing: &str) -> Vec<String> {
+fn all_but(missing: &str, method: &str) -> Vec<String> {
     let resources = [
         (ResourceType::Topic, "topic:t"),
         (ResourceType::Group, "group:g"),
@@ -168,12 +168,15 @@ fn all_but(missing: &str) -> Vec<String> {
         kind.operations().iter().map(move |operation| format!("{operation} {name}"))
     });
     let missing = &rules("u", &[missing]).rules[0];
+    // The operation on the cluster that does instead, as in Kafka.
+    let on_cluster = match missing.operation() {
+        Operation::Create => Some(Operation::Create),
+        _ => (method == "InitProducer").then_some(Operation::IdempotentWrite),
+    };
     let includes = |text: &String| {
         let rule = &rules("u", &[text]).rules[0];
-        // Whoever may create on the cluster may create every topic.
-        let is_about_it = rule.resource == missing.resource
-            || (rule.resource.kind() == ResourceType::Cluster && missing.operation() == Operation::Create);
-        is_about_it && rule.covers(missing.operation())
+        (rule.resource == missing.resource && rule.covers(missing.operation()))
+            || (rule.resource.kind() == ResourceType::Cluster && on_cluster.is_some_and(|it| rule.covers(it)))
     };
     all.filter(|text| !includes(text)).collect()
 }
@@ -214,7 +217,7 @@ async fn every_call_works_with_what_it_declares_and_not_with_all_the_rest() {
         assert!(!is_refused(&running, "u", &call, &request).await, "{call} is refused with {needs:?}");
         restore_queue(&running).await;
         for missing in &needs {
-            set_rules(&running, &all_but(missing)).await;
+            set_rules(&running, &all_but(missing, method)).await;
             assert!(is_refused(&running, "u", &call, &request).await, "{call} works without {missing}");
         }
     }
