@@ -39,7 +39,13 @@ impl Subscription {
     /// Writes version 0, which every client reads. It has `topics` and `user_data` only.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
-        write(self)
+        write(self, 0)
+    }
+
+    /// Writes version 1, which has `owned_partitions` too.
+    #[must_use]
+    pub fn to_bytes_with_owned(&self) -> Bytes {
+        write(self, 1)
     }
 }
 
@@ -52,7 +58,7 @@ impl Assignment {
     /// Writes version 0, which every client reads.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
-        write(self)
+        write(self, 0)
     }
 }
 
@@ -66,8 +72,7 @@ fn read<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     M::read(&mut Reader::new(prefix.rest, version, false, ELEMENTS_MAX))
 }
 
-fn write(message: &impl Message) -> Bytes {
-    let version: i16 = 0;
+fn write(message: &impl Message, version: i16) -> Bytes {
     let mut writer = Writer::new(version, false);
     writer.put(&version.to_be_bytes());
     message.write(&mut writer);

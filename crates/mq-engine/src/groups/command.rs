@@ -149,10 +149,11 @@ pub(super) struct Member {
     pub(super) id: String,
     #[prost(uint64, tag = "2")]
     pub(super) session: u64,
-    /// The epoch with which the session began. Requests with a lower one are from an earlier session.
+    /// The epoch with which the session began. Requests with a lower one are from an earlier session. For a classic
+    /// member of a mixed group, its generation.
     #[prost(int32, tag = "3")]
     pub(super) first_epoch: i32,
-    /// For a classic member, its generation; 0: it has yet to get into one.
+    /// In a classic group, the member's generation; 0: it has yet to get into one.
     #[prost(int32, tag = "4")]
     pub(super) epoch: i32,
     /// With the timeouts that are in force: a leader with other defaults must not cut a lease short.

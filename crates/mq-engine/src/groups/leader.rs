@@ -7,6 +7,8 @@
 mod classic;
 mod heartbeats;
 mod members;
+mod migration;
+mod mixed;
 mod offsets;
 mod queries;
 mod rebalance;

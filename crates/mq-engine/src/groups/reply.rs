@@ -195,7 +195,7 @@ pub struct OffsetChange {
 /// The protocol by which a group's members share partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum GroupKind {
-    /// The coordinator assigns the partitions, as in KIP-848.
+    /// The coordinator assigns the partitions, as in KIP-848. Classic consumers may be among the members.
     Consumer = 0,
     /// One of the members assigns them, by Kafka's classic protocol.
     Classic = 1,
@@ -299,6 +299,9 @@ pub struct MemberDescription {
     /// Whether a classic group waits for this member's join or sync.
     #[prost(bool, tag = "12")]
     pub is_awaited: bool,
+    /// Whether this is a classic member in a group whose partitions the coordinator assigns.
+    #[prost(bool, tag = "13")]
+    pub is_guest: bool,
 }
 
 /// A page of the groups of one coordinator.

@@ -5,6 +5,7 @@ mod failover;
 mod formats;
 mod limits;
 mod members;
+mod migration;
 mod offsets;
 mod topics;
 mod transactions;
@@ -18,7 +19,7 @@ use mq_engine::groups::{
     Leave, Options, Owned, PartitionOffset, Profile, Reply, Request, Seek, Subscription, TopicPartition,
 };
 use mq_engine::{RequestId, controller};
-use mq_types::{ErrorReason, PartitionId, QuorumId, TopicId};
+use mq_types::{ErrorReason, Level, Levels, PartitionId, QuorumId, TopicId};
 use std::collections::BTreeMap;
 
 const QUORUM: QuorumId = QuorumId(1);
@@ -37,10 +38,15 @@ impl Groups {
     }
 
     fn start(brokers: usize, groups: Options) -> Groups {
+        Groups::start_at(Levels::SUPPORTED.newest, brokers, groups)
+    }
+
+    fn start_at(level: Level, brokers: usize, groups: Options) -> Groups {
         let mut cluster = Cluster::of(0);
         for at in 0..brokers {
             let mut options = broker_options(at);
             (options.groups, options.controller.coordinators_count) = (groups, 1);
+            options.new_cluster_level = level;
             cluster.brokers.push(match brokers {
                 1 => Broker::start(options, vec![Disk::default()]),
                 _ => Broker::start_on_log(options, mq_log::MemDisk::new()), // the model of a disk installs no snapshots

@@ -27,8 +27,9 @@ pub(super) const SESSION_TIMEOUT_MS: u32 = 45_000;
 /// A connection remembers no larger subscription of its member, and no more partitions.
 const REMEMBERED_SUBSCRIPTION_BYTES_MAX: usize = 64 << 10;
 const REMEMBERED_PARTITIONS_MAX_COUNT: usize = 4_096;
-/// In the description of a member: it uses this protocol.
-const MEMBER_TYPE: i8 = 1;
+// The protocol that a member uses, in its description.
+const CLASSIC_MEMBER: i8 = 0;
+const CONSUMER_MEMBER: i8 = 1;
 
 /// What a connection remembers of its member, because a heartbeat has only what has changed since the last. After an
 /// error or a reconnect, clients send everything.
@@ -197,7 +198,7 @@ pub(super) async fn describe(call: &Call, request: describe::Request) -> describ
 }
 
 fn describe_member(member: MemberDescription) -> describe::Member {
-    let MemberDescription { id, epoch, profile, subscription, assignment, .. } = member;
+    let MemberDescription { id, epoch, profile, subscription, assignment, is_guest, .. } = member;
     let describe = |held: &[HeldPartition]| describe::Assignment {
         topic_partitions: Vec::from_iter(by_topic(held).map(|(id, topic_name, partitions)| {
             describe::TopicPartitions { topic_id: Uuid(id.0), topic_name, partitions }
@@ -215,6 +216,6 @@ fn describe_member(member: MemberDescription) -> describe::Member {
         subscribed_topic_regex: unless_empty(subscription.pattern),
         target_assignment: describe(&assignment.partitions),
         assignment: describe(&[assignment.partitions, assignment.revoking].concat()),
-        member_type: MEMBER_TYPE,
+        member_type: if is_guest { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
     }
 }

@@ -228,10 +228,8 @@ async fn a_partition_that_was_assigned_and_revoked_between_two_heartbeats_is_rel
     );
     assert_eq!(codes, [ErrorCode::NONE, ErrorCode::STALE_MEMBER_EPOCH]);
     assert_eq!(commit(&mut slow.client, slow.id, slow.epoch + 100).await, ErrorCode::STALE_MEMBER_EPOCH);
-    assert_eq!(
-        other.client.call_in(2, &join_request("")).await.error_code,
-        ErrorCode::INCONSISTENT_GROUP_PROTOCOL
-    );
+    let worker = join_group::Request { protocol_type: "connect".to_owned(), ..join_request("") };
+    assert_eq!(other.client.call_in(2, &worker).await.error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
 
     let held_by_slow = async || {
         let described = running.local().describe_group(GROUP).await.expect("the group exists").group;

@@ -3,6 +3,8 @@
 //! A join or a sync may have to wait for minutes. It is held for a heartbeat interval, then answered with
 //! `Reply::Pending`, and repeated by the broker. So a member that waits is heard from, also by the coordinator's next
 //! leader, and one whose client has gone expires.
+//!
+//! `mixed` has the rules for classic members of a group whose partitions the coordinator assigns.
 
 mod barriers;
 
@@ -16,7 +18,7 @@ use crate::groups::command::{Assignments, Fact, Member};
 use crate::groups::group::{Group, MemberState, Phase};
 use crate::groups::{
     ClassicHeartbeat, ClassicLeave, Commit, Join, Joined, JoinedMember, MemberAssignment, Protocol, Reply,
-    SyncAssignment, Synced,
+    Subscription, SyncAssignment, Synced,
 };
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -25,8 +27,12 @@ impl Leader {
     /// The reply to a join; `None`: it is held.
     pub(super) fn join_classic(&mut self, id: RequestId, join: &Join) -> Result<Option<Reply>, Error> {
         let Join { group: name, member: member_id, .. } = join;
+        if self.group(name).is_ok_and(|group| !group.is_classic() && !group.members.is_empty()) {
+            return self.join_as_guest(join).map(Reply::Joined).map(Some);
+        }
         let old = self.joins_as(join)?.map(|state| &*state.member);
-        let member = self.joining_member(join, old);
+        // A member that was a guest has a subscription that would keep its offsets from being deleted.
+        let member = Member { subscription: Subscription::default(), ..self.joining_member(join, old) };
         let keeps_generation = old.is_some_and(|old| self.draft.groups[name].keeps_generation(old, join));
         let predecessor = old.map(|old| old.id.clone()).filter(|old| old != member_id);
         let (is_added, facts_bytes) = (old.is_none(), self.facts_bytes);
@@ -54,12 +60,9 @@ impl Leader {
     }
 
     /// The member that joins again, or whose instance name is taken over; `None`: the group gets one more member.
-    fn joins_as(&self, join: &Join) -> Result<Option<&MemberState>, Error> {
+    pub(super) fn joins_as(&self, join: &Join) -> Result<Option<&MemberState>, Error> {
         let Join { group: name, member: id, is_new, is_repeat, profile, .. } = join;
         let group = self.group(name).ok();
-        if group.is_some_and(|group| !group.is_classic() && !group.members.is_empty()) {
-            return Err(mismatch(name, "its members have their partitions assigned by the coordinator"));
-        }
         let may_add = !is_repeat && self.member(name, id).is_err();
         let holder = group.and_then(|group| group.instances.get(&profile.instance));
         if let Some(holder) = holder.filter(|_| may_add && *is_new) {
@@ -78,7 +81,7 @@ impl Leader {
     }
 
     /// What `old` becomes by a join.
-    fn joining_member(&self, join: &Join, old: Option<&Member>) -> Member {
+    pub(super) fn joining_member(&self, join: &Join, old: Option<&Member>) -> Member {
         let mut member = old.cloned().unwrap_or_default();
         let mut profile = join.profile.clone();
         if old.is_some() {
@@ -106,7 +109,12 @@ impl Leader {
     }
 
     /// Checks that the group can have `member` instead of `old`.
-    fn admit_classic(&self, name: &str, member: &Member, old: Option<&Member>) -> Result<(), Error> {
+    pub(super) fn admit_classic(
+        &self,
+        name: &str,
+        member: &Member,
+        old: Option<&Member>,
+    ) -> Result<(), Error> {
         let no_group = Group::default();
         let group = self.group(name).unwrap_or(&no_group);
         let others = || group.classic_members().filter(|other| old.is_none_or(|old| old.id != other.id));
@@ -145,8 +153,11 @@ impl Leader {
     /// The reply to a sync; `None`: it is held.
     pub(super) fn sync(&mut self, id: RequestId, sync: &SyncAssignment) -> Result<Option<Reply>, Error> {
         let SyncAssignment { group: name, member, instance, generation, user, .. } = sync;
-        check_generation(self.classic_member(name, member, instance, user)?, *generation)?;
+        self.check_generation(name, self.classic_member(name, member, instance, user)?, *generation)?;
         let group = self.group(name)?;
+        if !group.is_classic() {
+            return self.sync_as_guest(sync).map(Reply::Synced).map(Some);
+        }
         let differs = |given: &String, chosen: &String| !given.is_empty() && given != chosen;
         if differs(&sync.protocol_type, &group.generation.protocol_type)
             || differs(&sync.protocol, &group.generation.protocol)
@@ -184,7 +195,10 @@ impl Leader {
 
     pub(in crate::groups) fn classic_heartbeat(&mut self, heartbeat: &ClassicHeartbeat) -> Result<(), Error> {
         let ClassicHeartbeat { group, member, instance, generation, user } = heartbeat;
-        check_generation(self.classic_member(group, member, instance, user)?, *generation)?;
+        self.check_generation(group, self.classic_member(group, member, instance, user)?, *generation)?;
+        if !self.group(group)?.is_classic() {
+            return self.heartbeat_as_guest(group, member);
+        }
         self.note_heard(group, member);
         if self.group(group)?.phase() == Phase::Joining { Err(rebalancing(group)) } else { Ok(()) }
     }
@@ -204,10 +218,23 @@ impl Leader {
         let Commit { group, member, instance, epoch, .. } = commit;
         let state = self.classic_member(group, member, instance, "")?;
         if !mq_types::planted!("old_generation_commits") {
-            check_generation(state, *epoch)?;
+            self.check_generation(group, state, *epoch)?;
+        }
+        if !self.group(group)?.is_classic() {
+            return Ok(());
         }
         self.note_heard(group, member);
         if self.group(group)?.phase() == Phase::Syncing { Err(rebalancing(group)) } else { Ok(()) }
+    }
+
+    /// A member that has yet to get into a generation has epoch 0.
+    fn check_generation(&self, name: &str, state: &MemberState, generation: i32) -> Result<(), Error> {
+        let present =
+            if self.group(name)?.is_classic() { state.member.epoch } else { state.member.first_epoch };
+        if generation == present && generation > 0 {
+            return Ok(());
+        }
+        Err(fenced(state, format!("generation {generation} is not the present one; join again")))
     }
 
     /// The member that a request is from. An empty `instance` or `user` is not checked.
@@ -218,13 +245,13 @@ impl Leader {
         instance: &str,
         user: &str,
     ) -> Result<&MemberState, Error> {
-        let group = self.group(name).ok().filter(|group| group.is_classic());
-        match group.ok_or_else(|| unknown_member(name, id))?.instances.get(instance) {
+        match self.group(name).map_err(|_| unknown_member(name, id))?.instances.get(instance) {
             Some(holder) if holder != id => return Err(instance_in_use(instance, holder)),
             None if !instance.is_empty() => return Err(unknown_member(name, id)),
             _ => {}
         }
-        let state = self.member(name, id)?;
+        let state = self.member(name, id).ok().filter(|state| state.member.is_classic());
+        let state = state.ok_or_else(|| unknown_member(name, id))?;
         check_user(state, user).map(|()| state)
     }
 
@@ -306,14 +333,6 @@ impl Group {
     }
 }
 
-/// A member that has yet to get into a generation has epoch 0.
-fn check_generation(state: &MemberState, generation: i32) -> Result<(), Error> {
-    if generation == state.member.epoch && generation > 0 {
-        return Ok(());
-    }
-    Err(fenced(state, format!("generation {generation} is not the present one; join again")))
-}
-
 /// Bytes for the state. A slice would keep the client's whole request in memory, which nothing is charged for.
 fn copy(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(bytes)
@@ -323,7 +342,7 @@ pub(super) fn mismatch(group: &str, problem: &'static str) -> Error {
     Error::GroupKindMismatch { group: group.to_owned(), problem }
 }
 
-fn rebalancing(group: &str) -> Error {
+pub(super) fn rebalancing(group: &str) -> Error {
     Error::RebalanceInProgress { group: group.to_owned() }
 }
 

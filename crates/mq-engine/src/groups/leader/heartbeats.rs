@@ -26,6 +26,8 @@ pub(super) struct Session {
     heard_ms: Option<u64>,
     /// Since when the member has been told of revoked partitions without releasing any.
     revoking_since_ms: Option<u64>,
+    /// The last generation in which a guest has fetched its assignment, as far as this leader has heard.
+    pub(super) synced_generation: i32,
     held: Option<Held>,
 }
 
@@ -68,7 +70,11 @@ impl Sessions {
         }
     }
 
-    fn get_mut(&mut self, group: &str, id: &str) -> &mut Session {
+    pub(super) fn get(&self, group: &str, id: &str) -> &Session {
+        &self.0[group][id]
+    }
+
+    pub(super) fn get_mut(&mut self, group: &str, id: &str) -> &mut Session {
         self.0.get_mut(group).and_then(|sessions| sessions.get_mut(id)).expect("every member has a session")
     }
 
@@ -93,10 +99,10 @@ impl Leader {
         heartbeat: &Heartbeat,
     ) -> Result<Option<HeartbeatReply>, Error> {
         let &Heartbeat { ref group, ref member, session, epoch, .. } = heartbeat;
-        if self.group(group).is_ok_and(|group| group.is_classic() && !group.members.is_empty()) {
-            return Err(mismatch(group, "its members use Kafka's classic protocol"));
-        }
         if let Ok(state) = self.member(group, member) {
+            if state.member.is_classic() {
+                return Err(mismatch(group, "its member with this id uses Kafka's classic protocol"));
+            }
             check_user(state, &heartbeat.profile.user)?;
         }
         if let Some(leave) = heartbeat.leave {
@@ -105,10 +111,7 @@ impl Leader {
         let facts_bytes = self.facts_bytes;
         let released =
             if epoch == 0 { self.first_heartbeat(heartbeat)? } else { self.later_heartbeat(heartbeat)? };
-        if !released.is_empty() {
-            self.sessions.get_mut(group, member).revoking_since_ms = None;
-            self.release(group, &released);
-        }
+        self.release_for(group, member, &released);
         self.end_hold(group, member);
         let reply = self.heartbeat_reply(group, member, session, epoch)?;
         if self.is_overdue(group, self.member(group, member)?) {
@@ -124,6 +127,20 @@ impl Leader {
         let until_ms = self.clock_ms + u64::from(heartbeat.max_wait_ms.min(reply.interval_ms));
         known.held = Some(Held { id, awaited: Awaited::Epoch { session, epoch }, until_ms });
         Ok(None)
+    }
+
+    pub(super) fn release_for(&mut self, group: &str, member: &str, released: &[TopicPartition]) {
+        if !released.is_empty() {
+            self.sessions.get_mut(group, member).revoking_since_ms = None;
+            self.release(group, released);
+        }
+    }
+
+    /// Starts the rebalance timeout of a member that is told of revoked partitions, and stops that of one without any.
+    pub(super) fn note_told(&mut self, group: &str, id: &str) {
+        let is_revoking = !self.draft.groups[group].members[id].revoking.is_empty();
+        let since_ms = &mut self.sessions.get_mut(group, id).revoking_since_ms;
+        *since_ms = is_revoking.then(|| since_ms.unwrap_or(self.clock_ms));
     }
 
     /// Lets a member join. Returns the partitions that it releases: those that an earlier session has kept for too
@@ -166,7 +183,7 @@ impl Leader {
         Ok(released)
     }
 
-    fn is_overdue(&self, group: &str, state: &MemberState) -> bool {
+    pub(super) fn is_overdue(&self, group: &str, state: &MemberState) -> bool {
         let since_ms = self.sessions.0[group][&state.member.id].revoking_since_ms;
         let timeout_ms = u64::from(state.member.profile.rebalance_timeout_ms);
         // A member that releases its partitions when the timeout is over gets the time to say so.
@@ -214,8 +231,7 @@ impl Leader {
                 || session == 0 && !member.profile.user.is_empty())
             .then(|| member.subscription.clone()),
         };
-        let since_ms = &mut self.sessions.get_mut(name, id).revoking_since_ms;
-        *since_ms = is_revoking.then(|| since_ms.unwrap_or(self.clock_ms));
+        self.note_told(name, id);
         Ok(reply)
     }
 

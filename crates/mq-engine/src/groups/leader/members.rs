@@ -12,7 +12,7 @@ use crate::turn::NO_LEADER_RETRY_MS;
 use std::collections::BTreeSet;
 
 /// How many different subscriptions the members of a group may have. A rebalance resolves each.
-const SUBSCRIPTIONS_MAX: usize = 256;
+pub(super) const SUBSCRIPTIONS_MAX: usize = 256;
 /// How many different patterns the members of a group may have. A rebalance matches each against all topics.
 const PATTERNS_MAX: usize = 16;
 /// After so many epochs nobody can join a group. The remaining epochs are for the members that it has.
@@ -55,7 +55,12 @@ impl Leader {
     }
 
     /// The static member whose place a joining member takes.
-    fn predecessor(&self, group: &str, id: &str, profile: &Profile) -> Result<Option<String>, Error> {
+    pub(super) fn predecessor(
+        &self,
+        group: &str,
+        id: &str,
+        profile: &Profile,
+    ) -> Result<Option<String>, Error> {
         let instance = &profile.instance;
         let other = self.draft.groups.get(group).and_then(|group| group.instances.get(instance));
         let Some(other) = other.filter(|other| *other != id) else { return Ok(None) };
@@ -63,7 +68,9 @@ impl Leader {
         // A lease ends after two thirds of the session timeout. The rest up to three quarters is for clocks that drift.
         let wait_ms =
             u64::from(old.profile.session_timeout_ms / 4 * 3).saturating_sub(self.silent_ms(group, other));
-        if (old.is_away || wait_ms == 0) && !old.profile.is_of_another_user(&profile.user) {
+        // A classic member has no lease, and does not leave before it is restarted.
+        if (old.is_away || old.is_classic() || wait_ms == 0) && !old.profile.is_of_another_user(&profile.user)
+        {
             return Ok(Some(other.clone()));
         }
         Err(Error::InstanceInUse {
@@ -73,7 +80,7 @@ impl Leader {
         })
     }
 
-    /// Adds or changes a member, if the limits allow it.
+    /// Adds or changes a member, if the limits allow it. A classic group becomes a mixed one by this.
     pub(super) fn put_member(
         &mut self,
         name: &str,
@@ -88,18 +95,25 @@ impl Leader {
             return Err(mismatch(name, "a share group and a consumer group cannot have the same name"));
         }
         admit_subscription(group, &member.subscription)?;
-        let keys = member.subscription.keys().filter(|key| !group.first_subscribed.contains_key(key));
-        let new_keys: BTreeSet<String> = keys.collect();
+        let upgrade = self.plan_upgrade(name, group)?;
+        let keys = upgrade.members.iter().chain([&member]).flat_map(|member| member.subscription.keys());
+        let new_keys = BTreeSet::from_iter(keys.filter(|key| !group.first_subscribed.contains_key(key)));
         if !new_keys.is_empty() && !self.image.is_known() {
             return Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS });
         }
         let size_bytes =
             member.size_bytes() + new_keys.iter().map(|key| NAME_BYTES + key.len()).sum::<usize>();
-        self.admit(name, size_bytes.saturating_sub(old.map_or(0, |old| old.size_bytes())))?;
+        let growth_bytes = size_bytes.saturating_sub(old.map_or(0, |old| old.size_bytes()));
+        match old {
+            // A guest's metadata and assignment grow with its partitions. A refusal would hold up the rebalance.
+            Some(_) if member.is_classic() => self.admit_assignments(growth_bytes)?,
+            _ => self.admit(name, growth_bytes + upgrade.growth_bytes)?,
+        }
 
-        if old.is_none_or(|old| old.subscription != member.subscription) {
+        if group.is_classic() || old.is_none_or(|old| old.subscription != member.subscription) {
             self.request_rebalance(name);
         }
+        self.record_upgrade(name, upgrade);
         for key in new_keys {
             self.record(name, Fact::Subscribed(FirstSubscribed { key, next_quorum: self.image.next_quorum }));
         }
@@ -165,16 +179,19 @@ impl Leader {
 
     /// Removes a member. Its partitions go to `successor`; if that is empty, they are free until the next rebalance.
     pub(super) fn remove_member(&mut self, group: &str, id: &str, successor: &str) {
+        if self.draft.groups[group].members[id].member.is_classic() {
+            self.barriers.note_removed(group, id);
+        }
         self.record(
             group,
             Fact::MemberRemoved(Removal { member: id.to_owned(), successor: successor.to_owned() }),
         );
         self.end_hold(group, id);
         self.sessions.remove(group, id);
-        if self.draft.groups[group].is_classic() {
-            self.forget_classic_member(group, id, successor);
-        } else {
+        if !self.draft.groups[group].is_classic() {
             self.request_rebalance(group);
+        } else if successor.is_empty() {
+            self.call_for_joins(group);
         }
     }
 }

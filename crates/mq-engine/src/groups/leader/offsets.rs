@@ -27,7 +27,7 @@ impl Leader {
             self.check_without_members(&commit.group)?;
         }
         self.check_member_commit(&commit)?;
-        if commit.member.is_empty() || self.group(&commit.group).is_ok_and(Group::is_classic) {
+        if !self.commits_as_holder(&commit.group, &commit.member) {
             self.check_partitions(commit.offsets.iter().map(|offset| offset.partition))?;
         }
         let Commit { group, member, offsets, .. } = commit;
@@ -42,13 +42,18 @@ impl Leader {
     pub(super) fn check_member_commit(&mut self, commit: &Commit) -> Result<(), Error> {
         if commit.member.is_empty() {
             Ok(())
-        } else if self.group(&commit.group).is_ok_and(Group::is_classic) {
+        } else if !self.commits_as_holder(&commit.group, &commit.member) {
             self.check_classic_commit(commit)
         } else if mq_types::planted!("stale_commit_taken") {
             Ok(())
         } else {
             self.check_holder(&commit.group, &commit.member, commit.epoch, &commit.offsets)
         }
+    }
+
+    /// Whether this is a member that may commit only the partitions that it holds.
+    fn commits_as_holder(&self, group: &str, id: &str) -> bool {
+        self.member(group, id).is_ok_and(|state| !state.member.is_classic())
     }
 
     pub(super) fn seek(&mut self, seek: Seek) -> Result<Changes, Error> {
@@ -251,7 +256,7 @@ impl Leader {
         offsets: Vec<PartitionOffset>,
     ) {
         // Unless a member holds the partitions, only the image has shown that they exist.
-        if member.is_empty() || self.group(group).is_ok_and(Group::is_classic) {
+        if !self.commits_as_holder(group, &member) {
             self.rely_on_image();
         }
         if !self.draft.groups.contains_key(group) {

@@ -97,7 +97,7 @@ impl Leader {
             assignment: group.assignment(state),
             joined_at_ms: member.joined_at_ms,
             silent_ms: self.silent_ms(name, &member.id),
-            interval_ms: match group.is_classic() {
+            interval_ms: match member.is_classic() {
                 true => member.profile.session_timeout_ms / 3,
                 false => interval_ms(group, member),
             },
@@ -105,6 +105,7 @@ impl Leader {
             metadata: member.metadata(&group.generation.protocol).cloned().unwrap_or_default(),
             assignment_bytes: member.assignment.clone(),
             is_awaited: self.barriers.awaits(name, &member.id),
+            is_guest: member.is_classic() && !group.is_classic(),
         });
         let offsets = group.places.by_partition.values().filter_map(committed).map(|mut offset| {
             offset.position.metadata = String::new();

@@ -41,7 +41,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    fn add(&mut self, group: &str, now_ms: u64) {
+    pub(super) fn add(&mut self, group: &str, now_ms: u64) {
         self.changed_ms.entry(group.to_owned()).or_insert((now_ms, now_ms)).1 = now_ms;
     }
 
@@ -74,7 +74,7 @@ impl Schedule {
 }
 
 impl Leader {
-    /// Lets the coordinator assign the partitions anew. An empty classic group changes its kind by this.
+    /// Lets the coordinator assign the partitions anew. A classic group changes its kind by this.
     pub(super) fn request_rebalance(&mut self, group: &str) {
         self.record_change(group, |info| {
             (info.kind, info.needs_rebalance) = (GroupKind::Consumer.into(), true);
@@ -94,6 +94,7 @@ impl Leader {
             self.schedule.remove(&name);
             self.drop_purged_offsets(&name);
             items += self.rebalance(&name);
+            self.downgrade_if_due(&name);
             self.end_decision();
             if items >= ITEMS_PER_TICK_MAX {
                 break;

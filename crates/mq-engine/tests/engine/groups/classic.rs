@@ -8,8 +8,8 @@ use mq_engine::groups::{
     SyncAssignment,
 };
 
-const REBALANCING: &str = "REBALANCE_IN_PROGRESS";
-const DONE: &str = "Done(())";
+pub(super) const REBALANCING: &str = "REBALANCE_IN_PROGRESS";
+pub(super) const DONE: &str = "Done(())";
 const PENDING: &str = "Pending(())";
 
 /// A member with a capital letter is static, and has the instance name "i".
@@ -18,7 +18,7 @@ fn instance(member: &str) -> String {
 }
 
 /// The metadata of each protocol is the member's id.
-fn joining(member: &str, protocols: &[&str]) -> Join {
+pub(super) fn joining(member: &str, protocols: &[&str]) -> Join {
     let protocol = |&name: &&str| Protocol { name: name.to_owned(), metadata: member.to_owned().into() };
     Join {
         group: "g".to_owned(),
@@ -55,12 +55,12 @@ pub(super) fn sync(member: &str, generation: i32, assignments: &[(&str, &str)]) 
     })
 }
 
-fn alive(member: &str, generation: i32) -> Request {
+pub(super) fn alive(member: &str, generation: i32) -> Request {
     let (group, instance, member) = ("g".to_owned(), instance(member), member.to_owned());
     Request::ClassicHeartbeat(ClassicHeartbeat { group, member, instance, generation, user: String::new() })
 }
 
-fn quit(member: &str, instance: &str, user: &str) -> Request {
+pub(super) fn quit(member: &str, instance: &str, user: &str) -> Request {
     let [group, member, instance, user] = ["g", member, instance, user].map(str::to_owned);
     Request::ClassicLeave(ClassicLeave { group, member, instance, user })
 }
@@ -71,7 +71,7 @@ pub(super) fn delete_offsets(partitions: &[u8]) -> Request {
 }
 
 impl Groups {
-    fn says(&mut self, request: Request) -> String {
+    pub(super) fn says(&mut self, request: Request) -> String {
         let asked = self.ask(request);
         self.told(asked)
     }
@@ -256,7 +256,7 @@ fn members_of_the_present_generation_commit_unless_it_waits_for_its_assignments(
 }
 
 #[test]
-fn only_an_empty_group_changes_its_kind_and_it_keeps_its_offsets() {
+fn with_members_that_are_no_consumers_only_an_empty_group_changes_its_kind_and_it_keeps_its_offsets() {
     let mut groups = Groups::single().with_x();
     groups.ok(commit("x", 2, &[(0, 7)]));
     assert_eq!(

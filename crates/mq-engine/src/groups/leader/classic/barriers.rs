@@ -59,6 +59,21 @@ impl Barriers {
         }
     }
 
+    /// Stops waiting for the members of a group that is not a classic one any more.
+    pub(in crate::groups::leader) fn remove(&mut self, group: &str) {
+        self.by_group.remove(group);
+    }
+
+    pub(in crate::groups::leader) fn note_removed(&mut self, group: &str, id: &str) {
+        if let Some(barrier) = self.by_group.get_mut(group) {
+            barrier.arrived.remove(id);
+        }
+        if self.removed.len() == REMOVED_MEMBERS_MAX {
+            self.removed.pop_front();
+        }
+        self.removed.push_back((group.to_owned(), id.to_owned()));
+    }
+
     pub(super) fn was_removed(&self, group: &str, id: &str) -> bool {
         self.removed.iter().any(|removed| removed.1 == id && removed.0 == group)
     }
@@ -69,8 +84,8 @@ impl Barriers {
 }
 
 impl Leader {
-    /// Begins a rebalance, unless the members are joining already. An empty group becomes a classic one by this.
-    pub(super) fn call_for_joins(&mut self, name: &str) {
+    /// Begins a rebalance, unless the members are joining already. The group becomes a classic one by this.
+    pub(in crate::groups::leader) fn call_for_joins(&mut self, name: &str) {
         let group = &self.draft.groups[name];
         let is_empty = group.members.is_empty();
         let is_joining = group.phase() == Phase::Joining && self.barriers.by_group.contains_key(name);
@@ -94,21 +109,6 @@ impl Leader {
         barrier.arrived.insert(id.to_owned());
         if self.have_all_arrived(name) {
             self.begin_generation(name);
-        }
-    }
-
-    /// Follows the removal of a member. One with a successor is no reason for a rebalance.
-    pub(in crate::groups::leader) fn forget_classic_member(&mut self, name: &str, id: &str, successor: &str) {
-        let Barriers { by_group, removed } = &mut self.barriers;
-        if let Some(barrier) = by_group.get_mut(name) {
-            barrier.arrived.remove(id);
-        }
-        if removed.len() == REMOVED_MEMBERS_MAX {
-            removed.pop_front();
-        }
-        removed.push_back((name.to_owned(), id.to_owned()));
-        if successor.is_empty() {
-            self.call_for_joins(name);
         }
     }
 
