@@ -80,7 +80,30 @@ fn findings(topic: &str, of: &Partition) -> impl Iterator<Item = Finding> {
         );
         finding("warning", FindingCode::TrimmedUnsettled, message, None)
     });
-    [unavailable, waiting, dead, trimmed].into_iter().flatten()
+    let discarded = (of.discarded_count > 0)
+        .then(|| finding("warning", FindingCode::DiscardedRecords, discards_text(of), None));
+    [unavailable, waiting, dead, trimmed, discarded].into_iter().flatten()
+}
+
+fn discards_text(of: &Partition) -> String {
+    let causes = of.discarded_by_cause.iter().map(|(cause, count)| {
+        let meaning = match cause.as_str() {
+            "rejected" | "delivery_limit" | "expired" | "maxlen" => " (the queue keeps no dead letters)",
+            "no_route" => " (its dead-letter exchange is missing, or has no binding for them)",
+            "cycle" => " (its dead-letter exchange leads back to a queue in which they have died)",
+            "target_refused" => {
+                " (a queue behind its dead-letter exchange was full, or they were too large for it)"
+            }
+            "refused" => " (the queue was full, and their publishers use no confirms)",
+            _ => "",
+        };
+        format!("; {count} {cause}{meaning}")
+    });
+    format!(
+        "{} discarded since its leader was elected{}",
+        counted(of.discarded_count, "record"),
+        String::from_iter(causes)
+    )
 }
 
 /// The oldest record that is not settled in each partition; none if the user may not read them.

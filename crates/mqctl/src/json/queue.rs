@@ -56,6 +56,7 @@ pub struct Partition {
     pub delivered_count: i64,
     pub redelivered_count: i64,
     pub discarded_count: i64,
+    pub discarded_by_cause: BTreeMap<String, i64>,
     pub obstacle: Option<String>,
     pub consumers: Vec<Consumer>,
 }
@@ -178,6 +179,7 @@ impl From<v1::QueuePartition> for Partition {
             delivered_count: described.delivered_count,
             redelivered_count: described.redelivered_count,
             discarded_count: described.discarded_count,
+            discarded_by_cause: described.discarded_by_cause,
             obstacle: Some(described.obstacle).filter(|obstacle| !obstacle.is_empty()),
             consumers: described.consumers.into_iter().map(consumer).collect(),
         }

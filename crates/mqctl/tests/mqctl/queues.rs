@@ -111,3 +111,14 @@ async fn the_bench_settles_each_of_its_records_and_leaves_no_queue() {
     }
     assert_eq!(mqctl.json("queue list").await, json!([]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_says_why_records_were_discarded() {
+    let alter = "queue alter t g --set dead.letters=discard --set length.max=1";
+    let (mqctl, _directory) = broker_after(&["topic create t -p 1", "produce t a b c", alter]).await;
+    assert_eq!(mqctl.ok("consume t --queue g -n 1").await, "c\n");
+    let explained = mqctl.json("explain queue t").await;
+    assert_eq!(explained["partitions"][0]["discarded_by_cause"], json!({"maxlen": 2}));
+    assert_eq!(explained["findings"][0]["code"], "DISCARDED_RECORDS");
+    assert!(explained["findings"][0]["message"].as_str().unwrap().contains("2 maxlen"));
+}

@@ -7,7 +7,7 @@ use crate::services::record::{copy_out, message};
 use crate::status::item_error;
 use mq_broker::api::Error;
 use mq_broker::controller::QueueConfig;
-use mq_broker::queues::{Cause, Delivery, Item, Selection, Summary};
+use mq_broker::queues::{Cause, Delivery, DiscardCause, Item, Selection, Summary};
 use mq_broker::{Locked, ResolvedQueue};
 use mq_port::COPIES;
 use mq_proto::v1;
@@ -123,6 +123,9 @@ pub(super) fn partition(number: u32, described: Result<Summary, Error>) -> v1::Q
         locked_count: consumer.locked_count.cast_signed(),
         waiting: consumer.is_waiting,
     });
+    let discards =
+        DiscardCause::ALL.map(|cause| (cause.name(), summary.totals.discarded_for(cause).cast_signed()));
+    let discards = discards.into_iter().filter(|(_, count)| *count > 0);
     v1::QueuePartition {
         partition,
         error: None,
@@ -138,6 +141,7 @@ pub(super) fn partition(number: u32, described: Result<Summary, Error>) -> v1::Q
         delivered_count: summary.totals.delivered.cast_signed(),
         redelivered_count: summary.totals.redelivered.cast_signed(),
         discarded_count: summary.totals.discarded.cast_signed(),
+        discarded_by_cause: discards.map(|(cause, count)| (cause.to_owned(), count)).collect(),
     }
 }
 
