@@ -121,6 +121,15 @@ groups:
           summary: "Queue {{ $labels.group }} on {{ $labels.topic }} has dead letters."
           description: mqctl queue peek shows them with their reasons. Redrive or purge them.
 
+      - alert: MqQueueLosesRecords
+        expr: >-
+          sum by (group, topic, cause)
+          (increase(mq_queue_discarded_records_total{cause=~"no_route|cycle|target_refused"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.group }} on {{ $labels.topic }} discards dead letters: {{ $labels.cause }}."
+          description: Its dead-letter exchange does not get them into a queue. mqctl explain queue says why.
+
       - alert: MqCertificateExpires
         expr: mq_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
         labels: {severity: warning}

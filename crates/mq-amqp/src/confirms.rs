@@ -154,6 +154,9 @@ impl Confirmer {
                         self.send_ack();
                     }
                     let outcome = self.client.outcome(&pending.published).await;
+                    if outcome.is_err() && pending.confirm.is_none() {
+                        self.client.host.count_refused(&pending.published);
+                    }
                     self.report(pending.confirm, outcome);
                 }
                 Item::Mark(mark) => {

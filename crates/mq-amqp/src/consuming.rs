@@ -47,8 +47,9 @@ impl Channel {
             false => self.queue_name(&queue)?,
         };
         let queue = client.host.queue(&name).await?;
+        client.host.check_consumer(&queue, &arguments)?;
         let feed = if queue.is_stream {
-            Feed::Stream(Cursor::open(client, &queue, arguments.get("x-stream-offset")).await?)
+            Feed::Stream(Cursor::open(client, &queue, &arguments).await?)
         } else {
             let role = if exclusive { Role::Exclusive } else { Role::Subscriber };
             let source = subscribe(client, queue, role, lock_ms(&arguments)?, &tag).await;

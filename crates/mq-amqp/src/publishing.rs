@@ -66,8 +66,10 @@ impl Dispatcher {
         let published = client.host.publish(&message, self.received_at).await?;
         // The broker bounds what it has taken. While a disk is full that stays, and must not keep out other requests.
         permit.keep_share_only();
-        if is_mandatory && !published.is_routed() {
-            Box::pin(send_return(client, number, message, size_bytes)).await?;
+        match (published.is_routed(), is_mandatory) {
+            (true, _) => {}
+            (false, true) => Box::pin(send_return(client, number, message, size_bytes)).await?,
+            (false, false) => client.host.count_unroutable(),
         }
         let confirm = channel.published_count.as_mut().map(|count| {
             *count += 1;

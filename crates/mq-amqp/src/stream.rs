@@ -6,14 +6,16 @@ use crate::consumer::Task;
 use crate::ledger::{DELIVERY_OVERHEAD_BYTES, Held, Occasion, Outgoing};
 use crate::outbox::Charge;
 use crate::refusal::{PRECONDITION_FAILED, of_consumer};
-use mq_amqp_wire::Value;
+use bytes::Bytes;
+use mq_amqp_wire::{Table, Value};
 use mq_broker::amqp::{AmqpQueue, Message, Refusal, age_ms};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, Isolation, OffsetSpec, ResolvedPartition};
 use mq_port::{COPIES, FollowedPartitions};
-use mq_types::Offset;
 use mq_types::batch::Record;
+use mq_types::{ErrorReason, Offset};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -34,7 +36,34 @@ pub(crate) struct Cursor {
     broker: BrokerSession,
     partition: ResolvedPartition,
     next: Offset,
+    filter: Option<Filter>,
     _followed: FollowedPartitions,
+}
+
+/// The messages that a consumer wants, by their header `x-stream-filter-value`.
+struct Filter {
+    values: BTreeSet<Bytes>,
+    takes_unfiltered: bool,
+}
+
+impl Filter {
+    /// `None`: the consumer wants all messages. As in RabbitMQ, values of other types count as absent.
+    fn of(arguments: &Table) -> Option<Filter> {
+        let text = |value: &Value| if let Value::Text(text) = value { Some(text.clone()) } else { None };
+        let values = match arguments.get("x-stream-filter")? {
+            Value::Array(values) => values.iter().filter_map(text).collect(),
+            value => BTreeSet::from([text(value)?]),
+        };
+        let takes_unfiltered = arguments.get("x-stream-match-unfiltered") == Some(&Value::Bool(true));
+        Some(Filter { values, takes_unfiltered })
+    }
+
+    fn takes(&self, message: &Message) -> bool {
+        match message.header("x-stream-filter-value") {
+            Some(Value::Text(value) | Value::Bytes(value)) => self.values.contains(value),
+            _ => self.takes_unfiltered,
+        }
+    }
 }
 
 impl Cursor {
@@ -42,10 +71,10 @@ impl Cursor {
     pub(crate) async fn open(
         client: &Client,
         queue: &AmqpQueue,
-        start: Option<&Value>,
+        arguments: &Table,
     ) -> Result<Cursor, Refusal> {
         let described = client.describe(&queue.name);
-        let start = start.map_or(Some(Start::Next), Start::parse);
+        let start = arguments.get(OFFSET_NAME).map_or(Some(Start::Next), Start::parse);
         let start = start.ok_or_else(|| {
             let expected = "first, last, next, an offset, a timestamp, or an age such as 7D";
             PRECONDITION_FAILED
@@ -64,7 +93,8 @@ impl Cursor {
                 Start::Last => Offset(found.offset.0.saturating_sub(1)),
                 Start::At(offset) => offset.min(found.offset),
             };
-            Ok(Cursor { broker, partition, next: next.max(found.log_start), _followed: followed })
+            let filter = Filter::of(arguments);
+            Ok(Cursor { broker, partition, next: next.max(found.log_start), filter, _followed: followed })
         };
         opening.await.map_err(|error| of_consumer(&error, &described))
     }
@@ -73,13 +103,11 @@ impl Cursor {
     pub(crate) async fn deliver(mut self, task: &mut Task) -> Error {
         let places = Arc::new(Semaphore::new(task.wishes.held_max().into()));
         loop {
-            match self.deliver_some(task, &places).await {
-                Ok(()) => {}
-                Err(Error::OffsetOutOfRange { log_start, .. }) if log_start > self.next => {
-                    self.next = log_start;
-                }
-                Err(error) if error.reason().retriable() => sleep(RETRY_PAUSE).await,
-                Err(error) => return error,
+            let Err(error) = self.deliver_some(task, &places).await else { continue };
+            match log_start(&error) {
+                Some(log_start) if log_start > self.next => self.next = log_start,
+                _ if error.reason().retriable() => sleep(RETRY_PAUSE).await,
+                _ => return error,
             }
         }
     }
@@ -95,13 +123,18 @@ impl Cursor {
         task.until_flowing().await;
         let mut memory = task.ledger.client.budget.acquire(READ_BYTES * COPIES).await;
         let mut fetched = self.broker.fetch_records(&self.partition, self.next.0 as i64, READ_BYTES).await?;
-        let (mut outgoing, mut size_bytes) = (Vec::new(), 0);
-        while size_bytes < READ_BYTES
+        let (mut outgoing, mut size_bytes, mut read_bytes) = (Vec::new(), 0, 0);
+        while read_bytes < READ_BYTES
             && let Ok(place) = Arc::clone(places).try_acquire_owned()
             && let Some((record, _)) = fetched.next_record()?
         {
-            size_bytes += size_of_record(&record) + DELIVERY_OVERHEAD_BYTES;
-            outgoing.push(outgoing_of(&record, task, place));
+            let (next, next_bytes) =
+                (outgoing_of(&record, task, place), size_of_record(&record) + DELIVERY_OVERHEAD_BYTES);
+            read_bytes += next_bytes;
+            if self.filter.as_ref().is_none_or(|filter| filter.takes(&next.message)) {
+                size_bytes += next_bytes;
+                outgoing.push(next);
+            }
         }
         let from = std::mem::replace(&mut self.next, fetched.next_offset);
         self.broker.keep_records(&self.partition, fetched);
@@ -109,7 +142,7 @@ impl Cursor {
             drop((turn, memory));
             return self.broker.readable_after(&self.partition, from, WAIT_MAX).await;
         }
-        self.broker.charge(Meter::BytesOut, size_bytes);
+        self.broker.charge(Meter::BytesOut, read_bytes);
         memory.shrink(size_bytes);
         let charge = Charge { _memory: memory, _turn: Some(turn) };
         task.ledger.send(Occasion::Consumer(&task.wishes.tag), outgoing.into_iter(), size_bytes, charge);
@@ -117,9 +150,15 @@ impl Cursor {
     }
 }
 
+/// Where the log begins, if a read has failed outside of it. The error of another broker has only its reason and details.
+fn log_start(error: &Error) -> Option<Offset> {
+    let details = (error.reason() == ErrorReason::OffsetOutOfRange).then(|| error.metadata())?;
+    details.get("log_start_offset")?.parse().ok().map(Offset)
+}
+
 fn size_of_record(record: &Record) -> usize {
     let headers = record.headers.iter().filter_map(|header| header.value.as_ref());
-    headers.chain(&record.key).chain(&record.value).map(bytes::Bytes::len).sum()
+    headers.chain(&record.key).chain(&record.value).map(Bytes::len).sum()
 }
 
 fn outgoing_of(record: &Record, task: &Task, place: OwnedSemaphorePermit) -> Outgoing {
@@ -139,11 +178,15 @@ enum Start {
 
 impl Start {
     fn parse(value: &Value) -> Option<Start> {
-        if let Value::Timestamp(seconds) = value {
-            return Some(Start::TimeMs(i64::try_from(*seconds).ok()?.checked_mul(1_000)?));
-        }
-        match value.as_str() {
-            None => Some(Start::At(Offset(value.as_i64()?.try_into().ok()?))),
+        let text = match value {
+            Value::Timestamp(seconds) => {
+                return Some(Start::TimeMs(seconds.saturating_mul(1_000).try_into().unwrap_or(i64::MAX)));
+            }
+            Value::Text(text) | Value::Bytes(text) => str::from_utf8(text).ok(),
+            _ => None,
+        };
+        match text {
+            None => Some(Start::At(Offset(value.as_i64()?.max(0).cast_unsigned()))),
             Some("first") => Some(Start::At(Offset(0))),
             Some("last") => Some(Start::Last),
             Some("next") => Some(Start::Next),

@@ -119,8 +119,10 @@ impl Dispatcher {
             let size_bytes = MESSAGE_OVERHEAD_BYTES + properties.len() + message.body.len();
             message.properties = Properties::read(properties).expect("this broker has written them");
             published.push((self.client.host.publish_routed(&message, &routed).await?, memory));
-            if is_mandatory && !routed.has_queues() {
-                send_return(&self.client, number, message, size_bytes).await?;
+            match (routed.has_queues(), is_mandatory) {
+                (true, _) => {}
+                (false, true) => send_return(&self.client, number, message, size_bytes).await?,
+                (false, false) => self.client.host.count_unroutable(),
             }
         }
         let (ledger, outcome) = (Arc::clone(&channel.ledger), Arc::new(SetOnce::new()));

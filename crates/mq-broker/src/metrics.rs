@@ -64,6 +64,8 @@ pub struct Metrics {
     disk_ballast_bytes: Gauge,
     errors: Family<ByReason, Counter>,
     corrupt_frames: Counter,
+    /// AMQP's messages that no queue has got, and that were not returned.
+    pub(crate) unroutable: Counter,
     pub(crate) compaction: compaction::CompactionMetrics,
     scrub_bytes: Counter,
     scrub_passes: Counter,
@@ -98,6 +100,7 @@ impl Metrics {
             disk_ballast_bytes: Gauge::default(),
             errors: Family::default(),
             corrupt_frames: Counter::default(),
+            unroutable: Counter::default(),
             compaction: Default::default(),
             scrub_bytes: Counter::default(),
             scrub_passes: Counter::default(),
@@ -115,6 +118,7 @@ impl Metrics {
             views: queue_views,
             images: queue_images,
             queues_max: partitions_max,
+            unroutable: metrics.unroutable.clone(),
         }));
         own.register_collector(Box::new(Partitions { views, images, partitions_max }));
         own.register_collector(Box::new(metrics.groups.clone()));

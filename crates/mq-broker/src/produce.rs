@@ -79,6 +79,7 @@ impl Inner {
         let deadline = deadline_after(timeout);
         self.check_running()?;
         let partition = routing::resolve(&self.images.current(), &to)?;
+        self.check_user_ids(&caller.session, &partition.topic, &batch)?;
         let append =
             Append { partition, batch, acks, expected_next_offset, deadline, when_full, transaction };
         let outcome = match when_full {

@@ -24,6 +24,7 @@ pub(crate) struct Client {
     pub(crate) channel: u16,
     pub(crate) virtual_host: &'static str,
     pub(crate) heartbeat: u16,
+    pub(crate) frame_bytes_max: u32,
 }
 
 #[derive(Debug)]
@@ -93,7 +94,15 @@ impl Client {
 
     pub(crate) fn on(socket: impl Socket + 'static) -> Client {
         let (input, output) = Default::default();
-        Client { socket: Box::new(socket), input, output, channel: 0, virtual_host: "/", heartbeat: 0 }
+        Client {
+            socket: Box::new(socket),
+            input,
+            output,
+            channel: 0,
+            virtual_host: "/",
+            heartbeat: 0,
+            frame_bytes_max: FRAME_BYTES_MAX,
+        }
     }
 
     /// Opens the connection and channel 1. Fails with the code and the text of `connection.close`.
@@ -107,7 +116,7 @@ impl Client {
         self.send(&Method::ConnectionStartOk { properties, mechanism, response, locale });
         self.send(&Method::ConnectionTuneOk {
             channel_max: 100,
-            frame_max: FRAME_BYTES_MAX,
+            frame_max: self.frame_bytes_max,
             heartbeat: self.heartbeat,
         });
         self.send(&Method::ConnectionOpen { virtual_host: self.virtual_host.to_owned() });
@@ -133,7 +142,7 @@ impl Client {
 
     pub(crate) fn send_message(&mut self, method: &Method, properties: &Properties, body: &[u8]) {
         self.send(method);
-        write_content(&mut self.output, self.channel, properties, body, FRAME_BYTES_MAX);
+        write_content(&mut self.output, self.channel, properties, body, self.frame_bytes_max);
     }
 
     /// Publishes through the default exchange.
@@ -149,7 +158,7 @@ impl Client {
     pub(crate) async fn frame(&mut self) -> Option<Payload> {
         self.flush().await;
         loop {
-            if let Some(frame) = Frame::take(&mut self.input, FRAME_BYTES_MAX - 8).unwrap() {
+            if let Some(frame) = Frame::take(&mut self.input, self.frame_bytes_max - 8).unwrap() {
                 return Some(frame.payload);
             }
             self.input.reserve(64 << 10);

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio::net::TcpStream;
 
 /// A broker with the users "admin" and "ada", who has no rules.
-async fn start_secured(tls: Option<Arc<Tls>>) -> Running {
+pub(crate) async fn start_secured(tls: Option<Arc<Tls>>) -> Running {
     let running = start_cluster(1, tls).await.remove(0);
     let password = Some(running.local().password_keys("correct horse".to_owned()).await.unwrap());
     let (roles, initial_mode) = (vec!["admin".to_owned()], Some(Mode::Enforce.into()));

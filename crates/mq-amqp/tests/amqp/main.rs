@@ -2,11 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
 
+mod arguments;
 mod client;
 mod cluster;
 mod connections;
 mod consuming;
+mod dead_letters;
 mod logins;
 mod publishing;
 mod running;
 mod transactions;
+mod user_ids;

@@ -1,157 +1,289 @@
-//! The arguments of queues: which configs they stand for, and when two declarations mean the same.
+//! The arguments of queues and consumers: which are valid, which configs they stand for, and when two declarations mean
+//! the same.
 
+use super::message::TTL_MS_MAX;
 use super::{QueueDeclaration, Refusal};
+use QueueType::{Classic, Quorum, Stream};
 use mq_amqp_wire::{Table, Value};
+use mq_engine::controller::Declare;
 use std::collections::BTreeMap;
 
 /// RabbitMQ's defaults: how long a consumer may hold a message, in ms, and how often a quorum queue delivers one again.
 const CONSUMER_TIMEOUT_MS: i64 = 30 * 60 * 1_000;
 const QUORUM_REDELIVERIES_MAX_COUNT: i64 = 20;
+/// The bounds of the topic config `segment.bytes`.
+const SEGMENT_BYTES_MIN: i64 = 64 << 10;
+const SEGMENT_BYTES_MAX: i64 = i32::MAX as i64;
 
 pub(super) const DEAD_LETTER_EXCHANGE: &str = "x-dead-letter-exchange";
 pub(super) const DEAD_LETTER_KEY: &str = "x-dead-letter-routing-key";
+pub(super) const DEAD_LETTER_STRATEGY: &str = "x-dead-letter-strategy";
+pub(super) const MAX_PRIORITY: &str = "x-max-priority";
+pub(super) const OVERFLOW: &str = "x-overflow";
+const DELIVERY_LIMIT: &str = "x-delivery-limit";
 const QUEUE_TYPE: &str = "x-queue-type";
 
 type Configs = BTreeMap<String, String>;
 
-/// `classic`, `quorum` or `stream`.
-pub(super) fn queue_type(arguments: &Table) -> &str {
-    arguments.get(QUEUE_TYPE).and_then(Value::as_str).unwrap_or("classic")
+/// What `x-queue-type` says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum QueueType {
+    Classic,
+    Quorum,
+    Stream,
 }
 
-/// The arguments of one declaration, for reading them one by one. `named` is the queue as errors name it.
-struct Arguments<'a> {
-    table: &'a Table,
-    named: &'a str,
+/// The values that an argument may have.
+#[derive(Clone, Copy)]
+enum Values {
+    /// Integers of any width, from one to the other.
+    Integers(i64, i64),
+    Words(&'static [&'static str]),
+    /// Texts that can name an exchange or be a routing key.
+    Names,
+    Flags,
+    Ages,
+    All,
 }
 
-impl Arguments<'_> {
-    fn invalid(&self, name: &str, why: impl std::fmt::Display) -> Refusal {
-        Refusal::precondition_failed(format_args!("invalid arg '{name}' for {}: {why}", self.named))
+/// An argument, the types of queues that take it, and its values.
+type Definition = (&'static str, &'static [QueueType], Values);
+
+const ALL_TYPES: &[QueueType] = &[Classic, Quorum, Stream];
+const NO_STREAMS: &[QueueType] = &[Classic, Quorum];
+const FROM_0: Values = Values::Integers(0, i64::MAX);
+const FROM_1: Values = Values::Integers(1, i64::MAX);
+
+/// RabbitMQ's arguments of queues. It refuses those of other types, and a second declaration compares only the others.
+const OF_QUEUES: [Definition; 22] = [
+    (QUEUE_TYPE, ALL_TYPES, Values::Words(&["classic", "quorum", "stream", "undefined"])),
+    ("x-expires", NO_STREAMS, Values::Integers(1, TTL_MS_MAX)),
+    ("x-message-ttl", NO_STREAMS, Values::Integers(0, TTL_MS_MAX)),
+    (DEAD_LETTER_EXCHANGE, NO_STREAMS, Values::Names),
+    (DEAD_LETTER_KEY, NO_STREAMS, Values::Names),
+    (DEAD_LETTER_STRATEGY, &[Quorum], Values::Words(&["at-most-once", "at-least-once"])),
+    ("x-max-length", NO_STREAMS, FROM_0),
+    ("x-max-length-bytes", ALL_TYPES, FROM_0),
+    (MAX_PRIORITY, &[Classic], Values::Integers(0, 255)),
+    (OVERFLOW, NO_STREAMS, Values::Words(&["drop-head", "reject-publish", "reject-publish-dlx"])),
+    ("x-single-active-consumer", NO_STREAMS, Values::Flags),
+    (DELIVERY_LIMIT, &[Quorum], Values::Integers(i64::MIN, i64::MAX)),
+    ("x-quorum-initial-group-size", &[Quorum], FROM_1),
+    ("x-initial-cluster-size", &[Stream], FROM_1),
+    ("x-max-age", &[Stream], Values::Ages),
+    ("x-stream-max-segment-size-bytes", &[Stream], Values::Integers(0, 3_000_000_000)),
+    // The rest change nothing that a client could see.
+    ("x-max-in-memory-length", &[Quorum], FROM_0),
+    ("x-max-in-memory-bytes", &[Quorum], FROM_0),
+    ("x-queue-mode", &[Classic], Values::Words(&["default", "lazy"])),
+    ("x-queue-version", &[Classic], Values::Integers(1, 2)),
+    ("x-queue-master-locator", &[Classic], Values::All),
+    (
+        "x-queue-leader-locator",
+        ALL_TYPES,
+        Values::Words(&["client-local", "balanced", "random", "least-leaders", "min-masters"]),
+    ),
+];
+/// Arguments that both types of queues take here, although RabbitMQ has them only for one.
+const SHARED: [&str; 2] = [MAX_PRIORITY, DELIVERY_LIMIT];
+/// Arguments that no declaration compares, and that other types of queues ignore.
+const UNCOMPARED: [Definition; 3] = [
+    ("x-consumer-timeout", NO_STREAMS, FROM_1),
+    ("x-stream-filter-size-bytes", &[Stream], Values::Integers(16, 255)),
+    ("x-delayed-retry-type", &[Quorum], Values::Words(&["disabled"])),
+];
+/// The arguments of consumers. The reader of a stream checks the values of its own.
+const OF_CONSUMERS: [Definition; 4] = [
+    ("x-priority", NO_STREAMS, Values::Integers(i64::MIN, i64::MAX)),
+    ("x-stream-offset", &[Stream], Values::All),
+    ("x-stream-filter", &[Stream], Values::All),
+    ("x-stream-match-unfiltered", &[Stream], Values::All),
+];
+
+impl QueueType {
+    pub(super) fn of(arguments: &Table) -> QueueType {
+        match arguments.get(QUEUE_TYPE).and_then(Value::as_str) {
+            Some("quorum") => Quorum,
+            Some("stream") => Stream,
+            _ => Classic,
+        }
     }
 
-    fn read<'a, T>(
-        &'a self,
-        name: &str,
-        expected: &str,
-        read: impl Fn(&'a Value) -> Option<T>,
-    ) -> Result<Option<T>, Refusal> {
-        let wrong =
-            |value| self.invalid(name, format_args!("expected {expected}, got {}", shown(Some(value))));
-        self.table.get(name).map(|value| read(value).ok_or_else(|| wrong(value))).transpose()
+    fn name(self) -> &'static str {
+        match self {
+            Classic => "classic",
+            Quorum => "quorum",
+            Stream => "stream",
+        }
     }
+}
 
-    fn number(&self, name: &str, smallest: i64, largest: i64) -> Result<Option<i64>, Refusal> {
-        let expected = format!("an integer from {smallest} to {largest}");
-        self.read(name, &expected, |value| {
-            value.as_i64().filter(|number| (smallest..=largest).contains(number))
+impl Values {
+    /// What was expected instead of this value; `None`: it is one of these.
+    fn expected_instead_of(self, value: &Value) -> Option<String> {
+        let (number, text) = (value.as_i64(), value.as_str());
+        Some(match self {
+            Values::Integers(min, max) if number.is_none_or(|it| !(min..=max).contains(&it)) => {
+                format!("an integer from {min} to {max}")
+            }
+            Values::Words(words) if text.is_none_or(|it| !words.contains(&it)) => words.join(" or "),
+            Values::Names if text.is_none_or(|it| it.len() > 255) => {
+                "a string of at most 255 bytes".to_owned()
+            }
+            Values::Flags if !matches!(value, Value::Bool(_)) => "true or false".to_owned(),
+            Values::Ages if text.and_then(age_ms).is_none() => {
+                "a number from 1 up and one of Y, M, D, h, m, s".to_owned()
+            }
+            _ => return None,
         })
     }
-
-    fn choice(&self, name: &str, choices: &[&str]) -> Result<Option<&str>, Refusal> {
-        self.read(name, &choices.join(" or "), |value| value.as_str().filter(|word| choices.contains(word)))
-    }
-
-    fn name(&self, name: &str) -> Result<Option<&str>, Refusal> {
-        self.read(name, "a string of at most 255 bytes", |value| {
-            value.as_str().filter(|text| text.len() <= 255)
-        })
-    }
 }
 
-/// The configs of the queue, and those of its topic.
-pub(super) fn configs(declared: &QueueDeclaration, named: &str) -> Result<(Configs, Configs), Refusal> {
-    let arguments = Arguments { table: &declared.arguments, named };
-    let kind = arguments.choice(QUEUE_TYPE, &["classic", "quorum", "stream"])?.unwrap_or("classic");
+/// Checks the arguments that these definitions name. `named` is the queue as errors name it.
+fn check<'a>(
+    definitions: impl IntoIterator<Item = &'a Definition>,
+    arguments: &Table,
+    kind: QueueType,
+    named: &str,
+) -> Result<(), Refusal> {
+    for (name, types, values) in definitions {
+        let Some(value) = arguments.get(name) else { continue };
+        let is_taken = types.contains(&kind) || (kind != Stream && SHARED.contains(name));
+        let why = match values.expected_instead_of(value) {
+            _ if !is_taken => format!(" of queue type rabbit_{}_queue", kind.name()),
+            Some(expected) => format!(": expected {expected}, got {}", shown(Some(value))),
+            None => continue,
+        };
+        return Err(Refusal::precondition_failed(format_args!("invalid arg '{name}' for {named}{why}")));
+    }
+    Ok(())
+}
+
+/// Checks the arguments of a consumer of this type of queue.
+pub(super) fn check_consumer(arguments: &Table, kind: QueueType, named: &str) -> Result<(), Refusal> {
+    check(&OF_CONSUMERS, arguments, kind, named)
+}
+
+/// Checks the declaration of a new queue. Returns its configs, those of its topic, and its number of replicas.
+pub(super) fn plan(declared: &QueueDeclaration, named: &str) -> Result<Declare, Refusal> {
+    let (arguments, kind) = (&declared.arguments, QueueType::of(&declared.arguments));
+    check(
+        OF_QUEUES.iter().chain(UNCOMPARED.iter().filter(|it| it.1.contains(&kind))),
+        arguments,
+        kind,
+        named,
+    )?;
     let flags = [
         ("exclusive-owner", declared.is_exclusive),
         ("auto-delete", declared.is_auto_delete),
         ("non-durable", !declared.is_durable),
     ];
-    if let Some((flag, _)) = flags.iter().find(|(_, is_set)| *is_set && kind != "classic") {
+    if let Some((flag, _)) = flags.iter().find(|(_, is_set)| *is_set && kind != Classic) {
         return Err(Refusal::precondition_failed(format_args!("invalid property '{flag}' for {named}")));
     }
-    let bytes_max = arguments.number("x-max-length-bytes", 0, i64::MAX)?;
-    if kind == "stream" {
-        let age_ms = arguments
-            .read("x-max-age", "a number and one of Y, M, D, h, m, s", |value| age_ms(value.as_str()?))?;
-        let retention = [("retention.ms", age_ms), ("retention.bytes", bytes_max)];
-        return Ok((
-            Configs::new(),
-            retention.map(|(key, max)| (key.to_owned(), max.unwrap_or(-1).to_string())).into(),
-        ));
+    if arguments.get(DEAD_LETTER_KEY).is_some() && arguments.get(DEAD_LETTER_EXCHANGE).is_none() {
+        return Err(Refusal::precondition_failed(format_args!(
+            "invalid arg '{DEAD_LETTER_KEY}' for {named}: routing_key_but_no_dlx_defined"
+        )));
     }
-    let has_exchange = arguments.name(DEAD_LETTER_EXCHANGE)?.is_some();
-    if arguments.name(DEAD_LETTER_KEY)?.is_some() && !has_exchange {
-        return Err(arguments.invalid(DEAD_LETTER_KEY, "routing_key_but_no_dlx_defined"));
-    }
-    let limit = arguments.number("x-delivery-limit", i64::MIN, (i32::MAX - 1).into())?;
-    let limit =
-        limit.or((kind == "quorum").then_some(QUORUM_REDELIVERIES_MAX_COUNT)).filter(|limit| *limit >= 0);
-    let numbers = [
-        ("attempts.max", Some(limit.map_or(-1, |limit| limit + 1))),
-        ("backoff.ms", Some(0)),
-        ("idle.max.ms", arguments.number("x-expires", 1, i64::MAX)?),
-        ("length.max", arguments.number("x-max-length", 0, i64::MAX)?),
-        ("length.max.bytes", bytes_max),
-        (
-            "lock.ms",
-            arguments.number("x-consumer-timeout", 1, i32::MAX.into())?.or(Some(CONSUMER_TIMEOUT_MS)),
-        ),
-        ("priority.max", arguments.number("x-max-priority", 0, 255)?),
-        ("ttl.ms", arguments.number("x-message-ttl", 0, i64::MAX)?),
-    ];
-    let overflow = arguments.choice("x-overflow", &["drop-head", "reject-publish", "reject-publish-dlx"])?;
-    let flag = |value: &Value| if let Value::Bool(flag) = value { Some(*flag) } else { None };
-    let words = [
-        ("auto.delete", "true", declared.is_auto_delete),
-        ("dead.letters", "discard", !has_exchange),
-        ("overflow", "refuse", overflow.is_some_and(|overflow| overflow != "drop-head")),
-        (
-            "single.consumer",
-            "true",
-            arguments.read("x-single-active-consumer", "true or false", flag)? == Some(true),
-        ),
-    ];
-    let numbers = numbers.into_iter().filter_map(|(key, number)| Some((key.to_owned(), number?.to_string())));
-    let words =
-        words.into_iter().filter(|word| word.2).map(|(key, word, _)| (key.to_owned(), word.to_owned()));
-    Ok((numbers.chain(words).collect(), [("cleanup.policy".to_owned(), "acked".to_owned())].into()))
+    let (configs, topic_configs) = match kind {
+        Stream => (Configs::new(), stream_configs(arguments)),
+        _ => (queue_configs(declared, kind), [("cleanup.policy".to_owned(), "acked".to_owned())].into()),
+    };
+    let replicas =
+        ["x-quorum-initial-group-size", "x-initial-cluster-size"].map(|name| arguments.get(name)?.as_i64());
+    let replication_factor =
+        replicas[0].or(replicas[1]).map_or(0, |count| count.try_into().unwrap_or(u32::MAX));
+    Ok(Declare { configs, topic_configs, replication_factor, ..Declare::default() })
 }
 
-/// Parses an age as RabbitMQ writes it, such as `7D`: a number and one of the units `Y`, `M`, `D`, `h`, `m` and `s`.
+fn stream_configs(arguments: &Table) -> Configs {
+    let number = |name| arguments.get(name).and_then(Value::as_i64);
+    let age_ms = arguments.get("x-max-age").and_then(Value::as_str).and_then(age_ms);
+    let segment_bytes = number("x-stream-max-segment-size-bytes");
+    numbers([
+        ("retention.ms", age_ms.or(Some(-1))),
+        ("retention.bytes", number("x-max-length-bytes").or(Some(-1))),
+        ("segment.bytes", segment_bytes.map(|bytes| bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX))),
+    ])
+}
+
+fn queue_configs(declared: &QueueDeclaration, kind: QueueType) -> Configs {
+    let arguments = &declared.arguments;
+    let number = |name| arguments.get(name).and_then(Value::as_i64);
+    let limit = number(DELIVERY_LIMIT).or((kind == Quorum).then_some(QUORUM_REDELIVERIES_MAX_COUNT));
+    let limit = limit.filter(|limit| (0..i32::MAX.into()).contains(limit));
+    let mut configs = numbers([
+        ("attempts.max", Some(limit.map_or(-1, |limit| limit + 1))),
+        ("backoff.ms", Some(0)),
+        ("idle.max.ms", number("x-expires")),
+        ("length.max", number("x-max-length")),
+        ("length.max.bytes", number("x-max-length-bytes")),
+        ("lock.ms", Some(number("x-consumer-timeout").unwrap_or(CONSUMER_TIMEOUT_MS).min(i32::MAX.into()))),
+        ("priority.max", number(MAX_PRIORITY)),
+        ("ttl.ms", number("x-message-ttl")),
+    ]);
+    let overflow = arguments.get(OVERFLOW).and_then(Value::as_str);
+    let words = [
+        ("auto.delete", "true", declared.is_auto_delete),
+        ("dead.letters", "discard", arguments.get(DEAD_LETTER_EXCHANGE).is_none()),
+        ("overflow", "refuse", overflow.is_some_and(|overflow| overflow != "drop-head")),
+        ("single.consumer", "true", arguments.get("x-single-active-consumer") == Some(&Value::Bool(true))),
+    ];
+    configs.extend(
+        words.into_iter().filter(|word| word.2).map(|(key, word, _)| (key.to_owned(), word.to_owned())),
+    );
+    configs
+}
+
+fn numbers(all: impl IntoIterator<Item = (&'static str, Option<i64>)>) -> Configs {
+    all.into_iter().filter_map(|(key, number)| Some((key.to_owned(), number?.to_string()))).collect()
+}
+
+/// Parses an age as RabbitMQ writes it, such as `7D`: a number from 1 up, and one of the units `Y`, `M`, `D`, `h`, `m`
+/// and `s`.
 #[must_use]
 pub fn age_ms(text: &str) -> Option<i64> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let units = [("Y", 365 * 86_400), ("M", 30 * 86_400), ("D", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
-    let seconds = units.iter().find(|known| known.0 == unit)?.1;
-    i64::from(number.parse::<u32>().ok()?).checked_mul(seconds * 1_000)
+    let seconds: i64 = units.iter().find(|known| known.0 == unit)?.1;
+    let number = number.parse::<i64>().ok().filter(|it| *it > 0 && !text.starts_with('+'))?;
+    Some(number.saturating_mul(seconds * 1_000))
 }
 
-/// Whether two values are the same, whatever the widths of their integers are. Clients choose these freely.
+/// Whether two values are the same. Clients choose freely among the widths of numbers, and between texts and bytes.
 pub(super) fn is_same(one: &Value, other: &Value) -> bool {
-    one == other || one.as_i64().is_some_and(|number| other.as_i64() == Some(number))
+    match (one, other) {
+        (Value::Text(one), Value::Bytes(other)) | (Value::Bytes(one), Value::Text(other)) => one == other,
+        (Value::F32(one), Value::F64(other)) | (Value::F64(other), Value::F32(one)) => {
+            f64::from(*one) == *other
+        }
+        _ => one == other || one.as_i64().is_some_and(|number| other.as_i64() == Some(number)),
+    }
 }
 
-/// Checks that two declarations have the same values for the arguments that `counts` picks.
-pub(super) fn check_equivalent(
+/// Checks that a second declaration of a queue has the same arguments, as far as RabbitMQ compares them.
+pub(super) fn check_same_queue(received: &Table, current: &Table, named: &str) -> Result<(), Refusal> {
+    let kind = QueueType::of(current);
+    if QueueType::of(received) != kind || check(&OF_QUEUES[..1], received, kind, named).is_err() {
+        let current = format!("'{}'", kind.name());
+        return Err(Refusal::inequivalent(QUEUE_TYPE, named, shown(received.get(QUEUE_TYPE)), current));
+    }
+    let mut compared = OF_QUEUES[1..].iter().filter(|(_, types, _)| types.contains(&kind));
+    compared.try_for_each(|(name, ..)| check_same_argument(name, received, current, named))
+}
+
+/// Checks that two declarations have the same value for an argument, or both have none.
+pub(super) fn check_same_argument(
+    name: &str,
     received: &Table,
     current: &Table,
     named: &str,
-    counts: impl Fn(&str) -> bool,
 ) -> Result<(), Refusal> {
-    let differs = |name: &&str| match (received.get(name), current.get(name)) {
-        _ if *name == QUEUE_TYPE => queue_type(received) != queue_type(current),
-        (Some(one), Some(other)) => !is_same(one, other),
-        _ => true,
-    };
-    let mut names =
-        received.0.iter().chain(&current.0).map(|(name, _)| name.as_str()).filter(|name| counts(name));
-    match names.find(differs) {
-        Some(name) => {
-            Err(Refusal::inequivalent(name, named, shown(received.get(name)), shown(current.get(name))))
-        }
-        None => Ok(()),
+    match (received.get(name), current.get(name)) {
+        (None, None) => Ok(()),
+        (Some(received), Some(current)) if is_same(received, current) => Ok(()),
+        (received, current) => Err(Refusal::inequivalent(name, named, shown(received), shown(current))),
     }
 }
 

@@ -1,97 +1,124 @@
-//! Sends dead letters to their queue's dead-letter exchange, with their history in the header `x-death`.
+//! Routes dead letters by their queue's dead-letter exchange.
 
-use super::arguments::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY};
-use super::{Message, routing, stored};
-use crate::ResolvedQueue;
-use crate::api::Error;
+use super::arguments::{self, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, OVERFLOW, QueueType};
+use super::message::Notes;
+use super::publishing::KEYS_MAX_COUNT;
+use super::storing::{Source, Target};
+use super::{Message, deaths, routing, stored};
 use crate::broker::Inner;
 use crate::queueing::Receipt;
-use mq_amqp_wire::{Table, Value};
-use mq_engine::controller::{DeclaredQueue, Image};
-use mq_engine::queues::{Cause, Death};
+use mq_amqp_wire::Value;
+use mq_engine::controller::{DeclaredQueue, Image, Topic};
+use mq_engine::queues::{Death, DiscardCause};
+use mq_types::QuorumId;
 use mq_types::batch::Record;
 use std::sync::Arc;
 
-const DEATHS: &str = "x-death";
+/// What an AMQP queue does with its dead letters.
+pub(crate) struct DeadLetterExchange {
+    host: String,
+    queue: String,
+    exchange: String,
+    /// Replaces the routing keys of each dead letter.
+    key: Option<String>,
+    /// Whether a dead letter stays until it has a route, and all queues of that have it.
+    pub(crate) is_at_least_once: bool,
+    /// Whether the messages that the queue refuses when it is full are dead letters.
+    pub(crate) takes_refused: bool,
+}
 
-/// Whether this is an AMQP queue with a dead-letter exchange.
-pub(crate) fn has_dead_letter_exchange(image: &Image, queue: &ResolvedQueue) -> bool {
-    let declared = image.declared_queue(&queue.topic).filter(|_| queue.group == DeclaredQueue::GROUP);
-    declared.is_some_and(|declared| stored(&declared.arguments).get(DEAD_LETTER_EXCHANGE).is_some())
+/// A dead letter, and the queues that it goes to.
+pub(crate) struct DeadLetter<'a> {
+    message: Message,
+    source: Source<'a>,
+    targets: Vec<Target<'a>>,
+}
+
+impl DeadLetterExchange {
+    /// That of the AMQP queue on this topic, if it has one.
+    pub(crate) fn of(image: &Image, topic: &Topic) -> Option<DeadLetterExchange> {
+        let info = topic.queues.get(DeclaredQueue::GROUP)?;
+        let arguments = stored(&image.declared_queue(topic)?.arguments);
+        let text = |name| arguments.get(name).and_then(Value::as_str);
+        Some(DeadLetterExchange {
+            host: info.amqp_host.clone()?,
+            queue: info.amqp_name.clone(),
+            exchange: text(DEAD_LETTER_EXCHANGE)?.to_owned(),
+            key: text(DEAD_LETTER_KEY).map(str::to_owned),
+            // RabbitMQ's conditions. A queue that drops its head would fill up with dead letters instead.
+            is_at_least_once: text(arguments::DEAD_LETTER_STRATEGY) == Some("at-least-once")
+                && text(OVERFLOW).is_some_and(|overflow| overflow != "drop-head")
+                && QueueType::of(&arguments) == QueueType::Quorum,
+            takes_refused: text(OVERFLOW) == Some("reject-publish-dlx"),
+        })
+    }
 }
 
 impl Inner {
-    /// Queues copies of a dead letter. As in RabbitMQ, one that the exchange routes nowhere is dropped, so this broker
-    /// must have caught up with the controller.
-    pub(crate) async fn publish_to_dead_letter_exchange(
-        self: &Arc<Self>,
-        queue: &ResolvedQueue,
+    /// The dead letter of a record, or why no queue gets it. The image must have caught up with the controller.
+    pub(crate) fn route_dead_letter<'a>(
+        &self,
+        image: &'a Image,
+        by: &DeadLetterExchange,
         death: &Death,
-        record: &Record,
-    ) -> Result<Vec<Receipt>, Error> {
-        let image = self.images.current();
-        let gone = || Error::UnknownQueue { group: queue.group.clone(), topic: queue.topic.name.clone() };
-        let info = queue.topic.queues.get(&queue.group).ok_or_else(gone)?;
-        let (host_name, name) = (info.amqp_host.as_deref().unwrap_or_default(), info.amqp_name.as_str());
-        let host = image.topology.hosts.get(host_name).ok_or_else(gone)?;
-        let arguments = stored(&host.queues.get(name).ok_or_else(gone)?.arguments);
-        let mut message = Message::of_record(record, name);
-        // Any producer can write these properties, and would reach queues that it may not publish to.
-        let has_too_many_keys = routing::keys(&message).nth(super::publishing::KEYS_MAX_COUNT).is_some();
-        for header in ["BCC", "CC"].into_iter().take(if has_too_many_keys { 2 } else { 1 }) {
-            message.properties.headers.as_mut().and_then(|headers| headers.remove(header));
+        record: &'a Record,
+    ) -> Result<DeadLetter<'a>, DiscardCause> {
+        let host = image.topology.hosts.get(&by.host).ok_or(DiscardCause::NoRoute)?;
+        let (mut message, mut notes) = (Message::whole(record, &by.queue), Notes::of_record(record));
+        if let Some(headers) = &mut message.properties.headers {
+            headers.remove("BCC");
+            // As in RabbitMQ, a message that a client publishes again begins a new history.
+            if std::mem::take(&mut notes.has_published_deaths) {
+                headers.remove(deaths::HISTORY);
+            }
         }
-        let deaths = add_death(&mut message, name, death);
-        message.exchange =
-            arguments.get(DEAD_LETTER_EXCHANGE).and_then(Value::as_str).ok_or_else(gone)?.to_owned();
-        if let Some(key) = arguments.get(DEAD_LETTER_KEY).and_then(Value::as_str) {
-            key.clone_into(&mut message.routing_key);
-            message.properties.headers.as_mut().and_then(|headers| headers.remove("CC"));
+        // Any producer can write a record's headers, so they may have more keys than a publisher may use.
+        let open_keys = routing::keys(&message).take(if notes.ignores_cc { 1 } else { KEYS_MAX_COUNT });
+        let mut keys = Vec::from_iter(open_keys.map(Value::from));
+        let visited = deaths::add(&mut message, &by.queue, keys.clone(), death);
+        message.exchange.clone_from(&by.exchange);
+        if let Some(key) = &by.key {
+            message.routing_key.clone_from(key);
+            keys = vec![key.as_str().into()];
+            notes = Notes { ignores_cc: message.header("CC").is_some(), ..Notes::default() };
+        } else if let Some(Value::Array(blind)) = &notes.blind_copies {
+            keys.extend(blind.iter().take(KEYS_MAX_COUNT - keys.len()).cloned());
         }
-        let mut route = routing::route(host, &message);
-        // A message that comes back without a consumer's doing would go round for ever.
-        let text =
-            |death: &Table, field| death.get(field).and_then(Value::as_str).unwrap_or_default().to_owned();
-        let unattended = deaths.iter().take_while(|death| text(death, "reason") != Cause::Rejected.name());
-        let visited = Vec::from_iter(unattended.map(|death| text(death, "queue")));
-        route.queues.retain(|queue| visited.iter().all(|visited| visited != queue));
-        Ok(self.publish_message(&image, host_name, &route, &message).await)
+        let route = routing::route_by(host, &message, &keys.iter().filter_map(Value::as_str));
+        let onward = route.queues.iter().filter(|queue| visited.iter().all(|visited| visited != **queue));
+        let targets = Vec::from_iter(onward.clone().filter_map(|queue| self.target(image, &by.host, queue)));
+        if targets.is_empty() {
+            let is_cycle = onward.count() < route.queues.len();
+            return Err(if is_cycle { DiscardCause::Cycle } else { DiscardCause::NoRoute });
+        }
+        let source = Source { is_delayed: route.is_delayed, notes, dead: Some(record) };
+        Ok(DeadLetter { message, source, targets })
     }
-}
 
-/// Notes a death in a message's headers, and removes its time to live. Returns all its deaths, the newest first.
-fn add_death(message: &mut Message, queue: &str, death: &Death) -> Vec<Table> {
-    let (reason, keys) = (death.cause().name(), routing::keys(message).map(Value::from).collect());
-    let headers = message.properties.headers.get_or_insert_default();
-    let earlier = if let Some(Value::Array(earlier)) = headers.remove(DEATHS) { earlier } else { Vec::new() };
-    let mut deaths = Vec::from_iter(
-        earlier.into_iter().filter_map(|it| if let Value::Table(it) = it { Some(it) } else { None }),
-    );
-    let is_alike =
-        |it: &mut Table| it.get("queue") == Some(&queue.into()) && it.get("reason") == Some(&reason.into());
-    let alike = deaths.extract_if(.., is_alike).last();
-    let count = alike.as_ref().and_then(|it| it.get("count")?.as_i64()).unwrap_or(0).saturating_add(1);
-    let mut newest = alike.unwrap_or_else(|| {
-        let fields = [
-            ("reason", reason.into()),
-            ("queue", queue.into()),
-            ("time", Value::Timestamp(death.at_ms.max(0).cast_unsigned() / 1_000)),
-            ("exchange", message.exchange.as_str().into()),
-            ("routing-keys", Value::Array(keys)),
-        ];
-        Table(fields.map(|(name, value)| (name.to_owned(), value)).into())
-    });
-    newest.set("count", Value::I64(count));
-    if let Some(expiration) = message.properties.expiration.take() {
-        newest.set("original-expiration", Value::Text(expiration));
-    }
-    for which in ["first", "last"].into_iter().skip(usize::from(count > 1 || !deaths.is_empty())) {
-        for (field, value) in [("exchange", message.exchange.as_str()), ("queue", queue), ("reason", reason)]
-        {
-            headers.set(&format!("x-{which}-death-{field}"), value.into());
+    /// Queues a copy of a dead letter for each of its queues but those in the partitions `except`.
+    pub(crate) async fn publish_dead_letter(
+        self: &Arc<Self>,
+        letter: &DeadLetter<'_>,
+        except: &[QuorumId],
+    ) -> Vec<Receipt> {
+        let mut receipts = Vec::new();
+        for target in &letter.targets {
+            if !target.topic.partitions.iter().any(|partition| except.contains(&partition.quorum)) {
+                self.prepare_to_store(target, &letter.message).await;
+                receipts.push(self.store(target, &letter.message, &letter.source));
+            }
         }
+        receipts
     }
-    deaths.insert(0, newest);
-    headers.set(DEATHS, Value::Array(deaths.iter().cloned().map(Value::Table).collect()));
-    deaths
+
+    /// The same for a caller that must not wait. `None` stands for a copy for which there is no room in memory.
+    pub(crate) fn publish_dead_letter_at_once(
+        self: &Arc<Self>,
+        letter: &DeadLetter<'_>,
+    ) -> Vec<Option<Receipt>> {
+        let store = |target| {
+            self.queues.publisher.has_reserve().then(|| self.store(target, &letter.message, &letter.source))
+        };
+        letter.targets.iter().map(store).collect()
+    }
 }

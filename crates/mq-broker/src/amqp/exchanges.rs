@@ -1,6 +1,6 @@
 //! Declares and deletes exchanges and bindings.
 
-use super::arguments::{canonical, check_equivalent};
+use super::arguments::{canonical, check_same_argument};
 use super::routing::{self, ALTERNATE_EXCHANGE, DELAYED, DELAYED_TYPE, KINDS, MATCH_MODES};
 use super::{Destination, ExchangeDeclaration, Refusal, VirtualHost, stored};
 use mq_amqp_wire::{Table, Value};
@@ -62,8 +62,7 @@ impl VirtualHost {
                 format_args!("'{current}'"),
             ));
         }
-        let counts = |name: &str| name == ALTERNATE_EXCHANGE || name == DELAYED_TYPE;
-        check_equivalent(&declared.arguments, &stored(&current.arguments), &named, counts)
+        check_same_argument(ALTERNATE_EXCHANGE, &declared.arguments, &stored(&current.arguments), &named)
     }
 
     /// Deletes an exchange with its bindings, if it exists.
@@ -111,7 +110,7 @@ impl VirtualHost {
         refuse_default(source)?;
         self.authorize(Write, kind, destination)?;
         self.authorize(Read, "exchange", source)?;
-        match self.check_ends(source, to, arguments).await {
+        match self.check_ends(source, to, is_bound.then_some(arguments)).await {
             Err(refusal) if refusal.code == 404 && !is_bound => return Ok(()),
             checked => checked?,
         }
@@ -136,10 +135,19 @@ impl VirtualHost {
         Ok(self.session.change_queues(&self.name, "", action).await?)
     }
 
-    async fn check_ends(&self, source: &str, to: Destination<'_>, arguments: &Table) -> Result<(), Refusal> {
+    /// `arguments`: those of a new binding.
+    async fn check_ends(
+        &self,
+        source: &str,
+        to: Destination<'_>,
+        arguments: Option<&Table>,
+    ) -> Result<(), Refusal> {
         let source = self.existing_exchange(source).await?;
         let is_known = |mode: &Value| mode.as_str().is_some_and(|mode| MATCH_MODES.contains(&mode));
-        if source.kind == "headers" && !arguments.get("x-match").is_none_or(is_known) {
+        let routes_by_headers = source.kind == "headers"
+            || (source.kind == DELAYED
+                && stored(&source.arguments).get(DELAYED_TYPE) == Some(&"headers".into()));
+        if routes_by_headers && !arguments.and_then(|it| it.get("x-match")).is_none_or(is_known) {
             return Err(Refusal::precondition_failed(format_args!(
                 "Invalid x-match field value; expected {}",
                 MATCH_MODES.join(", ")

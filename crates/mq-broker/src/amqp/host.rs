@@ -3,12 +3,12 @@
 //! A broker's image may be a moment behind. So before it says that something does not exist, it catches up with the
 //! controller.
 
-use super::arguments::{self, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, check_equivalent, queue_type};
+use super::arguments::{self, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, QueueType};
 use super::{AmqpQueue, Counts, QueueDeclaration, Refusal, stored, topic_name};
 use crate::api::Error;
 use crate::forward::{Caller, WRONG_REPLY};
 use crate::{BrokerSession, ResolvedQueue};
-use mq_amqp_wire::Value;
+use mq_amqp_wire::{Table, Value};
 use mq_auth::Permission;
 use mq_engine::access::Operation::{self as Right, AlterConfigs, Create, Delete, Describe, Read, Write};
 use mq_engine::controller::{Declare, DeclaredQueue, Image, QueueAction, QueueConfig};
@@ -108,7 +108,7 @@ impl VirtualHost {
     /// What to ask the controller for. A topic that has the queue's name already becomes the queue's topic.
     fn plan(&self, name: &str, declared: &QueueDeclaration) -> Result<Declare, Refusal> {
         self.authorize(Create, "queue", name)?;
-        let (configs, topic_configs) = arguments::configs(declared, &self.named("queue", name))?;
+        let planned = arguments::plan(declared, &self.named("queue", name))?;
         let text = |argument| declared.arguments.get(argument).and_then(Value::as_str);
         // The broker will read the queue and publish its dead letters on this client's behalf.
         if let Some(exchange) = text(DEAD_LETTER_EXCHANGE) {
@@ -121,7 +121,7 @@ impl VirtualHost {
             namesake.filter(|it| !declared.is_exclusive && !it.queues.contains_key(DeclaredQueue::GROUP));
         if adopted.is_some() {
             self.authorize(
-                if QueueConfig::of(&configs).refuses_overflow { AlterConfigs } else { Read },
+                if QueueConfig::of(&planned.configs).refuses_overflow { AlterConfigs } else { Read },
                 "queue",
                 name,
             )?;
@@ -136,7 +136,7 @@ impl VirtualHost {
             arguments: declared.arguments.to_bytes(),
             has_adopted_topic: adopted.is_some(),
         };
-        Ok(Declare { queue, topic, configs, topic_configs, ..Declare::default() })
+        Ok(Declare { queue, topic, ..planned })
     }
 
     async fn create(&self, name: &str, declare: Declare) -> Result<(), Error> {
@@ -158,7 +158,12 @@ impl VirtualHost {
             return Err(locked(&named));
         }
         let flags = [
-            ("durable", declared.is_durable, current.is_durable),
+            // No exclusive queue is durable in RabbitMQ, whatever its client has asked for.
+            (
+                "durable",
+                declared.is_durable && !declared.is_exclusive,
+                current.is_durable && !declared.is_exclusive,
+            ),
             ("auto_delete", declared.is_auto_delete, current.is_auto_delete),
         ];
         if let Some((flag, received, current)) = flags.into_iter().find(|flag| flag.1 != flag.2) {
@@ -169,9 +174,20 @@ impl VirtualHost {
                 format_args!("'{current}'"),
             ));
         }
-        check_equivalent(&declared.arguments, &stored(&current.arguments), &named, |name| {
-            name.starts_with("x-")
-        })
+        arguments::check_same_queue(&declared.arguments, &stored(&current.arguments), &named)
+    }
+
+    /// Checks the arguments of a consumer of this queue.
+    ///
+    /// # Errors
+    /// One is for another type of queue, or has a wrong value.
+    pub fn check_consumer(&self, queue: &AmqpQueue, arguments: &Table) -> Result<(), Refusal> {
+        let kind = match queue {
+            AmqpQueue { is_stream: true, .. } => QueueType::Stream,
+            AmqpQueue { is_quorum: true, .. } => QueueType::Quorum,
+            _ => QueueType::Classic,
+        };
+        arguments::check_consumer(arguments, kind, &self.named("queue", &queue.name))
     }
 
     /// The queue with this name, to consume it.
@@ -181,13 +197,12 @@ impl VirtualHost {
     pub async fn queue(&self, name: &str) -> Result<AmqpQueue, Refusal> {
         self.authorize(Read, "queue", name)?;
         let Found { declared, queue } = self.existing(name).await?;
-        let arguments = stored(&declared.arguments);
-        let (is_stream, is_quorum) = (queue_type(&arguments) == "stream", queue_type(&arguments) == "quorum");
+        let kind = QueueType::of(&stored(&declared.arguments));
         Ok(AmqpQueue {
             name: name.to_owned(),
             queue,
-            is_stream,
-            is_quorum,
+            is_stream: kind == QueueType::Stream,
+            is_quorum: kind == QueueType::Quorum,
             is_auto_delete: declared.is_auto_delete,
         })
     }

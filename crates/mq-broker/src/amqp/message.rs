@@ -1,14 +1,28 @@
 //! An AMQP message as a record: its body is the value, its routing key the key, and one header has the rest.
 
+use super::deaths;
 use bytes::{BufMut, Bytes};
 use mq_amqp_wire::{Properties, Table, Value};
-use mq_engine::queues::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
+use mq_engine::queues::{APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 use mq_types::batch::{NewRecord, Record};
 
 /// The header with the name of the exchange, after one byte for its length, and then the properties as on the wire.
-const AMQP_HEADER: &str = "mq-amqp";
+pub(super) const AMQP_HEADER: &str = "mq-amqp";
+/// The header with a message's [`Notes`], as a table. Most messages have none.
+const NOTES_HEADER: &str = "mq-amqp-notes";
+/// The header in which a dead letter keeps a key that cannot be a routing key.
+const DEAD_KEY_HEADER: &str = "mq-dead-key";
+/// The headers of a record that say nothing about its dead letter.
+const OUTDATED_HEADERS: [&str; 6] =
+    [AMQP_HEADER, NOTES_HEADER, TTL_HEADER, DELIVER_AT_HEADER, COPY_OF_HEADER, APPENDED_AT_HEADER];
 /// Larger properties do not fit into a frame, and would end the connection of every consumer that gets them.
-const PROPERTIES_BYTES_MAX: usize = 131_072 - 20;
+pub(super) const PROPERTIES_BYTES_MAX: usize = 131_072 - 20;
+/// The largest header that is decoded, in bytes: the properties of a dead letter have its history besides.
+const DECODED_BYTES_MAX: usize = 3 * PROPERTIES_BYTES_MAX;
+/// The header that says for how many ms an exchange that delays holds a message back.
+pub(super) const DELAY: &str = "x-delay";
+/// The longest time to live that RabbitMQ takes, in ms: ten years.
+pub(super) const TTL_MS_MAX: i64 = 315_360_000_000;
 /// How many bytes of other records' headers become properties. These must fit into one frame.
 const FOREIGN_HEADERS_BYTES_MAX: usize = 64 << 10;
 
@@ -25,17 +39,52 @@ pub struct Message {
     pub body: Bytes,
 }
 
+/// What consumers do not see of a message, and what its dead letter needs.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Notes {
+    /// The header `BCC`.
+    pub(super) blind_copies: Option<Value>,
+    /// Whether a queue has replaced its routing keys, so that the header `CC` routes no more.
+    pub(super) ignores_cc: bool,
+    /// Whether a client has written the header `x-death`. It is no history then.
+    pub(super) has_published_deaths: bool,
+}
+
+/// How a message is stored in one queue.
+pub(super) struct Storing<'a> {
+    pub(super) now_ms: i64,
+    /// Whether the header `x-delay` counts.
+    pub(super) is_delayed: bool,
+    /// The priority that it has in this queue.
+    pub(super) priority: Option<u8>,
+    pub(super) notes: Notes,
+    /// The record whose dead letter the message is.
+    pub(super) dead: Option<&'a Record>,
+}
+
 impl Message {
-    /// The message that a record is in this queue. One that no AMQP client has published comes from the default exchange,
-    /// with its headers as strings. Its key is the routing key if it can be one.
+    /// The message that a consumer of this queue gets for a record. One that no AMQP client has published comes from the
+    /// default exchange, with its headers as strings. Its key is the routing key if it can be one.
     pub fn of_record(record: &Record, queue: &str) -> Message {
-        let key =
-            record.key.as_deref().and_then(|key| str::from_utf8(key).ok()).filter(|key| key.len() <= 255);
-        let own = record.headers.iter().find(|header| header.key == AMQP_HEADER);
-        let own = own
-            .filter(|header| header.value.as_ref().is_some_and(|value| value.len() <= PROPERTIES_BYTES_MAX));
-        let (exchange, routing_key, properties) = match own.and_then(|header| decode(header.value.as_ref()?))
-        {
+        let mut message = Message::whole(record, queue);
+        if header(record, AMQP_HEADER).is_some_and(|own| own.len() > PROPERTIES_BYTES_MAX) {
+            // What the publisher has sent counts for more than the history of a dead letter.
+            for is_dropped in [|name: &str| name == deaths::HISTORY, deaths::is_summary] {
+                if !message.fits_frame() {
+                    message.properties.headers.iter_mut().for_each(|it| it.0.retain(|it| !is_dropped(&it.0)));
+                }
+            }
+            if !message.fits_frame() {
+                message.properties = foreign_properties(record);
+            }
+        }
+        message
+    }
+
+    /// The same as [`Message::of_record`], but the properties may not fit into a frame.
+    pub(super) fn whole(record: &Record, queue: &str) -> Message {
+        let key = routing_key(record);
+        let (exchange, routing_key, properties) = match header(record, AMQP_HEADER).and_then(decode) {
             Some((exchange, properties)) => (exchange, key.unwrap_or_default(), properties),
             None => (String::new(), key.unwrap_or(queue), foreign_properties(record)),
         };
@@ -47,22 +96,37 @@ impl Message {
         }
     }
 
-    /// The time to live in ms, if `expiration` is one.
-    pub(super) fn ttl_ms(&self) -> Option<u64> {
-        str::from_utf8(self.properties.expiration.as_ref()?)
-            .ok()?
-            .parse()
-            .ok()
-            .filter(|ms| i64::try_from(*ms).is_ok())
+    fn fits_frame(&self) -> bool {
+        let mut written = Vec::new();
+        self.properties.write(&mut written);
+        written.len() <= PROPERTIES_BYTES_MAX
     }
 
-    /// Calls `take` with the record to append. `is_delayed`: the header `x-delay` counts.
-    pub(super) fn with_record<T>(
-        &self,
-        now_ms: i64,
-        is_delayed: bool,
-        take: impl FnOnce(&NewRecord<'_>) -> T,
-    ) -> T {
+    /// The value of one of its headers.
+    pub fn header(&self, name: &str) -> Option<&Value> {
+        self.properties.headers.as_ref()?.get(name)
+    }
+
+    /// The time to live in ms, if `expiration` is one.
+    pub(super) fn ttl_ms(&self) -> Option<i64> {
+        let text = str::from_utf8(self.properties.expiration.as_ref()?).ok()?;
+        text.parse().ok().filter(|ms| (0..=TTL_MS_MAX).contains(ms))
+    }
+
+    /// What the header `x-delay` says, in ms, if it is a number of any type, or one as text.
+    pub(super) fn delay_ms(&self) -> Option<i64> {
+        let number = match self.header(DELAY)? {
+            Value::F32(number) => f64::from(*number),
+            Value::F64(number) => *number,
+            Value::Decimal(places, digits) => f64::from(digits.cast_signed()) / 10_f64.powi((*places).into()),
+            Value::Text(text) | Value::Bytes(text) => str::from_utf8(text).ok()?.trim().parse().ok()?,
+            other => return other.as_i64(),
+        };
+        number.is_finite().then_some(number as i64)
+    }
+
+    /// Calls `take` with the record to append.
+    pub(super) fn with_record<T>(&self, how: &Storing<'_>, take: impl FnOnce(&NewRecord<'_>) -> T) -> T {
         let mut own = Vec::with_capacity(128);
         own.put_u8(self.exchange.len() as u8);
         own.put_slice(self.exchange.as_bytes());
@@ -73,39 +137,85 @@ impl Message {
             }
             _ => self.properties.write(&mut own),
         }
-        let delay_ms = self
-            .properties
-            .headers
-            .as_ref()
-            .filter(|_| is_delayed)
-            .and_then(|it| it.get("x-delay")?.as_i64());
-        let numbers = [
-            (PRIORITY_HEADER, self.properties.priority.filter(|it| *it > 0).map(|it| it.to_string())),
-            (TTL_HEADER, self.ttl_ms().map(|ms| ms.to_string())),
-            (
-                DELIVER_AT_HEADER,
-                delay_ms.filter(|ms| *ms > 0).map(|ms| now_ms.saturating_add(ms).to_string()),
-            ),
+        let delay_ms = how.is_delayed.then(|| self.delay_ms()).flatten().filter(|ms| *ms > 0);
+        let digits = |number: i64| Bytes::from(number.to_string());
+        let optional = [
+            (PRIORITY_HEADER, how.priority.map(|priority| digits(priority.into()))),
+            (TTL_HEADER, self.ttl_ms().map(digits)),
+            (DELIVER_AT_HEADER, delay_ms.map(|ms| digits(how.now_ms.saturating_add(ms)))),
+            (NOTES_HEADER, how.notes.encode()),
         ];
-        let (mut headers, mut count) = ([(AMQP_HEADER, Some(&*own)); 4], 1);
-        for (key, number) in numbers.iter().filter_map(|(key, number)| Some((*key, number.as_ref()?))) {
-            (headers[count], count) = ((key, Some(number.as_bytes())), count + 1);
+        let (mut headers, mut count) = ([(AMQP_HEADER, Some(&*own)); 5], 1);
+        for (key, value) in optional.iter().filter(|(_, value)| value.is_some()) {
+            headers[count] = (*key, value.as_deref());
+            count += 1;
         }
         let key = Some(self.routing_key.as_bytes());
-        take(&NewRecord { timestamp_ms: now_ms, key, value: Some(&self.body), headers: &headers[..count] })
+        let new =
+            NewRecord { timestamp_ms: how.now_ms, key, value: Some(&self.body), headers: &headers[..count] };
+        let Some(dead) = how.dead else { return take(&new) };
+        let is_replaced = |key: &str| {
+            OUTDATED_HEADERS.contains(&key) || (key == PRIORITY_HEADER && self.properties.priority.is_some())
+        };
+        let kept = dead.headers.iter().filter(|header| !is_replaced(&header.key));
+        let mut headers = new.headers.to_vec();
+        headers.extend(kept.map(|header| (header.key.as_str(), header.value.as_deref())));
+        if dead.key.is_some() && routing_key(dead).is_none() {
+            headers.push((DEAD_KEY_HEADER, dead.key.as_deref()));
+        }
+        take(&NewRecord {
+            timestamp_ms: dead.timestamp_ms,
+            key,
+            value: dead.value.as_deref(),
+            headers: &headers,
+        })
     }
 }
 
+impl Notes {
+    pub(super) fn of_record(record: &Record) -> Notes {
+        let bytes = header(record, NOTES_HEADER).filter(|bytes| bytes.len() <= DECODED_BYTES_MAX);
+        let mut table = bytes.map(super::stored).unwrap_or_default();
+        Notes {
+            blind_copies: table.remove("BCC"),
+            ignores_cc: table.get("ignores-CC").is_some(),
+            has_published_deaths: table.get("published-x-death").is_some(),
+        }
+    }
+
+    fn encode(&self) -> Option<Bytes> {
+        if *self == Notes::default() {
+            return None;
+        }
+        let fields = [
+            ("BCC", self.blind_copies.clone()),
+            ("ignores-CC", self.ignores_cc.then_some(Value::Void)),
+            ("published-x-death", self.has_published_deaths.then_some(Value::Void)),
+        ];
+        Some(Table::from_iter(fields.into_iter().filter_map(|(name, value)| Some((name, value?)))).to_bytes())
+    }
+}
+
+fn header<'a>(record: &'a Record, key: &str) -> Option<&'a Bytes> {
+    record.headers.iter().find(|header| header.key == key)?.value.as_ref()
+}
+
+fn routing_key(record: &Record) -> Option<&str> {
+    str::from_utf8(record.key.as_deref()?).ok().filter(|key| key.len() <= 255)
+}
+
 /// Any client can write this header, so it may be anything.
-fn decode(header: &Bytes) -> Option<(String, Properties)> {
-    let end = 1 + usize::from(*header.first()?);
+pub(super) fn decode(header: &Bytes) -> Option<(String, Properties)> {
+    let end = 1 + usize::from(*header.first().filter(|_| header.len() <= DECODED_BYTES_MAX)?);
     let exchange = str::from_utf8(header.get(1..end)?).ok()?.to_owned();
     Some((exchange, Properties::read(header.slice(end..)).ok()?))
 }
 
 fn foreign_properties(record: &Record) -> Properties {
     let mut left_bytes = FOREIGN_HEADERS_BYTES_MAX;
-    let headers = record.headers.iter().filter(|header| {
+    let own =
+        record.headers.iter().filter(|it| ![COPY_OF_HEADER, APPENDED_AT_HEADER].contains(&it.key.as_str()));
+    let headers = own.filter(|header| {
         let size_bytes = header.key.len() + header.value.as_ref().map_or(0, Bytes::len) + 6;
         let left = left_bytes.checked_sub(size_bytes).filter(|_| header.key.len() <= 255);
         left.inspect(|left| left_bytes = *left).is_some()
@@ -117,5 +227,39 @@ fn foreign_properties(record: &Record) -> Properties {
         delivery_mode: Some(2),
         timestamp: u64::try_from(record.timestamp_ms / 1_000).ok(),
         ..Properties::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delay_is_a_number_of_any_type() {
+        let delay_ms = |value: Value| {
+            let headers = Some(Table::from_iter([(DELAY, value)]));
+            Message { properties: Properties { headers, ..Properties::default() }, ..Message::default() }
+                .delay_ms()
+        };
+        let numbers =
+            [Value::U8(200), Value::I64(200), Value::F32(200.5), Value::F64(200.9), Value::Decimal(1, 2_005)];
+        for value in numbers.into_iter().chain(["200".into(), "200.0".into(), Value::Bytes("200".into())]) {
+            assert_eq!(delay_ms(value.clone()), Some(200), "{value:?}");
+        }
+        for value in ["soon".into(), "inf".into(), Value::F64(f64::NAN), Value::Bool(true), Value::Void] {
+            assert_eq!(delay_ms(value), None);
+        }
+    }
+
+    #[test]
+    fn notes_keep_their_bytes() {
+        let notes = Notes {
+            blind_copies: Some(Value::Array(vec!["q".into()])),
+            ignores_cc: true,
+            has_published_deaths: true,
+        };
+        let expected = b"\x03BCCA\0\0\0\x06S\0\0\0\x01q\x0aignores-CCV\x11published-x-deathV";
+        assert_eq!(notes.encode().as_deref(), Some(&expected[..]));
+        assert_eq!(Notes::default().encode(), None);
     }
 }

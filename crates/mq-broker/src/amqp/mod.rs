@@ -3,28 +3,35 @@
 //! This is in the broker, not in the front end, because it decides what a client may do, and because any broker must be
 //! able to route dead letters, whether or not it listens for AMQP.
 //!
-//! Reading order: `host` and `exchanges` (what a client can declare), `arguments`, `publishing` and `routing`, `message`
-//! (a message as a record), `dead_letters`, `owners` (exclusive queues).
+//! Reading order: `host` and `exchanges` (what a client can declare), `arguments`, `publishing`, `routing` and `storing`,
+//! `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues), `user_ids`.
 
 mod arguments;
 mod dead_letters;
+mod deaths;
 mod exchanges;
 mod host;
 mod message;
 mod owners;
 mod publishing;
 mod routing;
+mod storing;
+mod user_ids;
 
 pub use arguments::age_ms;
-pub(crate) use dead_letters::has_dead_letter_exchange;
+pub(crate) use dead_letters::DeadLetterExchange;
 pub use host::VirtualHost;
 pub use message::Message;
 pub(crate) use owners::Owners;
 pub use publishing::{Published, Routed};
+pub(crate) use user_ids::without_unchecked_user_id;
 
 use crate::ResolvedQueue;
 use crate::api::Error;
+use arguments::QueueType;
 use mq_amqp_wire::Table;
+use mq_engine::controller::{DeclaredQueue, Image, Topic};
+use mq_engine::queues::Summary;
 use mq_types::ErrorReason;
 use mq_types::name::check_topic_name;
 use std::borrow::Cow;
@@ -158,6 +165,18 @@ fn topic_name<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
     let prefix = if host == "/" { String::new() } else { legal(host) + "." };
     let checksum = crc32fast::hash(format!("{host}\0{name}").as_bytes());
     format!("{prefix}{}-{checksum:08x}", legal(name)).into()
+}
+
+/// The consumers of a stream read its log and settle nothing. So its records wait for nobody, and are not lost when
+/// retention deletes them.
+pub(crate) fn correct_for_stream(summary: &mut Summary, image: &Image, topic: &Topic, group: &str) {
+    let declared = image.declared_queue(topic).filter(|_| group == DeclaredQueue::GROUP);
+    if declared.is_some_and(|declared| QueueType::of(&stored(&declared.arguments)) == QueueType::Stream) {
+        summary.ready_count = 0;
+        summary.trimmed_count = 0;
+        summary.oldest_appended_at_ms = None;
+        summary.obstacle.clear();
+    }
 }
 
 /// Arguments that the image holds. They were encoded by a broker.

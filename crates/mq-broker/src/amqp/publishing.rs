@@ -1,17 +1,13 @@
 //! Publishes a client's message: checks it, routes it, and queues a copy for each of its queues.
 
+use super::message::DELAY;
 use super::routing::{self, Route};
 use super::{Message, Refusal, VirtualHost};
-use crate::api::{Error, SizeLimit};
-use crate::broker::Inner;
-use crate::clock;
+use crate::api::Error;
 use crate::queueing::{Receipt, lock};
 use mq_amqp_wire::Value;
-use mq_engine::controller::{Image, TopicConfig};
+use mq_engine::controller::Image;
 use mq_types::ErrorReason;
-use mq_types::batch::BatchBuilder;
-use mq_types::partitioner::partition_for_key;
-use std::sync::Arc;
 use std::time::Instant;
 
 /// How many routing keys a message may have. Each is matched against all bindings of a topic exchange.
@@ -101,7 +97,7 @@ impl VirtualHost {
                 self.catch_up_since(received_at).await?;
                 continue;
             };
-            self.check_size(&image, &route, message)?;
+            self.session.inner().check_size(&image, &self.name, &route, message)?;
             let queues = route.queues.into_iter().map(str::to_owned).collect();
             return Ok(Routed { queues, is_delayed: route.is_delayed });
         }
@@ -137,6 +133,14 @@ impl VirtualHost {
         if exchange.is_none() {
             return Err(Refusal::not_found(self.named("exchange", &message.exchange)));
         }
+        if route.is_delayed
+            && matches!(message.header(DELAY), Some(Value::Text(_)))
+            && message.delay_ms().is_none()
+        {
+            return Err(Refusal::precondition_failed(
+                "invalid message: x-delay must be a number of milliseconds",
+            ));
+        }
         Ok(Some(route))
     }
 
@@ -160,21 +164,14 @@ impl VirtualHost {
         }
     }
 
-    fn check_size(&self, image: &Image, route: &Route<'_>, message: &Message) -> Result<(), Error> {
-        let topic = |name: &&str| image.topics.get(&image.topology.queue(&self.name, name)?.topic());
-        let limits =
-            route.queues.iter().filter_map(topic).map(|it| TopicConfig::of(it).max_message_bytes as usize);
-        let size_bytes = message.with_record(clock::wall_ms(), route.is_delayed, |record| {
-            BatchBuilder::new().size_bytes_with(record)
-        });
-        match limits.min().filter(|max_bytes| size_bytes > *max_bytes) {
-            Some(max_bytes) => Err(Error::BatchTooLarge {
-                limit: SizeLimit::Batch,
-                size_bytes: Some(size_bytes as u64),
-                max_bytes: max_bytes as u64,
-            }),
-            None => Ok(()),
-        }
+    /// Counts a message as discarded by the full queues that have refused it. Its publisher does not learn of that.
+    pub fn count_refused(&self, published: &Published) {
+        published.receipts.iter().for_each(|receipt| self.session.inner().count_if_refused(receipt));
+    }
+
+    /// Counts a message as discarded that has no queue, and is not returned.
+    pub fn count_unroutable(&self) {
+        self.session.inner().metrics.unroutable.inc();
     }
 
     /// Whether messages of any connection wait for room on a full disk.
@@ -219,35 +216,5 @@ impl VirtualHost {
             )));
         }
         Ok(())
-    }
-}
-
-impl Inner {
-    /// Queues a copy of a message for each queue of its route that has not ended with its connection.
-    pub(super) async fn publish_message(
-        self: &Arc<Self>,
-        image: &Image,
-        host: &str,
-        route: &Route<'_>,
-        message: &Message,
-    ) -> Vec<Receipt> {
-        let (now_ms, mut receipts) = (clock::wall_ms(), Vec::new());
-        for name in &route.queues {
-            let queue = image
-                .topology
-                .queue(host, name)
-                .filter(|it| it.owner.is_none_or(|owner| !self.has_ended(owner)));
-            let Some(topic) = queue.and_then(|queue| image.topics.get(&queue.topic())) else { continue };
-            let partition = match topic.partitions.len() as u32 {
-                1 => 0,
-                count => partition_for_key(message.routing_key.as_bytes(), count).0,
-            };
-            self.queues.publisher.wait_for_room().await;
-            receipts.push(
-                message
-                    .with_record(now_ms, route.is_delayed, |record| self.publish(topic, partition, record)),
-            );
-        }
-        receipts
     }
 }

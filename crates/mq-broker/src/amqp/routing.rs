@@ -49,11 +49,20 @@ pub(super) fn keys(message: &Message) -> impl Iterator<Item = &str> + Clone {
 
 /// Follows the bindings from the message's exchange, through each exchange once.
 pub(super) fn route<'a>(host: &'a Host, message: &Message) -> Route<'a> {
+    route_by(host, message, &keys(message))
+}
+
+/// The same as [`route`], with other routing keys than the message's own.
+pub(super) fn route_by<'a, 'k>(
+    host: &'a Host,
+    message: &Message,
+    keys: &(impl Iterator<Item = &'k str> + Clone),
+) -> Route<'a> {
     let (mut route, mut pending, mut seen) = (Route::default(), Vec::new(), BTreeSet::new());
-    visit(host, &message.exchange, message, &mut route, &mut pending);
+    visit(host, &message.exchange, message, keys, &mut route, &mut pending);
     while let Some(name) = pending.pop() {
         if name != message.exchange && seen.insert(name.clone()) {
-            visit(host, &name, message, &mut route, &mut pending);
+            visit(host, &name, message, keys, &mut route, &mut pending);
         }
     }
     route.queues.sort_unstable();
@@ -61,17 +70,18 @@ pub(super) fn route<'a>(host: &'a Host, message: &Message) -> Route<'a> {
     route
 }
 
-fn visit<'a>(
+fn visit<'a, 'k>(
     host: &'a Host,
     name: &str,
     message: &Message,
+    keys: &(impl Iterator<Item = &'k str> + Clone),
     route: &mut Route<'a>,
     pending: &mut Vec<String>,
 ) {
     if name.is_empty() {
         return route
             .queues
-            .extend(keys(message).filter_map(|key| Some(host.queues.get_key_value(key)?.0.as_str())));
+            .extend(keys.clone().filter_map(|key| Some(host.queues.get_key_value(key)?.0.as_str())));
     }
     let Some(exchange) = exchange(Some(host), name) else { return };
     let argument = |name| stored(&exchange.arguments).get(name).and_then(Value::as_str).map(str::to_owned);
@@ -84,9 +94,9 @@ fn visit<'a>(
     };
     let all = || host.bindings(name, None).iter();
     match routes_as.as_deref().unwrap_or(&exchange.kind) {
-        "direct" => keys(message).flat_map(|key| host.bindings(name, Some(key))).for_each(&mut follow),
+        "direct" => keys.clone().flat_map(|key| host.bindings(name, Some(key))).for_each(&mut follow),
         "topic" => {
-            all().filter(|it| keys(message).any(|key| matches_topic(&it.key, key))).for_each(&mut follow);
+            all().filter(|it| keys.clone().any(|key| matches_topic(&it.key, key))).for_each(&mut follow);
         }
         "headers" => all()
             .filter(|it| matches_headers(&stored(&it.arguments), message.properties.headers.as_ref()))

@@ -1,12 +1,14 @@
 //! The metrics of the queues that this broker leads, summed over their partitions here. They are half a second old at most.
 
-use crate::clock;
 use crate::routing::Images;
 use crate::views::Views;
-use mq_engine::queues::{ACK_AGE_BOUNDS_MS, Summary};
+use crate::{amqp, clock};
+use mq_engine::controller::DeclaredQueue;
+use mq_engine::queues::{ACK_AGE_BOUNDS_MS, DiscardCause, Summary};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, NoLabelSet};
 use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::Counter;
 use std::fmt;
 use std::sync::Arc;
 
@@ -21,6 +23,7 @@ pub(super) struct QueueMetrics {
     pub(super) images: Arc<Images>,
     /// How many queues have series of their own.
     pub(super) queues_max: usize,
+    pub(super) unroutable: Counter,
 }
 
 impl fmt::Debug for QueueMetrics {
@@ -42,12 +45,11 @@ const GAUGES: [Series; 5] = [
         it.trimmed_count
     }),
 ];
-const COUNTERS: [Series; 3] = [
+const COUNTERS: [Series; 2] = [
     ("queue_delivered_records", "Deliveries.", |it| it.totals.delivered),
     ("queue_redelivered_records", "Deliveries of records that may have been delivered before.", |it| {
         it.totals.redelivered
     }),
-    ("queue_discarded_records", "Dead letters that were not kept.", |it| it.totals.discarded),
 ];
 
 impl QueueMetrics {
@@ -59,7 +61,8 @@ impl QueueMetrics {
                 topic.partitions.iter().flat_map(|partition| self.views.queues.of(partition.quorum)),
             );
             for (group, info) in &topic.queues {
-                let own = Vec::from_iter(led.extract_if(.., |summary| summary.queue == info.id));
+                let mut own = Vec::from_iter(led.extract_if(.., |summary| summary.queue == info.id));
+                own.iter_mut().for_each(|summary| amqp::correct_for_stream(summary, &image, topic, group));
                 all.extend(
                     (!own.is_empty())
                         .then(|| (ByQueue { topic: topic.name.clone(), group: group.clone() }, own)),
@@ -68,6 +71,36 @@ impl QueueMetrics {
         }
         all.truncate(self.queues_max);
         all
+    }
+
+    /// Each cause has its series from the start: `increase()` misses the first value of a series.
+    fn encode_discards(
+        &self,
+        encoder: &mut DescriptorEncoder,
+        queues: &[(ByQueue, Vec<Summary>)],
+    ) -> fmt::Result {
+        let help = "Records that were given up although no consumer had accepted them, by cause.";
+        let mut family =
+            encoder.encode_descriptor("queue_discarded_records", help, None, MetricType::Counter)?;
+        let mut encode = |topic: &str, group: &str, cause: &str, count: u64| {
+            let labels = [("topic", topic), ("group", group), ("cause", cause)];
+            family.encode_family(&labels)?.encode_counter::<NoLabelSet, _, u64>(&count, None)
+        };
+        for (ByQueue { topic, group }, summaries) in queues {
+            for cause in DiscardCause::ALL {
+                encode(
+                    topic,
+                    group,
+                    cause.name(),
+                    summaries.iter().map(|it| it.totals.discarded_for(cause)).sum(),
+                )?;
+            }
+            encode(topic, group, "trimmed", summaries.iter().map(|it| it.trimmed_count).sum())?;
+        }
+        match self.unroutable.get() {
+            0 => Ok(()),
+            count => encode("", DeclaredQueue::GROUP, "unroutable", count),
+        }
     }
 }
 
@@ -89,6 +122,7 @@ impl Collector for QueueMetrics {
                 }
             }
         }
+        self.encode_discards(&mut encoder, &queues)?;
         let help = "The age of the oldest record that is ready or locked.";
         let mut family =
             encoder.encode_descriptor("queue_oldest_age_seconds", help, None, MetricType::Gauge)?;

@@ -73,6 +73,11 @@ impl Span {
         Ok(span)
     }
 
+    /// Whether it is known when each record was appended.
+    pub(super) fn has_times(&self) -> bool {
+        self.appended_at_ms.len() == self.records.len()
+    }
+
     /// The position of the first record at or after this offset.
     pub(super) fn position(&self, offset: u64) -> usize {
         // Without gaps, a record is as far from the first one as its offset.

@@ -1,19 +1,15 @@
 //! What the broker that leads a queue does unasked: passes dead letters on, appends records again that pin the log, and
 //! deletes queues that are abandoned.
-//!
-//! A dead letter is settled only after its copy is stored. So a failure in between gives a second copy, and loses none.
 
-use super::{QueuePartition, Receipt, ResolvedQueue, lock};
+use super::dead_letters::passes_dead_letters_on;
+use super::{QueuePartition, ResolvedQueue, lock};
 use crate::api::{self, Error};
 use crate::broker::{Inner, WhenFull};
 use crate::forward::{Caller, WRONG_REPLY};
 use mq_auth::Session;
-use mq_engine::controller::{Image, QueueAction, QueueChange, QueueConfig};
-use mq_engine::queues::{
-    DELIVER_AT_HEADER, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary, TTL_HEADER,
-};
+use mq_engine::controller::{Image, QueueAction, QueueChange};
+use mq_engine::queues::{Facts, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary};
 use mq_types::batch::{BatchBuilder, NewRecord, Record, ValidateOptions, validate};
-use mq_types::partitioner::partition_for_key;
 use mq_types::{Compression, ErrorReason, QuorumId};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
@@ -25,7 +21,7 @@ use tokio::time::{MissedTickBehavior, interval};
 /// How often chores that are left over are tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long the deletion of a queue waits for its dead letters to be passed on, and how often it looks.
-const DEAD_LETTERS_WAIT: Duration = Duration::from_secs(2);
+pub(super) const DEAD_LETTERS_WAIT: Duration = Duration::from_secs(2);
 const DEAD_LETTERS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How many bytes of records one step of a chore holds, and how many steps of all queues run at the same time.
 const STEP_BYTES: usize = 1 << 20;
@@ -63,8 +59,12 @@ impl LedQueues {
 }
 
 impl Inner {
-    /// Runs the chores of each partition one after the other, and those of different partitions side by side.
     pub(crate) async fn do_chores(self: Arc<Self>) {
+        tokio::join!(self.do_chores_of_partitions(), self.report_discards());
+    }
+
+    /// Runs the chores of each partition one after the other, and those of different partitions side by side.
+    async fn do_chores_of_partitions(self: &Arc<Self>) {
         let (led, mut retries) = (&self.views.queues, interval(RETRY_INTERVAL));
         retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut tasks, mut busy, steps) =
@@ -76,12 +76,14 @@ impl Inner {
                 _ = retries.tick() => {
                     self.queues.publisher.forget_deleted(&self.images.current());
                     let all = lock(&led.summaries);
+                    let has_dead = |quorum| all.get(&quorum).is_some_and(|all| all.iter().any(|it| it.dead_count > 0));
+                    self.queues.partly_passed.retain(has_dead);
                     lock(&led.news).extend(all.iter().filter(|(_, all)| all.iter().any(may_have_chores)).map(|(quorum, _)| quorum));
                 }
             }
             for quorum in Vec::from_iter(lock(&led.news).extract_if(.., |quorum| !busy.contains(quorum))) {
                 busy.insert(quorum);
-                let (inner, steps) = (Arc::clone(&self), Arc::clone(&steps));
+                let (inner, steps) = (Arc::clone(self), Arc::clone(&steps));
                 tasks.spawn(async move {
                     for summary in inner.views.queues.of(quorum).into_iter().filter(may_have_chores) {
                         if let Err(error) = inner.do_chores_of(quorum, &summary, &steps).await {
@@ -102,20 +104,17 @@ impl Inner {
     ) -> Result<(), Error> {
         let (caller, image) = (&Caller::new(Session::local("queues")), self.images.current());
         let Some(of) = find_queue(&image, quorum, summary.queue) else { return Ok(()) };
-        let (passes_on, mut outcome) = (passes_dead_letters_on(&image, &of.queue), Ok(()));
-        for (selection, is_due) in
-            [(Selection::Dead, summary.dead_count > 0 && passes_on), (Selection::Pinning, summary.is_pinning)]
-        {
-            let mut from = is_due.then_some(0);
-            while let Some(first) = from {
-                let _step = steps.acquire().await;
-                let records = self.read_selected(caller, &of, selection, first).await?;
-                from = records.last().map(|(item, _)| item.offset + 1);
-                match selection {
-                    Selection::Dead => outcome = outcome.and(self.pass_on(caller, &of, records).await),
-                    _ => self.append_again(caller, &of, records).await?,
-                }
-            }
+        let passes_on = passes_dead_letters_on(&image, &of.queue);
+        let outcome = match summary.dead_count > 0 && passes_on {
+            true => self.pass_dead_letters_on(caller, &of, steps).await,
+            false => Ok(()),
+        };
+        let mut from = summary.is_pinning.then_some(0);
+        while let Some(first) = from {
+            let _step = steps.acquire().await;
+            let records = self.read_selected(caller, &of, Selection::Pinning, first).await?;
+            from = records.last().map(|(item, _)| item.offset + 1);
+            self.append_again(caller, &of, records).await?;
         }
         if summary.is_abandoned {
             self.delete_if_abandoned(caller, &of.queue, passes_on).await?;
@@ -164,7 +163,7 @@ impl Inner {
     }
 
     /// Reads about [`STEP_BYTES`] of the selected records from this offset on. Some offsets have no record.
-    async fn read_selected(
+    pub(super) async fn read_selected(
         &self,
         caller: &Caller,
         of: &QueuePartition,
@@ -181,9 +180,7 @@ impl Inner {
                 Err(error) if error.reason() == ErrorReason::CorruptLog => continue,
                 record => record?,
             };
-            size_bytes += record
-                .as_ref()
-                .map_or(0, |record| mq_engine::queues::Facts::of(record, 0).size_bytes as usize);
+            size_bytes += record.as_ref().map_or(0, |record| Facts::of(record, 0).size_bytes as usize);
             records.push((item, record));
             if size_bytes >= STEP_BYTES {
                 break;
@@ -192,64 +189,12 @@ impl Inner {
         Ok(records)
     }
 
-    async fn pass_on(
-        self: &Arc<Self>,
+    pub(super) async fn settle(
+        &self,
         caller: &Caller,
         of: &QueuePartition,
-        dead: Vec<(Item, Option<Record>)>,
+        offsets: Vec<u64>,
     ) -> Result<(), Error> {
-        let (mut sent, mut offsets, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
-        if !dead.is_empty() {
-            self.confirmed_image(caller).await?;
-        }
-        for (item, record) in dead {
-            let receipts = match (record, QueueConfig::dead_letter_topic(of.queue.configs())) {
-                (None, _) => Ok(Vec::new()),
-                (Some(record), Some(topic)) => {
-                    self.publish_dead_letter(of, &item, &record, topic).map(|receipt| vec![receipt])
-                }
-                (Some(record), None) => {
-                    self.publish_to_dead_letter_exchange(&of.queue, &item.death.unwrap_or_default(), &record)
-                        .await
-                }
-            };
-            sent.push((item.offset, receipts));
-        }
-        for (offset, receipts) in sent {
-            match async { are_stored(&receipts?).await }.await {
-                Ok(()) => offsets.push(offset),
-                Err(error) => outcome = Err(error),
-            }
-        }
-        self.settle(caller, of, offsets).await.and(outcome)
-    }
-
-    fn publish_dead_letter(
-        self: &Arc<Self>,
-        of: &QueuePartition,
-        item: &Item,
-        record: &Record,
-        topic: &str,
-    ) -> Result<Receipt, Error> {
-        let image = self.images.current();
-        let topic = image.topic(topic).ok_or_else(|| Error::UnknownTopic { topic: topic.to_owned() })?;
-        let count = topic.partitions.len() as u32;
-        let partition =
-            record.key.as_ref().map_or(of.partition % count, |key| partition_for_key(key, count).0);
-        let death = item.death.clone().unwrap_or_default();
-        let origin = format!("{}/{}@{}", of.queue.topic.name, of.partition, item.offset);
-        let changes = [
-            (DELIVER_AT_HEADER, None),
-            (TTL_HEADER, None),
-            ("mq-dead-origin", Some(origin.as_str())),
-            ("mq-dead-group", Some(of.queue.group.as_str())),
-            ("mq-dead-cause", Some(death.cause().name())),
-            ("mq-dead-reason", Some(death.reason.as_str()).filter(|reason| !reason.is_empty())),
-        ];
-        Ok(with_new_record(record, &changes, |record| self.publish(topic, partition, record)))
-    }
-
-    async fn settle(&self, caller: &Caller, of: &QueuePartition, offsets: Vec<u64>) -> Result<(), Error> {
         match offsets.is_empty() {
             true => Ok(()),
             false => self.call_queue(caller, of, Operation::Cancel(Offsets { offsets })).await.map(drop),
@@ -263,20 +208,25 @@ impl Inner {
         pinning: Vec<(Item, Option<Record>)>,
     ) -> Result<(), Error> {
         let (mut builder, mut originals, mut empty) = (BatchBuilder::new(), Vec::new(), Vec::new());
+        let quorum = of.resolved().quorum;
         for (item, record) in pinning {
             let Some(record) = record else {
                 empty.push(item.offset);
                 continue;
             };
-            let origin = item.offset.to_string();
-            if with_new_record(&record, &[("mq-copy-of", Some(&origin))], |record| builder.push(record))
-                .is_ok()
-            {
+            let appended_at_ms = match self.appended_at_ms(quorum, item.location).await {
+                Err(error) if error.reason() == ErrorReason::CorruptLog => continue,
+                found => found?,
+            };
+            let Some(appended_at_ms) = appended_at_ms else { continue };
+            let headers = Facts::of(&record, appended_at_ms).headers_of_copy(item.offset);
+            let changes = headers.each_ref().map(|(key, value)| (*key, Some(value.as_str())));
+            if with_new_record(&record, &changes, |record| builder.push(record)).is_ok() {
                 originals.push(item.offset);
             }
         }
         if !originals.is_empty() {
-            let (quorum, batch) = (of.resolved().quorum, builder.finish(Compression::None));
+            let batch = builder.finish(Compression::None);
             let options = ValidateOptions {
                 size_bytes_max: usize::MAX,
                 decompressed_bytes_max: self.limits.decompressed_bytes_max,
@@ -295,24 +245,7 @@ impl Inner {
     }
 }
 
-fn passes_dead_letters_on(image: &Image, queue: &ResolvedQueue) -> bool {
-    QueueConfig::dead_letter_topic(queue.configs()).is_some()
-        || crate::amqp::has_dead_letter_exchange(image, queue)
-}
-
-/// Whether the copies of a dead letter are stored. If one is, queues that refuse theirs go without, as in RabbitMQ: each
-/// further attempt would give the others another copy.
-async fn are_stored(receipts: &[Receipt]) -> Result<(), Error> {
-    let outcomes = futures::future::join_all(receipts.iter().map(Receipt::outcome)).await;
-    let has_copy = outcomes.iter().any(Result::is_ok);
-    outcomes
-        .into_iter()
-        .filter_map(Result::err)
-        .find(|error| !has_copy || super::is_passing(error))
-        .map_or(Ok(()), Err)
-}
-
-fn find_queue(image: &Image, quorum: QuorumId, id: u64) -> Option<QueuePartition> {
+pub(super) fn find_queue(image: &Image, quorum: QuorumId, id: u64) -> Option<QueuePartition> {
     let (topic, partition) = image.partition(quorum)?;
     let (group, _) = topic.queues.iter().find(|(_, info)| info.id == id)?;
     Some(QueuePartition { queue: ResolvedQueue::of(topic, group).ok()?, partition: partition.id.0 })

@@ -4,17 +4,19 @@
 //! other reader, so no record passes through an engine, and no reply of a leader is large.
 //!
 //! Reading order: `cache` and `reading`, `subscription` (a consumer), `publisher` (records that the broker appends
-//! itself), `chores` (what the leader of a queue does unasked).
+//! itself), `chores` (what the leader of a queue does unasked), `dead_letters`, `discards`.
 
 mod cache;
 mod chores;
+mod dead_letters;
+mod discards;
 mod publisher;
 mod reading;
 mod subscription;
 
 pub(crate) use cache::RecordCache;
 pub(crate) use chores::LedQueues;
-pub(crate) use publisher::{Publisher, Receipt};
+pub(crate) use publisher::{Oversize, Publisher, Receipt};
 pub(crate) use reading::ScanReader;
 pub use subscription::{SubscribeOptions, Subscription};
 
@@ -178,19 +180,23 @@ pub(crate) struct Queues {
     request_bytes: Arc<Semaphore>,
     pub(crate) cache: Arc<RecordCache>,
     pub(crate) publisher: Publisher,
+    partly_passed: dead_letters::PartlyPassed,
+    discards: discards::UnreportedDiscards,
     last_number: AtomicU64,
 }
 
 impl Default for Queues {
     fn default() -> Queues {
         let permits = || Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize));
-        let (cache, publisher, last_number) = Default::default();
+        let (cache, publisher, partly_passed, discards, last_number) = Default::default();
         Queues {
             pull_bytes: permits(),
             anonymous_pull_bytes: permits(),
             request_bytes: permits(),
             cache,
             publisher,
+            partly_passed,
+            discards,
             last_number,
         }
     }

@@ -22,6 +22,8 @@ use tokio::time::{Instant, sleep};
 const BATCH_BYTES: usize = 1 << 20;
 /// How many bytes may be queued for all partitions together.
 const WAITING_BYTES_MAX: usize = 256 << 20;
+/// How many more may be queued by those who cannot wait for room.
+const RESERVE_BYTES: usize = 64 << 20;
 /// For how long a batch is repeated. While a disk is full there is no limit.
 const APPEND_TIME_MAX: Duration = Duration::from_secs(30);
 /// How long one attempt may take, and the pause after one that has failed.
@@ -47,7 +49,7 @@ struct Sender {
 
 #[derive(Default)]
 struct State {
-    batches: VecDeque<(BatchBuilder, Arc<Fate>)>,
+    batches: VecDeque<QueuedRecords>,
     is_sending: bool,
     /// The identity of the next batch, while no task is sending.
     producer: Option<ProducerIdentity>,
@@ -57,41 +59,86 @@ struct State {
     limit: Option<(Arc<Topic>, usize)>,
 }
 
-/// What has become of a batch: its records before this position are stored, and the others have this error.
-type Fate = SetOnce<Result<(), (u32, Error)>>;
+/// A batch that waits for its turn.
+struct QueuedRecords {
+    builder: BatchBuilder,
+    compression: Compression,
+    result: Arc<BatchResult>,
+}
+
+/// What to do with a record that is too large for its topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Oversize {
+    Refuse,
+    /// Refuse it only if it is too large when it is compressed, too.
+    Compress,
+}
+
+type BatchResult = SetOnce<Result<(), Shortfall>>;
+
+/// Which records of a batch are not stored, and why.
+pub(super) struct Shortfall {
+    /// The records before this position are stored.
+    pub(super) stored_count: u32,
+    pub(super) error: Error,
+    /// Whether the queue that has refused the others has made dead letters of them.
+    pub(super) are_dead_letters: bool,
+}
 
 /// Says when a record is stored.
 #[derive(Clone)]
 pub(crate) struct Receipt {
-    fate: Arc<Fate>,
+    /// The partition that the record goes to.
+    pub(super) quorum: QuorumId,
+    result: Arc<BatchResult>,
     position: u32,
 }
 
+impl Shortfall {
+    fn after(stored_count: u32, error: Error) -> Shortfall {
+        Shortfall { stored_count, error, are_dead_letters: false }
+    }
+}
+
 impl Receipt {
-    fn refused(error: Error) -> Receipt {
-        Receipt { fate: Arc::new(SetOnce::new_with(Some(Err((0, error))))), position: 0 }
+    fn refused(quorum: QuorumId, error: Error) -> Receipt {
+        Receipt {
+            quorum,
+            result: Arc::new(SetOnce::new_with(Some(Err(Shortfall::after(0, error))))),
+            position: 0,
+        }
+    }
+
+    /// Why the record is not stored, if that is known by now.
+    pub(super) fn shortfall(&self) -> Option<&Shortfall> {
+        self.result.get()?.as_ref().err().filter(|shortfall| self.position >= shortfall.stored_count)
     }
 
     /// The error of a record that is too large for its topic. It is known at once.
     pub(crate) fn size_error(&self) -> Option<&Error> {
-        self.fate
-            .get()?
-            .as_ref()
-            .err()
-            .map(|(_, error)| error)
-            .filter(|error| error.reason() == ErrorReason::BatchTooLarge)
+        Some(&self.shortfall()?.error).filter(|error| error.reason() == ErrorReason::BatchTooLarge)
     }
 
     pub(crate) fn is_done(&self) -> bool {
-        self.fate.initialized()
+        self.result.initialized()
     }
 
     pub(crate) async fn outcome(&self) -> Result<(), Error> {
-        match self.fate.wait().await {
-            Err((stored_count, error)) if self.position >= *stored_count => Err(error.clone()),
-            _ => Ok(()),
-        }
+        self.result.wait().await;
+        self.shortfall().map_or(Ok(()), |shortfall| Err(shortfall.error.clone()))
     }
+
+    /// The same for a dead letter, which is not lost if its new queue makes a dead letter of it again.
+    pub(super) async fn outcome_of_dead_letter(&self) -> Result<(), Error> {
+        let outcome = self.outcome().await;
+        if self.shortfall().is_some_and(|shortfall| shortfall.are_dead_letters) { Ok(()) } else { outcome }
+    }
+}
+
+/// The size of a batch with only this record.
+fn compressed_bytes(record: &NewRecord<'_>) -> usize {
+    let mut builder = BatchBuilder::new();
+    builder.push(record).map_or(usize::MAX, |()| builder.finish(Compression::Zstd).len_bytes())
 }
 
 fn queued_bytes(builder: &BatchBuilder) -> usize {
@@ -108,6 +155,11 @@ impl Publisher {
                 ended.await;
             }
         }
+    }
+
+    /// Whether a sender may queue a record. It cannot wait for room, since its own batches may take all of that.
+    pub(crate) fn has_reserve(&self) -> bool {
+        self.waiting_bytes.load(Ordering::Relaxed) < WAITING_BYTES_MAX + RESERVE_BYTES
     }
 
     pub(crate) fn is_blocked(&self) -> bool {
@@ -128,6 +180,7 @@ impl Inner {
         topic: &Arc<Topic>,
         partition: u32,
         record: &NewRecord<'_>,
+        oversize: Oversize,
     ) -> Receipt {
         let new = || Arc::new(Sender { topic: topic.id, partition, state: Mutex::default() });
         let quorum = topic.partitions[partition as usize].quorum;
@@ -139,51 +192,60 @@ impl Inner {
             .get_or_insert_with(|| (Arc::clone(topic), TopicConfig::of(topic).max_message_bytes as usize))
             .1;
         let fits = |builder: &BatchBuilder| builder.size_bytes_with(record) <= max_bytes.min(BATCH_BYTES);
-        if !state.batches.back().is_some_and(|(builder, _)| fits(builder)) {
+        if !state.batches.back().is_some_and(|newest| fits(&newest.builder)) {
             let builder =
                 BatchBuilder::with_capacity(std::mem::take(&mut state.last_size_bytes).min(BATCH_BYTES));
             let size_bytes = builder.size_bytes_with(record);
-            if size_bytes > max_bytes {
+            let compression = if size_bytes > max_bytes { Compression::Zstd } else { Compression::None };
+            if size_bytes > max_bytes
+                && (oversize == Oversize::Refuse || compressed_bytes(record) > max_bytes)
+            {
                 let (size_bytes, max_bytes) = (Some(size_bytes as u64), max_bytes as u64);
-                return Receipt::refused(Error::BatchTooLarge {
-                    limit: SizeLimit::Batch,
-                    size_bytes,
-                    max_bytes,
-                });
+                return Receipt::refused(
+                    quorum,
+                    Error::BatchTooLarge { limit: SizeLimit::Batch, size_bytes, max_bytes },
+                );
             }
-            state.batches.push_back((builder, Arc::default()));
+            state.batches.push_back(QueuedRecords { builder, compression, result: Arc::default() });
         }
         if !std::mem::replace(&mut state.is_sending, true) {
             tokio::spawn(Arc::clone(self).send_batches(Arc::clone(&sender), state.producer.take()));
         }
-        let (builder, fate) = state.batches.back_mut().expect("there is a batch with room");
+        let QueuedRecords { builder, result, .. } =
+            state.batches.back_mut().expect("there is a batch with room");
         let (position, bytes_before) = (builder.record_count(), queued_bytes(builder));
         if let Err(error) = builder.push(record) {
-            return Receipt::refused(Error::CorruptBatch { problem: error.to_string() });
+            return Receipt::refused(quorum, Error::CorruptBatch { problem: error.to_string() });
         }
         self.queues
             .publisher
             .waiting_bytes
             .fetch_add(queued_bytes(builder) - bytes_before, Ordering::Relaxed);
-        Receipt { fate: Arc::clone(fate), position }
+        Receipt { quorum, result: Arc::clone(result), position }
     }
 
     async fn send_batches(self: Arc<Self>, sender: Arc<Sender>, mut producer: Option<ProducerIdentity>) {
         let caller = Caller::new(Session::local("queues"));
         loop {
-            let (mut builder, fate) = {
+            let QueuedRecords { mut builder, compression, result } = {
                 let mut state = lock(&sender.state);
                 let Some(next) = state.batches.pop_front() else {
                     (state.is_sending, state.producer) = (false, producer);
                     return;
                 };
-                state.last_size_bytes = next.0.size_bytes() * 5 / 4;
+                state.last_size_bytes = next.builder.size_bytes() * 5 / 4;
                 next
             };
             if !builder.is_empty() {
-                let (size_bytes, batch) =
-                    (queued_bytes(&builder), builder.finish_as(producer, Compression::None));
-                let _ = fate.set(self.append_what_fits(&caller, &sender, batch, &mut producer).await);
+                let (size_bytes, batch) = (queued_bytes(&builder), builder.finish_as(producer, compression));
+                match self.append_what_fits(&caller, &sender, batch.clone(), &mut producer).await {
+                    Err(shortfall) if shortfall.error.reason() == ErrorReason::QueueFull => {
+                        let answer = move |shortfall| drop(result.set(Err(shortfall)));
+                        let partition = (sender.topic, sender.partition);
+                        self.dead_letter_refused(&caller, partition, &batch, shortfall, answer).await;
+                    }
+                    outcome => drop(result.set(outcome)),
+                }
                 self.queues.publisher.waiting_bytes.fetch_sub(size_bytes, Ordering::Relaxed);
                 self.queues.publisher.batch_ended.notify_waiters();
             }
@@ -197,14 +259,15 @@ impl Inner {
         sender: &Sender,
         mut batch: Batch,
         producer: &mut Option<ProducerIdentity>,
-    ) -> Result<(), (u32, Error)> {
-        let mut fate = Ok(());
+    ) -> Result<(), Shortfall> {
+        let mut outcome = Ok(());
         while let Err(error) = self.append_once(caller, sender, &mut batch, producer).await {
             let room = error.metadata().get("room").and_then(|room| room.parse().ok()).unwrap_or(0);
-            let Some(shorter) = first_records(&batch, room) else { return Err((0, error)) };
-            (batch, fate) = (shorter, Err((room, error)));
+            let Some(shorter) = first_records(&batch, room) else { return Err(Shortfall::after(0, error)) };
+            batch = shorter;
+            outcome = Err(Shortfall::after(room, error));
         }
-        fate
+        outcome
     }
 
     /// Sends a batch until it is stored, or refused for good.

@@ -11,8 +11,9 @@ use mq_engine::Input;
 use mq_engine::fetch::Isolation;
 use mq_engine::queues::{Facts, Scan, Scanned};
 use mq_log::ReadError;
-use mq_types::Offset;
 use mq_types::batch::Record;
+use mq_types::{Offset, QuorumId};
+use std::ops::Range;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -41,13 +42,15 @@ impl ScanReader {
     /// Carries out a scan away from the shard's thread, unless its records are decoded already.
     pub(crate) fn scan(self: &Arc<Self>, scan: Scan, inbox: &Arc<Inbox>, runtime: &Handle) {
         let cached = self.cache.get(scan.quorum, scan.locations.start);
-        if let Some(span) = cached.filter(|span| span.appended_at_ms.len() == span.records.len()) {
+        if let Some(span) = cached.filter(|span| span.has_times()) {
             return inbox.push([Input::Scanned { outcome: Ok(facts(&span, &scan)), scan }]);
         }
         let (reader, inbox) = (Arc::clone(self), Arc::clone(inbox));
         let work = move |_permit| {
-            let outcome =
-                reader.read(&scan).map(|span| facts(&span, &scan)).map_err(|error| error.to_string());
+            let outcome = reader
+                .read(scan.quorum, &scan.locations)
+                .map(|span| facts(&span, &scan))
+                .map_err(|error| error.to_string());
             inbox.push([Input::Scanned { scan, outcome }]);
         };
         match Arc::clone(&self.reads).try_acquire_owned() {
@@ -62,11 +65,9 @@ impl ScanReader {
         }
     }
 
-    fn read(&self, scan: &Scan) -> Result<Arc<Span>, Error> {
-        let (view, reader) =
-            self.views.view(scan.quorum).zip(self.views.reader(scan.quorum)).ok_or(NO_LEADER)?;
-        let (from, bytes_max) =
-            (Offset(scan.locations.start), read_bytes(scan.locations.end - scan.locations.start));
+    fn read(&self, quorum: QuorumId, locations: &Range<u64>) -> Result<Arc<Span>, Error> {
+        let (view, reader) = self.views.view(quorum).zip(self.views.reader(quorum)).ok_or(NO_LEADER)?;
+        let (from, bytes_max) = (Offset(locations.start), read_bytes(locations.end - locations.start));
         let read = reader.read(from, view.last_stable, bytes_max).map_err(|error| {
             if let ReadError::Corrupt(range) = &error {
                 self.corrupt_ranges.record(&reader, range);
@@ -85,7 +86,7 @@ impl ScanReader {
             batches.iter().filter_map(|batch| Some(times.find(|time| time.0 == batch.base_offset())?.1)),
         );
         let span = Span::decode(from.0..read.next_offset.0, &batches, &times, self.decompressed_bytes_max)?;
-        Ok(self.cache.insert(scan.quorum, span))
+        Ok(self.cache.insert(quorum, span))
     }
 }
 
@@ -109,6 +110,30 @@ pub(crate) struct RecordReader<'a> {
 }
 
 impl Inner {
+    pub(crate) fn scan_reader(&self) -> ScanReader {
+        ScanReader {
+            cache: Arc::clone(&self.queues.cache),
+            views: Arc::clone(&self.views),
+            corrupt_ranges: Arc::clone(&self.corrupt_ranges),
+            reads: Arc::clone(&self.fetch_reads),
+            decompressed_bytes_max: self.limits.decompressed_bytes_max,
+        }
+    }
+
+    /// When the record at this location was appended, as this broker's replica has it; `None`: there is none.
+    pub(super) async fn appended_at_ms(&self, quorum: QuorumId, location: u64) -> Result<Option<i64>, Error> {
+        let span = match self.queues.cache.get(quorum, location).filter(|span| span.has_times()) {
+            Some(span) => span,
+            None => {
+                let (reader, _permit) = (self.scan_reader(), self.fetch_reads.acquire().await);
+                let read =
+                    tokio::task::spawn_blocking(move || reader.read(quorum, &(location..location + 1)));
+                read.await.map_err(|_| NO_LEADER)??
+            }
+        };
+        Ok(span.get(location).and_then(|_| span.appended_at_ms.get(span.position(location)).copied()))
+    }
+
     pub(crate) fn record_reader(&self, caller: &Caller, partition: ResolvedPartition) -> RecordReader<'_> {
         let caller = Caller { only_leader: None, isolation: Isolation::Committed, ..caller.clone() };
         RecordReader { inner: self, caller, partition, span: None, spans_bytes: 0 }

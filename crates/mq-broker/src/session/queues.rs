@@ -156,9 +156,15 @@ impl BrokerSession {
     /// The queue is gone, or the partition has no leader.
     pub async fn describe_queue(&self, of: &QueuePartition) -> Result<Summary, Error> {
         self.authorize_on(of, Describe, Describe)?;
-        let Reply::Described(summary) = self.call_queue(of, Operation::Describe(false)).await? else {
+        let Reply::Described(mut summary) = self.call_queue(of, Operation::Describe(false)).await? else {
             return Err(WRONG_REPLY);
         };
+        crate::amqp::correct_for_stream(
+            &mut summary,
+            &self.inner.images.current(),
+            &of.queue.topic,
+            &of.queue.group,
+        );
         Ok(*summary)
     }
 

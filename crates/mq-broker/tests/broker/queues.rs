@@ -6,6 +6,9 @@ use mq_broker::queues::{Ack, Operation, Role, Token, Verdict};
 use mq_broker::{
     Broker, Credit, Options, QueueDefaults, QueuePartition, SubscribeOptions, Subscription, WhenFull,
 };
+use mq_types::Compression;
+use mq_types::batch::{BatchBuilder, NewRecord};
+use mq_types::partitioner::murmur2;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -66,6 +69,39 @@ async fn dead_letters_move_to_their_topic_and_metrics_count_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_keep_what_they_had_also_if_they_are_as_large_as_their_topic_allows() {
+    let directory = running::directory();
+    let broker = running::start(directory.path()).await;
+    create(&broker, "jobs", 1).await;
+    create_with(&broker, "failed", 1, &[("max.message.bytes", "1024")]).await.unwrap();
+    queue(&broker, "jobs", &[("dead.letter.topic", "failed")]).await;
+    let noise = Vec::from_iter((0..235_u32).flat_map(|at| murmur2(&at.to_be_bytes()).to_be_bytes()));
+    let values = [&b"small"[..], &[b'x'; 5_000], &noise];
+    let mut builder = BatchBuilder::new();
+    for value in values {
+        let headers = &[("h", None), ("h", Some(&b"2"[..])), ("mq-ttl-ms", Some(b"1"))];
+        builder
+            .push(&NewRecord { timestamp_ms: 7, key: Some(b"\xff"), value: Some(value), headers })
+            .unwrap();
+    }
+    let produce = running::request(running::partition("jobs", 0), builder.finish(Compression::None));
+    client(&broker).produce(produce, WhenFull::Wait).await.unwrap().outcome().await.unwrap();
+
+    let failed = running::resolved(&broker, "failed", 0);
+    wait_until("all are copied", || client(&broker).view(failed.quorum).unwrap().high_watermark.0 == 3).await;
+    let batches = client(&broker).fetch(&failed, 0, 1 << 20).await.unwrap().batches;
+    let records = Vec::from_iter(batches.iter().flat_map(|batch| batch.records(1 << 20).unwrap().flatten()));
+    let all = ["h", "h", "mq-dead-origin", "mq-dead-group", "mq-dead-cause", "mq-dead-ttl-ms"];
+    assert_eq!(records.len(), 3);
+    for ((record, value), keys) in records.iter().zip(values).zip([&all[..], &all, &all[..2]]) {
+        assert_eq!((record.timestamp_ms, record.key.as_deref()), (7, Some(&b"\xff"[..])));
+        assert_eq!(record.value.as_deref(), Some(value));
+        assert_eq!(Vec::from_iter(record.headers.iter().map(|header| header.key.as_str())), keys);
+    }
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dead_letter_does_not_pin_the_log_and_keeps_its_offset_over_a_restart() {
     let directory = running::directory();
     let options = || Options { retention_interval_ms: 100, ..running::options(directory.path()) };
@@ -78,6 +114,7 @@ async fn a_dead_letter_does_not_pin_the_log_and_keeps_its_offset_over_a_restart(
         produce(&broker, "jobs", 0, &[&filler]).await;
     }
     let pulled = pull(&broker, &jobs, 13).await;
+    let appended_at_ms = client(&broker).describe_queue(&jobs).await.unwrap().oldest_appended_at_ms;
     ack(&broker, &jobs, Verdict::Reject, &pulled[..1]).await;
     ack(&broker, &jobs, Verdict::Accept, &pulled[1..]).await;
     wait_until("the log is trimmed", || client(&broker).view(quorum).unwrap().log_start.0 > 8).await;
@@ -89,6 +126,8 @@ async fn a_dead_letter_does_not_pin_the_log_and_keeps_its_offset_over_a_restart(
     assert_eq!(client(&broker).change_queue(&jobs, Operation::Redrive(Default::default())).await, Ok(1));
     let (token, value) = pull(&broker, &jobs, 1).await.remove(0);
     assert_eq!((token.offset, value.as_str()), (0, "poison"));
+    let summary = client(&broker).describe_queue(&jobs).await.unwrap();
+    assert_eq!(summary.oldest_appended_at_ms, appended_at_ms, "a time to live would count from here");
     stop(&broker).await;
 }
 

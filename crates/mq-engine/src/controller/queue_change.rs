@@ -127,10 +127,10 @@ pub struct Declare {
     /// The configs of a new topic.
     #[prost(btree_map = "string, string", tag = "4")]
     pub topic_configs: BTreeMap<String, String>,
-    /// The brokers of a new topic's replicas. The controller's leader fills this in, and the next field.
+    /// The brokers of a new topic's replicas. The controller's leader fills this in.
     #[prost(uint32, repeated, tag = "5")]
     pub brokers: Vec<u32>,
-    /// How many replicas a new topic should have.
+    /// How many replicas a new topic should have. In a request this is a wish, and 0 is none.
     #[prost(uint32, tag = "6")]
     pub replication_factor: u32,
 }
@@ -224,7 +224,11 @@ fn place_topic(
     (declare.brokers, declare.replication_factor) = match declare.queue.owner {
         Some(owner) => (vec![owner.broker], 1),
         None => {
-            let factor = options.replication_factor_default;
+            let default = options.replication_factor_default;
+            let factor = match declare.replication_factor {
+                0 => default,
+                wish => wish.min(default.max(image.brokers.len() as u32)),
+            };
             (brokers_to_wire(&place_replicas(image, view, 1, factor)?[0]), factor)
         }
     };

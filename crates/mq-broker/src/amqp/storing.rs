@@ -1,0 +1,184 @@
+//! Stores a message in one queue of its route.
+
+use super::arguments::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, MAX_PRIORITY, QueueType};
+use super::message::{Notes, Storing};
+use super::routing::Route;
+use super::{Message, deaths, stored};
+use crate::api::{Error, SizeLimit};
+use crate::broker::Inner;
+use crate::clock;
+use crate::forward::Caller;
+use crate::queueing::{Oversize, Receipt};
+use mq_auth::Session;
+use mq_engine::controller::{Configure, DeclaredQueue, Image, QueueAction, QueueChange, Topic, TopicConfig};
+use mq_types::batch::{BatchBuilder, NewRecord, Record};
+use mq_types::partitioner::partition_for_key;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// In a quorum queue, a message without a priority has this one, and so have those with a lower one.
+const QUORUM_PRIORITY_NORMAL: u8 = 4;
+/// The highest priority that counts in a quorum queue.
+const QUORUM_PRIORITY_HIGHEST: u8 = 31;
+/// How long a message waits for its queue to get priorities. Then it is stored, and the next one asks again.
+const PRIORITIES_WAIT: Duration = Duration::from_secs(1);
+
+/// A queue that takes messages.
+pub(super) struct Target<'a> {
+    pub(super) topic: &'a Arc<Topic>,
+    queue: &'a DeclaredQueue,
+}
+
+/// Where a message comes from. This is the same for all its queues.
+pub(super) struct Source<'a> {
+    /// Whether it has passed an exchange that delays.
+    pub(super) is_delayed: bool,
+    pub(super) notes: Notes,
+    /// The record whose dead letter it is.
+    pub(super) dead: Option<&'a Record>,
+}
+
+impl Source<'_> {
+    fn client(message: &Message, route: &Route<'_>) -> Source<'static> {
+        let notes = Notes {
+            blind_copies: message.header("BCC").cloned(),
+            ignores_cc: false,
+            has_published_deaths: message.header(deaths::HISTORY).is_some(),
+        };
+        Source { is_delayed: route.is_delayed, notes, dead: None }
+    }
+}
+
+impl Target<'_> {
+    /// Calls `take` with the record that a message is in this queue.
+    fn with_record<T>(
+        &self,
+        message: &Message,
+        source: &Source<'_>,
+        take: impl FnOnce(&NewRecord<'_>) -> T,
+    ) -> T {
+        let counts = |priority: &u8| {
+            *priority > QUORUM_PRIORITY_NORMAL || (*priority > 0 && !self.has_quorum_priorities())
+        };
+        // Readers of the topic see the notes, so blind copies are named only where they are needed.
+        let blind_copies =
+            source.notes.blind_copies.as_ref().filter(|_| self.routes_dead_letters_by_their_keys());
+        let how = Storing {
+            now_ms: clock::wall_ms(),
+            is_delayed: source.is_delayed,
+            priority: message.properties.priority.filter(counts),
+            notes: Notes { blind_copies: blind_copies.cloned(), ..source.notes },
+            dead: source.dead,
+        };
+        message.with_record(&how, take)
+    }
+
+    fn has_quorum_priorities(&self) -> bool {
+        let arguments = stored(&self.queue.arguments);
+        QueueType::of(&arguments) == QueueType::Quorum && arguments.get(MAX_PRIORITY).is_none()
+    }
+
+    fn routes_dead_letters_by_their_keys(&self) -> bool {
+        let arguments = stored(&self.queue.arguments);
+        arguments.get(DEAD_LETTER_EXCHANGE).is_some() && arguments.get(DEAD_LETTER_KEY).is_none()
+    }
+}
+
+impl Inner {
+    /// Queues a copy of a client's message for each queue of its route.
+    pub(super) async fn publish_message(
+        self: &Arc<Self>,
+        image: &Image,
+        host: &str,
+        route: &Route<'_>,
+        message: &Message,
+    ) -> Vec<Receipt> {
+        let (source, mut receipts) = (Source::client(message, route), Vec::new());
+        for name in &route.queues {
+            if let Some(target) = self.target(image, host, name) {
+                self.prepare_to_store(&target, message).await;
+                receipts.push(self.store(&target, message, &source));
+            }
+        }
+        receipts
+    }
+
+    /// Checks that a client's message is not too large for any queue of its route.
+    pub(super) fn check_size(
+        &self,
+        image: &Image,
+        host: &str,
+        route: &Route<'_>,
+        message: &Message,
+    ) -> Result<(), Error> {
+        let source = Source::client(message, route);
+        for target in route.queues.iter().filter_map(|name| self.target(image, host, name)) {
+            let size_bytes = target
+                .with_record(message, &source, |record| BatchBuilder::new().size_bytes_with(record))
+                as u64;
+            let max_bytes = TopicConfig::of(target.topic).max_message_bytes;
+            if size_bytes > max_bytes {
+                return Err(Error::BatchTooLarge {
+                    limit: SizeLimit::Batch,
+                    size_bytes: Some(size_bytes),
+                    max_bytes,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// The queue with this name, unless it has ended with its connection.
+    pub(super) fn target<'a>(&self, image: &'a Image, host: &str, name: &str) -> Option<Target<'a>> {
+        let queue = image.topology.queue(host, name)?;
+        let topic = image.topics.get(&queue.topic())?;
+        queue.owner.is_none_or(|owner| !self.has_ended(owner)).then_some(Target { topic, queue })
+    }
+
+    /// Waits until the queue can do justice to the message, and until there is memory for it.
+    pub(super) async fn prepare_to_store(&self, target: &Target<'_>, message: &Message) {
+        if message.properties.priority > Some(QUORUM_PRIORITY_NORMAL) {
+            Box::pin(self.enable_priorities(target)).await;
+        }
+        self.queues.publisher.wait_for_room().await;
+    }
+
+    /// Priorities cost a second sync before each delivery. So a quorum queue gets them with the first message that needs
+    /// them, unless an operator has chosen its order.
+    async fn enable_priorities(&self, target: &Target<'_>) {
+        let image = self.images.current();
+        let info =
+            image.topics.get(&target.topic.id).and_then(|topic| topic.queues.get(DeclaredQueue::GROUP));
+        let is_chosen = info.is_none_or(|info| {
+            info.configs.contains_key("priority.max")
+                || info.configs.get("key.order").is_some_and(|it| it == "true")
+        });
+        if is_chosen || !target.has_quorum_priorities() {
+            return;
+        }
+        let configure = Configure {
+            topic_id: target.queue.topic_id.clone(),
+            set: [("priority.max".to_owned(), QUORUM_PRIORITY_HIGHEST.to_string())].into(),
+            ..Configure::default()
+        };
+        let action = Some(QueueAction::Configure(configure));
+        let change = QueueChange { name: DeclaredQueue::GROUP.to_owned(), host: String::new(), action };
+        let caller = Caller::new(Session::local("queues"));
+        let _ = tokio::time::timeout(PRIORITIES_WAIT, self.change_queues(&caller, change)).await;
+    }
+
+    /// Queues a copy of a message, behind all earlier ones for this queue.
+    pub(super) fn store(
+        self: &Arc<Self>,
+        target: &Target<'_>,
+        message: &Message,
+        source: &Source<'_>,
+    ) -> Receipt {
+        let partition = match target.topic.partitions.len() as u32 {
+            1 => 0,
+            count => partition_for_key(message.routing_key.as_bytes(), count).0,
+        };
+        let oversize = if source.dead.is_some() { Oversize::Compress } else { Oversize::Refuse };
+        target.with_record(message, source, |record| self.publish(target.topic, partition, record, oversize))
+    }
+}

@@ -1,0 +1,83 @@
+//! Tells the leaders of queues what this broker has discarded for them, so that each has all counts of its queue.
+
+use super::chores::find_queue;
+use super::{Receipt, lock};
+use crate::broker::Inner;
+use crate::forward::Caller;
+use futures::StreamExt;
+use mq_auth::Session;
+use mq_engine::controller::{DeclaredQueue, Feature};
+use mq_engine::queues::{DiscardCause, Discards, Operation};
+use mq_types::{ErrorReason, Level, QuorumId};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+const REPORTS_TO_OTHER_BROKERS: Feature =
+    Feature { name: "counting the messages that another broker has discarded", level: Level::SECOND };
+/// The pause between two rounds of reports, and how many reports are on their way at once.
+const REPORT_PAUSE: Duration = Duration::from_millis(100);
+const REPORTS_MAX_COUNT: usize = 32;
+
+/// The partition, the id of the queue, and the cause.
+type Account = (QuorumId, u64, DiscardCause);
+
+/// Discards that no leader knows of yet.
+#[derive(Default)]
+pub(crate) struct UnreportedDiscards {
+    counts: Mutex<BTreeMap<Account, u64>>,
+    has_news: Notify,
+}
+
+impl UnreportedDiscards {
+    /// Counts one record.
+    pub(super) fn add(&self, quorum: QuorumId, queue: u64, cause: DiscardCause) {
+        self.add_many((quorum, queue, cause), 1);
+    }
+
+    fn add_many(&self, account: Account, count: u64) {
+        *lock(&self.counts).entry(account).or_default() += count;
+        self.has_news.notify_one();
+    }
+}
+
+impl Inner {
+    /// Counts a message as discarded if its AMQP queue was full, and has made no dead letter of it.
+    pub(crate) fn count_if_refused(&self, receipt: &Receipt) {
+        let Some(shortfall) = receipt.shortfall() else { return };
+        if shortfall.error.reason() == ErrorReason::QueueFull
+            && !shortfall.are_dead_letters
+            && let Some((topic, _)) = self.images.current().partition(receipt.quorum)
+            && let Some(queue) = topic.queues.get(DeclaredQueue::GROUP)
+        {
+            self.queues.discards.add(receipt.quorum, queue.id, DiscardCause::Refused);
+        }
+    }
+
+    pub(super) async fn report_discards(&self) {
+        let (discards, caller) = (&self.queues.discards, Caller::new(Session::local("queues")));
+        loop {
+            discards.has_news.notified().await;
+            let counts = std::mem::take(&mut *lock(&discards.counts));
+            let report = |(account, count)| self.report_to_leader(&caller, account, count);
+            futures::stream::iter(counts).for_each_concurrent(REPORTS_MAX_COUNT, report).await;
+            tokio::time::sleep(REPORT_PAUSE).await;
+        }
+    }
+
+    async fn report_to_leader(&self, caller: &Caller, account: Account, count: u64) {
+        let ((quorum, queue, cause), image) = (account, self.images.current());
+        let Some(of) = find_queue(&image, quorum, queue) else { return };
+        let operation = Operation::CountDiscards(Discards { cause: cause.into(), count });
+        if !image.has(REPORTS_TO_OTHER_BROKERS) {
+            return drop(self.call_queue_here(&of.resolved(), operation.on(queue)).await);
+        }
+        let outcome = self.call_queue(caller, &of, operation).await;
+        if outcome
+            .is_err_and(|error| matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::Overloaded))
+        {
+            self.queues.discards.add_many(account, count);
+        }
+    }
+}
