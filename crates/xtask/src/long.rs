@@ -1,6 +1,7 @@
 //! `cargo xtask long`: what takes too long for each commit. With `--minutes`, real clusters suffer many faults and are
-//! upgraded, mq is installed in each way, all languages run, the simulator hunts the planted bugs, and the rest of the time
-//! is simulated. Otherwise there is only the simulation. Each run simulates seeds that no earlier run has.
+//! upgraded, mq is installed in each way, all languages run, mq is compared with the originals, the simulator hunts the
+//! planted bugs, and the rest of the time is simulated. Otherwise there is only the simulation.
+//! Each run simulates seeds that no earlier run has.
 
 use std::{
     os::unix::process::CommandExt,
@@ -62,6 +63,8 @@ enum Step {
     Upgrade,
     /// The clients in all languages.
     Languages,
+    /// Random programs against mq, RabbitMQ and Kafka, and the frameworks of the last two.
+    Originals,
     /// `cargo install` from a git URL, and a program outside the workspace.
     Install,
     /// The tarball and the Debian package.
@@ -93,6 +96,7 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
             Step::Chaos => chaos::faults(metadata, 100 * minutes / FULL_MINUTES, &mut results),
             Step::Upgrade => chaos::upgrade(metadata, &mut results),
             Step::Languages => steps::run_clients(metadata, "languages", &["all"]),
+            Step::Originals => steps::run_clients(metadata, "originals", &["compare", "frameworks"]),
             Step::Install => test_install(metadata, "cargo", metadata.workspace_root.as_std_path()),
             Step::Packages => test_packages(metadata, &long.profile),
             // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.

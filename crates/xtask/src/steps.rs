@@ -106,7 +106,7 @@ const FMT: Step = step("fmt", Work::Cargo(&["fmt", "--all", "--check"]));
 const TIDY: Step = step("tidy", Work::Tidy);
 
 /// All steps in the order in which they report, cheap ones first.
-const STEPS: [Step; 17] = [
+const STEPS: [Step; 18] = [
     FMT,
     TIDY,
     step("lint", Work::Lint),
@@ -126,6 +126,7 @@ const STEPS: [Step; 17] = [
     // The stubs of Go and Java take minutes to compile, so `cargo xtask long` has these.
     step("languages", Work::Clients("languages", &["python", "node", "rust"])),
     step("kafka", Work::Clients("kafka", &["all"])),
+    step("replay", Work::Clients("originals", &["replay"])),
     step("mutants", Work::Mutants),
     step("doc", Work::Cargo(&["doc", "--workspace", "--no-deps"])),
     step("scenarios", Work::Search(Search::Tests("runs"))),

@@ -1,0 +1,139 @@
+//! Compares mq with RabbitMQ and Kafka, and runs their frameworks against it. README.md says what is checked.
+//!
+//! Since packages are installed, only what is named runs: `cargo test --workspace --test originals replay`. What lacks
+//! its toolchain is skipped.
+
+mod kafka;
+mod rabbitmq;
+mod server;
+mod tools;
+
+use mq_tests::cluster::{BROKERS, Cluster};
+use mq_tests::process::{free_address, scratch};
+use mq_tests::toolchain::why_skipped;
+use server::Server;
+use std::process::ExitCode;
+use std::time::Instant;
+use tools::{JAVA, MICROMAMBA, PYTHON};
+
+/// The seeds that are compared, unless `MQ_SEEDS` names others.
+const COMPARED_SEEDS: &str = "0..500";
+
+struct Check {
+    /// The word that selects this check with the others of its kind.
+    kind: &'static str,
+    name: &'static str,
+    /// Commands that succeed where its toolchains are installed.
+    probes: &'static [&'static str],
+    /// Returns whether the check has passed.
+    run: fn(&Ports) -> bool,
+}
+
+/// The addresses of a cluster's brokers.
+struct Ports {
+    amqp: Vec<String>,
+    kafka: Vec<String>,
+}
+
+const CHECKS: [Check; 8] = [
+    Check { kind: "replay", name: "amqp", probes: &[PYTHON], run: |mq| replay("amqp", &mq.amqp) },
+    Check { kind: "replay", name: "kafka", probes: &[PYTHON], run: |mq| replay("kafka", &mq.kafka) },
+    Check {
+        kind: "compare",
+        name: "amqp",
+        probes: &[PYTHON, MICROMAMBA],
+        run: |mq| compare("amqp", &mq.amqp, &rabbitmq::start()),
+    },
+    Check {
+        kind: "compare",
+        name: "kafka",
+        probes: &[PYTHON, JAVA],
+        run: |mq| compare("kafka", &mq.kafka, &kafka::start()),
+    },
+    Check { kind: "frameworks", name: "celery", probes: &[PYTHON], run: |mq| tools::celery(&mq.amqp[0]) },
+    Check {
+        kind: "frameworks",
+        name: "spring",
+        probes: &[JAVA],
+        run: |mq| tools::java_program("spring", "SpringChecks.java", &[&mq.amqp[0]]),
+    },
+    Check {
+        kind: "frameworks",
+        name: "streams",
+        probes: &[JAVA],
+        run: |mq| tools::java_program("kafka", "Streams.java", &[&mq.kafka[0]]),
+    },
+    Check {
+        kind: "frameworks",
+        name: "mirror",
+        probes: &[JAVA],
+        run: |mq| {
+            tools::java_program("kafka", "Mirror.java", &[&kafka::start().address.to_string(), &mq.kafka[0]])
+        },
+    },
+];
+
+fn main() -> ExitCode {
+    let is_named = |check: &&Check| {
+        std::env::args()
+            .skip(1)
+            .any(|word| word == check.kind || word == format!("{}:{}", check.kind, check.name))
+    };
+    let mut table = String::new();
+    for check in CHECKS.iter().filter(is_named) {
+        let begun = Instant::now();
+        let outcome = why_skipped(check.probes).unwrap_or_else(|| {
+            let verdict = if on_new_cluster(check.run) { "ok" } else { "FAILED" };
+            format!("{verdict:<7}{:>6.1} s", begun.elapsed().as_secs_f64())
+        });
+        table += &format!("{:<20}{outcome}\n", format!("{}:{}", check.kind, check.name));
+    }
+    if table.is_empty() {
+        eprintln!("name replay, compare or frameworks, or one check, such as compare:amqp");
+    }
+    println!("\n{table}");
+    if table.contains("FAILED") { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+}
+
+/// Runs a check against three new brokers, which must outlive it.
+fn on_new_cluster(check: fn(&Ports) -> bool) -> bool {
+    let dir = scratch();
+    let mut cluster = Cluster::new(dir.path());
+    let addresses = || (0..BROKERS).map(|_| free_address().to_string()).collect();
+    let ports = Ports { amqp: addresses(), kafka: addresses() };
+    for broker in 0..BROKERS {
+        cluster.hosts[broker].environment = vec![
+            ("MQ__AMQP__LISTEN", ports.amqp[broker].clone()),
+            ("MQ__KAFKA__LISTEN", ports.kafka[broker].clone()),
+        ];
+        cluster.start(broker);
+    }
+    cluster.wait_until_ready();
+    let has_passed = check(&ports);
+    cluster.wait_until_ready();
+    has_passed
+}
+
+fn replay(protocol: &str, mq: &[String]) -> bool {
+    tools::differential(&[protocol, "replay", "--mq", &mq.join(",")])
+}
+
+/// With `MQ_RECORD=A..B`, records the original's answers to these seeds first.
+fn compare(protocol: &str, mq: &[String], original: &Server) -> bool {
+    let original = original.address.to_string();
+    let record = |seeds: String| {
+        tools::differential(&[protocol, "record", "--original", &original, "--seeds", &seeds])
+    };
+    let seeds = std::env::var("MQ_SEEDS").unwrap_or_else(|_| COMPARED_SEEDS.to_owned());
+    std::env::var("MQ_RECORD").map_or(true, record)
+        && tools::differential(&[
+            protocol,
+            "compare",
+            "--mq",
+            &mq.join(","),
+            "--original",
+            &original,
+            "--seeds",
+            &seeds,
+        ])
+}
