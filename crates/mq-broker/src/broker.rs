@@ -209,8 +209,7 @@ pub struct Broker {
 pub(crate) struct Inner {
     pub(crate) meta: Meta,
     pub(crate) limits: Limits,
-    /// The segment size of topics that have no `segment.bytes` of their own, in bytes.
-    pub(crate) segment_bytes_default: u64,
+    pub(crate) settings: crate::Settings,
     pub(crate) kafka_endpoints: Vec<String>,
     pub(crate) inboxes: Arc<[Arc<Inbox>]>,
     pub(crate) peers: Arc<Peers>,

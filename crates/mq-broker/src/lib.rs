@@ -66,7 +66,7 @@ pub use mq_engine::{PartitionView, access, api, controller, groups, queues};
 pub use mq_log::ScrubOptions;
 pub use mq_peer::{BROKERS_MAX, RecoveryPlan};
 pub use mq_tls as tls;
-pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError};
+pub use options::{FatalError, FatalHook, Limits, Options, Settings, StartError, StopError};
 pub use peers::PeerStatus;
 pub use produce::QueuedBatch;
 pub use queueing::{

@@ -25,6 +25,7 @@ impl Inner {
     ) -> Result<controller::Reply, Error> {
         // Clients do not look for the controller's leader.
         let caller = &Caller { only_leader: None, ..caller.clone() };
+        request.feature().map(|feature| self.images.current().require(feature)).transpose()?;
         let creates_partitions = creates_partitions(&request);
         let (reply, revision) = match self.call_leader(caller, Request::ChangeMetadata(request.clone())).await
         {
@@ -32,9 +33,7 @@ impl Inner {
             Ok(_) => return Err(WRONG_REPLY),
             Err(error) => {
                 // Of two programs that create a topic at the same time, the second one goes on to use it too.
-                if let (ErrorReason::TopicExists, controller::Request::CreateTopic { name, .. }) =
-                    (error.reason(), &request)
-                {
+                if let (ErrorReason::TopicExists, Some(name)) = (error.reason(), new_topic(&request)) {
                     self.wait_for_image(|image| image.topic(name).is_some()).await;
                 }
                 return Err(error);
@@ -119,10 +118,20 @@ impl Inner {
     }
 }
 
+/// The name of the topic that a request creates.
+fn new_topic(request: &controller::Request) -> Option<&str> {
+    match request {
+        controller::Request::CreateTopic { name, .. } => Some(name),
+        controller::Request::Placed { request, .. } => new_topic(request),
+        _ => None,
+    }
+}
+
 fn creates_partitions(request: &controller::Request) -> bool {
     match request {
         controller::Request::CreateTopic { validate_only, .. }
         | controller::Request::AddPartitions { validate_only, .. } => !validate_only,
+        controller::Request::Placed { request, .. } => creates_partitions(request),
         controller::Request::RestoreTopic { .. } => true,
         _ => false,
     }

@@ -106,6 +106,19 @@ pub struct Limits {
     pub metrics_group_series_max: usize,
 }
 
+/// Those of a broker's [`Options`] that clients may be told.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// The segment size of topics that have no `segment.bytes` of their own, in bytes.
+    pub segment_bytes_default: u64,
+    /// See [`Options::retention_interval_ms`].
+    pub retention_interval_ms: u64,
+    /// See [`Options::controller`].
+    pub controller: controller::Options,
+    /// See [`Options::groups`].
+    pub groups: groups::Options,
+}
+
 impl Options {
     /// The default options for this directory and broker.
     pub fn new(data_dir: impl Into<PathBuf>, broker_id: BrokerId) -> Options {
@@ -137,6 +150,15 @@ impl Options {
             tls: None,
             admin_password_file: None,
             fatal: Arc::new(abort),
+        }
+    }
+
+    pub(crate) fn settings(&self) -> Settings {
+        Settings {
+            segment_bytes_default: self.segment_size_bytes_max,
+            retention_interval_ms: self.retention_interval_ms,
+            controller: self.controller,
+            groups: self.groups,
         }
     }
 

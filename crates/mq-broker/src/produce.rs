@@ -25,6 +25,9 @@ use tokio::time::{Instant, timeout_at};
 /// The longest time until a batch must be acknowledged.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// What Kafka's clients send for a record without a timestamp.
+const NO_TIMESTAMP: i64 = -1;
+
 /// The deadline of a batch with this timeout.
 pub(crate) fn deadline_after(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(TIMEOUT_MAX)
@@ -216,6 +219,7 @@ impl Inner {
             decompressed_bytes_max: self.limits.decompressed_bytes_max,
         };
         let checked = validate_in(transaction, batch, &options).map_err(batch_error)?;
+        check_timestamps(batch, topic, options.decompressed_bytes_max)?;
         let Some(compression) = topic.compression else { return Ok(checked) };
         if batch.compression().map_err(batch_error)? == compression {
             return Ok(checked);
@@ -223,6 +227,29 @@ impl Inner {
         let batch = compress(batch, compression, options.decompressed_bytes_max)?;
         validate_in(transaction, &batch, &options).map_err(batch_error)
     }
+}
+
+/// Checks the topic's limits on how far timestamps may be from the broker's clock.
+fn check_timestamps(batch: &Batch, topic: &TopicConfig, decompressed_bytes_max: usize) -> Result<(), Error> {
+    if topic.timestamp_behind_ms_max.is_none() && topic.timestamp_ahead_ms_max.is_none() {
+        return Ok(());
+    }
+    let now_ms = crate::clock::wall_ms();
+    let earliest_ms = topic.timestamp_behind_ms_max.map_or(i64::MIN, |ms| now_ms.saturating_sub(ms));
+    let latest_ms = topic.timestamp_ahead_ms_max.map_or(i64::MAX, |ms| now_ms.saturating_add(ms));
+    for record in batch.records(decompressed_bytes_max).map_err(batch_error)? {
+        let timestamp_ms = record.map_err(batch_error)?.timestamp_ms;
+        if timestamp_ms != NO_TIMESTAMP && !(earliest_ms..=latest_ms).contains(&timestamp_ms) {
+            let side = if timestamp_ms < earliest_ms { "before" } else { "after" };
+            let problem = format!(
+                "{timestamp_ms} is {} ms {side} the broker's time, more than the topic's \
+                 message.timestamp.{side}.max.ms allows",
+                timestamp_ms.abs_diff(now_ms)
+            );
+            return Err(Error::InvalidRequest { field: "timestamp", problem });
+        }
+    }
+    Ok(())
 }
 
 /// Builds a batch of the same records and producer with another compression.

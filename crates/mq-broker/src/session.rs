@@ -372,7 +372,12 @@ impl BrokerSession {
 
     /// All configs of a topic, each with the value in force on this broker.
     pub fn describe_configs(&self, topic: &Topic) -> Vec<ConfigEntry> {
-        TopicConfig::describe(topic, self.inner.segment_bytes_default)
+        TopicConfig::describe(topic, self.inner.settings.segment_bytes_default)
+    }
+
+    /// The options of this broker that clients may be told.
+    pub fn settings(&self) -> &crate::Settings {
+        &self.inner.settings
     }
 
     /// The id of this broker.

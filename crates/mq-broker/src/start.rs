@@ -237,7 +237,7 @@ async fn assemble(
         peers,
         security,
         limits,
-        segment_bytes_default: options.segment_size_bytes_max,
+        settings: options.settings(),
         kafka_endpoints: options.kafka_endpoints.clone(),
         inboxes,
         views,

@@ -144,7 +144,8 @@ impl Survey {
         self.quorum(partition.quorum, &partition.assignment, wanted_voters(&self.image, partition))
     }
 
-    pub(crate) fn controller(&self) -> QuorumState<'_> {
+    /// The state of quorum 0, if this survey has asked about it.
+    pub fn controller(&self) -> QuorumState<'_> {
         self.quorum(
             QuorumId::CONTROLLER,
             &self.image.controller_assignment,

@@ -25,6 +25,7 @@ pub mod describe_configs;
 pub mod describe_groups;
 pub mod describe_log_dirs;
 pub mod describe_producers;
+pub mod describe_quorum;
 pub mod describe_share_group_offsets;
 pub mod describe_topic_partitions;
 pub mod describe_transactions;
@@ -77,7 +78,7 @@ macro_rules! for_each_api {
             describe_acls create_acls delete_acls describe_configs alter_configs describe_log_dirs
             sasl_authenticate create_partitions delete_groups elect_leaders incremental_alter_configs
             alter_partition_reassignments list_partition_reassignments offset_delete describe_client_quotas
-            alter_client_quotas describe_user_scram_credentials alter_user_scram_credentials
+            alter_client_quotas describe_user_scram_credentials alter_user_scram_credentials describe_quorum
             describe_cluster describe_producers describe_transactions list_transactions
             consumer_group_heartbeat consumer_group_describe list_config_resources describe_topic_partitions
             share_group_heartbeat share_group_describe share_fetch share_acknowledge

@@ -1,8 +1,11 @@
 //! The APIs that are served, and the function that answers each.
 
 mod acls;
+pub mod broker_config_table;
+mod broker_configs;
 mod classic_group;
 mod commits;
+mod config_values;
 mod configs;
 mod consumer_group;
 mod fetch;
@@ -13,12 +16,14 @@ mod metadata;
 mod offsets;
 pub(crate) mod produce;
 mod producers;
+mod quorum;
 mod quotas;
 mod replicas;
 mod share_fetch;
 mod share_group;
 mod share_offsets;
 mod share_session;
+mod topic_configs;
 mod topics;
 mod transactions;
 mod users;
@@ -62,6 +67,7 @@ macro_rules! apis {
 apis! {
     metadata => metadata::metadata,
     describe_cluster => metadata::describe_cluster,
+    describe_quorum => quorum::describe_quorum,
     describe_topic_partitions => metadata::describe_topic_partitions,
     init_producer_id => transactions::init_producer_id,
     add_partitions_to_txn => transactions::add_partitions,

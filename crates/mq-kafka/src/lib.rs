@@ -15,5 +15,5 @@ mod login;
 mod refusal;
 mod server;
 
-pub use apis::served_apis;
+pub use apis::{broker_config_table, served_apis};
 pub use server::{Options, Server};

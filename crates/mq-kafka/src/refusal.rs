@@ -84,6 +84,7 @@ fn code_of_field(field: &str) -> ErrorCode {
         "brokers" => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
         "configs" | "set" | "unset" => ErrorCode::INVALID_CONFIG,
         "key" => ErrorCode::INVALID_RECORD,
+        "timestamp" => ErrorCode::INVALID_TIMESTAMP,
         "group" => ErrorCode::INVALID_GROUP_ID,
         "session_timeout_ms" => ErrorCode::INVALID_SESSION_TIMEOUT,
         "transaction_timeout_ms" => ErrorCode::INVALID_TRANSACTION_TIMEOUT,

@@ -59,7 +59,8 @@ fn untyped(value: &Value) -> String {
 
 #[test]
 fn the_configs_of_topics_keep_their_baseline() {
-    check("topic-configs", TopicConfig::DEFINITIONS, |configs| TopicConfig::parse(configs).is_ok());
+    let definitions = Vec::from_iter(TopicConfig::DEFINITIONS.iter().copied().chain(TopicConfig::KEPT));
+    check("topic-configs", &definitions, |configs| TopicConfig::parse(configs).is_ok());
 }
 
 #[test]
@@ -75,9 +76,13 @@ fn check(name: &str, definitions: &[&ConfigDef], accepts: fn(&BTreeMap<String, S
             ValueType::Number { smallest, largest, .. } => vec![smallest.to_string(), largest.to_string()],
             ValueType::Ratio { .. } => vec!["0".to_owned(), "1".to_owned()],
             ValueType::Choice { choices } => choices.iter().map(|&choice| choice.to_owned()).collect(),
+            ValueType::Replicas => vec!["*".to_owned(), "0:1,0:2".to_owned()],
             ValueType::Topic => vec!["a-topic".to_owned()],
         };
-        facts.extend(values.iter().map(|value| format!("{} may be {value}", definition.name)));
+        let is_accepted = |value: &&String| accepts(&[(definition.name.to_owned(), (*value).clone())].into());
+        facts.extend(
+            values.iter().filter(is_accepted).map(|value| format!("{} may be {value}", definition.name)),
+        );
         facts.insert(format!("{} defaults to {:?}", definition.name, definition.default_value()));
     }
     Baseline::named(name).check_or(&facts, |fact| {

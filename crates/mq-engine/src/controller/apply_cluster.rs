@@ -8,6 +8,7 @@ use super::{
     BrokerInfo, ClusterCommand, Drain, Image, PlannedMove, Rejection, ReplicaInfo, Reply, ReportedHealth,
 };
 use mq_types::{BrokerId, DirectoryId, Level, ReplicaId};
+use std::sync::Arc;
 
 impl Image {
     pub(super) fn change_cluster(&mut self, command: &ClusterCommand) -> Result<Reply, Rejection> {
@@ -33,6 +34,7 @@ impl Image {
             ClusterCommand::AllocateProducerIds { count } => Ok(self.allocate_producer_ids(*count)),
             ClusterCommand::RaiseLevel { level } => self.raise_level(*level),
             ClusterCommand::ChangeQueues(change) => self.change_queues(change),
+            ClusterCommand::ConfigureBroker(change) => self.configure_broker(change),
             ClusterCommand::ChangeAccess(change) => {
                 self.access = self.access.changed(change).map_err(Rejection::Access)?.into();
                 Ok(Reply::Done)
@@ -189,6 +191,7 @@ impl Image {
         self.leaving.remove(&broker);
         self.drained.remove(&broker);
         self.unbalanced.remove(&broker);
+        Arc::make_mut(&mut self.broker_configs).remove(&Some(broker));
         self.replicas_to_delete.retain(|_, replicas| {
             replicas.retain(|replica| replica.broker() != broker);
             !replicas.is_empty()

@@ -13,8 +13,8 @@ use prost::Message;
 pub(super) struct ClusterCommandWire {
     #[prost(message, repeated, tag = "1")]
     moves: Vec<PlannedMoveWire>,
-    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11"))]
-    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 100"))]
+    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"))]
+    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 100"))]
     kind: Option<Kind>,
 }
 
@@ -40,6 +40,8 @@ enum Kind {
     ChangeAccess(AccessChangeWire),
     #[prost(message, tag = "11")]
     ChangeQueues(super::QueueChange),
+    #[prost(message, tag = "12")]
+    ConfigureBroker(super::BrokerConfigs),
     #[cfg(mq_next_level)]
     #[prost(uint32, tag = "100")]
     Greeting(u32),
@@ -108,6 +110,7 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             ClusterCommand::AllocateProducerIds { count } => (Kind::AllocateProducerIds(*count), &[]),
             ClusterCommand::RaiseLevel { level } => (Kind::RaiseLevel(level.0), &[]),
             ClusterCommand::ChangeQueues(change) => (Kind::ChangeQueues(change.clone()), &[]),
+            ClusterCommand::ConfigureBroker(change) => (Kind::ConfigureBroker(change.clone()), &[]),
             ClusterCommand::ChangeAccess(change) => (Kind::ChangeAccess(change.clone().into()), &[]),
         };
         let moves = moves.iter().map(|planned| PlannedMoveWire {
@@ -152,6 +155,7 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
                 return Err(DecodeError::Missing { field: "the change of queues" });
             }
             Kind::ChangeQueues(change) => ClusterCommand::ChangeQueues(change),
+            Kind::ConfigureBroker(change) => ClusterCommand::ConfigureBroker(change),
             Kind::ChangeAccess(wire) => ClusterCommand::ChangeAccess(wire.try_into()?),
         })
     }

@@ -214,6 +214,8 @@ pub enum ClusterCommand {
     ChangeAccess(access::Change),
     /// Change the queues of topics, or AMQP's topology.
     ChangeQueues(super::QueueChange),
+    /// Change the configs that Kafka's tools have set on a broker.
+    ConfigureBroker(super::BrokerConfigs),
     /// See `next_level`.
     #[cfg(mq_next_level)]
     Greeting(BrokerId),

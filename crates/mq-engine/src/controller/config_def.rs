@@ -2,6 +2,7 @@
 
 use mq_types::name::{NameError, check_topic_name};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 /// How long the value of a config may be, in bytes.
 const VALUE_BYTES_MAX: usize = 64;
@@ -29,6 +30,8 @@ pub enum ValueType {
     Choice { choices: &'static [&'static str] },
     /// The name of a topic. The default is none.
     Topic,
+    /// `*` for all replicas of a topic, or a list like `0:1,0:2` of partitions and brokers. The default is none.
+    Replicas,
 }
 
 /// Why a config cannot be set.
@@ -59,12 +62,20 @@ pub enum ConfigError {
         /// What is wrong with the value.
         error: NameError,
     },
-    /// The config exists in Kafka, but would weaken a guarantee of mq.
-    #[error("{key} cannot be set: {why}")]
+    /// The value is not a list of replicas.
+    #[error("{key}={value:?} is neither * nor a list of partitions and brokers, like 0:1,0:2")]
+    NotReplicas {
+        /// The name of the config.
+        key: &'static str,
+        /// The refused value, shortened if it is long.
+        value: String,
+    },
+    /// The flag exists in Kafka, but mq does not do what it asks for.
+    #[error("{key} cannot be true: {why}")]
     Unsupported {
         /// The name of the config.
         key: &'static str,
-        /// The guarantee.
+        /// What mq does instead.
         why: &'static str,
     },
     /// The value is not an integer, or out of bounds.
@@ -115,6 +126,22 @@ pub struct ConfigEntry {
 }
 
 impl ConfigDef {
+    /// A config with integers.
+    pub const fn integer(
+        name: &'static str,
+        default: i64,
+        bounds: RangeInclusive<i64>,
+        documentation: &'static str,
+    ) -> ConfigDef {
+        let value_type = ValueType::Number { default, smallest: *bounds.start(), largest: *bounds.end() };
+        ConfigDef { name, value_type, documentation }
+    }
+
+    /// A config that is `false` unless it is set to `true`.
+    pub const fn flag(name: &'static str, documentation: &'static str) -> ConfigDef {
+        ConfigDef { name, value_type: ValueType::Choice { choices: &["false", "true"] }, documentation }
+    }
+
     /// The config as it is shown to users. `default_value` replaces that of the definition.
     pub(super) fn describe(
         &self,
@@ -157,6 +184,8 @@ impl ConfigDef {
             ValueType::Topic => {
                 check_topic_name(value).map_err(|error| ConfigError::NotATopic { key: self.name, error })
             }
+            ValueType::Replicas if is_list_of_replicas(value) => Ok(()),
+            ValueType::Replicas => Err(ConfigError::NotReplicas { key: self.name, value: truncated(value) }),
             ValueType::Choice { choices } => {
                 let legal = choices.contains(&value);
                 let error = || ConfigError::NotAChoice { key: self.name, value: truncated(value), choices };
@@ -171,7 +200,7 @@ impl ConfigDef {
             ValueType::Number { default, .. } => default.to_string(),
             ValueType::Ratio { default } => default.to_string(),
             ValueType::Choice { choices } => choices[0].to_owned(),
-            ValueType::Topic => String::new(),
+            ValueType::Topic | ValueType::Replicas => String::new(),
         }
     }
 
@@ -200,6 +229,14 @@ impl ConfigDef {
         let own = configs.get(self.name);
         choices.iter().find(|choice| own.is_some_and(|own| own == **choice)).unwrap_or(&choices[0])
     }
+}
+
+/// Kafka takes empty items too.
+fn is_list_of_replicas(value: &str) -> bool {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_replica =
+        |item: &str| item.split_once(':').is_some_and(|(left, right)| is_number(left) && is_number(right));
+    value == "*" || value.split(',').all(|item| item.is_empty() || is_replica(item))
 }
 
 /// The beginning of a client's text, short enough to be repeated in an error.

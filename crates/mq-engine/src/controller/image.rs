@@ -57,6 +57,8 @@ pub struct Image {
     pub topology: Arc<super::Topology>,
     /// The configs for the queues of groups, by group. Images share them until they change.
     pub group_configs: Arc<BTreeMap<String, super::GroupConfigs>>,
+    /// The configs that Kafka's tools have set on brokers; under `None`, the defaults of all. Shared in the same way.
+    pub broker_configs: Arc<BTreeMap<Option<BrokerId>, BTreeMap<String, String>>>,
 }
 
 /// What a broker has registered with the controller.
@@ -160,6 +162,7 @@ impl Default for Image {
             access: Arc::default(),
             topology: Arc::default(),
             group_configs: Arc::default(),
+            broker_configs: Arc::default(),
         }
     }
 }
@@ -269,7 +272,8 @@ impl Image {
         for broker in self.brokers.keys() {
             ensure(broker.0 > 0, "broker ids begin at 1", broker)?;
         }
-        for broker in self.drained.keys().chain(&self.unbalanced) {
+        for broker in self.drained.keys().chain(&self.unbalanced).chain(self.broker_configs.keys().flatten())
+        {
             ensure(self.brokers.contains_key(broker), "only registered brokers have a state", broker)?;
         }
         for broker in &self.leaving {

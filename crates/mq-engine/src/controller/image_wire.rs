@@ -7,7 +7,7 @@ use super::wire::{
     drain_from_wire, drain_to_wire, health_from_wire, health_to_wire, level_from_wire, level_to_wire,
     topic_id,
 };
-use super::{Assignment, Image, PartitionInfo, ReplicaInfo, Topic};
+use super::{Assignment, BrokerConfigs, Image, PartitionInfo, ReplicaInfo, Topic};
 use crate::access::Access;
 use bytes::Bytes;
 use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId, Term};
@@ -74,6 +74,8 @@ struct ImageWire {
     topology: Option<super::Topology>,
     #[prost(btree_map = "string, message", tag = "18")]
     group_configs: BTreeMap<String, super::GroupConfigs>,
+    #[prost(message, repeated, tag = "19")]
+    broker_configs: Vec<BrokerConfigs>,
     #[cfg(mq_next_level)]
     #[prost(uint32, repeated, tag = "100")]
     greetings: Vec<u32>,
@@ -142,6 +144,11 @@ impl From<&Image> for ImageWire {
                 quorum: quorum.0,
                 replicas: replicas.iter().map(|replica| replica.0).collect(),
             });
+        let broker_configs = image.broker_configs.iter().map(|(broker, set)| BrokerConfigs {
+            broker: broker.map(|broker| broker.0),
+            set: set.clone(),
+            unset: Vec::new(),
+        });
         ImageWire {
             #[cfg(mq_next_level)]
             version: FORMAT_VERSION + u32::from(image.has_next_level()),
@@ -156,6 +163,7 @@ impl From<&Image> for ImageWire {
             next_producer_id: image.next_producer_id,
             topology: (!image.topology.hosts.is_empty()).then(|| (*image.topology).clone()),
             group_configs: (*image.group_configs).clone(),
+            broker_configs: broker_configs.collect(),
             access: (!image.access.users.is_empty()).then(|| Access::clone(&image.access)),
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
             controller_assignment: (image.controller_assignment != Assignment::default())
@@ -175,6 +183,7 @@ impl TryFrom<ImageWire> for Image {
     type Error = DecodeError;
 
     fn try_from(wire: ImageWire) -> Result<Image, DecodeError> {
+        let broker_configs = wire.broker_configs.into_iter().map(|of| (of.broker.map(BrokerId), of.set));
         let mut image = Image {
             revision: Index(wire.revision),
             cluster_id: wire.cluster_id,
@@ -193,6 +202,7 @@ impl TryFrom<ImageWire> for Image {
             level: level_from_wire(wire.level),
             topology: Arc::new(wire.topology.unwrap_or_default()),
             group_configs: Arc::new(wire.group_configs),
+            broker_configs: Arc::new(broker_configs.collect()),
             access: Arc::new(wire.access.unwrap_or_default()),
             #[cfg(mq_next_level)]
             greetings: brokers_from_wire(wire.greetings),

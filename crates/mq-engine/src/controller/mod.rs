@@ -5,6 +5,7 @@
 mod apply;
 mod apply_cluster;
 mod assignment;
+mod broker_configs;
 mod cluster_command_wire;
 mod command;
 mod command_wire;
@@ -16,10 +17,12 @@ mod feature;
 mod group_configs;
 mod image;
 mod image_wire;
+mod kept_config;
 mod layout;
 mod placement;
 mod plan;
 mod plan_cluster;
+mod plan_configs;
 mod queue_change;
 mod queue_config;
 mod rejection;
@@ -32,6 +35,7 @@ mod upkeep;
 mod wire;
 
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
+pub use broker_configs::BrokerConfigs;
 pub use command::{ClusterCommand, Command, PlannedMove};
 pub use config_def::{ConfigDef, ConfigEntry, ConfigError, ValueType};
 pub use controller::{Controller, Options, RecoverError};

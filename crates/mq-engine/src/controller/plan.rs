@@ -4,6 +4,7 @@
 //! Commands that are proposed but not applied yet are not visible here. If two of them conflict, the second is refused
 //! when it is applied. `controller_driver` counts their partitions against the limit of the cluster.
 
+use super::plan_configs::{check_configs, check_min_insync_replicas};
 use super::rejection::{fewer_partitions, not_in_trash};
 use super::{
     ClusterCommand, Command, Image, LeaderView, Options, Reply, Request, TooFewBrokers, Topic, TopicConfig,
@@ -20,6 +21,9 @@ use std::sync::Arc;
 const TOO_FEW_BROKERS_RETRY_MS: u32 = 500;
 /// How many producer ids a broker gets at once.
 const PRODUCER_IDS_PER_BLOCK_COUNT: u32 = 1_000;
+
+/// The brokers of each new partition's replicas.
+type Placement = Vec<Vec<BrokerId>>;
 
 /// What the leader does with a request that is valid.
 #[derive(Clone, Debug)]
@@ -44,16 +48,16 @@ pub(super) fn plan(
 ) -> Result<Plan, api::Error> {
     let validate_only = request.is_validate_only();
     let propose = |command| Plan::Propose(Command::Cluster(command));
+    request.feature().map(|feature| image.require(feature)).transpose()?;
     let planned = match request {
-        Request::CreateTopic { name, topic_id, partition_count, replication_factor, configs, .. } => {
-            let size = (partition_count.unwrap_or(options.partitions_default_count), replication_factor);
-            plan_create_topic(image, view, options, name, topic_id, size, configs)?
+        Request::CreateTopic { .. } | Request::AddPartitions { .. } => {
+            plan_partitions(image, view, options, request, None)?
+        }
+        Request::Placed { request, placement } => {
+            plan_partitions(image, view, options, *request, Some(placement))?
         }
         Request::AlterTopicConfigs { name, set, unset, .. } => {
             plan_alter_configs(image, options, &name, set, unset)?
-        }
-        Request::AddPartitions { name, topic_id, partition_count, .. } => {
-            plan_add_partitions(image, view, options, &name, topic_id, partition_count)?
         }
         Request::DeleteTopic { name, topic_id, purge, .. } => {
             plan_delete_topic(image, &name, topic_id, purge)?
@@ -82,6 +86,10 @@ pub(super) fn plan(
         Request::ChangeQueues(change) => {
             propose(ClusterCommand::ChangeQueues(change.plan(image, view, options)?))
         }
+        Request::ConfigureBroker { change, .. } => {
+            change.check(image)?;
+            propose(ClusterCommand::ConfigureBroker(change))
+        }
         Request::AllocateProducerIds => {
             propose(ClusterCommand::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK_COUNT })
         }
@@ -99,21 +107,53 @@ impl From<TooFewBrokers> for api::Error {
     }
 }
 
-fn plan_create_topic(
+/// Plans a request for new partitions, on the `chosen` brokers if there are any.
+fn plan_partitions(
     image: &Image,
     view: &LeaderView,
     options: &Options,
-    name: String,
-    topic_id: TopicId,
-    (partition_count, replication_factor): (u32, Option<u32>),
-    configs: BTreeMap<String, String>,
+    request: Request,
+    chosen: Option<Placement>,
 ) -> Result<Plan, api::Error> {
-    check_topic_name(&name).map_err(|error| invalid("topic", error))?;
+    match request {
+        Request::CreateTopic { name, topic_id, partition_count, replication_factor, configs, .. } => {
+            let (partition_count, replication_factor) = match &chosen {
+                Some(chosen) => (chosen.len() as u32, chosen.first().map(|brokers| brokers.len() as u32)),
+                None => (partition_count.unwrap_or(options.partitions_default_count), replication_factor),
+            };
+            check_new_name(image, &name)?;
+            check_partition_count(image, options, partition_count, partition_count)?;
+            if let Some(chosen) = &chosen {
+                check_chosen(image, view, chosen, partition_count, replication_factor.unwrap_or(0))?;
+            }
+            let replication_factor = check_replication_factor(image, options, replication_factor)?;
+            check_configs(image, options, "configs", &configs, partition_count as usize)?;
+            check_min_insync_replicas("configs", &configs, replication_factor)?;
+            let placement = chosen
+                .map_or_else(|| place_replicas(image, view, partition_count, replication_factor), Ok)?;
+            Ok(Plan::Propose(Command::CreateTopic { topic_id, name, configs, replication_factor, placement }))
+        }
+        Request::AddPartitions { name, topic_id, partition_count, .. } => {
+            plan_add_partitions(image, view, options, &name, topic_id, partition_count, chosen)
+        }
+        _ => Err(invalid("brokers", "only new partitions can be placed")),
+    }
+}
+
+fn check_new_name(image: &Image, name: &str) -> Result<(), api::Error> {
+    check_topic_name(name).map_err(|error| invalid("topic", error))?;
     #[cfg(mq_next_level)]
-    image.check_next_level_topic(&name)?;
+    image.check_next_level_topic(name)?;
     // Before the limits: a client that repeats its request must hear that the topic exists, not that there is no room.
-    image.check_name_free(&name)?;
-    check_partition_count(image, options, partition_count, partition_count)?;
+    Ok(image.check_name_free(name)?)
+}
+
+/// Returns the replication factor of a new topic.
+fn check_replication_factor(
+    image: &Image,
+    options: &Options,
+    replication_factor: Option<u32>,
+) -> Result<u32, api::Error> {
     if replication_factor == Some(0) {
         return Err(invalid("replication_factor", "0 replicas keep nothing; ask for at least 1"));
     }
@@ -125,10 +165,54 @@ fn plan_create_topic(
         );
         return Err(invalid("replication_factor", problem));
     }
-    let replication_factor = replication_factor.unwrap_or(options.replication_factor_default);
-    check_configs("configs", &configs, options)?;
-    let placement = place_replicas(image, view, partition_count, replication_factor)?;
-    Ok(Plan::Propose(Command::CreateTopic { topic_id, name, configs, replication_factor, placement }))
+    Ok(replication_factor.unwrap_or(options.replication_factor_default))
+}
+
+/// Checks that a client has chosen `replica_count` brokers for each of `partition_count` new partitions.
+fn check_chosen(
+    image: &Image,
+    view: &LeaderView,
+    chosen: &[Vec<BrokerId>],
+    partition_count: u32,
+    replica_count: u32,
+) -> Result<(), api::Error> {
+    if chosen.len() != partition_count as usize {
+        let problem = format_args!("{partition_count} partitions are new, and {} have brokers", chosen.len());
+        return Err(invalid("brokers", problem));
+    }
+    for brokers in chosen {
+        check_brokers(image, view, brokers, |_| false)?;
+        if brokers.len() != replica_count as usize {
+            let problem =
+                format_args!("each partition needs {replica_count} replicas, not {}", brokers.len());
+            return Err(invalid("brokers", problem));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the brokers that a client names for one partition. Those that have no replica of it yet must be able to take one.
+fn check_brokers(
+    image: &Image,
+    view: &LeaderView,
+    brokers: &[BrokerId],
+    has_replica: impl Fn(BrokerId) -> bool,
+) -> Result<(), api::Error> {
+    if brokers.is_empty() {
+        return Err(invalid("brokers", "none is named; name at least one broker"));
+    }
+    for (at, &broker) in brokers.iter().enumerate() {
+        image.check_registered(broker)?;
+        if brokers[..at].contains(&broker) {
+            return Err(invalid("brokers", format_args!("broker {broker} is named twice")));
+        }
+        if let Some(obstacle) = view.obstacle(image, broker).filter(|_| !has_replica(broker)) {
+            let problem =
+                format_args!("broker {broker} {obstacle}, so it cannot take a replica; name another one");
+            return Err(invalid("brokers", problem));
+        }
+    }
+    Ok(())
 }
 
 fn plan_alter_configs(
@@ -139,7 +223,11 @@ fn plan_alter_configs(
     unset: Vec<String>,
 ) -> Result<Plan, api::Error> {
     let topic = live_topic(image, "name", name, None)?;
-    check_configs("set", &set, options)?;
+    check_configs(image, options, "set", &set, topic.partitions.len())?;
+    let factors = topic.partitions.iter().map(|partition| partition.replication_factor);
+    factors
+        .chain([topic.replication_factor])
+        .try_for_each(|count| check_min_insync_replicas("set", &set, count))?;
     for key in &unset {
         if set.contains_key(key) {
             return Err(invalid("unset", format_args!("{key} is also to be set; choose one")));
@@ -165,6 +253,7 @@ fn plan_add_partitions(
     name: &str,
     topic_id: Option<TopicId>,
     partition_count: u32,
+    chosen: Option<Placement>,
 ) -> Result<Plan, api::Error> {
     let topic = live_topic(image, "topic", name, topic_id)?;
     let first_partition = topic.partitions.len() as u32;
@@ -176,7 +265,14 @@ fn plan_add_partitions(
     }
     let added = partition_count - first_partition;
     check_partition_count(image, options, partition_count, added)?;
-    let placement = place_replicas(image, view, added, topic.replication_factor)?;
+    if let Some(chosen) = &chosen {
+        // With fewer than the topic's factor, upkeep would add brokers that the client has not chosen.
+        let possible_count = topic.replication_factor.min(image.brokers.len() as u32);
+        let replica_count = possible_count.max(topic.partitions[0].assignment.replicas.len() as u32);
+        check_chosen(image, view, chosen, added, replica_count)?;
+    }
+    let placement =
+        chosen.map_or_else(|| place_replicas(image, view, added, topic.replication_factor), Ok)?;
     Ok(Plan::Propose(Command::AddPartitions { topic_id: topic.id, first_partition, placement }))
 }
 
@@ -231,21 +327,9 @@ fn plan_reassign(
         partition_count: topic.partitions.len() as u32,
     };
     let found = topic.partitions.get(partition as usize).ok_or_else(unknown)?;
-    if brokers.is_empty() {
-        return Err(invalid("brokers", "none is named; name at least one broker"));
-    }
-    for (at, &broker) in brokers.iter().enumerate() {
-        image.check_registered(broker)?;
-        if brokers[..at].contains(&broker) {
-            return Err(invalid("brokers", format_args!("broker {broker} is named twice")));
-        }
-        if let Some(obstacle) =
-            view.obstacle(image, broker).filter(|_| found.assignment.kept_on(broker).is_none())
-        {
-            let problem =
-                format_args!("broker {broker} {obstacle}, so it cannot take a replica; name another one");
-            return Err(invalid("brokers", problem));
-        }
+    check_brokers(image, view, &brokers, |broker| found.assignment.kept_on(broker).is_some())?;
+    if brokers.len() != found.assignment.replicas.len() {
+        check_min_insync_replicas("brokers", &topic.configs, brokers.len() as u32)?;
     }
     let named = format!("partition {partition} of topic {name:?}");
     if found.assignment.is_lost() {
@@ -312,28 +396,6 @@ pub(super) fn check_partition_count(
         return Err(invalid(field, problem));
     }
     Ok(())
-}
-
-fn check_configs(
-    field: &'static str,
-    configs: &BTreeMap<String, String>,
-    options: &Options,
-) -> Result<(), api::Error> {
-    let config = TopicConfig::parse(configs).map_err(|error| invalid(field, error))?;
-    // Check only a value that is set. The default may exceed a broker's limit, and topics without the config must still
-    // be possible there.
-    let asked = configs.contains_key(TopicConfig::MAX_MESSAGE_BYTES).then_some(config.max_message_bytes);
-    match asked {
-        Some(asked) if asked > options.request_bytes_max => {
-            let max = options.request_bytes_max;
-            let key = TopicConfig::MAX_MESSAGE_BYTES;
-            let problem = format_args!(
-                "{key}={asked} is more than a request may have; limits.request_bytes_max is {max}"
-            );
-            Err(invalid(field, problem))
-        }
-        _ => Ok(()),
-    }
 }
 
 pub(super) fn invalid(field: &'static str, problem: impl Display) -> api::Error {

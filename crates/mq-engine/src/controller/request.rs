@@ -1,12 +1,14 @@
 //! Requests to the controller, and its replies.
 
-use super::Topic;
+use super::{BrokerConfigs, Feature, Topic};
 use crate::access;
 use mq_types::{BrokerId, Level, TopicId};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+
+const PLACED: Feature = Feature { name: "choosing the brokers of new partitions", level: Level::SECOND };
 
 /// A request to change the cluster's metadata. With `validate_only` the request is checked, and nothing changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +51,13 @@ pub enum Request {
         partition_count: u32,
         /// Only check the request.
         validate_only: bool,
+    },
+    /// Create a topic or add partitions, on brokers that the client has chosen.
+    Placed {
+        /// A [`Request::CreateTopic`] without numbers of partitions and replicas, or a [`Request::AddPartitions`].
+        request: Box<Request>,
+        /// The brokers of each new partition's replicas, the preferred leader first.
+        placement: Vec<Vec<BrokerId>>,
     },
     /// Move a topic to the trash, or delete it for good.
     DeleteTopic {
@@ -118,6 +127,13 @@ pub enum Request {
     },
     /// Change the queues of topics, or AMQP's topology.
     ChangeQueues(super::QueueChange),
+    /// Change the configs that Kafka's tools have set on a broker.
+    ConfigureBroker {
+        /// The change.
+        change: BrokerConfigs,
+        /// Only check the request.
+        validate_only: bool,
+    },
     /// Get a block of ids for idempotent producers. A repeated request gets another block.
     AllocateProducerIds,
     /// Raise the cluster's level. That cannot be undone.
@@ -143,11 +159,22 @@ impl Request {
             | Request::RemoveBroker { validate_only, .. }
             | Request::Rebalance { validate_only, .. }
             | Request::ChangeAccess { validate_only, .. }
+            | Request::ConfigureBroker { validate_only, .. }
             | Request::RaiseLevel { validate_only, .. } => *validate_only,
+            Request::Placed { request, .. } => request.is_validate_only(),
             Request::RestoreTopic { .. }
             | Request::ChangeQueues(_)
             | Request::AllocateProducerIds
             | Request::CreateCoordinators => false,
+        }
+    }
+
+    /// What the cluster must have before this request is sent: an older leader could not decode it.
+    pub fn feature(&self) -> Option<Feature> {
+        match self {
+            Request::Placed { .. } => Some(PLACED),
+            Request::ConfigureBroker { .. } => Some(BrokerConfigs::FEATURE),
+            _ => None,
         }
     }
 
@@ -156,6 +183,7 @@ impl Request {
         matches!(
             self,
             Request::ReassignPartition { .. }
+                | Request::Placed { .. }
                 | Request::DrainBroker { leaders_only: false, .. }
                 | Request::RemoveBroker { .. }
                 | Request::Rebalance { .. }
@@ -184,6 +212,11 @@ impl fmt::Display for Request {
             Request::ReassignPartition { topic, partition, brokers, .. } => {
                 let brokers = Vec::from_iter(brokers.iter().map(|broker| broker.0));
                 write!(f, "move {topic}/{partition} to brokers {brokers:?}")
+            }
+            Request::Placed { request, .. } => write!(f, "{request}, on chosen brokers"),
+            Request::ConfigureBroker { change: BrokerConfigs { broker, set, unset }, .. } => {
+                let brokers = broker.map_or("all brokers".to_owned(), |broker| format!("broker {broker}"));
+                write!(f, "configure {brokers}: set {set:?}, unset {unset:?}")
             }
             Request::RestoreTopic { topic_id } => write!(f, "restore topic {topic_id}"),
             Request::CreateCoordinators => f.write_str("create the coordinators"),

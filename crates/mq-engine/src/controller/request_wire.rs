@@ -2,6 +2,7 @@
 //!
 //! Decoding does not check whether a request makes sense; planning it does.
 
+use super::command_wire::{Brokers, placement_from_wire, placement_to_wire};
 use super::image_wire::TopicWire;
 use super::wire::{AccessChangeWire, DecodeError, brokers_from_wire, brokers_to_wire, topic_id};
 use super::{Move, Reply, Request};
@@ -46,6 +47,17 @@ struct RequestWire {
     access_change: Option<AccessChangeWire>,
     #[prost(message, optional, tag = "16")]
     queue_change: Option<super::QueueChange>,
+    #[prost(message, optional, tag = "17")]
+    broker_configs: Option<super::BrokerConfigs>,
+    /// If there is one, the request is the [`Request::Placed`] of what the other fields say.
+    #[prost(message, optional, tag = "18")]
+    placement: Option<PlacementWire>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct PlacementWire {
+    #[prost(message, repeated, tag = "1")]
+    partitions: Vec<Brokers>,
 }
 
 #[derive(Clone, Copy, Debug, prost::Enumeration)]
@@ -65,15 +77,20 @@ enum Kind {
     CreateCoordinators = 13,
     ChangeAccess = 14,
     ChangeQueues = 15,
+    ConfigureBroker = 16,
 }
 
 impl Request {
     /// The request as bytes.
     pub fn encode(&self) -> Bytes {
+        self.to_wire().encode_to_vec().into()
+    }
+
+    fn to_wire(&self) -> RequestWire {
         let validate_only = self.is_validate_only();
         let of = |kind: Kind| RequestWire { kind: kind.into(), validate_only, ..RequestWire::default() };
         let id = |topic_id: TopicId| Some(topic_id.0.to_vec());
-        let wire = match self.clone() {
+        match self.clone() {
             Request::CreateTopic { name, topic_id, partition_count, replication_factor, configs, .. } => {
                 RequestWire {
                     name,
@@ -118,12 +135,18 @@ impl Request {
             Request::ChangeQueues(change) => {
                 RequestWire { queue_change: Some(change), ..of(Kind::ChangeQueues) }
             }
+            Request::ConfigureBroker { change, .. } => {
+                RequestWire { broker_configs: Some(change), ..of(Kind::ConfigureBroker) }
+            }
+            Request::Placed { request, placement } => {
+                let placement = PlacementWire { partitions: placement_to_wire(&placement) };
+                RequestWire { placement: Some(placement), ..request.to_wire() }
+            }
             Request::Rebalance { .. } => of(Kind::Rebalance),
             Request::RaiseLevel { level, .. } => {
                 RequestWire { level: level.map(|level| level.0), ..of(Kind::RaiseLevel) }
             }
-        };
-        wire.encode_to_vec().into()
+        }
     }
 
     /// Decodes the bytes of [`Request::encode`].
@@ -131,7 +154,16 @@ impl Request {
     /// # Errors
     /// The bytes are not a request that this version knows.
     pub fn decode(bytes: &[u8]) -> Result<Request, DecodeError> {
-        let wire = RequestWire::decode(bytes)?;
+        let mut wire = RequestWire::decode(bytes)?;
+        let placement = wire.placement.take().map(|placement| placement_from_wire(placement.partitions));
+        let request = Request::from_wire(wire)?;
+        Ok(match placement {
+            Some(placement) => Request::Placed { request: Box::new(request), placement },
+            None => request,
+        })
+    }
+
+    fn from_wire(wire: RequestWire) -> Result<Request, DecodeError> {
         let RequestWire { validate_only, name, partition_count, replication_factor, configs, .. } = wire;
         let topic_id = wire.topic_id.as_deref().map(topic_id).transpose()?;
         let required_id = topic_id.ok_or(DecodeError::Missing { field: "the topic's id" });
@@ -170,6 +202,9 @@ impl Request {
                 validate_only,
             },
             Kind::ChangeQueues => Request::ChangeQueues(wire.queue_change.unwrap_or_default()),
+            Kind::ConfigureBroker => {
+                Request::ConfigureBroker { change: wire.broker_configs.unwrap_or_default(), validate_only }
+            }
             Kind::Rebalance => Request::Rebalance { validate_only },
             Kind::RaiseLevel => Request::RaiseLevel { level: wire.level.map(Level), validate_only },
         })

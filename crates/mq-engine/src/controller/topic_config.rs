@@ -2,19 +2,22 @@
 //!
 //! Only the values are checked here. The code that uses a config decides what the value means.
 
-use super::Topic;
 use super::config_def::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, ValueType, truncated};
+use super::kept_config::{KEPT, MIN_INSYNC_REPLICAS, NEVER_TRUE};
+use super::{Feature, Topic};
+use mq_types::Level;
 use mq_types::compression::Compression;
 use std::collections::BTreeMap;
 
 const CLEANUP_POLICY: ConfigDef = ConfigDef {
     name: "cleanup.policy",
     value_type: ValueType::Choice {
-        choices: &["delete", "compact", "compact,delete", "delete,compact", "acked", "acked,delete"],
+        choices: &["delete", "compact", "compact,delete", "delete,compact", "acked", "acked,delete", "none"],
     },
     documentation: "How old records are removed. delete: they are deleted as retention.ms and retention.bytes say. \
                     compact: the newest record of each key is kept, and records must have keys. \
-                    acked: they are deleted when all queues of the topic have settled them. Two words: both.",
+                    acked: they are deleted when all queues of the topic have settled them. Two words: both. \
+                    none: they stay.",
 };
 const COMPRESSION_TYPE: ConfigDef = ConfigDef {
     name: "compression.type",
@@ -40,10 +43,22 @@ const MAX_COMPACTION_LAG_MS: ConfigDef = ConfigDef {
 };
 const MAX_MESSAGE_BYTES: ConfigDef = ConfigDef {
     name: "max.message.bytes",
-    value_type: ValueType::Number { default: 1 << 20, smallest: 1 << 10, largest: 1 << 30 },
+    value_type: ValueType::Number { default: 1_048_588, smallest: 0, largest: 1 << 30 },
     documentation: "The size of the largest batch that is accepted, in bytes: as it was sent or, for records sent \
                     one by one, before compression.",
 };
+const TIMESTAMP_AFTER_MAX_MS: ConfigDef = ConfigDef::integer(
+    "message.timestamp.after.max.ms",
+    i64::MAX,
+    0..=i64::MAX,
+    "How far a record's timestamp may be ahead of the broker's clock, in milliseconds. Only with CreateTime.",
+);
+const TIMESTAMP_BEFORE_MAX_MS: ConfigDef = ConfigDef::integer(
+    "message.timestamp.before.max.ms",
+    i64::MAX,
+    0..=i64::MAX,
+    "How far a record's timestamp may be behind the broker's clock, in milliseconds. Only with CreateTime.",
+);
 const MESSAGE_TIMESTAMP_TYPE: ConfigDef = ConfigDef {
     name: "message.timestamp.type",
     value_type: ValueType::Choice { choices: &["CreateTime", "LogAppendTime"] },
@@ -63,9 +78,9 @@ const MIN_COMPACTION_LAG_MS: ConfigDef = ConfigDef {
 };
 const RETENTION_BYTES: ConfigDef = ConfigDef {
     name: "retention.bytes",
-    value_type: ValueType::Number { default: UNLIMITED, smallest: UNLIMITED, largest: i64::MAX },
+    value_type: ValueType::Number { default: UNLIMITED, smallest: i64::MIN, largest: i64::MAX },
     documentation: "How large a partition may grow before its oldest records are deleted, in bytes. It may exceed \
-                    this by an eighth, or by 64 KiB, while a segment fills. -1: no limit.",
+                    this by an eighth, or by 64 KiB, while a segment fills. Negative: no limit.",
 };
 const RETENTION_MS: ConfigDef = ConfigDef {
     name: "retention.ms",
@@ -86,14 +101,16 @@ const SEGMENT_MS: ConfigDef = ConfigDef {
                     eighth of retention.ms if that is less.",
 };
 
-/// All configs, sorted by name.
-const CONFIGS: [&ConfigDef; 13] = [
+/// All configs that have an effect, sorted by name.
+const CONFIGS: [&ConfigDef; 15] = [
     &CLEANUP_POLICY,
     &COMPRESSION_TYPE,
     &DELETE_RETENTION_MS,
     &DURABILITY,
     &MAX_COMPACTION_LAG_MS,
     &MAX_MESSAGE_BYTES,
+    &TIMESTAMP_AFTER_MAX_MS,
+    &TIMESTAMP_BEFORE_MAX_MS,
     &MESSAGE_TIMESTAMP_TYPE,
     &MIN_CLEANABLE_DIRTY_RATIO,
     &MIN_COMPACTION_LAG_MS,
@@ -101,12 +118,6 @@ const CONFIGS: [&ConfigDef; 13] = [
     &RETENTION_MS,
     &SEGMENT_BYTES,
     &SEGMENT_MS,
-];
-
-/// Configs of Kafka that would weaken guarantees which mq always gives, with the guarantee.
-const UNSUPPORTED: [(&str, &str); 2] = [
-    ("min.insync.replicas", "a record is always acknowledged by a majority of the replicas, never by fewer"),
-    ("unclean.leader.election.enable", "a replica that lacks acknowledged records is never elected"),
 ];
 
 /// The values in force for a topic, parsed.
@@ -118,6 +129,10 @@ pub struct TopicConfig {
     pub compression: Option<Compression>,
     /// Whether records get the time at which they were appended instead of the producer's timestamp.
     pub log_append_time: bool,
+    /// How far a producer's timestamp may be ahead of the broker's clock, in ms; `None`: any distance.
+    pub timestamp_ahead_ms_max: Option<i64>,
+    /// How far it may be behind, in ms; `None`: any distance.
+    pub timestamp_behind_ms_max: Option<i64>,
     /// How large a partition may grow before old records are deleted, in bytes; `None`: no limit.
     pub retention_bytes: Option<u64>,
     /// How long records are kept after they were appended, in ms; `None`: for ever.
@@ -152,10 +167,12 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
-    /// All configs of topics, sorted by name.
+    /// All configs of topics that have an effect, sorted by name.
     pub const DEFINITIONS: &[&ConfigDef] = &CONFIGS;
-    /// The configs of Kafka that are refused, each with the reason.
-    pub const UNSUPPORTED: &[(&str, &str)] = &UNSUPPORTED;
+    /// The configs of Kafka that are stored and have no effect, sorted by name.
+    pub const KEPT: &[ConfigDef] = KEPT;
+    /// Those of them that cannot be `true`, each with the reason.
+    pub const NEVER_TRUE: &[(&str, &str)] = &NEVER_TRUE;
     /// The name of the config for the largest batch. Its upper bound also depends on the options of the broker.
     pub(super) const MAX_MESSAGE_BYTES: &'static str = MAX_MESSAGE_BYTES.name;
 
@@ -165,17 +182,63 @@ impl TopicConfig {
     /// The first config that cannot be set.
     pub fn parse(configs: &BTreeMap<String, String>) -> Result<TopicConfig, ConfigError> {
         for (name, value) in configs {
-            find(name)?.check(value)?;
+            TopicConfig::check(name, value)?;
         }
         Ok(TopicConfig::read(configs))
+    }
+
+    /// The config of this name.
+    ///
+    /// # Errors
+    /// There is none.
+    pub fn definition(name: &str) -> Result<&'static ConfigDef, ConfigError> {
+        let found = CONFIGS.into_iter().chain(KEPT).find(|key| key.name == name);
+        found.ok_or_else(|| ConfigError::UnknownKey { key: truncated(name) })
     }
 
     /// Checks that there is a config of this name.
     ///
     /// # Errors
-    /// There is none, or it is not supported.
+    /// There is none.
     pub fn check_key(name: &str) -> Result<(), ConfigError> {
-        find(name).map(|_| ())
+        TopicConfig::definition(name).map(drop)
+    }
+
+    /// Checks one config that a client wants to set.
+    ///
+    /// # Errors
+    /// It cannot be set.
+    pub fn check(name: &str, value: &str) -> Result<(), ConfigError> {
+        match NEVER_TRUE.iter().find(|(key, _)| *key == name && value == "true") {
+            Some((key, why)) => Err(ConfigError::Unsupported { key, why }),
+            None => TopicConfig::definition(name)?.check(value),
+        }
+    }
+
+    /// What a cluster must have before this config is set to this value or, with `None`, is unset. An older broker would
+    /// refuse it as the controller's leader, and otherwise go by the default.
+    pub fn feature_of(name: &str, value: Option<&str>) -> Option<Feature> {
+        let feature = |name| Some(Feature { name, level: Level::SECOND });
+        let name = TopicConfig::definition(name).ok()?.name;
+        let is_below =
+            |bound: i64| value.and_then(|value| value.parse().ok()).is_some_and(|it: i64| it < bound);
+        match name {
+            "cleanup.policy" if value == Some("none") => feature("a topic without a cleanup policy"),
+            "max.message.bytes" if is_below(1 << 10) => feature("a max.message.bytes below 1024"),
+            "retention.bytes" if is_below(UNLIMITED) => feature("a retention.bytes below -1"),
+            "message.timestamp.after.max.ms" | "message.timestamp.before.max.ms" => feature(name),
+            _ if KEPT.iter().any(|key| key.name == name) => feature(name),
+            _ => None,
+        }
+    }
+
+    /// Whether this is a valid value that asks for nothing but what every topic gets without it.
+    pub fn is_harmless(name: &str, value: &str) -> bool {
+        if name == MIN_INSYNC_REPLICAS.name {
+            return matches!(value, "1" | "2"); // a majority of any number of replicas, or all of them
+        }
+        let is_default = TopicConfig::definition(name).is_ok_and(|key| key.default_value() == value);
+        is_default || KEPT.iter().any(|key| key.name == name) && TopicConfig::check(name, value).is_ok()
     }
 
     /// Parses a topic's configs. Another version may have checked and set them; a value that is not valid in this
@@ -184,11 +247,18 @@ impl TopicConfig {
         TopicConfig::read(&topic.configs)
     }
 
-    /// All configs of a topic with the values in force, sorted by name. `segment_bytes_default` is the broker's default
-    /// for `segment.bytes`.
+    /// Whether the topic is compacted, and retention deletes none of its records.
+    pub fn is_only_compacted(topic: &Topic) -> bool {
+        CLEANUP_POLICY.choice(&topic.configs) == "compact"
+    }
+
+    /// The configs of a topic with the values in force: all that have an effect, and then the others that are set.
+    /// `segment_bytes_default` is the broker's default for `segment.bytes`.
     pub fn describe(topic: &Topic, segment_bytes_default: u64) -> Vec<ConfigEntry> {
+        let kept = KEPT.iter().filter(|key| key.own_value(&topic.configs).is_some());
         CONFIGS
-            .iter()
+            .into_iter()
+            .chain(kept)
             .map(|key| {
                 let own_default = (key.name == SEGMENT_BYTES.name).then(|| segment_bytes_default.to_string());
                 key.describe(&topic.configs, own_default)
@@ -200,10 +270,15 @@ impl TopicConfig {
         let unsigned = |key: &ConfigDef| u64::try_from(key.number(configs)).ok();
         let policy = CLEANUP_POLICY.choice(configs);
         let deletes = policy.contains("delete");
+        let log_append_time = MESSAGE_TIMESTAMP_TYPE.choice(configs) == "LogAppendTime";
+        let distance =
+            |key: &ConfigDef| Some(key.number(configs)).filter(|ms| !log_append_time && *ms < i64::MAX);
         TopicConfig {
-            max_message_bytes: unsigned(&MAX_MESSAGE_BYTES).expect("its bounds are positive"),
+            max_message_bytes: unsigned(&MAX_MESSAGE_BYTES).expect("its bounds are not negative"),
             compression: COMPRESSION_TYPE.choice(configs).parse().ok(), // "producer" is no codec
-            log_append_time: MESSAGE_TIMESTAMP_TYPE.choice(configs) == "LogAppendTime",
+            log_append_time,
+            timestamp_ahead_ms_max: distance(&TIMESTAMP_AFTER_MAX_MS),
+            timestamp_behind_ms_max: distance(&TIMESTAMP_BEFORE_MAX_MS),
             retention_bytes: unsigned(&RETENTION_BYTES).filter(|_| deletes),
             retention_ms: Some(RETENTION_MS.number(configs)).filter(|ms| deletes && *ms != UNLIMITED),
             segment_bytes: SEGMENT_BYTES.own_value(configs).and_then(|value| value.parse().ok()),
@@ -217,14 +292,6 @@ impl TopicConfig {
             }),
         }
     }
-}
-
-fn find(name: &str) -> Result<&'static ConfigDef, ConfigError> {
-    if let Some((key, why)) = UNSUPPORTED.iter().find(|(refused, _)| *refused == name) {
-        return Err(ConfigError::Unsupported { key, why });
-    }
-    let found = CONFIGS.into_iter().find(|key| key.name == name);
-    found.ok_or_else(|| ConfigError::UnknownKey { key: truncated(name) })
 }
 
 pub(super) fn config_names() -> String {

@@ -16,4 +16,5 @@ mod operator;
 mod placement;
 mod properties;
 mod requests;
+mod second_level;
 mod topic_config;

@@ -24,9 +24,11 @@ fn parse(key: &str, value: &str) -> Result<TopicConfig, ConfigError> {
 #[test]
 fn the_defaults_are_those_of_kafka() {
     let defaults = TopicConfig {
-        max_message_bytes: 1_048_576,
+        max_message_bytes: 1_048_588,
         compression: None,
         log_append_time: false,
+        timestamp_ahead_ms_max: None,
+        timestamp_behind_ms_max: None,
         retention_bytes: None,
         retention_ms: Some(604_800_000),
         segment_bytes: None,
@@ -41,8 +43,8 @@ fn the_defaults_are_those_of_kafka() {
 #[test]
 fn defaults_and_bounds_are_valid_and_values_out_of_bounds_are_not() {
     let bounds: [(&str, i64, i64); 5] = [
-        ("max.message.bytes", 1_024, 1 << 30),
-        ("retention.bytes", -1, i64::MAX),
+        ("max.message.bytes", 0, 1 << 30),
+        ("retention.bytes", i64::MIN, i64::MAX),
         ("retention.ms", -1, i64::MAX),
         ("segment.bytes", 65_536, 2_147_483_647),
         ("segment.ms", 1, i64::MAX),
@@ -87,6 +89,8 @@ fn every_config_sets_its_field() {
         max_message_bytes: 2_048,
         compression: Some(Compression::Zstd),
         log_append_time: true,
+        timestamp_ahead_ms_max: None,
+        timestamp_behind_ms_max: None,
         retention_bytes: Some(7),
         retention_ms: None,
         segment_bytes: Some(65_536),
@@ -131,7 +135,8 @@ fn the_error_for_an_unknown_config_lists_all_configs() {
     assert_eq!(
         message,
         "there is no topic config \"retention.sm\"; there are cleanup.policy, compression.type, delete.retention.ms, \
-         durability, max.compaction.lag.ms, max.message.bytes, message.timestamp.type, min.cleanable.dirty.ratio, \
+         durability, max.compaction.lag.ms, max.message.bytes, message.timestamp.after.max.ms, \
+         message.timestamp.before.max.ms, message.timestamp.type, min.cleanable.dirty.ratio, \
          min.compaction.lag.ms, retention.bytes, retention.ms, segment.bytes, segment.ms"
     );
     assert!(TopicConfig::check_key("retention.sm").is_err());
@@ -141,11 +146,26 @@ fn the_error_for_an_unknown_config_lists_all_configs() {
 #[test]
 fn configs_that_would_weaken_a_guarantee_are_refused() {
     assert_eq!(
-        parse("min.insync.replicas", "1").unwrap_err().to_string(),
-        "min.insync.replicas cannot be set: a record is always acknowledged by a majority of the replicas, never by \
-         fewer"
+        parse("unclean.leader.election.enable", "true").unwrap_err().to_string(),
+        "unclean.leader.election.enable cannot be true: a replica that lacks acknowledged records is never elected"
     );
-    assert!(matches!(parse("unclean.leader.election.enable", "true"), Err(ConfigError::Unsupported { .. })));
+    assert!(matches!(parse("remote.storage.enable", "true"), Err(ConfigError::Unsupported { .. })));
+}
+
+#[test]
+fn kept_configs_change_nothing_and_are_described_if_they_are_set() {
+    for definition in TopicConfig::KEPT {
+        let topic = topic(&[(definition.name, &definition.default_value())]);
+        assert_eq!(TopicConfig::parse(&topic.configs), Ok(TopicConfig::default()));
+        let last = TopicConfig::describe(&topic, 1 << 30).pop().unwrap();
+        assert_eq!((last.key, last.source_is_topic), (definition.name, true));
+    }
+}
+
+#[test]
+fn a_topic_without_a_cleanup_policy_keeps_all_records() {
+    let config = parse("cleanup.policy", "none").unwrap();
+    assert_eq!((config.retention_ms, config.compaction, config.deletes_acked), (None, None, false));
 }
 
 #[test]
@@ -153,7 +173,7 @@ fn an_error_shortens_a_long_value() {
     let long = "9".repeat(100_000);
     for error in [parse("retention.ms", &long), parse("durability", &long), parse(&long, "1")] {
         let length = error.unwrap_err().to_string().len();
-        assert!(length < 400, "{length} bytes");
+        assert!(length < 500, "{length} bytes");
     }
     let zeros = format!("{}1", "0".repeat(100));
     assert!(parse("segment.ms", &zeros).is_err(), "a value is at most 64 bytes long");
@@ -171,7 +191,7 @@ fn the_description_shows_the_value_in_force_and_its_source() {
     let described = TopicConfig::describe(&topic(&[("retention.ms", "1000")]), 1 << 29);
     let keys: Vec<&str> = described.iter().map(|described| described.key).collect();
     assert!(keys.is_sorted(), "{keys:?}");
-    assert_eq!(keys.len(), 13);
+    assert_eq!(keys.len(), 15);
     for config in &described {
         let own = config.key == "retention.ms";
         assert_eq!(config.source_is_topic, own, "{}", config.key);

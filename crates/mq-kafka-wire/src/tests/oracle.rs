@@ -24,10 +24,13 @@ const NOT_COMPARED: [&str; 5] = [
 ];
 
 /// Fields of versions that only one side has, with the keys of their APIs.
-const OF_OTHER_VERSIONS: [(i16, &str); 10] = [
+const OF_OTHER_VERSIONS: [(i16, &str); 13] = [
     (24, "transactions"),
     (24, "error_code"),
     (24, "results_by_transaction"),
+    (55, "error_message"),
+    (55, "nodes"),
+    (55, "replica_directory_id"),
     (66, "transactional_id_pattern"),
     (78, "partition_max_bytes"),
     (78, "share_acquire_mode"),
@@ -83,6 +86,7 @@ fn the_oracle_agrees_on_every_api() {
         compare::<crate::alter_client_quotas::Request, AlterClientQuotasRequest>(),
         compare::<crate::describe_user_scram_credentials::Request, DescribeUserScramCredentialsRequest>(),
         compare::<crate::alter_user_scram_credentials::Request, AlterUserScramCredentialsRequest>(),
+        compare::<crate::describe_quorum::Request, DescribeQuorumRequest>(),
         compare::<crate::describe_cluster::Request, DescribeClusterRequest>(),
         compare::<crate::describe_producers::Request, DescribeProducersRequest>(),
         compare::<crate::describe_transactions::Request, DescribeTransactionsRequest>(),

@@ -2,6 +2,7 @@
 
 use super::acls::{allowed_operations, operations_if_asked};
 use super::offsets::leader_epoch;
+use super::topics::INTERNAL_TOPICS;
 use crate::brokers::{Brokers, node_id};
 use crate::call::Call;
 use crate::refusal::{Refusal, code_of};
@@ -42,7 +43,12 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
     for (name, id) in asked {
         let mut topic = call.topic_by(name.as_deref().unwrap_or_default(), id);
         let is_listed = name.as_ref().is_some_and(|name| image.names.contains_key(name)); // and just deleted
-        if code_of(&topic) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION && may_create && !is_listed {
+        let is_internal = name.as_deref().is_some_and(|name| INTERNAL_TOPICS.contains(&name));
+        if code_of(&topic) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            && may_create
+            && !is_listed
+            && !is_internal
+        {
             created_count += 1;
             topic = create(call, name.as_deref().unwrap_or_default(), created_count).await;
         }

@@ -2,6 +2,9 @@
 
 use crate::call::{Call, isolation, partition_of};
 use crate::refusal::{Refusal, code_of};
+use mq_broker::access::Operation;
+use mq_broker::auth::Permission;
+use mq_broker::controller::TopicConfig;
 use mq_broker::{BrokerSession, FoundRecord, OffsetSpec, ResolvedPartition};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::delete_records::{self, DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
@@ -145,6 +148,12 @@ async fn delete(
     before: OffsetSpec,
 ) -> Result<i64, Refusal> {
     let partition = partition?;
+    broker.authorize(Permission::topic(Operation::Delete, &partition.topic.name))?;
+    if TopicConfig::is_only_compacted(&partition.topic) {
+        let message =
+            "the topic is only compacted, so its records are state; `mqctl topic trim` deletes them";
+        return Err(Refusal::new(ErrorCode::POLICY_VIOLATION, message));
+    }
     let log_start = broker.bounds(&partition).await?.log_start.0 as i64;
     // Kafka Streams asks again for what is deleted already, and Kafka calls that a success.
     let before = match before {

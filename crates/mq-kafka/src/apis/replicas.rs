@@ -1,7 +1,7 @@
 //! The requests that concern replicas: their sizes, their leaders and their moves.
 
 use super::metadata::quorums;
-use super::topics::change;
+use super::topics::{broker_ids, change};
 use crate::brokers::node_id;
 use crate::call::{Call, partition_of};
 use crate::refusal::{Refusal, status_of};
@@ -157,7 +157,7 @@ async fn reassign(
                 format!("the partition has {} replicas, not {}", info.assignment.replicas.len(), ids.len());
             return Err(Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
         }
-        Some(ids) => ids.into_iter().map(|id| BrokerId(id as u32)).collect(),
+        Some(ids) => broker_ids(&ids),
         None => match call.broker.survey(vec![quorum]).await.partition(info).moving() {
             Some(progress) => progress.from,
             None => {

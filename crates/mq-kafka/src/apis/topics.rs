@@ -1,14 +1,27 @@
 //! CreateTopics, CreatePartitions and DeleteTopics.
 
-use super::configs;
+use super::quorum::METADATA_TOPIC;
+use super::topic_configs;
 use crate::call::{Call, wrong_reply};
 use crate::refusal::{Refusal, status_of};
-use mq_broker::controller::{Reply, Request, Topic};
+use mq_broker::access::Operation;
+use mq_broker::auth::Permission;
+use mq_broker::controller::{Image, Reply, Request, Topic};
 use mq_kafka_wire::create_partitions::{self, CreatePartitionsTopic, CreatePartitionsTopicResult};
 use mq_kafka_wire::create_topics::{self, CreatableTopic, CreatableTopicConfigs, CreatableTopicResult};
 use mq_kafka_wire::delete_topics::{self, DeletableTopicResult, DeleteTopicState};
 use mq_kafka_wire::{ErrorCode, Uuid};
+use mq_types::BrokerId;
+use mq_types::name::check_topic_name;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Kafka's own topics are never created. A tool that reads one would take an empty topic for the cluster's state.
+pub(super) const INTERNAL_TOPICS: [&str; 4] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", METADATA_TOPIC];
+
+/// The brokers that a client has chosen for each new partition; empty: mq chooses.
+type Placement = Vec<Vec<BrokerId>>;
 
 /// Changes the metadata.
 pub(super) async fn change(call: &Call, request: Request) -> Result<Reply, Refusal> {
@@ -19,53 +32,98 @@ pub(super) async fn change(call: &Call, request: Request) -> Result<Reply, Refus
 }
 
 pub(super) async fn create_topics(call: &Call, request: create_topics::Request) -> create_topics::Response {
-    let mut topics = Vec::new();
+    let (image, mut topics) = (call.broker.image(), Vec::new());
     for asked in request.topics {
-        let created = create(call, &asked, request.validate_only).await;
+        let created = create(call, &image, &asked, request.validate_only).await;
         let (error_code, error_message) = status_of(&created);
         let mut result =
             CreatableTopicResult { name: asked.name, error_code, error_message, ..Default::default() };
         if let Ok(topic) = created {
             result.topic_id = Uuid(topic.id.0);
             result.num_partitions = topic.partitions.len() as i32;
-            result.replication_factor = topic.replication_factor as i16;
-            result.configs =
-                Some(Vec::from_iter(configs::of_topic(call, &topic).into_iter().map(|config| {
+            result.replication_factor = topic.partitions[0].assignment.replicas.len() as i16;
+            result.configs = Some(Vec::from_iter(
+                topic_configs::describe(call, &image, &topic).into_iter().map(|config| {
                     let (name, value, config_source) = (config.name, config.value, config.config_source);
                     CreatableTopicConfigs { name, value, config_source, ..Default::default() }
-                })));
+                }),
+            ));
         }
         topics.push(result);
     }
     create_topics::Response { topics, ..Default::default() }
 }
 
-async fn create(call: &Call, asked: &CreatableTopic, validate_only: bool) -> Result<Arc<Topic>, Refusal> {
-    if !asked.assignments.is_empty() {
-        return Err(no_assignments());
-    }
+async fn create(
+    call: &Call,
+    image: &Image,
+    asked: &CreatableTopic,
+    validate_only: bool,
+) -> Result<Arc<Topic>, Refusal> {
+    let name = &asked.name;
+    check_topic_name(name)
+        .map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))?;
+    // A client that repeats its request must hear that the topic exists, whatever else is wrong.
+    let (configs, placement) = match check_new_topic(image, asked) {
+        Ok(checked) => checked,
+        Err(refusal) => {
+            call.authorize(Permission::topic(Operation::Create, name))?;
+            let exists =
+                || Refusal::new(ErrorCode::TOPIC_ALREADY_EXISTS, format!("topic {name:?} exists already"));
+            return Err(if image.names.contains_key(name) { exists() } else { refusal });
+        }
+    };
     // -1 asks for the default. Other negative numbers are refused like 0.
     let count = |asked: i32| (asked != -1).then(|| u32::try_from(asked).unwrap_or(0));
-    let mut values = configs::Changes::default();
-    asked.configs.iter().for_each(|config| values.put(&config.name, config.value.as_deref()));
     let request = Request::CreateTopic {
-        name: asked.name.clone(),
+        name: name.clone(),
         topic_id: call.broker.new_topic_id(),
         partition_count: count(asked.num_partitions),
         replication_factor: count(asked.replication_factor.into()),
-        configs: values.set,
+        configs,
         validate_only,
     };
-    match change(call, request).await? {
+    match change(call, placed(request, placement)).await? {
         Reply::Topic(topic) => Ok(topic),
         _ => Err(wrong_reply()),
     }
 }
 
-fn no_assignments() -> Refusal {
-    let message =
-        "mq places new replicas itself; give only their number, and reassign them afterwards if need be";
-    Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message)
+/// Returns the configs to store, and the brokers that the client has chosen.
+fn check_new_topic(
+    image: &Image,
+    asked: &CreatableTopic,
+) -> Result<(BTreeMap<String, String>, Placement), Refusal> {
+    if INTERNAL_TOPICS.contains(&asked.name.as_str()) {
+        let message = format!("{} is an internal topic of Kafka; mq keeps its content elsewhere", asked.name);
+        return Err(Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
+    }
+    if let Some(config) = asked.configs.iter().find(|config| config.value.is_none()) {
+        return Err(Refusal::new(ErrorCode::INVALID_CONFIG, format!("{:.64} has no value", config.name)));
+    }
+    let values =
+        asked.configs.iter().filter_map(|config| Some((config.name.as_str(), config.value.as_deref()?)));
+    let configs = topic_configs::to_store(image, values)?;
+    if !asked.assignments.is_empty() && (asked.num_partitions != -1 || asked.replication_factor != -1) {
+        let message = "give either the brokers of each partition, or the numbers of partitions and replicas";
+        return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
+    }
+    let mut assignments = Vec::from_iter(&asked.assignments);
+    assignments.sort_by_key(|assignment| assignment.partition_index);
+    if !assignments.iter().map(|assignment| assignment.partition_index).eq(0..assignments.len() as i32) {
+        let message = "the partitions must be numbered from 0, each once and without gaps";
+        return Err(Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
+    }
+    Ok((configs, assignments.iter().map(|assignment| broker_ids(&assignment.broker_ids)).collect()))
+}
+
+fn placed(request: Request, placement: Placement) -> Request {
+    if placement.is_empty() { request } else { Request::Placed { request: Box::new(request), placement } }
+}
+
+/// A negative id becomes one that no broker has.
+pub(super) fn broker_ids(node_ids: &[i32]) -> Vec<BrokerId> {
+    node_ids.iter().map(|id| BrokerId(*id as u32)).collect()
 }
 
 pub(super) async fn create_partitions(
@@ -87,15 +145,14 @@ async fn add_partitions(
     validate_only: bool,
 ) -> Result<Reply, Refusal> {
     let (topic, partition_count) = (call.topic(&asked.name)?, u32::try_from(asked.count).unwrap_or(0));
-    if asked.assignments.as_ref().is_some_and(|assignments| !assignments.is_empty()) {
-        return Err(no_assignments());
-    }
     if partition_count as usize == topic.partitions.len() {
         let message = format!("topic {:?} has {partition_count} partitions already", topic.name);
         return Err(Refusal::new(ErrorCode::INVALID_PARTITIONS, message));
     }
     let (name, topic_id) = (topic.name.clone(), Some(topic.id));
-    change(call, Request::AddPartitions { name, topic_id, partition_count, validate_only }).await
+    let placement = asked.assignments.iter().flatten().map(|it| broker_ids(&it.broker_ids)).collect();
+    change(call, placed(Request::AddPartitions { name, topic_id, partition_count, validate_only }, placement))
+        .await
 }
 
 /// Topics go to the trash, from where `mqctl topic restore` brings them back.

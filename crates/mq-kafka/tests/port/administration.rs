@@ -1,16 +1,11 @@
-//! Topics and their configs.
+//! Creating, listing and deleting topics.
 
-use crate::client::{Client, batch, produce_request};
 use crate::running::start;
 use mq_broker::amqp::QueueDeclaration;
 use mq_kafka_wire::create_topics::{CreatableTopic, CreatableTopicConfig};
-use mq_kafka_wire::describe_configs::DescribeConfigsResource;
-use mq_kafka_wire::incremental_alter_configs::{self as incremental, AlterConfigsResource, AlterableConfig};
 use mq_kafka_wire::metadata::MetadataRequestTopic;
-use mq_kafka_wire::{ErrorCode, Uuid, alter_configs, create_partitions, create_topics, delete_topics};
-use mq_kafka_wire::{delete_groups, describe_configs, describe_topic_partitions as pages, metadata};
-
-const TOPIC: i8 = 2;
+use mq_kafka_wire::{ErrorCode, Uuid, create_partitions, create_topics, delete_topics};
+use mq_kafka_wire::{delete_groups, describe_topic_partitions as pages, metadata};
 
 #[tokio::test]
 async fn metadata_creates_a_topic_only_if_it_may() {
@@ -51,11 +46,12 @@ async fn topics_are_created_grown_and_deleted_with_kafkas_codes() {
     let mut client = running.connect().await;
     for (name, num_partitions, replication_factor, config, code) in [
         ("orders", 1, 1, None, ErrorCode::TOPIC_ALREADY_EXISTS),
+        ("orders", 1, 1, Some(("retention.mx", "1")), ErrorCode::TOPIC_ALREADY_EXISTS),
         ("a/b", 1, 1, None, ErrorCode::INVALID_TOPIC_EXCEPTION),
         ("new", -2, 1, None, ErrorCode::INVALID_PARTITIONS),
         ("new", 1, 2, None, ErrorCode::INVALID_REPLICATION_FACTOR),
         ("new", 1, 1, Some(("retention.mx", "1")), ErrorCode::INVALID_CONFIG),
-        ("new", 1, 1, Some(("min.insync.replicas", "3")), ErrorCode::INVALID_CONFIG),
+        ("new", 1, -1, Some(("min.insync.replicas", "3")), ErrorCode::INVALID_CONFIG),
         ("new", -1, -1, Some(("min.insync.replicas", "2")), ErrorCode::NONE),
     ] {
         let config = config.map(|(name, value)| CreatableTopicConfig {
@@ -116,59 +112,6 @@ async fn pages_of_any_size_have_each_partition_once() {
         }
         assert_eq!((seen, request.cursor), (vec![0, 1, 0, 1, 2], None), "{response_partition_limit}");
     }
-}
-
-/// The configs that are set on "orders".
-async fn configs(client: &mut Client) -> Vec<String> {
-    let resource = DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name: "orders".to_owned(),
-        configuration_keys: None,
-    };
-    let all = client
-        .call(&describe_configs::Request { resources: vec![resource], ..Default::default() })
-        .await
-        .results
-        .remove(0)
-        .configs;
-    let set = all.into_iter().filter(|config| config.config_source == 1);
-    set.map(|config| format!("{}={}", config.name, config.value.unwrap_or_default())).collect()
-}
-
-#[tokio::test]
-async fn configs_are_changed_one_by_one_or_replaced() {
-    let running = start().await;
-    let mut client = running.connect().await;
-    for (config_operation, name, value, expected) in [
-        (2, "cleanup.policy", "compact", &["cleanup.policy=compact,delete"][..]),
-        (3, "cleanup.policy", "delete", &["cleanup.policy=compact"]),
-        (0, "compression.type", "uncompressed", &["cleanup.policy=compact", "compression.type=uncompressed"]),
-        (1, "cleanup.policy", "", &["compression.type=uncompressed"]),
-    ] {
-        let changes =
-            vec![AlterableConfig { name: name.to_owned(), config_operation, value: Some(value.to_owned()) }];
-        let resources = vec![AlterConfigsResource {
-            resource_type: TOPIC,
-            resource_name: "orders".to_owned(),
-            configs: changes,
-        }];
-        let response = client.call(&incremental::Request { resources, validate_only: false }).await;
-        assert_eq!(configs(&mut client).await, expected, "{response:?}");
-    }
-    let (name, value) = ("message.timestamp.type".to_owned(), Some("LogAppendTime".to_owned()));
-    let resource = alter_configs::AlterConfigsResource {
-        resource_type: TOPIC,
-        resource_name: "orders".to_owned(),
-        configs: vec![alter_configs::AlterableConfig { name, value }],
-    };
-    client.call(&alter_configs::Request { resources: vec![resource], validate_only: false }).await;
-    assert_eq!(configs(&mut client).await, ["message.timestamp.type=LogAppendTime"]);
-    let before_ms = mq_broker::wall_ms();
-    let produced = client.try_produce(&produce_request(0, batch(b"x").to_bytes())).await;
-    assert!(
-        (before_ms - 1_000..=mq_broker::wall_ms()).contains(&produced.log_append_time_ms),
-        "{produced:?}"
-    );
 }
 
 #[tokio::test]

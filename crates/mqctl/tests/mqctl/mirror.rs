@@ -153,13 +153,13 @@ async fn records_keep_their_parts_and_times_and_topics_their_configs() {
     let configs = vec![
         ("max.message.bytes", "1024"),
         ("message.timestamp.type", "LogAppendTime"),
-        ("min.insync.replicas", "2"),
+        ("remote.storage.enable", "true"),
         ("retention.bytes", "1"),
     ];
     let kafka = Kafka::start(State { batches: vec![original.clone()], configs, ..State::default() }).await;
     assert_eq!(
         mqctl.json(&kafka.mirror("")).await["topics"][0]["configs_left_out"],
-        json!(["message.timestamp.type=LogAppendTime", "min.insync.replicas=2", "retention.bytes=1"])
+        json!(["message.timestamp.type=LogAppendTime", "remote.storage.enable=true", "retention.bytes=1"])
     );
 
     let asked = v1::FetchPartition {

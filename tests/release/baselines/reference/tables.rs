@@ -1,6 +1,7 @@
 //! The pages of configs, findings, errors and Kafka's APIs.
 
 use mq_engine::controller::{ConfigDef, QueueConfig, TopicConfig, ValueType};
+use mq_kafka::broker_config_table as brokers;
 use mq_types::{ErrorReason, FindingCode};
 use syn::{Expr, ExprLit, Item, Lit};
 
@@ -16,10 +17,63 @@ fn the_configs_of_topics_are_on_their_page() {
          `mqctl topic describe TOPIC` shows the values in force.",
     );
     add_configs(&mut page, TopicConfig::DEFINITIONS);
-    page.text("## Configs of Kafka that are refused");
-    let refused = TopicConfig::UNSUPPORTED.iter().map(|(key, why)| [format!("`{key}`"), (*why).to_owned()]);
-    page.table(["config", "why"], refused);
+    page.text(
+        "[Kafka's configs](kafka-configs.md) lists those that a topic may have, and that have no effect.",
+    );
     page.check();
+}
+
+#[test]
+fn kafkas_configs_are_on_their_page() {
+    let source = "`crates/mq-engine/src/controller/kept_config.rs` and\n`crates/mq-kafka/src/apis/broker_config_table.rs`";
+    let mut page = Page::new("kafka-configs", "Kafka's configs", source);
+    page.text(
+        "Each config of Kafka 4.3 is *honoured*; or *kept*: checked, stored and shown, but without effect; or *refused*, \
+         because ignoring it would break a promise. Deleting a config always succeeds. A cluster of \
+         [level](../operate/upgrade.md#levels) 1 accepts the kept ones without storing them.",
+    );
+    page.text("## Topics");
+    page.text("[Topic configs](topic-configs.md) has the defaults and bounds of those that are honoured.");
+    let honoured = TopicConfig::DEFINITIONS.iter().filter(|definition| definition.name != "durability");
+    let honoured = honoured.map(|definition| kafka_row(definition.name, "honoured", ""));
+    let kept = TopicConfig::KEPT.iter().map(|definition| {
+        match TopicConfig::NEVER_TRUE.iter().find(|(name, _)| *name == definition.name) {
+            Some((name, why)) => kafka_row(name, "`false` is kept, `true` refused", why),
+            None => kafka_row(definition.name, "kept", definition.documentation),
+        }
+    });
+    page.table(["config", "in mq", "why"], sorted(honoured.chain(kept)));
+    page.text("## Brokers");
+    page.text(
+        "A broker takes [its settings](broker-configs.md) from its file. Those that Kafka has too are *shown*, and cannot be \
+         set. A config that is not listed is refused, as Kafka refuses to change it, and is not shown.",
+    );
+    let shown = brokers::SHOWN.iter().map(|shown| kafka_row(shown.name, "shown", shown.source));
+    let kept =
+        brokers::KEPT.iter().map(|definition| kafka_row(definition.name, "kept", definition.documentation));
+    let refused =
+        brokers::REFUSED.iter().map(|(beginning, why)| kafka_row(&format!("{beginning}*"), "refused", why));
+    let defaults = brokers::TOPIC_DEFAULTS.iter().map(|(on_topics, name)| {
+        match TopicConfig::KEPT.iter().find(|definition| definition.name == *on_topics) {
+            Some(_) => kafka_row(name, "kept", &format!("As `{on_topics}` of topics.")),
+            None => {
+                kafka_row(name, "shown", &format!("the default of `{on_topics}`; set that on each topic"))
+            }
+        }
+    });
+    page.table(
+        ["config", "in mq", "value, or why"],
+        sorted(shown.chain(kept).chain(refused).chain(defaults)),
+    );
+    page.check();
+}
+
+fn kafka_row(name: &str, handling: &str, why: &str) -> [String; 3] {
+    [format!("`{name}`"), handling.to_owned(), why.to_owned()]
+}
+
+fn sorted(rows: impl Iterator<Item = [String; 3]>) -> impl Iterator<Item = [String; 3]> {
+    std::collections::BTreeSet::from_iter(rows).into_iter()
 }
 
 #[test]
@@ -37,10 +91,12 @@ fn the_configs_of_queues_are_on_their_page() {
 fn add_configs(page: &mut Page, definitions: &[&ConfigDef]) {
     let rows = definitions.iter().map(|definition| {
         let values = match definition.value_type {
+            ValueType::Number { smallest: i64::MIN, .. } => "any integer".to_owned(),
             ValueType::Number { smallest, largest: i64::MAX, .. } => format!("{smallest} or more"),
             ValueType::Number { smallest, largest, .. } => format!("{smallest} to {largest}"),
             ValueType::Ratio { .. } => "0.0 to 1.0".to_owned(),
             ValueType::Choice { choices } => code_list(choices),
+            ValueType::Replicas => "`*`, or a list like `0:1,0:2`".to_owned(),
             ValueType::Topic => "the name of a topic".to_owned(),
         };
         let default = Some(definition.default_value()).filter(|value| !value.is_empty());

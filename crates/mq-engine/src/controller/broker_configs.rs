@@ -1,0 +1,69 @@
+//! The configs that Kafka's tools have set on a broker, or as the default of all brokers. The Kafka port decides which
+//! there may be, and shows them. A broker takes its own settings from its file.
+
+use super::plan::invalid;
+use super::{Feature, Image, Rejection, Reply};
+use crate::api::Error;
+use mq_types::{BrokerId, Level};
+use prost::Message;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The size of all names and values that are set on one broker.
+const CONFIGS_BYTES_MAX: usize = 8 << 10;
+
+/// The configs of a broker, or a change of them.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct BrokerConfigs {
+    /// The broker's id; `None`: the default of all brokers.
+    #[prost(uint32, optional, tag = "1")]
+    pub broker: Option<u32>,
+    /// Configs that are set.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub set: BTreeMap<String, String>,
+    /// In a change, configs to return to their default.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: Vec<String>,
+}
+
+impl BrokerConfigs {
+    /// Below this level, the image has no configs of brokers.
+    pub const FEATURE: Feature = Feature { name: "a config of a broker", level: Level::SECOND };
+
+    pub(super) fn check(&self, image: &Image) -> Result<(), Error> {
+        image.require(BrokerConfigs::FEATURE)?;
+        let mut after = image.broker_configs.get(&self.broker.map(BrokerId)).cloned().unwrap_or_default();
+        self.apply_to(&mut after);
+        let texts = after.keys().chain(after.values()).chain(&self.unset);
+        if texts.map(|text| text.len() + 1).sum::<usize>() > CONFIGS_BYTES_MAX {
+            return Err(invalid(
+                "set",
+                format_args!("a broker's configs may have {CONFIGS_BYTES_MAX} bytes"),
+            ));
+        }
+        Ok(())
+    }
+
+    fn apply_to(&self, configs: &mut BTreeMap<String, String>) {
+        for key in &self.unset {
+            configs.remove(key);
+        }
+        configs.extend(self.set.clone());
+    }
+}
+
+impl Image {
+    /// The value that is set on this broker or, with `None`, as the default of all brokers.
+    pub fn broker_config(&self, broker: Option<BrokerId>, name: &str) -> Option<&String> {
+        self.broker_configs.get(&broker)?.get(name)
+    }
+
+    pub(super) fn configure_broker(&mut self, change: &BrokerConfigs) -> Result<Reply, Rejection> {
+        let broker = change.broker.map(BrokerId);
+        broker.map(|broker| self.check_registered(broker)).transpose()?;
+        let all = Arc::make_mut(&mut self.broker_configs);
+        change.apply_to(all.entry(broker).or_default());
+        all.retain(|_, configs| !configs.is_empty());
+        Ok(Reply::Done)
+    }
+}

@@ -1,0 +1,132 @@
+//! Shows and changes the configs of brokers, as `broker_config_table` says. The empty name stands for all brokers.
+
+use super::broker_config_table::{KEPT, REFUSED, SHOWN, Subject, TOPIC_DEFAULTS};
+use super::config_values::{
+    DEFAULT, IN_BROKERS_FILE, SET_ON_ALL_BROKERS, SET_ON_BROKER, described, kafka_type, stored, synonym,
+    value_after,
+};
+use super::configs::Alteration;
+use super::topic_configs;
+use super::topics::change;
+use crate::call::Call;
+use crate::refusal::Refusal;
+use mq_broker::access::Operation;
+use mq_broker::auth::Permission;
+use mq_broker::controller::{BrokerConfigs, ConfigDef, Image, Request, TopicConfig};
+use mq_kafka_wire::ErrorCode;
+use mq_kafka_wire::describe_configs::{
+    DescribeConfigsResourceResult as Config, DescribeConfigsSynonym as Synonym,
+};
+use mq_types::BrokerId;
+
+/// The name on brokers of the default for this config of topics.
+pub(super) fn name_of_default(on_topics: &str) -> Option<&'static str> {
+    TOPIC_DEFAULTS.iter().find(|(name, _)| *name == on_topics).map(|(_, on_brokers)| *on_brokers)
+}
+
+/// The defaults of topics' configs, each with its name on brokers.
+fn topic_defaults() -> impl Iterator<Item = (&'static str, &'static ConfigDef)> {
+    topic_configs::definitions()
+        .filter_map(|definition| Some((name_of_default(definition.name)?, definition)))
+}
+
+/// The values that tools have set for a broker, its own before that of all brokers.
+pub(super) fn values_set(image: &Image, broker: Option<BrokerId>, name: &str) -> Vec<Synonym> {
+    let own = broker.and_then(|_| image.broker_config(broker, name)).map(|value| (value, SET_ON_BROKER));
+    let of_all = image.broker_config(None, name).map(|value| (value, SET_ON_ALL_BROKERS));
+    own.into_iter().chain(of_all).map(|(value, source)| synonym(name, value.clone(), source)).collect()
+}
+
+/// `None`: all brokers.
+fn find_broker(image: &Image, name: &str) -> Result<Option<BrokerId>, Refusal> {
+    match name.parse().map(BrokerId) {
+        _ if name.is_empty() => Ok(None),
+        Ok(broker) if image.brokers.contains_key(&broker) => Ok(Some(broker)),
+        _ => Err(refused(format_args!("there is no broker {name:.64}"))),
+    }
+}
+
+pub(super) fn describe(call: &Call, image: &Image, name: &str) -> Result<Vec<Config>, Refusal> {
+    call.authorize(Permission::cluster(Operation::Describe))?;
+    Ok(describe_found(call, image, find_broker(image, name)?))
+}
+
+/// As in Kafka, all brokers together have only the configs that are set on them.
+fn describe_found(call: &Call, image: &Image, broker: Option<BrokerId>) -> Vec<Config> {
+    let subject = Subject { call, image, broker: broker.unwrap_or(call.broker.broker_id()) };
+    let describe = |(name, definition): (&str, &ConfigDef)| {
+        let mut synonyms = values_set(image, broker, name);
+        let default = topic_configs::default_value(call, definition, subject.default_replica_count());
+        synonyms.push(synonym(name, default, DEFAULT));
+        described(name, kafka_type(definition), definition.documentation, synonyms)
+    };
+    let kept = KEPT.iter().map(|definition| (definition.name, definition));
+    let mut configs = Vec::from_iter(topic_defaults().chain(kept).map(describe));
+    if broker.is_none() {
+        configs.retain(|config| config.config_source != DEFAULT);
+        return configs;
+    }
+    configs.extend(SHOWN.iter().map(|shown| {
+        let synonyms = vec![synonym(shown.name, (shown.value)(&subject), IN_BROKERS_FILE)];
+        Config { read_only: true, ..described(shown.name, shown.config_type, shown.source, synonyms) }
+    }));
+    configs
+}
+
+pub(super) async fn alter(
+    call: &Call,
+    image: &Image,
+    name: &str,
+    Alteration { operations, replaces_all, validate_only }: Alteration<'_>,
+) -> Result<(), Refusal> {
+    call.authorize(Permission::cluster(Operation::Alter))?;
+    let broker = find_broker(image, name)?;
+    let present = describe_found(call, image, Some(broker.unwrap_or(call.broker.broker_id())));
+    let mut changes = BrokerConfigs { broker: broker.map(|broker| broker.0), ..Default::default() };
+    for operation in operations {
+        let key = &operation.name;
+        match value_after(operation, &present)? {
+            Some(value) => drop(changes.set.insert(key.clone(), to_store(key, &value)?)),
+            None if present.iter().any(|it| it.name == *key && !it.read_only) => {
+                changes.unset.push(key.clone())
+            }
+            None => {} // Kafka deletes any name
+        }
+    }
+    if replaces_all {
+        let were_set = image.broker_configs.get(&broker).into_iter().flat_map(|set| set.keys());
+        changes.unset = were_set.filter(|key| !changes.set.contains_key(*key)).cloned().collect();
+    }
+    // What is left has no effect, so below its level it is not stored. A reassignment with a throttle works all the same.
+    if !image.has(BrokerConfigs::FEATURE) {
+        return Ok(());
+    }
+    change(call, Request::ConfigureBroker { change: changes, validate_only }).await.map(drop)
+}
+
+/// What is stored for a value, if it is valid and cannot matter.
+fn to_store(name: &str, value: &str) -> Result<String, Refusal> {
+    if let Some(definition) = KEPT.iter().find(|definition| definition.name == name) {
+        let value = stored(definition, value);
+        return definition.check(&value).map(|()| value).map_err(refused);
+    }
+    if let Some((_, definition)) = topic_defaults().find(|(on_brokers, _)| *on_brokers == name) {
+        let (on_topics, value) = (definition.name, stored(definition, value));
+        TopicConfig::check(on_topics, &value).map_err(refused)?;
+        // Each broker has its own default for the size of segments.
+        return match TopicConfig::is_harmless(on_topics, &value) && on_topics != "segment.bytes" {
+            true => Ok(value),
+            false => Err(refused(format_args!(
+                "{name} cannot be changed on brokers; set {on_topics} on each topic"
+            ))),
+        };
+    }
+    let why = REFUSED.iter().find(|(beginning, _)| name.starts_with(beginning)).map(|(_, why)| *why);
+    let why = why.unwrap_or("a broker takes its settings from its file; see `mqd --print-config`");
+    Err(refused(format_args!("{name:.64} cannot be changed: {why}")))
+}
+
+/// Kafka has this code for all that is wrong with the configs of a broker.
+fn refused(problem: impl std::fmt::Display) -> Refusal {
+    Refusal::new(ErrorCode::INVALID_REQUEST, problem.to_string())
+}
