@@ -4,7 +4,7 @@ use mq_broker::Session;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -43,6 +43,27 @@ pub struct Connection {
     /// Responses that take memory now, the oldest first.
     responses: Mutex<BTreeSet<ResponseId>>,
     responses_begun: AtomicU64,
+    long_polls: Mutex<LongPolls>,
+    /// Ends the long polls that wait.
+    pub(crate) memory_needed: Notify,
+}
+
+/// The calls of a connection that wait for something to respond with, and may hold memory meanwhile.
+#[derive(Debug, Default)]
+struct LongPolls {
+    waiting_count: usize,
+    last_ended_at: Option<Instant>,
+}
+
+/// A long poll waits for as long as this exists.
+pub(crate) struct LongPoll<'connection>(&'connection Connection);
+
+impl Drop for LongPoll<'_> {
+    fn drop(&mut self) {
+        let mut long_polls = self.0.long_polls();
+        long_polls.waiting_count -= 1;
+        long_polls.last_ended_at = Some(Instant::now());
+    }
 }
 
 impl Connection {
@@ -59,6 +80,8 @@ impl Connection {
             rejected_calls: AtomicU64::new(0),
             responses: Mutex::default(),
             responses_begun: AtomicU64::new(0),
+            long_polls: Mutex::default(),
+            memory_needed: Notify::new(),
         }
     }
 
@@ -75,9 +98,20 @@ impl Connection {
         assert!(known, "a response ends once, after it began: {id:?}");
     }
 
-    /// When the oldest response that still takes memory began to.
+    /// Since when the oldest response that takes memory has waited for its client. The time of a long poll is the broker's.
     pub(crate) fn oldest_response(&self) -> Option<Instant> {
-        self.responses().first().map(|(since, _)| *since)
+        let since = self.responses().first().map(|(since, _)| *since)?;
+        let long_polls = self.long_polls();
+        Some(if long_polls.waiting_count > 0 {
+            Instant::now()
+        } else {
+            since.max(long_polls.last_ended_at.unwrap_or(since))
+        })
+    }
+
+    pub(crate) fn begin_long_poll(&self) -> LongPoll<'_> {
+        self.long_polls().waiting_count += 1;
+        LongPoll(self)
     }
 
     /// Notes that a call has got past the login.
@@ -101,6 +135,10 @@ impl Connection {
         if self.rejected_calls.fetch_add(1, Ordering::Relaxed) >= REJECTED_CALLS_MAX_COUNT {
             self.close.cancel();
         }
+    }
+
+    fn long_polls(&self) -> MutexGuard<'_, LongPolls> {
+        self.long_polls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn responses(&self) -> MutexGuard<'_, BTreeSet<ResponseId>> {

@@ -2,7 +2,8 @@
 //! clients that ask and do not receive could fill the memory.
 //!
 //! Each connection has a share of the budget. When the budget is used up, connections whose responses have waited
-//! longest are closed. While nobody needs the memory, a client may pause for as long as it likes.
+//! longest are closed, and long polls that hold memory respond with what they have. While nobody needs the memory, a
+//! client may pause for as long as it likes.
 
 use crate::connection::{Connection, ResponseId};
 use mq_broker::api::Error;
@@ -71,7 +72,8 @@ impl ResponseBudget {
         connections.push(Arc::downgrade(connection));
     }
 
-    /// Closes stalled connections, the one that has waited longest first, until half of the budget is free.
+    /// Ends the long polls that hold memory. Closes stalled connections, the one that has waited longest first, until half
+    /// of the budget is free.
     fn close_stalled(&self) {
         let now = Instant::now();
         let connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -80,8 +82,11 @@ impl ResponseBudget {
             .filter_map(Weak::upgrade)
             .filter(|connection| !connection.close.is_cancelled())
             .filter_map(|connection| Some((connection.oldest_response()?, connection)))
-            .filter(|(since, _)| now.duration_since(*since) >= STALLED_AFTER)
             .collect();
+        for (_, connection) in &stalled {
+            connection.memory_needed.notify_waiters();
+        }
+        stalled.retain(|(since, _)| now.duration_since(*since) >= STALLED_AFTER);
         stalled.sort_by_key(|(since, _)| *since);
         let mut free_bytes = self.bytes.available_permits();
         for (since, connection) in stalled {
@@ -153,6 +158,17 @@ impl CallBudget {
             let problem = format!("there was no memory for the response for {waited_ms} ms");
             Error::Overloaded { problem, retry_after_ms: RETRY_AFTER_MS }
         })
+    }
+
+    /// Waits for something to respond with. The connection does not count as stalled meanwhile, so it must not have earlier
+    /// responses on their way. `None`: others need the memory that the call holds, and it should respond at once.
+    pub async fn long_poll<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+        let _waiting = self.connection.begin_long_poll();
+        tokio::select! {
+            biased;
+            () = self.connection.memory_needed.notified() => None,
+            waited = wait => Some(waited),
+        }
     }
 
     /// Acquires permits for `count` more partitions that this call follows.

@@ -88,7 +88,7 @@ pub(super) async fn fetch(call: &Call, request: Request) -> Response {
 pub(super) async fn wait_for_quota(call: &Call, deadline: Instant) -> Duration {
     let pause = call.broker.charge(Meter::BytesOut, 0);
     if !pause.is_zero() {
-        sleep_until(deadline.min(Instant::now() + pause)).await;
+        call.budget.long_poll(sleep_until(deadline.min(Instant::now() + pause))).await;
     }
     call.broker.charge(Meter::BytesOut, 0)
 }
@@ -124,9 +124,13 @@ impl<'call> Fetch<'call> {
             if self.bytes >= bytes_min || self.is_full || has_failed || Instant::now() >= deadline {
                 return;
             }
-            match is_followed {
-                true => self.wait_for_records(deadline).await,
-                false => sleep_until(deadline).await,
+            let budget = &self.call.budget;
+            let waited = match is_followed {
+                true => budget.long_poll(self.wait_for_records(deadline)).await,
+                false => budget.long_poll(sleep_until(deadline)).await,
+            };
+            if waited.is_none() {
+                return;
             }
         }
     }

@@ -45,6 +45,22 @@ async fn the_longest_stalled_connections_are_closed_until_half_of_the_budget_is_
     assert_eq!(closed, [6, 7, 8, 9], "80 bytes were free, and these have 320");
 }
 
+#[tokio::test]
+async fn a_long_poll_is_not_stalled_but_gives_its_memory_up_when_others_need_it() {
+    let budget = Arc::new(ResponseBudget::new(100, 50, 0));
+    let (polling, idle) = (connect(&budget), connect(&budget));
+    let _permit = polling.acquire(100).await;
+    let needed = async {
+        sleep(STALLED_AFTER).await;
+        budget.close_stalled();
+    };
+    let mut without_memory = std::pin::pin!(idle.long_poll(sleep(LONG)));
+    assert!(futures::poll!(&mut without_memory).is_pending());
+    assert_eq!(tokio::join!(polling.long_poll(sleep(LONG)), needed).0, None);
+    assert!(!polling.connection.close.is_cancelled());
+    assert!(futures::poll!(&mut without_memory).is_pending());
+}
+
 #[test]
 fn connections_that_have_ended_are_forgotten() {
     let budget = Arc::new(ResponseBudget::new(800, 1, 0));
