@@ -45,6 +45,7 @@ mod space;
 mod start;
 mod survey;
 mod ticker;
+mod timestamp_index;
 mod transactions;
 mod unsent_records;
 mod views;

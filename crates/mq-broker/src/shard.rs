@@ -152,7 +152,10 @@ impl Shard {
             match effect {
                 // The write is only queued here. It is made after this turn, and the engine holds back whatever depends
                 // on it until it receives `Persisted`.
-                Effect::Persist { number, write } => self.writer.push(number, write),
+                Effect::Persist { number, write } => {
+                    self.views.timestamps.note(&write);
+                    self.writer.push(number, write);
+                }
                 Effect::Send { to, message } => messages.push((to, message)),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     self.spawn_read((quorum, replica), read, from..until, size_bytes_max);

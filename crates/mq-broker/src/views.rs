@@ -16,6 +16,7 @@ pub(crate) struct Views {
     /// Changes when the first view of a quorum is published, and when a quorum's replica is deleted.
     quorum_changes: watch::Sender<u64>,
     pub(crate) queues: crate::queueing::LedQueues,
+    pub(crate) timestamps: crate::timestamp_index::TimestampIndexes,
 }
 
 impl Views {
@@ -25,6 +26,7 @@ impl Views {
             readers: RwLock::default(),
             quorum_changes: watch::Sender::new(0),
             queues: Default::default(),
+            timestamps: Default::default(),
         }
     }
 

@@ -1,20 +1,20 @@
 //! Finds records by the timestamps that their producers have given them, as Kafka's clients ask.
 //!
-//! The log's index knows only when records were appended. That is usually just after their timestamps, so it says where
-//! to begin reading. Every search reads a bounded amount, and skips ahead after that as if timestamps ascended.
+//! A search reads the ranges of the log that `timestamp_index` cannot rule out, and tells the index what it has read. So
+//! one that its client has given up on goes on from there when it is repeated.
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::broker::{Fetched, OffsetSpec, ResolvedPartition};
+use crate::broker::{NO_LEADER, OffsetSpec, ResolvedPartition};
+use crate::timestamp_index::{BoundedRange, UNKNOWN_MS, highest_in_header};
 use mq_auth::Meter;
+use mq_engine::fetch::Isolation;
 use mq_types::Offset;
 use mq_types::batch::Batch;
+use std::cmp::Reverse;
+use std::ops::Range;
 
 const READ_BYTES: usize = 1 << 20;
-/// So many reads of a search skip nothing.
-const READS_IN_ORDER_MAX_COUNT: usize = 64;
-/// By how much timestamps are first taken to be ahead of the broker's clock, in ms.
-const AHEAD_MS: i64 = 1_000;
 
 /// The record that a search by timestamp has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,9 +27,15 @@ pub struct FoundRecord {
     pub leader_epoch: i32,
 }
 
+impl FoundRecord {
+    /// Greater for a higher timestamp and, among equal ones, for an earlier record.
+    fn rank(&self) -> (i64, Reverse<Offset>) {
+        (self.timestamp_ms, Reverse(self.offset))
+    }
+}
+
 impl BrokerSession {
-    /// The first record whose timestamp is at least this one, in ms since the Unix epoch. Where timestamps do not ascend,
-    /// an earlier one is missed if it was dated ahead by more than a second, or lies behind 64 MiB of backdated ones.
+    /// The first record whose timestamp is at least this one, in ms since the Unix epoch.
     ///
     /// # Errors
     /// As for [`BrokerSession::fetch`], but the client need only be allowed to describe the topic.
@@ -38,23 +44,24 @@ impl BrokerSession {
         partition: &ResolvedPartition,
         timestamp_ms: i64,
     ) -> Result<Option<FoundRecord>, Error> {
-        let (mut from, end) = self.range_to_search(partition, timestamp_ms).await?;
-        let (mut until, mut reads) = (end, 0);
-        while from < end {
-            reads += 1;
-            let at = if reads <= READS_IN_ORDER_MAX_COUNT { from } else { from.max(halfway(from, until)) };
-            let fetched = self.read_for_search(partition, at, READ_BYTES).await?;
-            match self.first_since(&fetched.batches, at, timestamp_ms)? {
-                Some(found) if at == from || found.offset > at => return Ok(Some(found)),
-                Some(_) => until = at,
-                None if fetched.next_offset <= at => break,
-                None => from = fetched.next_offset,
+        let ranges = self.ranges_to_search(partition).await?;
+        for BoundedRange { mut offsets, .. } in
+            ranges.into_iter().filter(|range| range.highest_ms >= timestamp_ms)
+        {
+            while !offsets.is_empty() {
+                let (batches, read) = self.read_for_search(partition, &mut offsets).await?;
+                for batch in batches.iter().filter(|batch| highest_in_header(batch) >= timestamp_ms) {
+                    let mut records = self.records_in(batch, read.clone())?;
+                    if let Some(found) = records.find(|record| record.timestamp_ms >= timestamp_ms) {
+                        return Ok(Some(found));
+                    }
+                }
             }
         }
         Ok(None)
     }
 
-    /// The first record with the highest timestamp. Of a log with more than 64 MiB, only samples and the end are read.
+    /// The first record with the highest timestamp.
     ///
     /// # Errors
     /// As for [`BrokerSession::find_timestamp`].
@@ -62,97 +69,89 @@ impl BrokerSession {
         &self,
         partition: &ResolvedPartition,
     ) -> Result<Option<FoundRecord>, Error> {
-        let end = self.find_offset(partition, OffsetSpec::Latest).await?;
-        let (mut from, mut reads, mut best) = (end.log_start, 0, None::<FoundRecord>);
-        while from < end.high_watermark {
-            reads += 1;
-            let at = if reads <= READS_IN_ORDER_MAX_COUNT { from } else { halfway(from, end.high_watermark) };
-            let fetched = self.read_for_search(partition, at, READ_BYTES).await?;
-            for batch in &fetched.batches {
-                let better_ms = best.map_or(i64::MIN, |best| best.timestamp_ms.saturating_add(1));
-                for record in self.records_since(batch, end.log_start, better_ms)? {
-                    best = best.filter(|best| best.timestamp_ms >= record.timestamp_ms).or(Some(record));
+        let (mut ranges, mut best) = (self.ranges_to_search(partition).await?, None::<FoundRecord>);
+        ranges.sort_by_key(|range| Reverse(range.highest_ms));
+        let may_beat = |best: Option<FoundRecord>, highest_ms: i64, from: Offset| {
+            best.is_none_or(|best| (highest_ms, Reverse(from)) > best.rank())
+        };
+        for BoundedRange { mut offsets, highest_ms } in ranges {
+            while !offsets.is_empty() && may_beat(best, highest_ms, offsets.start) {
+                let (mut batches, read) = self.read_for_search(partition, &mut offsets).await?;
+                // In this order, ascending timestamps cost one decompression for each read, not one for each batch.
+                batches.sort_by_key(|batch| Reverse(highest_in_header(batch)));
+                for batch in &batches {
+                    if may_beat(best, highest_in_header(batch), batch.base_offset()) {
+                        best =
+                            self.records_in(batch, read.clone())?.chain(best).max_by_key(FoundRecord::rank);
+                    }
                 }
             }
-            from = fetched.next_offset.max(Offset(at.0 + 1));
         }
         Ok(best)
     }
 
-    /// From the first record that was appended at about this time, to the high watermark. Goes further back for as long
-    /// as the record before the range is late enough too.
-    async fn range_to_search(
-        &self,
-        partition: &ResolvedPartition,
-        timestamp_ms: i64,
-    ) -> Result<(Offset, Offset), Error> {
-        let mut ahead_ms = AHEAD_MS;
-        loop {
-            let found = self
-                .find_offset(partition, OffsetSpec::TimeMs(timestamp_ms.saturating_sub(ahead_ms)))
-                .await?;
-            if found.offset > found.log_start && ahead_ms < i64::MAX {
-                let before = self.read_for_search(partition, Offset(found.offset.0 - 1), 1).await?;
-                if self.first_since(&before.batches, found.log_start, timestamp_ms)?.is_some() {
-                    ahead_ms = ahead_ms.saturating_mul(2);
-                    continue;
-                }
-            }
-            return Ok((found.offset, found.high_watermark));
-        }
+    /// All that the reader may see, in order.
+    async fn ranges_to_search(&self, partition: &ResolvedPartition) -> Result<Vec<BoundedRange>, Error> {
+        let end = self.find_offset(partition, OffsetSpec::Latest).await?;
+        let (views, quorum) = (&self.inner.views, partition.quorum);
+        Ok(views.timestamps.ranges(quorum, views.view(quorum).as_ref(), end.log_start..end.offset))
     }
 
-    fn first_since(
-        &self,
-        batches: &[Batch],
-        from: Offset,
-        timestamp_ms: i64,
-    ) -> Result<Option<FoundRecord>, Error> {
-        for batch in batches {
-            if let Some(found) = self.records_since(batch, from, timestamp_ms)?.next() {
-                return Ok(Some(found));
-            }
-        }
-        Ok(None)
-    }
-
-    /// The records of a batch from this offset and this timestamp on.
-    fn records_since(
-        &self,
-        batch: &Batch,
-        from: Offset,
-        timestamp_ms: i64,
-    ) -> Result<impl Iterator<Item = FoundRecord> + use<>, Error> {
-        // Some producers leave the highest timestamp of a batch at -1.
-        let may_have_any = batch.max_timestamp_ms() >= timestamp_ms || batch.max_timestamp_ms() < 0;
-        let records =
-            may_have_any.then(|| batch.records(self.inner.limits.decompressed_bytes_max)).transpose();
-        let records = records
-            .map_err(|error| Error::CorruptLog { offset: batch.base_offset(), what: error.to_string() })?;
-        let leader_epoch = batch.leader_epoch();
-        let records = records.into_iter().flatten().map_while(Result::ok);
-        let records = records.map(move |it| FoundRecord {
-            offset: it.offset,
-            timestamp_ms: it.timestamp_ms,
-            leader_epoch,
-        });
-        Ok(records.filter(move |record| record.offset >= from && record.timestamp_ms >= timestamp_ms))
-    }
-
-    /// Reads without the permission to: a search shows only an offset and a time.
+    /// Reads the beginning of `left`, and takes it off. Returns the batches, and the offsets that were taken off.
+    ///
+    /// Reads without the permission to: a search shows only an offset and a time. As in Kafka, it finds the records of
+    /// aborted transactions too.
     async fn read_for_search(
         &self,
         partition: &ResolvedPartition,
-        from: Offset,
-        bytes_max: usize,
-    ) -> Result<Fetched, Error> {
+        left: &mut Range<Offset>,
+    ) -> Result<(Vec<Batch>, Range<Offset>), Error> {
         self.wait_for_quota(Meter::BytesOut).await;
-        let fetched = self.inner.fetch(&self.caller, partition, from.0 as i64, bytes_max).await?;
-        self.charge(Meter::BytesOut, fetched.batches.iter().map(Batch::len_bytes).sum());
-        Ok(fetched)
+        let (caller, start) = (self.reading(Isolation::Uncommitted).caller, left.start);
+        let fetched = match self.inner.fetch(&caller, partition, start.0 as i64, READ_BYTES).await {
+            Ok(fetched) if fetched.next_offset > start => fetched,
+            Ok(_) => return Err(NO_LEADER), // a new leader that has yet to learn what is committed
+            Err(error) => {
+                // Retention may have passed the search.
+                let log_start = self.bounds(partition).await?.log_start;
+                left.start = log_start.max(start);
+                return if log_start > start { Ok((Vec::new(), start..start)) } else { Err(error) };
+            }
+        };
+        let size_bytes = fetched.batches.iter().map(Batch::len_bytes).sum();
+        self.charge(Meter::BytesOut, size_bytes);
+        left.start = fetched.next_offset.min(left.end);
+        let mut read = BoundedRange { offsets: start..left.start, highest_ms: i64::MIN };
+        for batch in &fetched.batches {
+            let highest_ms = match highest_in_header(batch) {
+                UNKNOWN_MS => {
+                    self.records_in(batch, read.offsets.clone())?.map(|record| record.timestamp_ms).max()
+                }
+                highest_ms => Some(highest_ms),
+            };
+            read.highest_ms = read.highest_ms.max(highest_ms.unwrap_or(i64::MIN));
+        }
+        if let Some(view) = self.view(partition.quorum) {
+            self.inner.views.timestamps.learn(partition.quorum, &view, &read, size_bytes);
+        }
+        Ok((fetched.batches, read.offsets))
     }
-}
 
-fn halfway(from: Offset, until: Offset) -> Offset {
-    Offset(from.0.midpoint(until.0))
+    /// The records of a batch that have these offsets.
+    fn records_in(
+        &self,
+        batch: &Batch,
+        offsets: Range<Offset>,
+    ) -> Result<impl Iterator<Item = FoundRecord> + use<>, Error> {
+        let records = batch
+            .records(self.inner.limits.decompressed_bytes_max)
+            .map_err(|error| Error::CorruptLog { offset: batch.base_offset(), what: error.to_string() })?;
+        let leader_epoch = batch.leader_epoch();
+        let records = records.map_while(Result::ok).filter(move |record| offsets.contains(&record.offset));
+        Ok(records.map(move |it| FoundRecord {
+            offset: it.offset,
+            timestamp_ms: it.timestamp_ms,
+            leader_epoch,
+        }))
+    }
 }

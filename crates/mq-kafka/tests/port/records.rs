@@ -262,16 +262,27 @@ async fn records_are_found_by_their_own_timestamps() {
 }
 
 #[tokio::test]
-async fn a_search_skips_ahead_in_a_long_log_of_backdated_records() {
+async fn a_search_finds_a_record_that_was_dated_ahead_of_all_others() {
     let running = start().await;
-    let (mut client, value) = (running.connect().await, vec![0; 600_000]);
-    for timestamp in 0..80 {
-        client.produce(0, &builder(&value, &[timestamp * 10]).finish(Compression::None)).await;
+    let (mut client, value) = (running.connect().await, vec![0; 900_000]);
+    let tomorrow = mq_broker::wall_ms() + 86_400_000;
+    for offset in 0..16 {
+        let timestamp = if offset == 6 { tomorrow } else { offset * 10 };
+        client.produce(0, &builder(&value, &[timestamp]).finish(Compression::None)).await;
     }
-    for offset in [64, 65, 71, 72, 79] {
-        assert_eq!(find(&mut client, offset * 10 - 5).await, (offset, offset * 10));
+    for (asked, found) in
+        [(45, (5, 50)), (95, (6, tomorrow)), (tomorrow - 5, (6, tomorrow)), (-3, (6, tomorrow))]
+    {
+        assert_eq!(find(&mut client, asked).await, found, "{asked}");
     }
-    assert_eq!([find(&mut client, 791).await, find(&mut client, -3).await], [(-1, -1), (79, 790)]);
+    running
+        .local()
+        .delete_records(&running.partition(0), mq_broker::OffsetSpec::Offset(7), false)
+        .await
+        .unwrap();
+    for (asked, found) in [(95, (10, 100)), (151, (-1, -1)), (-3, (15, 150))] {
+        assert_eq!(find(&mut client, asked).await, found, "{asked}");
+    }
 }
 
 #[tokio::test]
