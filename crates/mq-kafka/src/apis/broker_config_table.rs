@@ -107,7 +107,7 @@ pub const KEPT: &[ConfigDef] = &[
 /// The other configs that Kafka lets tools change, by the beginnings of their names, each with why it is refused.
 pub const REFUSED: &[(&str, &str)] = &[
     ("config.providers", NO_PLUGINS),
-    ("cordoned.log.dirs", "a broker has one data directory; use `mqctl broker drain`"),
+    ("cordoned.log.dirs", "a broker has one data directory; use `mqctl cluster drain`"),
     ("listener", "a broker takes kafka.listen and tls.dir from its file"),
     ("log.cleaner.io.max.bytes.per.second", "a broker takes compaction.busy_percent from its file"),
     ("max.connection", "a broker takes limits.connections_max from its file"),

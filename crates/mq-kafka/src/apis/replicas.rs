@@ -8,7 +8,7 @@ use crate::refusal::{Refusal, status_of};
 use mq_broker::access::Operation;
 use mq_broker::auth::Permission;
 use mq_broker::controller::{Image, PartitionInfo, Request, Topic};
-use mq_broker::{MoveProgress, ResolvedPartition};
+use mq_broker::{MoveProgress, QuorumState, ResolvedPartition};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_partition_reassignments::{
     self as alter, ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -158,19 +158,19 @@ async fn reassign(
             return Err(Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
         }
         Some(ids) => broker_ids(&ids),
-        None => match call.broker.survey(vec![quorum]).await.partition(info).moving() {
-            Some(progress) => progress.from,
-            None => {
-                return Err(Refusal::new(
-                    ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
-                    "the partition is not moving",
-                ));
-            }
-        },
+        None => brokers_before_move(&call.broker.survey(vec![quorum]).await.partition(info))?,
     };
     let request =
         Request::ReassignPartition { topic: topic.name.clone(), partition, brokers, validate_only: false };
     change(call, request).await.map(drop)
+}
+
+/// The old replicas vote until all new ones do. After that the move has ended, even if the metadata still lists both.
+fn brokers_before_move(state: &QuorumState<'_>) -> Result<Vec<BrokerId>, Refusal> {
+    if state.replicas.iter().all(|replica| replica.is_voter != replica.is_removing) {
+        return Err(Refusal::new(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, "the partition is not moving"));
+    }
+    Ok(state.replicas.iter().filter(|replica| replica.is_voter).map(|replica| replica.id.broker()).collect())
 }
 
 pub(super) async fn list_reassignments(call: &Call, request: list::Request) -> list::Response {
