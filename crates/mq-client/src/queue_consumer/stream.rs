@@ -57,9 +57,9 @@ impl Stream {
     }
 
     /// Sends an action. False if there is no call, or too many actions wait.
-    pub(super) fn send(&self, action: impl FnOnce() -> Action) -> bool {
+    pub(super) fn send(&self, action: Action) -> bool {
         let slot = self.call.as_ref().and_then(|call| call.actions.try_reserve().ok());
-        slot.map(|slot| slot.send(StreamingPullRequest { action: Some(action()) })).is_some()
+        slot.map(|slot| slot.send(StreamingPullRequest { action: Some(action) })).is_some()
     }
 
     /// Takes one step: opens a call, receives a response, or gives up the call. The future can be dropped at any time.
@@ -102,6 +102,7 @@ impl Stream {
     }
 
     async fn connect(&mut self) -> Result<Option<Event>, ClientError> {
+        self.starting_since.get_or_insert_with(Instant::now);
         sleep_until(self.retry_at).await;
         let broker = self.client.brokers.best();
         let (actions, queue) = mpsc::channel(ACTIONS_MAX);
@@ -115,7 +116,7 @@ impl Stream {
         };
         self.call = Some(Call { broker, actions, responses, check_at: Instant::now() + PROBE_DELAY });
         // Sent only now: a broker that wakes up to a call that was given up would lock records for nobody.
-        self.send(|| Action::Start(self.start.clone()));
+        self.send(Action::Start(self.start.clone()));
         Ok(None)
     }
 
@@ -128,7 +129,7 @@ impl Stream {
         self.retry_at = Instant::now() + pause;
         let may_retry = error.may_pass() || error.reason() == ErrorReason::ResponsesNotRead;
         if may_retry
-            && self.starting_since.get_or_insert_with(Instant::now).elapsed() < self.reconnect_timeout
+            && self.starting_since.map_or(Duration::ZERO, |since| since.elapsed()) < self.reconnect_timeout
         {
             return Ok(None);
         }

@@ -13,6 +13,7 @@ mod failover;
 mod order;
 mod partitioner;
 mod producing;
+mod queues;
 mod reading;
 mod topics;
 mod unreachable;

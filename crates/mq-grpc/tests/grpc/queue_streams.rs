@@ -39,7 +39,7 @@ impl Worker {
             ..Default::default()
         };
         worker.send(Action::Start(start)).await;
-        assert_eq!(worker.next().await, Ok(Event::Started(v1::StreamingPullStarted {})));
+        assert_eq!(worker.next().await, Ok(Event::Started(v1::StreamingPullStarted { takes_limits: true })));
         worker
     }
 
@@ -100,6 +100,26 @@ async fn acks_make_room_and_a_worker_that_stops_in_order_costs_no_attempt() {
     assert_eq!(next(&mut worker.responses).await.unwrap().event, Some(Event::Acked(result)));
     assert_eq!(next(&mut worker.responses).await, Err("the end".to_owned()));
     assert_eq!(shown(&running.pull("t", 3).await), [(1, 1, true), (2, 1, true), (3, 1, false)]);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_limit_pauses_a_stream_and_raises_it_no_higher_than_its_start() {
+    let limit = |max_outstanding_records| Action::Limit(v1::StreamingPullLimit { max_outstanding_records });
+    let running = start().await;
+    running.create("t", 1).await;
+    running.append("t", 0, &["a", "b", "c", "d", "e"]).await;
+    let mut worker = Worker::start(running.channel(), 2).await;
+    let first = worker.receive(2, 0).await;
+    worker.send(limit(0)).await;
+    worker.acknowledge(1, AckAction::Return, &first).await;
+    assert!(worker.receive(0, 1).await.is_empty());
+    assert_eq!(running.counts("t").await, [5, 0, 0, 0]);
+    worker.send(limit(100)).await;
+    assert_eq!(shown(&worker.receive(2, 0).await), [(0, 1, true), (1, 1, true)]);
+    assert_eq!(running.counts("t").await, [3, 2, 0, 0]);
+    worker.send(limit(-1)).await;
+    assert!(worker.next().await.is_err());
     running.stop().await;
 }
 

@@ -36,6 +36,18 @@ async fn consume_settles_what_it_has_printed_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_worker_whose_stdout_is_blocked_leaves_its_prefetch_to_others() {
+    let (mqctl, _directory) =
+        broker_after(&["topic create t -p 1", "queue alter t g --set lock.ms=3600000"]).await;
+    let lines = String::from_iter((0..600).map(|number| format!("{number:01000}\n")));
+    assert_eq!(outcome(&mqctl.run_with_input("produce t", lines).await).0, 0);
+    let mut blocked = mqctl.start("consume t --queue g");
+    blocked.printed_until("0\n").await;
+    // The pipe has 64 KiB, and the blocked worker keeps as much again.
+    assert_eq!(mqctl.ok("consume t --queue g -n 400").await.lines().count(), 400);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn dead_letters_are_explained_listed_redriven_and_purged() {
     let (mqctl, _directory) = broker_after(&["topic create t -p 2", "produce t -p 1 a b c d"]).await;
     let altered = mqctl.json("queue alter t g --set lock.ms=600000").await;

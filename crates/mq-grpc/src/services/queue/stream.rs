@@ -65,6 +65,10 @@ struct Stream {
     unsent: Option<Response>,
     in_hand: Option<InHand>,
     phase: Phase,
+    /// What `start` has allowed. A limit only lowers it.
+    credit_max: Credit,
+    /// Whether the limit is 0.
+    is_paused: bool,
     unread_ms_max: u64,
     _followed: FollowedPartitions,
 }
@@ -122,7 +126,11 @@ impl Stream {
         };
         let held = service.waiting.take_for(&start, start.topics.len());
         let _held = held.map_err(|error| rejection_status(broker, &error))?;
-        let options = options(&start, client_id).map_err(|error| rejection_status(broker, &error))?;
+        let mut options = options(&start, client_id).map_err(|error| rejection_status(broker, &error))?;
+        let credit_max = options.credit;
+        let credit = limited(credit_max, "first_limit", start.first_limit.unwrap_or(i32::MAX));
+        options.credit = credit.map_err(|error| rejection_status(broker, &error))?;
+        let is_paused = options.credit.records == 0;
         let opened = open_queues(&call, &start.group, start.topics).await;
         let (queues, followed) = opened.map_err(|error| status(&error))?;
         let subscription = broker.subscribe(queues, options).await.map_err(|error| status(&error))?;
@@ -134,8 +142,13 @@ impl Stream {
             results: Results::new(service.waiting.clone()),
             reading: None,
             in_hand: None,
-            unsent: Some(without_records(&call, Event::Started(v1::StreamingPullStarted {}))),
+            unsent: Some(without_records(
+                &call,
+                Event::Started(v1::StreamingPullStarted { takes_limits: true }),
+            )),
             phase: Phase::Delivering,
+            credit_max,
+            is_paused,
             unread_ms_max: service.consumer.options.responses_unread_ms_max,
             _followed: followed,
             call,
@@ -180,6 +193,9 @@ impl Stream {
                 let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
                 self.in_hand = Some(InHand { subscription: Arc::clone(&self.subscription), from: locked.from.clone(), tokens });
                 self.reading = Some(Box::pin(read(self.call.clone(), Arc::clone(&self.subscription), locked)));
+                if self.is_paused {
+                    self.take_back_unsent();
+                }
             }
             Some(response) = OptionFuture::from(self.reading.as_mut()) => {
                 (self.reading, self.unsent) = (None, response);
@@ -222,6 +238,16 @@ impl Stream {
                 }
                 Ok(())
             }
+            Some(Action::Limit(limit)) => {
+                let credit =
+                    limited(self.credit_max, "max_outstanding_records", limit.max_outstanding_records)?;
+                self.subscription.set_credit(credit);
+                self.is_paused = credit.records == 0;
+                if self.is_paused {
+                    self.take_back_unsent();
+                }
+                Ok(())
+            }
             Some(Action::Start(_)) => {
                 Err(Error::InvalidRequest { field: "action", problem: "`start` comes once".to_owned() })
             }
@@ -231,9 +257,21 @@ impl Stream {
 
     fn end(&mut self) {
         self.subscription.set_credit(Credit::NONE);
-        self.unsent.take_if(|(response, _)| matches!(response.event, Some(Event::Locked(_))));
-        (self.phase, self.reading, self.in_hand) = (Phase::Ending, None, None);
+        self.take_back_unsent();
+        self.phase = Phase::Ending;
     }
+
+    /// A client that pauses may return what it has prefetched. Records that were sent after that would overtake them.
+    fn take_back_unsent(&mut self) {
+        self.unsent.take_if(|(response, _)| matches!(response.event, Some(Event::Locked(_))));
+        self.reading = None;
+        self.in_hand = None;
+    }
+}
+
+fn limited(credit_max: Credit, field: &'static str, limit: i32) -> Result<Credit, Error> {
+    let limit: u64 = not_negative(field, limit)?;
+    Ok(Credit { records: limit.min(credit_max.records), ..credit_max })
 }
 
 fn options(start: &v1::StreamingPullStart, label: String) -> Result<SubscribeOptions, Error> {

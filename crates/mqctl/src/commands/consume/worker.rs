@@ -1,6 +1,6 @@
 //! `mqctl consume --queue`: prints records of a queue, and accepts those that were written to stdout.
 
-use std::{ops::ControlFlow, pin::pin};
+use std::{ops::ControlFlow, pin::pin, time::Duration};
 
 use anyhow::Context;
 use mq_client::{
@@ -22,8 +22,11 @@ use crate::{
     session::Session,
 };
 
-/// The most records that are held at once. Their locks run while a slow reader of stdout keeps them waiting.
+/// The most records that are held at once, if the reader of stdout is fast enough for them.
 const PREFETCH_COUNT: u32 = 1_000;
+/// The most bytes of records that are printed and accepted together; a pipe holds as much. While stdout is blocked,
+/// only these are kept from other workers.
+const PRINTED_BYTES_MAX: usize = 64 << 10;
 const NOT_CLOSED: &str = "mqctl: ended before the last acks; the queue may deliver the last records again";
 
 /// Prints records until the count is reached, a signal comes, or stdout is closed. Then gives back what it has not
@@ -40,6 +43,9 @@ pub(super) async fn run(
     let count = args.count.and_then(|count| u32::try_from(count).ok());
     let options = QueueOptions {
         records_max: count.unwrap_or(u32::MAX).min(PREFETCH_COUNT),
+        batch_bytes_max: Some(PRINTED_BYTES_MAX),
+        // A reader that pauses has not failed, and a record that is half printed cannot be taken back.
+        hold_max: Duration::MAX,
         ..QueueOptions::default()
     };
     let mut consumer = session.call(session.client.queue_consumer(group, &args.topics, options)).await?;

@@ -1,0 +1,218 @@
+//! What a consumer asks for, renews and gives back, in virtual time.
+
+use mq_proto::v1::{AckFailure, StreamingPullStarted};
+
+use super::*;
+
+const LOCK: Duration = Duration::from_secs(30);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A consumer, and what its broker has heard.
+struct Run {
+    state: State,
+    now: Instant,
+    token_count: u64,
+    limit: Option<i32>,
+    acks: Vec<Ack>,
+    correlation_id: i64,
+}
+
+impl Run {
+    fn start(takes_limits: bool) -> Run {
+        let mut state = State::new(QueueOptions { records_max: 8_192, ..QueueOptions::default() });
+        let now = Instant::now();
+        state.receive(Event::Started(StreamingPullStarted { takes_limits }), now);
+        Run { state, now, token_count: 0, limit: None, acks: Vec::new(), correlation_id: 0 }
+    }
+
+    fn send(&mut self) {
+        self.state.send_due(|action| {
+            match action {
+                Action::Limit(limit) => self.limit = Some(limit.max_outstanding_records),
+                Action::Ack(ack) => {
+                    self.correlation_id = ack.correlation_id;
+                    self.acks.extend(ack.acks);
+                }
+                other => panic!("{other:?}"),
+            }
+            true
+        });
+    }
+
+    fn pass(&mut self, time: Duration) {
+        let until = self.now + time;
+        while self.now < until {
+            self.now = until.min(self.now + self.state.tick_interval());
+            self.state.tick(self.now);
+            self.send();
+        }
+    }
+
+    fn deliver(&mut self, count: i32) {
+        let deliveries = Vec::from_iter((0..count).map(|_| {
+            self.token_count += 1;
+            Delivery { lock_token: self.token_count.to_string().into(), ..Delivery::default() }
+        }));
+        let locked = LockedRecords { topic_partition: None, deliveries, lock_ms: milliseconds(LOCK) };
+        self.state.receive(Event::Locked(locked), self.now);
+    }
+
+    fn answer(&mut self, lost: &[&'static str]) {
+        let failure = |token: &&'static str| AckFailure { lock_tokens: vec![(*token).into()], error: None };
+        let failures = lost.iter().map(failure).collect();
+        self.state
+            .receive(Event::Acked(AckResult { correlation_id: self.correlation_id, failures }), self.now);
+    }
+
+    /// The tokens of the next batch; none if the application has to wait.
+    fn take(&mut self) -> Vec<Bytes> {
+        let event = self.state.next_event(self.now);
+        self.send();
+        match event {
+            Some(QueueEvent::Records(locked)) => {
+                locked.deliveries.into_iter().map(|it| it.lock_token).collect()
+            }
+            Some(QueueEvent::Acknowledged(_)) => self.take(),
+            None => Vec::new(),
+        }
+    }
+
+    /// The tokens that were sent with this action since the last call.
+    fn sent(&mut self, action: AckAction) -> Vec<Bytes> {
+        self.send();
+        let acks = self.acks.extract_if(.., |ack| ack.action() == action);
+        let mut tokens = Vec::from_iter(acks.flat_map(|ack| ack.lock_tokens));
+        tokens.sort();
+        tokens.dedup();
+        tokens
+    }
+
+    /// The sizes of the batches of an application that needs this long for so many records.
+    fn batches(&mut self, batch_count: usize, time_for: impl Fn(u32) -> Duration) -> Vec<usize> {
+        Vec::from_iter((0..batch_count).map(|_| {
+            assert!(self.take().is_empty());
+            self.deliver(self.limit.expect("it is sent"));
+            let tokens = self.take();
+            let count = tokens.len();
+            self.pass(time_for(count as u32));
+            self.state.acknowledge(ack(AckAction::Accept, tokens), self.now);
+            count
+        }))
+    }
+}
+
+#[test]
+fn a_fast_application_has_the_whole_prefetch_after_four_round_trips() {
+    let batches = Run::start(true).batches(5, |count| Duration::from_micros(1) * count);
+    assert!(batches[0] == 1 && batches[4] == 8_192, "{batches:?}");
+}
+
+#[test]
+fn a_slow_application_gets_a_second_of_work() {
+    assert_eq!(Run::start(true).batches(4, |count| Duration::from_micros(125_000) * count)[1..], [8, 8, 8]);
+    let mut run = Run::start(true);
+    assert_eq!(run.batches(4, |count| 60 * SECOND * count), [1, 2, 2, 2]);
+    run.send();
+    assert_eq!(run.limit, Some(0), "nothing is prefetched while it works");
+}
+
+#[test]
+fn an_application_that_needs_long_for_any_batch_gets_large_ones() {
+    assert_eq!(Run::start(true).batches(6, |_| 5 * SECOND), [1, 2, 4, 8, 16, 32]);
+}
+
+#[test]
+fn an_application_that_collects_records_before_it_acknowledges_is_never_starved() {
+    let mut run = Run::start(true);
+    let mut held = Vec::new();
+    for _ in 0..5 {
+        assert!(run.take().is_empty());
+        assert!(run.limit > Some(held.len() as i32));
+        run.deliver(1);
+        held.extend(run.take());
+        run.pass(10 * SECOND);
+    }
+}
+
+#[test]
+fn only_what_the_application_holds_is_renewed_and_not_for_ever() {
+    let mut run = Run::start(true);
+    run.deliver(3);
+    let (kept, accepted) = (run.take(), run.take());
+    run.state.acknowledge(ack(AckAction::Accept, [accepted[0].clone()]), run.now);
+    drop((accepted, run.take()));
+    run.pass(LOCK / 2);
+    assert_eq!(run.sent(AckAction::Renew), ["1"]);
+    assert_eq!(run.state.call.taken.count(), 2, "the dropped record takes room while it is locked");
+    run.pass(QueueOptions::default().hold_max);
+    assert_eq!(run.sent(AckAction::Renew), kept);
+    run.pass(LOCK);
+    assert!(run.sent(AckAction::Renew).is_empty());
+    assert_eq!(run.state.call.taken.count(), 0);
+}
+
+#[test]
+fn a_longer_lock_that_the_application_has_asked_for_is_not_cut_short() {
+    let mut run = Run::start(true);
+    run.deliver(1);
+    let held = run.take();
+    run.state.acknowledge(Ack { delay_ms: Some(600_000), ..ack(AckAction::Renew, held.clone()) }, run.now);
+    assert_eq!(run.sent(AckAction::Renew), held);
+    run.pass(500 * SECOND);
+    assert!(run.sent(AckAction::Renew).is_empty());
+    run.pass(90 * SECOND);
+    assert_eq!(run.sent(AckAction::Renew), held);
+}
+
+#[test]
+fn records_that_wait_too_long_go_back_and_no_later_one_overtakes_them() {
+    let mut run = Run::start(true);
+    run.deliver(3);
+    let _held = run.take();
+    run.pass(PATIENCE + SECOND);
+    assert_eq!(run.limit, Some(0));
+    assert_eq!(run.sent(AckAction::Return), ["2", "3"]);
+    assert!(run.take().is_empty());
+    run.deliver(1);
+    assert!(run.take().is_empty());
+    assert_eq!(run.sent(AckAction::Return), ["4"]);
+    assert_eq!(run.limit, Some(0));
+    run.answer(&[]);
+    assert!(run.take().is_empty());
+    assert!(run.limit > Some(1));
+}
+
+#[test]
+fn an_application_that_seldom_asks_and_never_waits_gets_records_in_the_end() {
+    let mut run = Run::start(true);
+    assert!((0..5).any(|_| {
+        run.deliver(1);
+        run.pass(20 * SECOND);
+        run.answer(&[]);
+        !run.take().is_empty()
+    }));
+}
+
+#[test]
+fn an_older_broker_gets_no_limit_and_its_surplus_is_renewed() {
+    let mut run = Run::start(false);
+    run.deliver(3);
+    let _held = run.take();
+    run.pass(LOCK / 2);
+    assert_eq!(run.sent(AckAction::Renew), ["1", "2", "3"]);
+    assert_eq!((run.limit, run.acks.len()), (None, 0));
+}
+
+#[test]
+fn the_application_hears_only_of_its_own_acks_and_gets_no_record_whose_lock_is_lost() {
+    let mut run = Run::start(false);
+    run.deliver(3);
+    let held = run.take();
+    run.pass(LOCK / 2);
+    assert_eq!(run.state.acknowledge(ack(AckAction::Accept, held), run.now), 1);
+    run.send();
+    run.answer(&["1", "2", "1"]);
+    let failures = vec![AckFailure { lock_tokens: vec!["1".into()], error: None }];
+    assert_eq!(run.state.acks.take_result(), Some(AckResult { correlation_id: 1, failures }));
+    assert_eq!(run.take(), ["3"]);
+}
