@@ -153,7 +153,7 @@ impl Directory {
         Ok(Arc::new(config))
     }
 
-    fn chain(&self) -> Result<Vec<CertificateDer<'static>>, LoadError> {
+    pub(crate) fn chain(&self) -> Result<Vec<CertificateDer<'static>>, LoadError> {
         self.certificates(CERTIFICATE_FILE, &self.certificate)
     }
 
@@ -172,13 +172,13 @@ impl Directory {
         all.filter(|all| !all.is_empty()).ok_or_else(|| self.error(name, problem))
     }
 
-    fn key(&self) -> Result<PrivateKeyDer<'static>, LoadError> {
+    pub(crate) fn key(&self) -> Result<PrivateKeyDer<'static>, LoadError> {
         // The parser's own error may quote the file.
         PrivateKeyDer::from_pem_slice(&self.key)
             .map_err(|_| self.error(KEY_FILE, "expected a private key in PEM, without a passphrase"))
     }
 
-    fn key_error(&self, error: &rustls::Error) -> LoadError {
+    pub(crate) fn key_error(&self, error: &rustls::Error) -> LoadError {
         self.error(KEY_FILE, format!("it cannot be used with {CERTIFICATE_FILE}: {error}"))
     }
 

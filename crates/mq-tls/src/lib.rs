@@ -1,15 +1,18 @@
 //! TLS for all ports of a broker, and the certificates of a first cluster.
 //!
 //! Reading order: `tls` (handshakes with clients and peers), `directory` (the files, and what is made of them),
-//! `certificate` (what a certificate says), `trust` (how long a peer stays accepted), `issuer` (makes certificates).
+//! `certificate` (what a certificate says), `trust` (how long a peer stays accepted), `issuer` (makes certificates),
+//! `connector` (handshakes with foreign servers).
 
 mod certificate;
+mod connector;
 mod directory;
 mod issuer;
 mod tls;
 mod trust;
 
 pub use certificate::{BrokerName, Certificate};
+pub use connector::Connector;
 pub use directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, LoadError, broker_in, provider};
 pub use issuer::{Holder, IssueError, Issuer, KeyPair};
 pub use tls::{

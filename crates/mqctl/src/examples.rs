@@ -33,7 +33,7 @@ pub(crate) const MIRROR: &str = "\
 Examples:
   mqctl mirror --from kafka://kafka1:9092,kafka2:9092 --dry-run
   mqctl mirror --from kafka://kafka1:9092 --follow
-  mqctl mirror --from kafka://kafka1:9092 orders payments
+  mqctl mirror --from kafka://kafka1:9093 --from-ca ca.crt --from-user mirror orders payments
 
 Each committed record is copied once, with its key, timestamp and headers, but gets another offset. After any \
 interruption the same command goes on; its place is kept in the group mqctl-mirror. Nobody else may write to the topics \

@@ -183,6 +183,6 @@ pub(crate) fn ask(prompt: &str, otherwise: &str) -> anyhow::Result<String> {
     rpassword::prompt_password(prompt).with_context(|| format!("could not ask for a password; {otherwise}"))
 }
 
-fn is_loopback(endpoint: &str) -> bool {
+pub(crate) fn is_loopback(endpoint: &str) -> bool {
     endpoint.starts_with("localhost:") || endpoint.parse().is_ok_and(|at: SocketAddr| at.ip().is_loopback())
 }

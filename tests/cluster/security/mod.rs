@@ -6,6 +6,7 @@
 mod certificates;
 mod commands;
 mod migration;
+mod mirror;
 mod ports;
 #[path = "../../../crates/mq-auth/tests/auth/provider.rs"]
 mod provider;

@@ -165,7 +165,9 @@ impl Partition {
                 max_bytes: config.max_message_bytes,
             });
         }
-        if config.compaction.is_some() && !produce.batch.has_all_keys() {
+        // A log is copied by conditional appends, and may have records from before its topic was a compacted one.
+        let needs_keys = config.compaction.is_some() && produce.expected_next_offset.is_none();
+        if needs_keys && !produce.batch.has_all_keys() {
             let problem =
                 "a record has no key, and the topic is compacted (cleanup.policy): give each record a key";
             return Err(Error::InvalidRequest { field: "key", problem: problem.to_owned() });

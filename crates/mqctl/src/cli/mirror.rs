@@ -1,23 +1,49 @@
 //! The arguments of `mqctl mirror`.
 
-use clap::Args;
+use std::path::PathBuf;
+
+use clap::{Args, ValueHint};
 
 use super::OutputArgs;
-use crate::kafka::Bootstrap;
+use crate::kafka::{Bootstrap, Mechanism};
 
 /// `mirror`.
 #[derive(Debug, Args)]
 pub struct Mirror {
-    /// The Kafka cluster, as kafka://HOST:PORT,HOST:PORT: listeners without TLS and SASL
+    /// The Kafka cluster, as kafka://HOST:PORT,HOST:PORT
     #[arg(long, value_name = "URL")]
     pub from: Bootstrap,
+    /// Use TLS towards Kafka, and trust the system's certificate authorities
+    #[arg(long)]
+    pub from_tls: bool,
+    /// Use TLS towards Kafka, and trust this certificate authority
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub from_ca: Option<PathBuf>,
+    /// Show Kafka the certificate in this directory: tls.crt and tls.key, and ca.crt unless --from-ca or --from-tls is
+    /// given
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub from_cert_dir: Option<PathBuf>,
+    /// Log in to Kafka as this user; the password is in --from-password-file or MQ_FROM_PASSWORD, or is asked for
+    #[arg(long, value_name = "NAME")]
+    pub from_user: Option<String>,
+    /// The file with the password of --from-user
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub from_password_file: Option<PathBuf>,
+    /// The SASL mechanism of --from-user [default: scram-sha-512]
+    #[arg(long, value_name = "NAME", ignore_case = true)]
+    pub from_mechanism: Option<Mechanism>,
+    /// Log in to Kafka with the token in this file (OAUTHBEARER), which is read again for each connection [default: the
+    /// token in MQ_FROM_TOKEN]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(conflicts_with_all = ["from_user", "from_password_file", "from_mechanism"])]
+    pub from_token_file: Option<PathBuf>,
     /// Topics to copy [default: all but Kafka's internal ones]
     #[arg(value_name = "TOPIC")]
     pub topics: Vec<String>,
     /// Keep copying until ctrl-C, instead of stopping at the present end
     #[arg(long, conflicts_with = "dry_run")]
     pub follow: bool,
-    /// Go on if Kafka has deleted records before they were copied
+    /// Go on if Kafka has deleted records, or may have cleaned away tombstones, before they were copied
     #[arg(long)]
     pub skip_deleted: bool,
     /// Only show what would be created and copied

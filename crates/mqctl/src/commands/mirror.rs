@@ -1,6 +1,9 @@
 //! `mqctl mirror`: copies topics and the offsets of groups from Kafka, in passes. `--follow` repeats the pass.
 
-use std::{cell::Cell, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    time::Duration,
+};
 
 use anyhow::Context;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -10,8 +13,8 @@ use crate::{
     cli::mirror::Mirror,
     exit::Exit,
     json::mirror::{self as json, GroupOutcome},
-    kafka::{GroupOffsets, Kafka},
-    mirror::{Partition, prepare},
+    kafka::{Groups, Kafka},
+    mirror::{Partition, connect, not_copied, prepare},
     output::{Spinner, counted, number_or_dash, print_message, table},
     session::Session,
 };
@@ -31,21 +34,30 @@ struct Run<'a> {
     spinner: Option<Spinner>,
     copied_count: Cell<i64>,
     offsets_left: Cell<i64>,
+    not_copied: RefCell<Vec<String>>,
 }
 
 /// Copies until the end, an error or ctrl-C. The work may be dropped at any point, as a kill would drop it.
 pub(super) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Exit> {
-    let kafka =
-        Kafka::connect(&args.from).await.context("--from needs a listener of Kafka without TLS and SASL")?;
+    let kafka = connect(session, args).await?;
     let spinner = if session.quiet { None } else { Spinner::on_terminal() };
-    let run = Run { session, args, kafka, spinner, copied_count: Cell::new(0), offsets_left: Cell::new(0) };
+    let run = Run {
+        session,
+        args,
+        kafka,
+        spinner,
+        copied_count: Cell::new(0),
+        offsets_left: Cell::new(0),
+        not_copied: RefCell::default(),
+    };
     let (mut topics, mut partitions) = (Vec::new(), Vec::new());
     let interrupted = tokio::select! {
         copied = run.copy(&mut topics, &mut partitions) => copied.map(|()| false)?,
         pressed = tokio::signal::ctrl_c() => pressed.map(|()| true)?,
     };
+    let not_copied = run.not_copied.take();
     drop(run);
-    let summary = summary(args.dry_run, topics, &partitions);
+    let summary = summary(args.dry_run, topics, &partitions, not_copied);
     session.output.print(&summary, |_| tables(&summary))?;
     if args.dry_run {
         session.say("nothing was copied: --dry-run");
@@ -92,7 +104,8 @@ impl Run<'_> {
             self.add_topics(topics, partitions).await?;
             // Groups are read before the ends. Otherwise a group could have passed the end of the copy.
             let has_groups = groups_due_at <= Instant::now();
-            let groups = if has_groups { self.kafka.group_offsets().await? } else { GroupOffsets::new() };
+            let groups = if has_groups { self.kafka.groups().await? } else { Groups::default() };
+            self.say_not_copied(not_copied(&self.kafka, topics, &groups));
             for_each(partitions, async |partition: &mut Partition| partition.find_end(&self.kafka).await)
                 .await?;
             self.offsets_left.set(partitions.iter().map(Partition::offsets_left).sum());
@@ -146,19 +159,14 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn copy_partition(&self, partition: &mut Partition, groups: &GroupOffsets) -> anyhow::Result<()> {
+    async fn copy_partition(&self, partition: &mut Partition, groups: &Groups) -> anyhow::Result<()> {
         let key = (partition.topic.name.clone(), partition.index);
         if !self.args.dry_run {
             while partition.offsets_left() > 0 {
                 let (copied_before, left_before) = (partition.copied_count, partition.offsets_left());
                 let deleted = partition.copy_some(&self.kafka, self.args.skip_deleted).await?;
-                if deleted > 0 {
-                    self.say(&format!(
-                        "{}/{}: skipped {} that Kafka has deleted",
-                        key.0,
-                        key.1,
-                        counted(deleted, "offset")
-                    ));
+                if let Some(deleted) = deleted {
+                    self.say(&format!("{}/{}: {deleted}", key.0, key.1));
                 }
                 self.copied_count.set(self.copied_count.get() + partition.copied_count - copied_before);
                 self.offsets_left.set(self.offsets_left.get() + partition.offsets_left() - left_before);
@@ -167,9 +175,20 @@ impl Run<'_> {
             partition.target.save().await?;
         }
         self.show_progress();
-        match groups.get(&key) {
+        match groups.offsets.get(&key) {
             Some(offsets) => partition.mirror_groups(&self.kafka, offsets, self.args.dry_run).await,
             None => Ok(()),
+        }
+    }
+
+    /// Says each line once in a run.
+    fn say_not_copied(&self, lines: Vec<String>) {
+        let mut said = self.not_copied.borrow_mut();
+        for line in lines {
+            if !said.contains(&line) {
+                self.say(&format!("not copied: {line}"));
+                said.push(line);
+            }
         }
     }
 
@@ -201,8 +220,14 @@ async fn for_each(
     stream::iter(works).buffer_unordered(CONCURRENT_PARTITIONS_MAX).try_collect::<()>().await
 }
 
-fn summary(dry_run: bool, topics: Vec<json::Topic>, partitions: &[Partition]) -> json::Mirror {
-    let mut summary = json::Mirror { dry_run, topics, partitions: Vec::new(), groups: Vec::new() };
+fn summary(
+    dry_run: bool,
+    topics: Vec<json::Topic>,
+    partitions: &[Partition],
+    not_copied: Vec<String>,
+) -> json::Mirror {
+    let mut summary =
+        json::Mirror { dry_run, topics, partitions: Vec::new(), groups: Vec::new(), not_copied };
     for partition in partitions {
         let position = partition.target.position();
         summary.partitions.push(json::Partition {

@@ -11,6 +11,8 @@ pub struct Mirror {
     pub topics: Vec<Topic>,
     pub partitions: Vec<Partition>,
     pub groups: Vec<GroupOffset>,
+    /// For people: what stays behind in Kafka, besides the configs that are left out.
+    pub not_copied: Vec<String>,
 }
 
 /// A topic. Configs are left out only by the run that creates it.

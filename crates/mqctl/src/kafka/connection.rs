@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mq_kafka_wire::{Request, api_versions, fetch, read_response, write_request};
+use mq_tls::Stream;
 use tokio::{
     io::{self, AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::timeout,
+    time::{Instant, timeout},
 };
 
-use super::{KafkaError, check};
+use super::{KafkaError, Security, check};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,20 +20,33 @@ const RESPONSE_BYTES_MAX: u32 = 256 << 20;
 const FETCH_VERSION_MIN: i16 = 10;
 
 /// After an error a connection must be dropped: a response may still be on its way.
-#[derive(Debug)]
 pub(super) struct Connection {
     address: String,
-    stream: TcpStream,
+    stream: Stream,
     versions: Vec<api_versions::ApiVersion>,
     correlation_id: i32,
+    /// When half of the login's lifetime is over. Kafka closes a connection whose login has expired.
+    renew_at: Option<Instant>,
 }
 
 impl Connection {
-    /// Connects, and asks the broker for its versions.
-    pub(super) async fn open(address: &str) -> Result<Connection, KafkaError> {
-        let stream = within(CONNECT_TIMEOUT, address, TcpStream::connect(address)).await?;
-        let mut connection =
-            Connection { address: address.to_owned(), stream, versions: Vec::new(), correlation_id: 0 };
+    /// Connects, asks the broker for its versions, and logs in.
+    pub(super) async fn open(address: &str, security: &Security) -> Result<Connection, KafkaError> {
+        let connecting = async {
+            let socket = TcpStream::connect(address).await?;
+            let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+            match &security.tls {
+                Some(tls) => tls.connect(host, socket).await,
+                None => Ok(Stream::Left(socket)),
+            }
+        };
+        let mut connection = Connection {
+            address: address.to_owned(),
+            stream: within(CONNECT_TIMEOUT, address, connecting).await?,
+            versions: Vec::new(),
+            correlation_id: 0,
+            renew_at: None,
+        };
         // Every Kafka answers version 0, and the later ones add nothing that is needed here.
         let response = connection.exchange(0, &api_versions::Request::default()).await?;
         check(response.error_code, address)?;
@@ -44,7 +58,20 @@ impl Connection {
         {
             return Err(KafkaError::Failed(format!("the broker at {address} is older than Kafka 2.1")));
         }
+        if let Some(login) = &security.login {
+            let lifetime = login.log_in(&mut connection).await?;
+            connection.renew_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime / 2));
+        }
         Ok(connection)
+    }
+
+    pub(super) fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Whether the login will hold for another request.
+    pub(super) fn is_fresh(&self) -> bool {
+        self.renew_at.is_none_or(|renew_at| Instant::now() < renew_at)
     }
 
     /// Sends a request in the broker's highest version up to `version_max`, and returns the response.
@@ -73,6 +100,7 @@ impl Connection {
         let stream = &mut self.stream;
         let exchanged = async move {
             stream.write_all_buf(&mut frame).await?;
+            stream.flush().await?;
             read_frame(stream).await
         };
         let frame = within(REQUEST_TIMEOUT, &self.address, exchanged).await?;
@@ -90,7 +118,7 @@ impl Connection {
 }
 
 /// Reads a frame without its length. The buffer grows with the bytes that arrive, whatever the length claims.
-async fn read_frame(stream: &mut TcpStream) -> io::Result<Bytes> {
+async fn read_frame(stream: &mut Stream) -> io::Result<Bytes> {
     let size_bytes = stream.read_u32().await?;
     if size_bytes > RESPONSE_BYTES_MAX {
         return Err(io::Error::other(format!(

@@ -1,20 +1,27 @@
 //! A client that reads a Kafka cluster and changes nothing in it: topics, configs, records, and the offsets of groups.
 //!
-//! It speaks plain TCP without a login, to Kafka 2.1 and later.
+//! It speaks to Kafka 2.1 and later.
 
 mod chunk;
 mod connection;
+mod groups;
+mod login;
+mod scram;
 
 use std::{cell::RefCell, collections::BTreeMap, ops::Range, str::FromStr, time::Duration};
 
 use mq_kafka_wire::{
-    ErrorCode, Request, Uuid, describe_configs, fetch, list_groups, list_offsets, metadata, offset_fetch,
+    ErrorCode, Request, Uuid, describe_configs, fetch, list_offsets, metadata,
     offset_for_leader_epoch as epochs,
 };
 use tokio::time::Instant;
 
-pub use self::chunk::Chunk;
 use self::connection::Connection;
+pub use self::{chunk::Chunk, login::Mechanism};
+pub(crate) use self::{
+    groups::Groups,
+    login::{Login, Security},
+};
 use crate::{endpoint::endpoint, suggest::nearest};
 
 /// For how long a call is repeated after its first failure. Kafka takes less to replace a leader that has died.
@@ -25,8 +32,6 @@ const FETCH_BYTES: i32 = 4 << 20;
 // The timestamps that stand for the ends of a partition.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// The topic whose leaders are the coordinators of groups.
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 const RESOURCE_TOPIC: i8 = 2;
@@ -37,13 +42,19 @@ const CONFIG_SOURCE_TOPIC: i8 = 1;
 #[derive(Clone, Debug)]
 pub struct Bootstrap(Vec<String>);
 
+impl Bootstrap {
+    pub(crate) fn addresses(&self) -> &[String] {
+        &self.0
+    }
+}
+
 impl FromStr for Bootstrap {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Bootstrap, String> {
         let is_address = |address: &str| endpoint(address).is_ok_and(|parsed| parsed == address);
         let list = text.strip_prefix("kafka://").filter(|list| list.split(',').all(is_address));
-        let list = list.ok_or("write kafka://HOST:PORT[,HOST:PORT]; TLS and SASL are not supported")?;
+        let list = list.ok_or("write kafka://HOST:PORT[,HOST:PORT]; for TLS, add --from-tls or --from-ca")?;
         Ok(Bootstrap(list.split(',').map(str::to_owned).collect()))
     }
 }
@@ -57,6 +68,9 @@ pub(crate) enum KafkaError {
     /// The partition does not have the offset: its log starts later, or ends earlier.
     #[error("Kafka does not have the offset")]
     OutOfRange,
+    /// Kafka does not let the client in.
+    #[error("{0}")]
+    LoginFailed(String),
     /// Repeating the call does not help.
     #[error("{0}")]
     Failed(String),
@@ -88,12 +102,10 @@ pub(crate) enum Bound {
     HighWatermark,
 }
 
-/// The committed offsets of groups: by topic and partition, then by group.
-pub(crate) type GroupOffsets = BTreeMap<(String, i32), BTreeMap<String, i64>>;
-
 /// A client of a cluster. Calls may run concurrently, each on a connection of its own.
 pub(crate) struct Kafka {
     bootstrap: Vec<String>,
+    security: Security,
     metadata: RefCell<metadata::Response>,
     /// Connections without a request, by address.
     idle: RefCell<BTreeMap<String, Vec<Connection>>>,
@@ -101,9 +113,13 @@ pub(crate) struct Kafka {
 
 impl Kafka {
     /// Asks the first address that answers for the cluster's metadata.
-    pub(crate) async fn connect(bootstrap: &Bootstrap) -> Result<Kafka, KafkaError> {
-        let kafka =
-            Kafka { bootstrap: bootstrap.0.clone(), metadata: RefCell::default(), idle: RefCell::default() };
+    pub(crate) async fn connect(bootstrap: &Bootstrap, security: Security) -> Result<Kafka, KafkaError> {
+        let kafka = Kafka {
+            bootstrap: bootstrap.0.clone(),
+            security,
+            metadata: RefCell::default(),
+            idle: RefCell::default(),
+        };
         kafka.refresh().await?;
         Ok(kafka)
     }
@@ -111,6 +127,22 @@ impl Kafka {
     /// The id of the cluster.
     pub(crate) fn cluster_id(&self) -> String {
         self.metadata.borrow().cluster_id.clone().unwrap_or_default()
+    }
+
+    /// The names of Kafka's internal topics.
+    pub(crate) fn internal_topics(&self) -> Vec<String> {
+        let metadata = self.metadata.borrow();
+        metadata
+            .topics
+            .iter()
+            .filter(|topic| topic.is_internal)
+            .filter_map(|topic| topic.name.clone())
+            .collect()
+    }
+
+    /// Whether Kafka may know the client as a user, from whom its ACLs hide topics and groups.
+    pub(crate) fn is_secured(&self) -> bool {
+        self.security.login.is_some() || self.security.tls.is_some()
     }
 
     /// The named topics as they are now. Without names, all but Kafka's internal ones.
@@ -263,65 +295,6 @@ impl Kafka {
         .await
     }
 
-    /// The committed offsets of all groups. A broker lists only those that it coordinates, and nobody reports the ones
-    /// whose coordinator is missing or has just moved.
-    pub(crate) async fn group_offsets(&self) -> Result<GroupOffsets, KafkaError> {
-        self.retry(async || {
-            let (mut offsets, coordinators) = (GroupOffsets::new(), self.coordinators());
-            for broker in self.brokers() {
-                self.add_group_offsets(&broker, &mut offsets).await?;
-            }
-            self.refresh().await?;
-            match coordinators == self.coordinators() && coordinators.iter().all(|(leader, _)| *leader >= 0) {
-                true => Ok(offsets),
-                false => {
-                    Err(KafkaError::Retriable(format!("a partition of {OFFSETS_TOPIC} has no steady leader")))
-                }
-            }
-        })
-        .await
-    }
-
-    /// The leaders of the partitions of [`OFFSETS_TOPIC`], with their epochs. Empty if Kafka does not show the topic.
-    fn coordinators(&self) -> Vec<(i32, i32)> {
-        let metadata = self.metadata.borrow();
-        let topics = metadata.topics.iter().filter(|topic| topic.name.as_deref() == Some(OFFSETS_TOPIC));
-        let by_partition: BTreeMap<_, _> = topics
-            .flat_map(|topic| &topic.partitions)
-            .map(|it| (it.partition_index, (it.leader_id, it.leader_epoch)))
-            .collect();
-        by_partition.into_values().collect()
-    }
-
-    /// Adds the offsets of the groups that one broker coordinates.
-    async fn add_group_offsets(&self, broker: &str, offsets: &mut GroupOffsets) -> Result<(), KafkaError> {
-        let listed = self.call(broker, 4, &list_groups::Request::default()).await?;
-        check(listed.error_code, "the list of groups")?;
-        for group in listed.groups {
-            let request = offset_fetch::Request {
-                group_id: group.group_id.clone(),
-                topics: None,
-                ..Default::default()
-            };
-            let response = self.call(broker, 7, &request).await?;
-            if response.error_code == ErrorCode::GROUP_ID_NOT_FOUND {
-                continue; // deleted meanwhile, or a share group, which has no committed offsets
-            }
-            let subject = format!("the group {}", group.group_id);
-            check(response.error_code, &subject)?;
-            for topic in response.topics {
-                for found in topic.partitions {
-                    check(found.error_code, &subject)?;
-                    if found.committed_offset >= 0 {
-                        let groups = offsets.entry((topic.name.clone(), found.partition_index)).or_default();
-                        groups.insert(group.group_id.clone(), found.committed_offset);
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Repeats `attempt` with fresh metadata while its errors are retriable, for [`PATIENCE`] at most.
     async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T, KafkaError>) -> Result<T, KafkaError> {
         let mut first_failure: Option<Instant> = None;
@@ -352,6 +325,7 @@ impl Kafka {
                     *self.metadata.borrow_mut() = metadata;
                     return Ok(());
                 }
+                Err(error @ KafkaError::LoginFailed(_)) => return Err(error),
                 Err(error) => problems.push(error.to_string()),
             }
         }
@@ -384,9 +358,9 @@ impl Kafka {
         request: &R,
     ) -> Result<R::Response, KafkaError> {
         let idle = self.idle.borrow_mut().get_mut(address).and_then(Vec::pop);
-        let mut connection = match idle {
+        let mut connection = match idle.filter(Connection::is_fresh) {
             Some(connection) => connection,
-            None => Connection::open(address).await?,
+            None => Connection::open(address, &self.security).await?,
         };
         let response = connection.call(version_max, request).await;
         let mut idle = self.idle.borrow_mut();

@@ -1,18 +1,23 @@
 //! Copies partitions of Kafka into mq, for `mqctl mirror`.
 //!
-//! Reading order: `target` (exactly once), this file (the loop), `groups` (their offsets), `topic` (configs).
+//! Reading order: `target` (exactly once), this file (the loop), `losses` (what Kafka does not report), `groups`
+//! (their offsets), `topic` (configs), `source` (TLS and the login).
 
 mod groups;
+mod left_behind;
+mod losses;
+mod source;
 mod target;
 mod topic;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 
 pub use self::target::{AnnouncedBatch, GROUP, Position, Target};
-pub(crate) use self::topic::prepare;
+pub(crate) use self::{left_behind::not_copied, source::connect, topic::prepare};
 use crate::{
     json::mirror::GroupOffset,
     kafka::{Bound, Kafka, KafkaError, Topic},
+    output::counted,
 };
 
 /// A partition in Kafka with its copy.
@@ -22,6 +27,10 @@ pub(crate) struct Partition {
     pub(crate) target: Target,
     /// The offset in Kafka up to which records are copied.
     pub(crate) end_offset: i64,
+    /// When `end_offset` was asked for, in ms since 1970.
+    end_at_ms: i64,
+    /// Kafka's `delete.retention.ms`; `None`: the topic is not compacted.
+    tombstone_retention_ms: Option<i64>,
     /// Whether an open transaction keeps later records from being read.
     pub(crate) is_held_back: bool,
     /// How many records this run has copied.
@@ -33,6 +42,7 @@ pub(crate) struct Partition {
 impl Partition {
     /// Sets the end of the copy to the present end in Kafka.
     pub(crate) async fn find_end(&mut self, kafka: &Kafka) -> anyhow::Result<()> {
+        self.end_at_ms = now_ms();
         let high_watermark = kafka.offset(&self.topic, self.index, Bound::HighWatermark).await?;
         self.end_offset = kafka.offset(&self.topic, self.index, Bound::LastStable).await?;
         self.is_held_back = self.end_offset < high_watermark;
@@ -45,21 +55,24 @@ impl Partition {
             self.end_offset,
             self.target.how_to_start_over()
         );
-        // After an unclean election, the log may have grown back with other records at offsets that were copied.
-        if let Some(epoch) = self.target.leader_epoch()
-            && let Some(end) = kafka.end_of_epoch(&self.topic, self.index, epoch).await?
-        {
-            ensure!(
-                end >= position.kafka_offset,
-                "the partition was copied up to offset {}, but Kafka has lost and replaced its records from {end} on; {}",
-                position.kafka_offset,
-                self.target.how_to_start_over()
-            );
+        self.check_epoch(kafka).await?;
+        if self.offsets_left() > 0 {
+            self.check_last_record(kafka).await?;
         }
         if !self.target.has_begun() && self.offsets_left() > 0 {
             self.target.skip_to(kafka.offset(&self.topic, self.index, Bound::LogStart).await?);
         }
+        self.note_if_complete();
         Ok(())
+    }
+
+    /// Without a time, the checkpoint is of a build that kept none, and nothing is known of the past.
+    fn note_if_complete(&mut self) {
+        let is_empty = self.target.position().mq_offset == 0;
+        let is_complete = is_empty || self.offsets_left() == 0 || self.target.complete_at_ms().is_none();
+        if is_complete && self.tombstone_retention_ms.is_some() {
+            self.target.set_complete_at(self.end_at_ms);
+        }
     }
 
     /// How many offsets in Kafka lie between the position and the end of the copy.
@@ -67,15 +80,30 @@ impl Partition {
         (self.end_offset - self.target.position().kafka_offset).max(0)
     }
 
-    /// Copies the records of one fetch. Returns the number of offsets that Kafka had deleted before they were copied,
-    /// which is an error without `skip_deleted`.
-    pub(crate) async fn copy_some(&mut self, kafka: &Kafka, skip_deleted: bool) -> anyhow::Result<i64> {
+    /// Copies the records of one fetch. Returns what Kafka had deleted before it was copied, which is an error without
+    /// `skip_deleted`.
+    pub(crate) async fn copy_some(
+        &mut self,
+        kafka: &Kafka,
+        skip_deleted: bool,
+    ) -> anyhow::Result<Option<String>> {
         let Position { kafka_offset, mq_offset, .. } = self.target.position();
         match kafka.read(&self.topic, self.index, kafka_offset..self.end_offset).await {
             Ok(chunk) => {
+                if chunk.leader_epoch != self.target.leader_epoch() {
+                    self.check_epoch(kafka).await?;
+                }
+                let missed = self.missed_tombstones(&chunk, now_ms());
+                if let Some(missed) = missed.as_ref().filter(|_| !skip_deleted) {
+                    bail!(
+                        "{missed}; --skip-deleted goes on all the same, or {}",
+                        self.target.how_to_start_over()
+                    );
+                }
                 self.target.write(&chunk).await?;
                 self.copied_count += self.target.position().mq_offset - mq_offset;
-                Ok(0)
+                self.note_if_complete();
+                Ok(missed)
             }
             Err(KafkaError::OutOfRange) => {
                 let log_start = self.log_start_after(kafka, kafka_offset).await?;
@@ -87,7 +115,10 @@ impl Partition {
                     log_start - 1
                 );
                 self.target.skip_to(log_start);
-                Ok(log_start - kafka_offset)
+                Ok(Some(format!(
+                    "skipped {} that Kafka has deleted",
+                    counted(log_start - kafka_offset, "offset")
+                )))
             }
             Err(error) => Err(error.into()),
         }
@@ -103,4 +134,8 @@ impl Partition {
         );
         Ok(log_start)
     }
+}
+
+fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
 }

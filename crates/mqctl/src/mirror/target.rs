@@ -29,6 +29,8 @@ pub const GROUP: &str = "mqctl-mirror";
 const ANNOUNCED_COUNT_MAX: usize = 16;
 /// How often a request is sent while its outcome stays open.
 const ATTEMPTS_MAX: u32 = 30;
+/// How old the stored time of a complete copy may get while nothing else changes, in ms.
+const COMPLETE_AT_SLACK_MS: i64 = 60_000;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// How far a partition is copied: the records before `kafka_offset` are those before `mq_offset`.
@@ -66,6 +68,9 @@ struct Checkpoint {
     position: Position,
     /// The leader epoch in Kafka of the last batch that was read.
     leader_epoch: Option<i32>,
+    /// When the copy last lacked nothing that Kafka had, or else began, in ms since 1970. Only for compacted topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    complete_at_ms: Option<i64>,
     /// The batches of which one may follow `position`. Those of earlier runs stay until the partition has grown,
     /// because the request of a killed run may still be on its way.
     announced: Vec<Announcement>,
@@ -93,6 +98,7 @@ pub struct Target {
     checkpoint: Checkpoint,
     /// The position that was committed last; `None`: no run has got that far.
     saved: Option<Position>,
+    saved_complete_at_ms: Option<i64>,
 }
 
 impl Target {
@@ -105,7 +111,7 @@ impl Target {
         batch_bytes_max: usize,
     ) -> Target {
         let checkpoint = Checkpoint { origin, ..Checkpoint::default() };
-        Target { client, partition, batch_bytes_max, checkpoint, saved: None }
+        Target { client, partition, batch_bytes_max, checkpoint, saved: None, saved_complete_at_ms: None }
     }
 
     /// Finds out how far earlier runs have come. Changes nothing in mq.
@@ -124,6 +130,7 @@ impl Target {
                 self.how_to_start_over()
             );
             self.saved = Some(stored.position);
+            self.saved_complete_at_ms = stored.complete_at_ms;
             self.checkpoint = Checkpoint { origin: std::mem::take(&mut self.checkpoint.origin), ..stored };
         }
         self.find_announced().await.map(drop)
@@ -142,6 +149,15 @@ impl Target {
     /// The leader epoch in Kafka of the last batch that was read.
     pub(super) fn leader_epoch(&self) -> Option<i32> {
         self.checkpoint.leader_epoch
+    }
+
+    pub(super) fn complete_at_ms(&self) -> Option<i64> {
+        self.checkpoint.complete_at_ms
+    }
+
+    /// Notes that no key in the copy was deleted in Kafka before this time, unless its tombstone is in the copy too.
+    pub(super) fn set_complete_at(&mut self, at_ms: i64) {
+        self.checkpoint.complete_at_ms = Some(at_ms);
     }
 
     /// Notes that Kafka has no records between the position and this offset.
@@ -235,7 +251,9 @@ impl Target {
     /// Commits the position if it has moved. A later run then need not look for the last batch, which retention or
     /// compaction may have changed by then.
     pub async fn save(&mut self) -> anyhow::Result<()> {
-        if self.saved != Some(self.position()) {
+        let is_stale =
+            self.complete_at_ms() > self.saved_complete_at_ms.map(|at_ms| at_ms + COMPLETE_AT_SLACK_MS);
+        if self.saved != Some(self.position()) || is_stale {
             self.commit_checkpoint().await?;
         }
         Ok(())
@@ -358,6 +376,7 @@ impl Target {
         let committed = self.commit(GROUP, self.position().mq_offset, metadata).await;
         committed.with_context(|| format!("could not commit the checkpoint in the group {GROUP}"))?;
         self.saved = Some(self.position());
+        self.saved_complete_at_ms = self.complete_at_ms();
         Ok(())
     }
 
@@ -367,7 +386,7 @@ impl Target {
 }
 
 /// A checksum of timestamps, keys and values. That of a batch would not do: the broker may compress the batch anew.
-fn checksum(records: &[Record]) -> u32 {
+pub(super) fn checksum(records: &[Record]) -> u32 {
     let of = |part: &Option<Bytes>| crc32c(part.as_deref().unwrap_or_default());
     records.iter().fold(0, |sum: u32, record| {
         let parts =

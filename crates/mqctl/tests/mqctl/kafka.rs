@@ -57,6 +57,8 @@ pub(crate) struct State {
     pub(crate) open_from: Option<i64>,
     /// Where the epoch of the batches ends, if there is a later one.
     pub(crate) epoch_end: Option<i64>,
+    /// An unclean election replaces the log just before the next fetch: these batches, and the end of the old epoch.
+    pub(crate) election: Option<(Vec<Batch>, i64)>,
     /// How many more times the metadata show no coordinator, and no group is listed.
     pub(crate) leaderless_count: u32,
     /// The answer to the next fetch.
@@ -185,6 +187,10 @@ impl State {
     /// Answers with two batches and half of the third.
     fn fetch(&mut self, request: &fetch::Request) -> fetch::Response {
         assert_eq!(request.isolation_level, 1);
+        if let Some((batches, epoch_end)) = self.election.take() {
+            self.batches = batches;
+            self.epoch_end = Some(epoch_end);
+        }
         let offset = request.topics[0].partitions[0].fetch_offset;
         let mut bytes = BytesMut::new();
         let unread = self.batches.iter().filter(|batch| batch.end_offset().as_i64() > offset);
@@ -208,10 +214,10 @@ impl State {
     }
 
     fn list_groups(&self) -> list_groups::Response {
-        let groups =
-            self.groups.iter().filter(|_| self.leaderless_count == 0).map(|&(group, _)| {
-                list_groups::ListedGroup { group_id: group.to_owned(), ..Default::default() }
-            });
+        let groups = self.groups.iter().filter(|_| self.leaderless_count == 0).map(|&(group, _)| {
+            let protocol_type = if group == "shared" { "share" } else { "consumer" }.to_owned();
+            list_groups::ListedGroup { group_id: group.to_owned(), protocol_type, ..Default::default() }
+        });
         list_groups::Response { groups: groups.collect(), ..Default::default() }
     }
 
@@ -219,6 +225,7 @@ impl State {
         let found = self.groups.iter().filter(|&&(group, _)| request.group_id == group);
         let partitions = found.map(|&(_, committed_offset)| offset_fetch::OffsetFetchResponsePartition {
             committed_offset,
+            metadata: Some(if request.group_id == "noting" { "note" } else { "" }.to_owned()),
             ..Default::default()
         });
         let topic =

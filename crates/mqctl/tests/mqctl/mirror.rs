@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mq_client::{Client, Options, v1};
 use mq_kafka_wire::ErrorCode;
 use mq_types::{
-    Batch, Compression,
+    Batch, Compression, Offset, Term,
     batch::{BatchBuilder, NewRecord, Record},
 };
 use mqctl::{kafka::Chunk, mirror::Target};
@@ -153,13 +153,19 @@ async fn records_keep_their_parts_and_times_and_topics_their_configs() {
     let configs = vec![
         ("max.message.bytes", "1024"),
         ("message.timestamp.type", "LogAppendTime"),
+        ("message.timestamp.before.max.ms", "1000"),
         ("remote.storage.enable", "true"),
         ("retention.bytes", "1"),
     ];
     let kafka = Kafka::start(State { batches: vec![original.clone()], configs, ..State::default() }).await;
     assert_eq!(
         mqctl.json(&kafka.mirror("")).await["topics"][0]["configs_left_out"],
-        json!(["message.timestamp.type=LogAppendTime", "remote.storage.enable=true", "retention.bytes=1"])
+        json!([
+            "message.timestamp.type=LogAppendTime",
+            "message.timestamp.before.max.ms=1000",
+            "remote.storage.enable=true",
+            "retention.bytes=1"
+        ])
     );
 
     let asked = v1::FetchPartition {
@@ -232,6 +238,62 @@ async fn a_run_succeeds_only_if_nothing_is_missing() {
     kafka.state().leaderless_count = 4;
     assert_eq!(groups(&mqctl.json(&mirror).await), ["late 1 set"]);
     assert_eq!(values(&mqctl, "t").await, "abc");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compacted_topic_is_copied_with_its_keyless_records_and_missed_tombstones_are_noticed() {
+    let (mqctl, _directory) = broker_after(&[]).await;
+    let configs = |retention_ms| vec![("cleanup.policy", "compact"), ("delete.retention.ms", retention_ms)];
+    let batches = vec![batch(0, "ab"), batch(5, "c")];
+    let kafka = Kafka::start(State { topic_id: 1, batches, configs: configs("0"), ..State::default() }).await;
+    let mirror = kafka.mirror("");
+    mqctl.ok(&mirror).await;
+    assert!(mqctl.fails(1, "produce t keyless").await.contains("no key"));
+    kafka.state().batches.push(batch(6, "d"));
+    mqctl.ok(&mirror).await;
+
+    kafka.state().batches.push(batch(9, "e"));
+    assert!(mqctl.fails(1, &mirror).await.contains("cleaned away 2 of the offsets 7 to 9"));
+    assert!(mqctl.says(&kafka.mirror("--skip-deleted")).await.contains("may stay in mq"));
+    kafka.state().batches.push(batch(12, "f"));
+    kafka.state().configs = configs("86400000");
+    mqctl.ok(&mirror).await;
+    assert_eq!(values(&mqctl, "t").await, "abcdef");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_replaced_and_grows_back_is_noticed() {
+    let (mqctl, _directory) = broker_after(&[]).await;
+    let kafka = Kafka::start(State { batches: vec![batch(0, "abc")], ..State::default() }).await;
+    let mirror = kafka.mirror("");
+    mqctl.ok(&mirror).await;
+    kafka.state().batches = vec![batch(0, "WXYZ")];
+    assert!(mqctl.fails(1, &mirror).await.contains("another record at offset 2"), "the topic has no id");
+
+    kafka.state().topic_id = 1;
+    kafka.state().batches = vec![batch(0, "abcd")];
+    mqctl.ok("topic delete t --yes").await;
+    mqctl.ok(&mirror).await;
+    let mut replacement = batch(1, "WXYZ");
+    replacement.stamp(Offset(1), Term(2));
+    kafka.state().batches.push(batch(4, "e"));
+    kafka.state().election = Some((vec![batch(0, "a"), replacement], 1));
+    assert!(mqctl.fails(1, &mirror).await.contains("replaced its records from 1 on"));
+    assert_eq!(values(&mqctl, "t").await, "abcd");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_says_what_it_does_not_copy() {
+    let (mqctl, _directory) = broker_after(&[]).await;
+    let groups = vec![("plain", 0), ("noting", 0), ("shared", 0)];
+    let kafka = Kafka::start(State { groups, ..State::default() }).await;
+    assert!(mqctl.says(&kafka.mirror("--dry-run")).await.contains("not copied: ACLs"));
+    let expected = [
+        "the internal topics __consumer_offsets",
+        "the progress of the share groups shared",
+        "the metadata in the commits of the groups noting",
+    ];
+    assert_eq!(mqctl.json(&kafka.mirror("")).await["not_copied"].as_array().unwrap()[1..], expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]

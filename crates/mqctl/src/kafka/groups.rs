@@ -1,0 +1,95 @@
+//! Reads the committed offsets of all groups of a Kafka cluster.
+
+use std::collections::BTreeMap;
+
+use mq_kafka_wire::{ErrorCode, list_groups, offset_fetch};
+
+use super::{Kafka, KafkaError, check};
+
+/// The topic whose leaders are the coordinators of groups.
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The protocol type of share groups.
+const SHARE: &str = "share";
+
+/// The groups of a cluster.
+#[derive(Default)]
+pub(crate) struct Groups {
+    /// The committed offsets: by topic and partition, then by group.
+    pub(crate) offsets: BTreeMap<(String, i32), BTreeMap<String, i64>>,
+    /// These have a state for each record, and no committed offsets.
+    pub(crate) share_groups: Vec<String>,
+    /// The groups that have committed metadata with an offset, by topic.
+    pub(crate) with_metadata: BTreeMap<String, Vec<String>>,
+}
+
+impl Kafka {
+    /// The committed offsets of all groups. A broker lists only those that it coordinates, and nobody reports the ones
+    /// whose coordinator is missing or has just moved.
+    pub(crate) async fn groups(&self) -> Result<Groups, KafkaError> {
+        self.retry(async || {
+            let (mut groups, coordinators) = (Groups::default(), self.coordinators());
+            for broker in self.brokers() {
+                self.add_groups(&broker, &mut groups).await?;
+            }
+            self.refresh().await?;
+            match coordinators == self.coordinators() && coordinators.iter().all(|(leader, _)| *leader >= 0) {
+                true => Ok(groups),
+                false => {
+                    Err(KafkaError::Retriable(format!("a partition of {OFFSETS_TOPIC} has no steady leader")))
+                }
+            }
+        })
+        .await
+    }
+
+    /// The leaders of the partitions of [`OFFSETS_TOPIC`], with their epochs. Empty if Kafka does not show the topic.
+    fn coordinators(&self) -> Vec<(i32, i32)> {
+        let metadata = self.metadata.borrow();
+        let topics = metadata.topics.iter().filter(|topic| topic.name.as_deref() == Some(OFFSETS_TOPIC));
+        let by_partition: BTreeMap<_, _> = topics
+            .flat_map(|topic| &topic.partitions)
+            .map(|it| (it.partition_index, (it.leader_id, it.leader_epoch)))
+            .collect();
+        by_partition.into_values().collect()
+    }
+
+    /// Adds the groups that one broker coordinates.
+    async fn add_groups(&self, broker: &str, groups: &mut Groups) -> Result<(), KafkaError> {
+        let listed = self.call(broker, 4, &list_groups::Request::default()).await?;
+        check(listed.error_code, "the list of groups")?;
+        for group in listed.groups {
+            if group.protocol_type == SHARE {
+                groups.share_groups.push(group.group_id);
+                continue;
+            }
+            let request = offset_fetch::Request {
+                group_id: group.group_id.clone(),
+                topics: None,
+                ..Default::default()
+            };
+            let response = self.call(broker, 7, &request).await?;
+            if response.error_code == ErrorCode::GROUP_ID_NOT_FOUND {
+                continue; // deleted meanwhile
+            }
+            let subject = format!("the group {}", group.group_id);
+            check(response.error_code, &subject)?;
+            for topic in response.topics {
+                if topic
+                    .partitions
+                    .iter()
+                    .any(|found| found.metadata.as_ref().is_some_and(|it| !it.is_empty()))
+                {
+                    groups.with_metadata.entry(topic.name.clone()).or_default().push(group.group_id.clone());
+                }
+                for found in topic.partitions {
+                    check(found.error_code, &subject)?;
+                    if found.committed_offset >= 0 {
+                        let offsets = groups.offsets.entry((topic.name.clone(), found.partition_index));
+                        offsets.or_default().insert(group.group_id.clone(), found.committed_offset);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

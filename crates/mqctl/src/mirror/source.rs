@@ -1,0 +1,57 @@
+//! Connects to the Kafka cluster as the options `--from-…` and the environment say. The options and the profile for mq
+//! never count here: their secrets would go to another cluster.
+
+use anyhow::Context;
+use mq_tls::{CA_FILE, Connector};
+
+use crate::{
+    cli::mirror::Mirror,
+    exit::usage,
+    kafka::{Kafka, KafkaError, Login, Security},
+    session::Session,
+    target::{ask, is_loopback, read_secret, variable},
+};
+
+pub(crate) async fn connect(session: &Session, args: &Mirror) -> anyhow::Result<Kafka> {
+    let security = Security { tls: tls(args)?, login: login(args)? };
+    if security.tls.is_none()
+        && security.login.as_ref().is_some_and(Login::reveals_secret)
+        && !args.from.addresses().iter().all(|address| is_loopback(address))
+    {
+        session.say("Kafka's password or token is sent without TLS, so others may read it; see --from-ca");
+    }
+    match Kafka::connect(&args.from, security).await {
+        Err(error @ KafkaError::LoginFailed(_)) => Err(error.into()),
+        connected => connected.context(
+            "--from needs a listener of Kafka, and --from-ca, --from-cert-dir or --from-user if that has TLS or SASL",
+        ),
+    }
+}
+
+fn tls(args: &Mirror) -> anyhow::Result<Option<Connector>> {
+    let dir = args.from_cert_dir.as_deref();
+    let ca = args.from_ca.clone().or_else(|| Some(dir?.join(CA_FILE)).filter(|_| !args.from_tls));
+    Ok((args.from_tls || ca.is_some()).then(|| Connector::new(ca.as_deref(), dir)).transpose()?)
+}
+
+fn login(args: &Mirror) -> anyhow::Result<Option<Login>> {
+    if let Some(path) = &args.from_token_file {
+        read_secret(path)?;
+        return Ok(Some(Login::TokenFile(path.clone())));
+    }
+    let Some(user) = args.from_user.clone() else {
+        if args.from_password_file.is_some() || args.from_mechanism.is_some() {
+            return Err(usage("--from-password-file and --from-mechanism need --from-user"));
+        }
+        return Ok(variable("MQ_FROM_TOKEN").map(Login::Token));
+    };
+    let password = match (&args.from_password_file, variable("MQ_FROM_PASSWORD")) {
+        (Some(path), _) => read_secret(path)?,
+        (None, Some(password)) => password,
+        (None, None) => ask(
+            &format!("Password of {user} in Kafka: "),
+            "give --from-password-file, or set MQ_FROM_PASSWORD",
+        )?,
+    };
+    Ok(Some(Login::Password { mechanism: args.from_mechanism.unwrap_or_default(), user, password }))
+}
