@@ -24,6 +24,8 @@ use tonic::{Request, Response, Status, Streaming};
 const LOOKUPS_CONCURRENT_MAX_COUNT: usize = 32;
 /// The size of a committed offset with the longest name and metadata, in bytes.
 const OFFSET_BYTES_MAX: usize = 4_500;
+/// How soon a member should ask again for an offset that a transaction has staged, in ms.
+const STAGED_RETRY_MS: u32 = 200;
 
 /// Serves GroupService.
 pub(crate) struct Group {
@@ -109,6 +111,19 @@ impl GroupService for Group {
             else {
                 return Err(wrong_reply(broker));
             };
+            let is_unstable = |partition| found.unstable.binary_search(partition).is_ok();
+            let has_to_wait = match fetch.partitions.as_slice() {
+                [] => !found.unstable.is_empty(),
+                asked => asked.iter().any(is_unstable),
+            };
+            if has_to_wait && !fetch.member.is_empty() {
+                let problem =
+                    "an open transaction has staged an offset; ask again when it has ended".to_owned();
+                return Err(rejection_status(
+                    broker,
+                    &Error::Overloaded { problem, retry_after_ms: STAGED_RETRY_MS },
+                ));
+            }
             let image = broker.image();
             // A client that goes by names would use the offset of a deleted topic for its successor.
             let is_live = |id| image.topics.get(&id).is_some_and(|topic| topic.deleted_at_ms.is_none());

@@ -364,3 +364,35 @@ async fn a_broker_without_a_coordinator_sends_no_records_after_the_lease() {
     leader.append("t", 0, &["a"]).await;
     assert_eq!(member.failure().await, "NO_LEADER");
 }
+
+#[tokio::test]
+async fn a_member_begins_only_when_no_transaction_has_staged_its_offset() {
+    use mq_broker::groups::{Commit, Enlist, Participants, PartitionOffset, TopicPartition};
+    let running = with_topic(2).await;
+    running.append("t", 0, &["a", "b", "c"]).await;
+    let broker = running.administrator();
+    let producer = broker.init_transactions("job", 600_000, None).await.unwrap();
+    let participants = Participants { partitions: Vec::new(), groups: vec!["g".into()] };
+    let enlisted = broker.enlist("job", Enlist { producer, participants, verify_only: false }).await.unwrap();
+    let partition = TopicPartition::new(broker.topic("t").unwrap().id, mq_types::PartitionId(0));
+    let offsets = vec![PartitionOffset { partition, offset: 2, ..Default::default() }];
+    broker
+        .stage_offsets(&enlisted, Commit { group: "g".into(), offsets, ..Default::default() })
+        .await
+        .unwrap();
+
+    let mut member = join(&running, subscribe()).await;
+    assert_eq!(member.assigned(1).await, [(1, 0)]);
+    let described = describe(&running).await.members.remove(0);
+    let request = v1::FetchOffsetsRequest {
+        group: "g".into(),
+        partitions: vec![partition_of("t", 0)],
+        member_id: described.member_id,
+        member_epoch: described.member_epoch,
+    };
+    let refused = GroupServiceClient::new(running.channel()).fetch_offsets(request).await.unwrap_err();
+    assert_eq!(reason(&refused), "OVERLOADED");
+    broker.end_transaction("job", producer, true, false).await.unwrap();
+    assert_eq!(member.assigned(1).await, [(0, 2)]);
+    assert_eq!(member.values().await, ["c"]);
+}

@@ -104,6 +104,8 @@ async fn start(member: &Member, mut starts: BTreeMap<TopicPartition, Start>) -> 
     let Reply::Offsets(committed) = member.call(Request::FetchOffsets(fetch)).await? else {
         return Err(WRONG_REPLY);
     };
+    // Once a transaction has committed its offset there, this member would read its records a second time.
+    starts.retain(|partition, _| committed.unstable.binary_search(partition).is_err());
     let mut offsets = Vec::with_capacity(count);
     for committed in committed.offsets {
         if let Some(Start::CommittedOr(_)) = starts.get(&committed.position.partition) {
