@@ -11,12 +11,7 @@ use std::{
 
 mod lz4;
 mod snappy;
-
-/// The largest zstd window is 2^23 bytes (8 MiB), which is enough for all levels up to 19. Frames with a larger one are
-/// rejected, because the decoder allocates the window before it reads any data.
-const ZSTD_WINDOW_LOG2_MAX: u32 = 23;
-/// The default level of zstd and of all Kafka clients.
-const ZSTD_LEVEL: i32 = 3;
+pub(crate) mod zstandard;
 
 /// The compression of the records in a batch. The numbers are those in Kafka's batch attributes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,7 +86,7 @@ impl Compression {
             }
             Compression::Snappy => Ok(snap::raw::Encoder::new().compress_vec(data)?),
             Compression::Lz4 => lz4::compress(data),
-            Compression::Zstd => zstd::bulk::compress(data, ZSTD_LEVEL),
+            Compression::Zstd => zstandard::compress(data),
         }
     }
 
@@ -106,13 +101,14 @@ impl Compression {
             Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(data)),
             Compression::Snappy => Box::new(snappy::Reader::new(data, cap_bytes)),
             Compression::Lz4 => Box::new(lz4::Reader::new(data)?),
-            Compression::Zstd => {
-                let mut decoder = zstd::stream::read::Decoder::with_buffer(data)?;
-                decoder.window_log_max(ZSTD_WINDOW_LOG2_MAX)?;
-                Box::new(decoder)
-            }
+            Compression::Zstd => zstandard::reader(data, cap_bytes)?,
         };
         Ok(Decompressor { inner, cap_bytes, left_bytes: cap_bytes })
+    }
+
+    /// Whether the data is zstd with a window that is too large to be streamed, as the levels above 19 write it.
+    pub(crate) fn has_large_window(self, data: &[u8]) -> bool {
+        self == Compression::Zstd && zstandard::has_large_window(data)
     }
 }
 

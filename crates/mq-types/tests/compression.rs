@@ -101,11 +101,11 @@ fn a_snappy_length_is_checked_before_memory_is_allocated() {
 }
 
 #[test]
-fn a_zstd_window_beyond_8_mib_is_rejected_before_it_is_allocated() {
+fn a_zstd_window_beyond_that_of_level_22_is_rejected() {
     // A frame header with a window of 2^(10 + exponent) bytes, then an empty last block.
     let frame = |exponent: u8| [0x28, 0xb5, 0x2f, 0xfd, 0x00, exponent << 3, 0x01, 0x00, 0x00];
-    assert_eq!(decompress(Compression::Zstd, &frame(13), 0).unwrap(), b"");
-    assert!(decompress(Compression::Zstd, &frame(14), 0).is_err());
+    assert_eq!(decompress(Compression::Zstd, &frame(17), 0).unwrap(), b"");
+    assert!(decompress(Compression::Zstd, &frame(18), 0).is_err());
 }
 
 #[test]

@@ -8,8 +8,8 @@ mod forge;
 use bytes::{Bytes, BytesMut};
 use forge::{Forged, LIMITS, one_record, ordinary, with_true_checksum, with_true_length};
 use mq_types::batch::{
-    BatchBuilder, BatchError, HEADER_BYTES, HEADERS_PER_RECORD_BYTES_MAX, HEADERS_PER_RECORD_MAX_COUNT,
-    NewRecord, RecordError, RecordField, ValidateOptions, next_batch, validate,
+    BatchBuilder, BatchError, HEADER_BYTES, NewRecord, RecordError, RecordField, ValidateOptions, next_batch,
+    validate,
 };
 use mq_types::timestamp::{TIMESTAMP_MS_MAX, TIMESTAMP_MS_MIN};
 use mq_types::{Batch, Compression};
@@ -365,32 +365,48 @@ fn a_header_key_is_checked_as_utf8_across_chunks() {
 }
 
 #[test]
-fn the_number_and_size_of_headers_are_limited_with_every_codec() {
-    let (most, bytes_max) = (HEADERS_PER_RECORD_MAX_COUNT as usize, HEADERS_PER_RECORD_BYTES_MAX as usize);
+fn headers_are_limited_by_their_memory_and_large_ones_exceed_the_first_level() {
+    let (most, bytes_max) = (LIMITS.decompressed_bytes_max / 128, 256 << 10);
     let value = vec![0; bytes_max];
-    let too_many = RecordError::TooManyHeaders { max_count: HEADERS_PER_RECORD_MAX_COUNT };
-    let too_large = RecordError::HeadersTooLarge { max_bytes: HEADERS_PER_RECORD_BYTES_MAX };
-    // The size counts from the first key on, so the length of the empty key is not in it. The length field of the value
-    // takes 3 bytes.
+    let too_many = RecordError::TooManyHeaders { max_count: most as u32 };
+    // The length of an empty key takes 1 byte, and that of the value 3.
     for (headers, expected) in [
-        (vec![("", None); most], None),
-        (vec![("", None); most + 1], Some(too_many)),
-        (vec![("", Some(&value[3..])); 1], None),
-        (vec![("", Some(&value[2..])); 1], Some(too_large)),
-        (vec![("", Some(&value[..bytes_max / 2])); 2], Some(too_large)),
+        (vec![("", None); 1_024], Ok(false)),
+        (vec![("", None); 1_025], Ok(true)),
+        (vec![("", None); most], Ok(true)),
+        (vec![("", None); most + 1], Err(BatchError::Record { number: 1, error: too_many })),
+        (vec![("", Some(&value[4..])); 1], Ok(false)),
+        (vec![("", Some(&value[3..])); 1], Ok(true)),
+        (vec![("", Some(&value[..bytes_max / 2])); 2], Ok(true)),
     ] {
         for compression in Compression::ALL {
             let mut builder = BatchBuilder::new();
             // The limits are for each record alone, so the headers of the first record do not count for the second.
-            for headers in [&headers[..1], &headers[..]] {
+            for headers in [&headers[..1], &headers[..], &[]] {
                 let record = NewRecord { headers, ..NewRecord::default() };
                 builder.push(&record).unwrap();
             }
-            let bytes = builder.finish(compression).to_bytes();
-            let number = u32::from(headers.len() > 1);
-            let expected = expected.map_or(Ok(()), |error| Err(BatchError::Record { number, error }));
-            assert_eq!(check(bytes), expected, "{compression}, {} headers", headers.len());
+            let found = validate(&builder.finish(compression), &LIMITS).map(|it| it.exceeds_first_level());
+            assert_eq!(found, expected, "{compression}, {} headers", headers.len());
         }
+    }
+}
+
+#[test]
+fn a_large_zstd_window_exceeds_the_first_level_and_takes_no_more_than_the_cap() {
+    let key = "k".repeat(100_000);
+    let records = headers_of(&key);
+    for (window_log, exceeds) in [(23, false), (24, true), (27, true)] {
+        let mut encoder = zstd::stream::Encoder::new(Vec::new(), 1).unwrap();
+        encoder.window_log(window_log).unwrap();
+        std::io::Write::write_all(&mut encoder, &records[1..]).unwrap();
+        // Only the second frame has the window.
+        let data = [Compression::Zstd.compress(&records[..1]).unwrap(), encoder.finish().unwrap()].concat();
+        let batch = Batch::decode(Forged::compressed(Compression::Zstd, 1, &data).bytes()).unwrap();
+        assert_eq!(validate(&batch, &LIMITS).unwrap().exceeds_first_level(), exceeds);
+        assert_eq!(batch.records(records.len()).unwrap().next().unwrap().unwrap().headers[0].key, key);
+        let too_large = BatchError::DecompressedTooLarge { max_bytes: records.len() as u64 - 1 };
+        assert_eq!(batch.records(records.len() - 1).err(), Some(too_large));
     }
 }
 

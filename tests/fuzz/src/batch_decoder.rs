@@ -190,8 +190,7 @@ fn check_refusal(error: &BatchError, read: &Result<Vec<Record>, BatchError>) {
             error:
                 RecordError::OffsetDelta { .. }
                 | RecordError::Timestamp { .. }
-                | RecordError::TooManyHeaders { .. }
-                | RecordError::HeadersTooLarge { .. },
+                | RecordError::TooManyHeaders { .. },
             ..
         } => false,
         BatchError::Record { .. }

@@ -199,16 +199,12 @@ pub enum RecordError {
     #[error("a header key is not valid UTF-8")]
     HeaderKeyText,
     /// The record has too many headers. A decoded header takes many times the memory of an encoded one.
-    #[error("it has more than {max_count} headers")]
+    #[error(
+        "it has more than {max_count} headers, which take more memory than a decompressed batch may have"
+    )]
     TooManyHeaders {
         /// The limit.
         max_count: u32,
-    },
-    /// The headers of the record are too large.
-    #[error("its headers have more than {max_bytes} bytes; put what is large into the value")]
-    HeadersTooLarge {
-        /// The limit.
-        max_bytes: u64,
     },
 }
 

@@ -16,6 +16,7 @@ mod builder;
 mod error;
 mod marker;
 mod producer;
+mod provenance;
 mod record;
 mod records;
 mod retain;
@@ -27,12 +28,10 @@ pub use builder::{BatchBuilder, PushError};
 pub use error::{BatchError, RecordError, RecordField};
 pub use marker::TransactionPart;
 pub use producer::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};
+pub use provenance::{Offer, Provenance};
 pub use record::{NewRecord, Record, RecordHeader, RecordRef};
 pub use records::Records;
-pub use validate::{
-    HEADERS_PER_RECORD_BYTES_MAX, HEADERS_PER_RECORD_MAX_COUNT, ValidateOptions, ValidatedBatch, validate,
-    validate_in,
-};
+pub use validate::{ValidateOptions, ValidatedBatch, validate, validate_in};
 
 use crate::{Compression, Offset, Term, crc32c::crc32c};
 use bytes::{Bytes, BytesMut};

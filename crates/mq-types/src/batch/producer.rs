@@ -27,6 +27,11 @@ impl ProducerIdentity {
         ProducerIdentity { base_sequence, ..self }
     }
 
+    /// Whether the batch begins at this sequence number or later. As they wrap around, half of them count as later.
+    pub fn is_at_or_after(self, sequence: i32) -> bool {
+        self.base_sequence.wrapping_sub(sequence) & i32::MAX < 1 << 30
+    }
+
     /// The same as [`super::Batch::producer`], for a batch of which only the header was read.
     pub fn of_header(header: &[u8; HEADER_BYTES]) -> Option<Self> {
         let mut fields = &header[43..];

@@ -154,6 +154,8 @@ pub(super) struct ParsedRecord<F> {
     pub(super) offset_delta: i32,
     pub(super) key: Option<F>,
     pub(super) value: Option<F>,
+    pub(super) headers_count: u32,
+    pub(super) headers_bytes: u64,
 }
 
 /// Reads the next record. Inlined with all its parts: for small records, the calls take longer than the work.
@@ -175,7 +177,8 @@ pub(super) fn read_record<R: RecordReader>(reader: &mut R) -> Result<ParsedRecor
     if count < 0 || i64::from(count).cast_unsigned() > left_bytes / HEADER_BYTES_MIN {
         return Err(RecordError::HeaderCount { count, left_bytes }.into());
     }
-    for _ in 0..count {
+    let (headers_count, headers_bytes) = (count.cast_unsigned(), left_bytes);
+    for _ in 0..headers_count {
         let length = varint::read_i32(|| reader.read_byte())?;
         let key_length = checked_length(reader, RecordField::HeaderKey, length)?;
         reader.read_header_key(key_length)?;
@@ -186,7 +189,7 @@ pub(super) fn read_record<R: RecordReader>(reader: &mut R) -> Result<ParsedRecor
         0 => reader.end_record(),
         excess_bytes => return Err(RecordError::ExcessBytes { excess_bytes }.into()),
     }
-    Ok(ParsedRecord { timestamp_delta_ms, offset_delta, key, value })
+    Ok(ParsedRecord { timestamp_delta_ms, offset_delta, key, value, headers_count, headers_bytes })
 }
 
 #[inline(always)]

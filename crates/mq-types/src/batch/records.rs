@@ -5,7 +5,7 @@
 
 use super::record::{self, RecordReader};
 use super::{Batch, BatchError, Record, RecordError, RecordHeader, RecordRef, TimestampType};
-use crate::compression::CapExceeded;
+use crate::compression::{CapExceeded, zstandard};
 use crate::{Compression, Offset};
 use bytes::Bytes;
 use std::io::{self, Read};
@@ -32,7 +32,7 @@ impl Batch {
             TimestampType::LogAppendTime => (0, Some(self.max_timestamp_ms())),
         };
         Ok(Records {
-            reader: BufferReader { data, position: 0, end: None, headers: Vec::new() },
+            reader: BufferReader { data, position: 0, end: None, headers: None },
             base_offset: self.base_offset(),
             base_timestamp_ms,
             fixed_timestamp_ms,
@@ -46,6 +46,11 @@ impl Batch {
 }
 
 fn decompress_all(compression: Compression, data: &[u8], bytes_max: usize) -> Result<Bytes, BatchError> {
+    if compression.has_large_window(data) {
+        // A reader would hold the records a second time.
+        let records = zstandard::decompress_at_once(data, bytes_max as u64);
+        return records.map(Bytes::from).map_err(|error| decompression_error(&error, compression, 0));
+    }
     let mut records = Vec::new();
     let outcome = compression
         .decompress(data, bytes_max as u64)
@@ -114,6 +119,7 @@ impl Records {
     /// Returns the next record like `next`, but borrowed and without its headers, which is faster.
     #[inline]
     pub fn next_ref(&mut self) -> Option<Result<RecordRef<'_>, BatchError>> {
+        self.reader.headers = None;
         let found = match self.find_next()? {
             Ok(found) => found,
             Err(error) => return Some(Err(error)),
@@ -160,7 +166,6 @@ impl Records {
 
     #[inline(always)]
     fn read(&mut self) -> Result<LocatedRecord, RecordError> {
-        self.reader.headers.clear();
         let parsed = record::read_record(&mut self.reader)?;
         let (found, expected) = (parsed.offset_delta, self.next_offset_delta);
         let offset_delta = u32::try_from(found)
@@ -180,13 +185,14 @@ impl Iterator for Records {
     type Item = Result<Record, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        self.reader.headers = Some(Vec::new());
         let found = self.find_next()?;
         Some(found.map(|LocatedRecord { offset, timestamp_ms, key, value }| Record {
             offset,
             timestamp_ms,
             key: key.map(|range| self.reader.data.slice(range)),
             value: value.map(|range| self.reader.data.slice(range)),
-            headers: std::mem::take(&mut self.reader.headers),
+            headers: self.reader.headers.take().unwrap_or_default(),
         }))
     }
 }
@@ -207,8 +213,8 @@ struct BufferReader {
     position: usize,
     /// The position in `data` at which the present record ends; `None` between two records.
     end: Option<usize>,
-    /// The headers of the present record.
-    headers: Vec<RecordHeader>,
+    /// The headers of the present record; `None`: they are only checked.
+    headers: Option<Vec<RecordHeader>>,
 }
 
 impl RecordReader for BufferReader {
@@ -256,12 +262,15 @@ impl RecordReader for BufferReader {
         let begin = self.position;
         self.position += key_length as usize;
         let key = str::from_utf8(&self.data[begin..self.position]).map_err(|_| RecordError::HeaderKeyText)?;
-        self.headers.push(RecordHeader { key: key.to_owned(), value: None });
+        if let Some(headers) = &mut self.headers {
+            headers.push(RecordHeader { key: key.to_owned(), value: None });
+        }
         Ok(())
     }
 
     fn set_header_value(&mut self, value: Option<Range<usize>>) {
-        let header = self.headers.last_mut().expect("a header's key comes before its value");
+        let Some(headers) = &mut self.headers else { return };
+        let header = headers.last_mut().expect("a header's key comes before its value");
         header.value = value.map(|range| self.data.slice(range));
     }
 }

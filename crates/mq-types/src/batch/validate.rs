@@ -7,7 +7,7 @@ mod slice;
 
 use super::record::{self, RecordReader};
 use super::records::decompression_error;
-use super::{Batch, BatchError, RecordError};
+use super::{Batch, BatchError, Provenance, RecordError};
 use crate::timestamp::is_timestamp_ms;
 use crate::{Compression, crc32c::crc32c};
 use std::io::{self, BufRead, BufReader};
@@ -15,18 +15,26 @@ use std::io::{self, BufRead, BufReader};
 /// The size of the buffer for decompressed data.
 const WINDOW_BYTES: usize = 16 * 1024;
 
-/// How many headers a record may have. An empty header takes two bytes in a batch, but about 60 in memory.
-pub const HEADERS_PER_RECORD_MAX_COUNT: u32 = 1_024;
-/// The largest size of all headers of a record, from the key of the first header to the end of the record.
-pub const HEADERS_PER_RECORD_BYTES_MAX: u64 = 256 * 1024;
+/// The memory of a decoded header, with the spare room of its list. In a batch, an empty header takes two bytes.
+const DECODED_HEADER_BYTES: usize = 128;
+/// How many headers brokers of level 1 allow a record, and how large they may be together.
+const FIRST_LEVEL_HEADERS_MAX_COUNT: u32 = 1_024;
+const FIRST_LEVEL_HEADERS_BYTES_MAX: u64 = 256 * 1024;
 
 /// The limits for a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValidateOptions {
     /// The largest size of the batch as it is sent, in bytes (the topic's `max.message.bytes`).
     pub size_bytes_max: usize,
-    /// The largest size of the decompressed records, in bytes.
+    /// The largest size of the decompressed records, in bytes. The decoded headers of one record may take as much memory.
     pub decompressed_bytes_max: usize,
+}
+
+impl ValidateOptions {
+    fn headers_max_count(&self) -> u32 {
+        let count = u32::try_from(self.decompressed_bytes_max / DECODED_HEADER_BYTES).unwrap_or(u32::MAX);
+        count.max(FIRST_LEVEL_HEADERS_MAX_COUNT)
+    }
 }
 
 /// A batch that [`validate`] has accepted.
@@ -35,14 +43,16 @@ pub struct ValidatedBatch {
     batch: Batch,
     records: CheckedRecords,
     transaction: Option<i32>,
+    provenance: Provenance,
 }
 
 /// What the check of a batch has learned about its records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct CheckedRecords {
     /// The decompressed size.
     size_bytes: u64,
-    has_all_keys: bool,
+    lacks_key: bool,
+    exceeds_first_level: bool,
 }
 
 impl ValidatedBatch {
@@ -68,7 +78,23 @@ impl ValidatedBatch {
 
     /// Whether every record has a key, as compacted topics demand.
     pub fn has_all_keys(&self) -> bool {
-        self.records.has_all_keys
+        !self.records.lacks_key
+    }
+
+    /// Whether the batch has larger headers, or a larger window of zstd, than brokers of level 1 can handle.
+    pub fn exceeds_first_level(&self) -> bool {
+        self.records.exceeds_first_level
+    }
+
+    /// Adds what the broker knows of the way by which the batch has come.
+    #[must_use]
+    pub fn with_provenance(self, provenance: Provenance) -> ValidatedBatch {
+        ValidatedBatch { provenance, ..self }
+    }
+
+    /// See [`ValidatedBatch::with_provenance`].
+    pub fn provenance(&self) -> Provenance {
+        self.provenance
     }
 }
 
@@ -115,63 +141,69 @@ pub fn validate_in(
     if let Some((field, timestamp_ms)) = times.into_iter().find(|(_, time)| !is_timestamp_ms(*time)) {
         return Err(BatchError::Timestamp { field, timestamp_ms });
     }
-    let records = check_records(batch, compression, options.decompressed_bytes_max as u64)?;
+    let records = check_records(batch, compression, options)?;
     assert!(batch.record_count() > 0, "a span is at least 1, and the count equals it");
-    Ok(ValidatedBatch { batch: batch.clone(), records, transaction })
+    Ok(ValidatedBatch { batch: batch.clone(), records, transaction, provenance: Provenance::default() })
 }
 
 fn check_records(
     batch: &Batch,
     compression: Compression,
-    bytes_max: u64,
+    options: &ValidateOptions,
 ) -> Result<CheckedRecords, BatchError> {
     let data = batch.records_data();
+    let checker = RecordChecker::new(batch, options);
     if compression == Compression::None {
-        return slice::check_all(&data, batch); // already limited by the size of the batch
+        return slice::check_all(&data, checker); // already limited by the size of the batch
     }
     let decompressor = compression
-        .decompress(&data, bytes_max)
+        .decompress(&data, options.decompressed_bytes_max as u64)
         .map_err(|error| decompression_error(&error, compression, 0))?;
-    StreamValidator::new(BufReader::with_capacity(WINDOW_BYTES, decompressor), compression).check_all(batch)
+    let input = BufReader::with_capacity(WINDOW_BYTES, decompressor);
+    let mut checked = StreamValidator::new(input, compression).check_all(checker)?;
+    checked.exceeds_first_level |= compression.has_large_window(&data);
+    Ok(checked)
 }
 
-/// Reads records to check them, and does not keep them.
-trait RecordValidator: RecordReader {
-    /// The size of all headers of a record, from the key of the first one; 0 without headers. Only valid after the
-    /// whole record was read.
-    fn headers_bytes(&self) -> u64;
-}
-
-/// Reads and checks the next record. `number` is its number in the batch, from 0. Returns whether it has a key.
-///
-/// Some rules hold only for batches of producers, not for stored ones: e.g. compaction leaves gaps between offsets.
-fn check_record<V: RecordValidator>(
-    validator: &mut V,
-    number: u32,
+/// The rules for each record of one batch, and what the records so far have shown.
+struct RecordChecker {
+    record_count: u32,
     base_timestamp_ms: i64,
-) -> Result<bool, V::Error> {
-    let parsed = record::read_record(validator)?;
-    // Reading the headers has taken no memory, so their size can be checked afterwards.
-    if validator.headers_bytes() > HEADERS_PER_RECORD_BYTES_MAX {
-        return Err(RecordError::HeadersTooLarge { max_bytes: HEADERS_PER_RECORD_BYTES_MAX }.into());
-    }
-    if u32::try_from(parsed.offset_delta) != Ok(number) {
-        return Err(RecordError::OffsetDelta { found: parsed.offset_delta, expected: number }.into());
-    }
-    let timestamp_ms = base_timestamp_ms.saturating_add(parsed.timestamp_delta_ms);
-    if !is_timestamp_ms(timestamp_ms) {
-        return Err(RecordError::Timestamp { timestamp_ms }.into());
-    }
-    Ok(parsed.key.is_some())
+    headers_max_count: u32,
+    checked: CheckedRecords,
 }
 
-/// Counts a header of the present record.
-fn count_header(count: &mut u32) -> Result<(), RecordError> {
-    *count += 1;
-    if *count > HEADERS_PER_RECORD_MAX_COUNT {
-        return Err(RecordError::TooManyHeaders { max_count: HEADERS_PER_RECORD_MAX_COUNT });
+impl RecordChecker {
+    fn new(batch: &Batch, options: &ValidateOptions) -> RecordChecker {
+        RecordChecker {
+            record_count: batch.record_count(),
+            base_timestamp_ms: batch.base_timestamp_ms(),
+            headers_max_count: options.headers_max_count(),
+            checked: CheckedRecords::default(),
+        }
     }
-    Ok(())
+
+    /// Reads and checks the next record. `number` is its number in the batch, from 0.
+    ///
+    /// Some rules hold only for batches of producers, not for stored ones: e.g. compaction leaves gaps between offsets.
+    fn check<R: RecordReader>(&mut self, reader: &mut R, number: u32) -> Result<(), R::Error> {
+        let parsed = record::read_record(reader)?;
+        // Reading the headers has taken no memory, so their number can be checked afterwards.
+        if parsed.headers_count > self.headers_max_count {
+            return Err(RecordError::TooManyHeaders { max_count: self.headers_max_count }.into());
+        }
+        if u32::try_from(parsed.offset_delta) != Ok(number) {
+            return Err(RecordError::OffsetDelta { found: parsed.offset_delta, expected: number }.into());
+        }
+        let timestamp_ms = self.base_timestamp_ms.saturating_add(parsed.timestamp_delta_ms);
+        if !is_timestamp_ms(timestamp_ms) {
+            return Err(RecordError::Timestamp { timestamp_ms }.into());
+        }
+        self.checked.lacks_key |= parsed.key.is_none();
+        self.checked.exceeds_first_level |= parsed.headers_count > FIRST_LEVEL_HEADERS_MAX_COUNT
+            || parsed.headers_bytes > FIRST_LEVEL_HEADERS_BYTES_MAX;
+        Ok(())
+    }
 }
 
 /// Validates records as a decompressor returns them, in chunks of any size.
@@ -182,10 +214,6 @@ struct StreamValidator<R> {
     read_bytes: u64,
     /// The value of `read_bytes` at the end of the present record; `None` between two records.
     end: Option<u64>,
-    /// The number of headers read so far in the present record.
-    headers_count: u32,
-    /// The value of `read_bytes` at the key of the first header.
-    headers_begin: u64,
 }
 
 /// Why a [`StreamValidator`] fails.
@@ -210,24 +238,22 @@ impl From<io::Error> for StreamError {
 
 impl<R: BufRead> StreamValidator<R> {
     fn new(input: R, compression: Compression) -> StreamValidator<R> {
-        StreamValidator { input, compression, read_bytes: 0, end: None, headers_count: 0, headers_begin: 0 }
+        StreamValidator { input, compression, read_bytes: 0, end: None }
     }
 
-    fn check_all(mut self, batch: &Batch) -> Result<CheckedRecords, BatchError> {
-        let record_count = batch.record_count();
-        let mut has_all_keys = true;
+    fn check_all(mut self, mut checker: RecordChecker) -> Result<CheckedRecords, BatchError> {
+        let record_count = checker.record_count;
         for number in 0..record_count {
-            has_all_keys &=
-                check_record(&mut self, number, batch.base_timestamp_ms()).map_err(|error| match error {
-                    StreamError::Record(error) => BatchError::Record { number, error },
-                    StreamError::Decompression(error) => {
-                        decompression_error(&error, self.compression, self.read_bytes)
-                    }
-                })?;
+            checker.check(&mut self, number).map_err(|error| match error {
+                StreamError::Record(error) => BatchError::Record { number, error },
+                StreamError::Decompression(error) => {
+                    decompression_error(&error, self.compression, self.read_bytes)
+                }
+            })?;
         }
         // Read to the end of the input: only there do codecs verify their own checksums.
         match self.input.fill_buf() {
-            Ok([]) => Ok(CheckedRecords { size_bytes: self.read_bytes, has_all_keys }),
+            Ok([]) => Ok(CheckedRecords { size_bytes: self.read_bytes, ..checker.checked }),
             Ok(_) => Err(BatchError::BytesAfterRecords { record_count }),
             Err(error) => Err(decompression_error(&error, self.compression, self.read_bytes)),
         }
@@ -256,12 +282,6 @@ impl<R: BufRead> StreamValidator<R> {
     }
 }
 
-impl<R: BufRead> RecordValidator for StreamValidator<R> {
-    fn headers_bytes(&self) -> u64 {
-        if self.headers_count == 0 { 0 } else { self.read_bytes - self.headers_begin }
-    }
-}
-
 impl<R: BufRead> RecordReader for StreamValidator<R> {
     type Error = StreamError;
     type Field = ();
@@ -278,7 +298,6 @@ impl<R: BufRead> RecordReader for StreamValidator<R> {
 
     fn begin_record(&mut self, length: u32) -> Result<(), StreamError> {
         self.end = Some(self.read_bytes + u64::from(length));
-        self.headers_count = 0;
         Ok(())
     }
 
@@ -295,10 +314,6 @@ impl<R: BufRead> RecordReader for StreamValidator<R> {
     }
 
     fn read_header_key(&mut self, key_length: u32) -> Result<(), StreamError> {
-        if self.headers_count == 0 {
-            self.headers_begin = self.read_bytes;
-        }
-        count_header(&mut self.headers_count)?;
         let mut utf8 = Utf8Validator::default();
         self.read_chunks(key_length, |chunk| utf8.add(chunk))?;
         utf8.finish()?;

@@ -1,6 +1,6 @@
 //! Both validators accept and reject the same records.
 
-use super::{StreamValidator, slice};
+use super::{RecordChecker, StreamValidator, ValidateOptions, slice};
 use crate::batch::{BatchBuilder, HEADER_BYTES, NewRecord, RecordError};
 use crate::{Batch, BatchError, Compression};
 use bytes::{Bytes, BytesMut};
@@ -69,7 +69,12 @@ impl Damaged {
 /// The results of the slice validator and of the stream validator.
 fn both_results(batch: &Batch) -> [Result<super::CheckedRecords, BatchError>; 2] {
     let data: Bytes = batch.records_data();
-    [slice::check_all(&data, batch), StreamValidator::new(&data[..], Compression::None).check_all(batch)]
+    let checker =
+        || RecordChecker::new(batch, &ValidateOptions { size_bytes_max: 0, decompressed_bytes_max: 0 });
+    [
+        slice::check_all(&data, checker()),
+        StreamValidator::new(&data[..], Compression::None).check_all(checker()),
+    ]
 }
 
 proptest! {
