@@ -1,15 +1,16 @@
-//! ListTransactions: the transactional ids. Version 2, which filters by a pattern, is not served.
+//! ListTransactions: the transactional ids.
 
 use crate::ErrorCode;
 use crate::table::{api, structs};
 
-api!(ListTransactions, key 66, versions 0..=1, flexible from 0);
+api!(ListTransactions, key 66, versions 0..=2, flexible from 0);
 
 structs! {
     Request {
         state_filters: Vec<String>;
         producer_id_filters: Vec<i64>;
         duration_filter: i64 = -1, versions 1..;
+        transactional_id_pattern: Option<String>, versions 2..;
     }
 
     Response {

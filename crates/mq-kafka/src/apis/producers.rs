@@ -13,10 +13,14 @@ use mq_kafka_wire::write_txn_markers::{
 };
 use mq_kafka_wire::{ErrorCode, Uuid, list_transactions};
 use mq_types::Offset;
+use regex::{Regex, RegexBuilder};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// How many producers, or partitions of transactions, a response may have before the rest of its request is refused.
 const ITEMS_MAX_COUNT: usize = 1 << 17;
+/// How large a pattern of transactional ids may be, as text and compiled.
+const PATTERN_BYTES_MAX: usize = 4 << 10;
+const COMPILED_PATTERN_BYTES_MAX: usize = 1 << 20;
 /// Kafka's names of states. mq never has the last two.
 const STATES: [&str; 8] = [
     "Empty",
@@ -122,11 +126,27 @@ pub(super) async fn describe_transactions(
     describe_transactions::Response { transaction_states, throttle_time_ms: 0 }
 }
 
+/// A pattern that must match a whole id.
+fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return Err(regex::Error::CompiledTooBig(PATTERN_BYTES_MAX));
+    }
+    let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(COMPILED_PATTERN_BYTES_MAX).build();
+    build(pattern)?; // "a)(b" would pass within parentheses
+    build(&format!("^(?:{pattern})$"))
+}
+
 pub(super) async fn list_transactions(
     call: &Call,
     request: list_transactions::Request,
 ) -> list_transactions::Response {
-    let list_transactions::Request { state_filters, mut producer_id_filters, duration_filter } = request;
+    let list_transactions::Request { state_filters, mut producer_id_filters, duration_filter, .. } = request;
+    let Ok(pattern) =
+        request.transactional_id_pattern.filter(|it| !it.is_empty()).map(|it| compile(&it)).transpose()
+    else {
+        let error_code = ErrorCode::INVALID_REGULAR_EXPRESSION;
+        return list_transactions::Response { error_code, ..Default::default() };
+    };
     let is_any_state = state_filters.is_empty();
     let (mut states, unknown_state_filters): (Vec<_>, Vec<_>) =
         state_filters.into_iter().partition(|name| STATES.contains(&name.as_str()));
@@ -138,6 +158,7 @@ pub(super) async fn list_transactions(
         let open_ms =
             (info.phase() != TransactionPhase::Idle).then(|| now_ms.saturating_sub(info.began_at_ms));
         brokers.lists_group(id)
+            && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
             && (is_any_state || states.binary_search_by(|name| name.as_str().cmp(state(info))).is_ok())
             && (producer_id_filters.is_empty()
                 || producer_id_filters.binary_search(&info.producer.id).is_ok())

@@ -20,6 +20,10 @@ use mq_kafka_wire::txn_offset_commit::{
 use mq_kafka_wire::{ErrorCode, Uuid, add_offsets_to_txn, end_txn, init_producer_id};
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
 
 /// The first version of TxnOffsetCommit and EndTxn that follows KIP-890.
 const KIP_890_VERSION: i16 = 5;
@@ -43,6 +47,19 @@ fn refusal(call: &Call, fenced_version: i16, error: Error) -> Refusal {
     Refusal::new(code, error.to_string())
 }
 
+/// Gives up a call of a coordinator that still waits when its client has closed the connection. The client sends it again
+/// through another broker. Arriving after that, it would fence the producer, or meet its next transaction.
+async fn unless_closed<T>(call: &Call, calling: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let (client, mut calling) = (&call.client, pin!(calling));
+    poll_fn(|context| {
+        if client.is_closing.load(Ordering::Relaxed) && !client.server.stopping.is_cancelled() {
+            return Poll::Ready(Err(Error::OutcomeUnknown { why: "the client has closed the connection" }));
+        }
+        calling.as_mut().poll(context)
+    })
+    .await
+}
+
 /// A producer that asks again, to get a higher epoch, gets a new id.
 pub(super) async fn init_producer_id(
     call: &Call,
@@ -51,8 +68,8 @@ pub(super) async fn init_producer_id(
     let current = (request.producer_id >= 0).then(|| producer(request.producer_id, request.producer_epoch));
     let given = match request.transactional_id {
         Some(id) => {
-            let given = call.broker.init_transactions(&id, request.transaction_timeout_ms, current).await;
-            given.map_err(|error| refusal(call, 4, error))
+            let given = call.broker.init_transactions(&id, request.transaction_timeout_ms, current);
+            unless_closed(call, given).await.map_err(|error| refusal(call, 4, error))
         }
         None => call.broker.new_producer_id().await.map(|id| producer(id, 0)).map_err(|error| {
             Refusal::from(error)
@@ -87,7 +104,8 @@ pub(super) async fn add_partitions(
             let producer = producer(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
             let participants = Participants { partitions, groups: Vec::new() };
             let enlist = Enlist { producer, participants, verify_only: false };
-            let enlisted = call.broker.enlist(&request.v3_and_below_transactional_id, enlist).await;
+            let enlisted =
+                unless_closed(call, call.broker.enlist(&request.v3_and_below_transactional_id, enlist)).await;
             code_of(&enlisted.map_err(|error| refusal(call, 2, error)))
         }
     };
@@ -106,7 +124,7 @@ pub(super) async fn add_offsets(
     request: add_offsets_to_txn::Request,
 ) -> add_offsets_to_txn::Response {
     let enlist = of_group(producer(request.producer_id, request.producer_epoch), request.group_id, false);
-    let enlisted = call.broker.enlist(&request.transactional_id, enlist).await;
+    let enlisted = unless_closed(call, call.broker.enlist(&request.transactional_id, enlist)).await;
     let error_code = code_of(&enlisted.map_err(|error| refusal(call, 2, error)));
     add_offsets_to_txn::Response { error_code, throttle_time_ms: 0 }
 }
@@ -173,8 +191,8 @@ pub(super) async fn end(call: &Call, request: end_txn::Request) -> end_txn::Resp
     let (caller, raises_epoch) =
         (producer(request.producer_id, request.producer_epoch), call.header.version >= KIP_890_VERSION);
     let next =
-        call.broker.end_transaction(&request.transactional_id, caller, request.committed, raises_epoch).await;
-    let next = next.map_err(|error| refusal(call, 2, error));
+        call.broker.end_transaction(&request.transactional_id, caller, request.committed, raises_epoch);
+    let next = unless_closed(call, next).await.map_err(|error| refusal(call, 2, error));
     let (error_code, Producer { id, epoch }) = (code_of(&next), next.unwrap_or(producer(-1, -1)));
     end_txn::Response { error_code, producer_id: id, producer_epoch: epoch as i16, throttle_time_ms: 0 }
 }
