@@ -63,6 +63,7 @@ pub use lost_majority::{RecoverError, SurvivingBroker};
 pub use metrics::Metrics;
 pub use mq_auth::{self as auth, Session};
 pub use mq_engine::fetch::Isolation;
+pub use mq_engine::partition::RESUMING_PRODUCERS;
 pub use mq_engine::{PartitionView, access, api, controller, groups, queues};
 pub use mq_log::ScrubOptions;
 pub use mq_peer::{BROKERS_MAX, RecoveryPlan};

@@ -15,7 +15,8 @@ use futures::future::BoxFuture;
 use mq_auth::Session;
 use mq_engine::controller::TopicConfig;
 use mq_types::batch::{
-    Batch, BatchBuilder, BatchError, NewRecord, TransactionPart, ValidateOptions, ValidatedBatch, validate_in,
+    Batch, BatchBuilder, BatchError, NewRecord, Provenance, TransactionPart, ValidateOptions, ValidatedBatch,
+    validate_in,
 };
 use mq_types::{Compression, Offset, Term};
 use std::sync::Arc;
@@ -44,6 +45,15 @@ pub(crate) struct Append {
     pub(crate) when_full: WhenFull,
     /// The number that the coordinator has confirmed for a transactional batch.
     pub(crate) transaction: Option<i32>,
+    pub(crate) provenance: Provenance,
+}
+
+/// A coordinator's confirmation of a batch's transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct Confirmed {
+    pub(crate) number: i32,
+    /// See [`Provenance::confirmed_after`].
+    pub(crate) after: Option<Offset>,
 }
 
 /// A batch that the broker has accepted. [`QueuedBatch::outcome`] waits for the acknowledgement. A batch that is not
@@ -76,15 +86,26 @@ impl Inner {
         caller: &Caller,
         produce: Produce,
         when_full: WhenFull,
-        transaction: Option<i32>,
+        confirmed: Option<Confirmed>,
     ) -> Result<QueuedBatch, Error> {
         let Produce { to, batch, acks, expected_next_offset, timeout } = produce;
         let deadline = deadline_after(timeout);
         self.check_running()?;
         let partition = routing::resolve(&self.images.current(), &to)?;
         self.check_user_ids(&caller.session, &partition.topic, &batch)?;
-        let append =
-            Append { partition, batch, acks, expected_next_offset, deadline, when_full, transaction };
+        let transaction = confirmed.map(|it| it.number);
+        let provenance =
+            Provenance { offer: caller.offer, confirmed_after: confirmed.and_then(|it| it.after) };
+        let append = Append {
+            partition,
+            batch,
+            acks,
+            expected_next_offset,
+            deadline,
+            when_full,
+            transaction,
+            provenance,
+        };
         let outcome = match when_full {
             WhenFull::Wait => self.append_in_order(caller, append).await?,
             WhenFull::Refuse => self.append_with_retries(caller, append).await?,
@@ -169,8 +190,16 @@ impl Inner {
         append: Append,
         term: Term,
     ) -> Result<impl Future<Output = Outcome> + use<>, Error> {
-        let Append { partition, batch: sent, acks, expected_next_offset, deadline, when_full, transaction } =
-            append;
+        let Append {
+            partition,
+            batch: sent,
+            acks,
+            expected_next_offset,
+            deadline,
+            when_full,
+            transaction,
+            ..
+        } = append;
         let (quorum, config) = (partition.quorum, TopicConfig::of(&partition.topic));
         let batch = self.validate_and_compress(&sent, &config, transaction)?;
         let size_bytes = match when_full {
@@ -191,6 +220,7 @@ impl Inner {
             permits => (permits?, batch),
         };
         self.check_running()?;
+        let batch = batch.with_provenance(append.provenance);
         let request = api::Request::Produce(api::Produce { quorum, batch, acks, expected_next_offset });
         let submitted = self.views.until_term(quorum, term, || self.submit(quorum, request, permits));
         let outcome = submitted.ok_or_else(|| self.live_view(&partition).err().unwrap_or(NO_LEADER))?;

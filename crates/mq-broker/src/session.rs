@@ -113,6 +113,15 @@ impl BrokerSession {
         handle
     }
 
+    /// A handle whose batches may be appended although the partition lacks their producer's batch before. The cluster
+    /// must have [`crate::RESUMING_PRODUCERS`].
+    #[must_use]
+    pub fn resuming(&self, offer: mq_types::batch::Offer) -> BrokerSession {
+        let mut handle = self.clone();
+        handle.caller.offer = Some(offer);
+        handle
+    }
+
     /// See [`BrokerSession::reading`].
     pub fn isolation(&self) -> Isolation {
         self.caller.isolation

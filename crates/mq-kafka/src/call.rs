@@ -4,6 +4,7 @@ use crate::apis::{FetchSession, Membership, ShareSession};
 use crate::connection::Fault;
 use crate::frames::Reply;
 use crate::refusal::Refusal;
+use crate::refused_batches::RefusedBatches;
 use crate::server::{Options, Server, WAITING_RESPONSES_BYTES_MAX};
 use bytes::{Buf, Bytes};
 use mq_broker::access::Operation;
@@ -16,8 +17,7 @@ use mq_port::{CallBudget, Connection, ResponsePermit};
 use mq_types::TopicId;
 use mq_types::name::check_topic_name;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use tokio::time::Instant;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Requests with so few elements (topics, partitions, …) need none of the memory that all connections share.
 const FEW_ELEMENTS_COUNT: usize = 16;
@@ -43,8 +43,7 @@ pub(crate) struct Client {
     pub(crate) membership: Kept<Membership>,
     /// Whether no more requests are read. Records that are locked for the client now would probably not reach it.
     pub(crate) is_closing: AtomicBool,
-    /// When a batch was last refused for something other than its sequence.
-    pub(crate) refused_at: Kept<Instant>,
+    refused_batches: Mutex<RefusedBatches>,
 }
 
 /// What a request leaves for the next one of its kind. These never run at the same time.
@@ -71,8 +70,12 @@ impl Client {
             share_assignment: Kept(Mutex::default()),
             membership: Kept(Mutex::default()),
             is_closing: AtomicBool::new(false),
-            refused_at: Kept(Mutex::default()),
+            refused_batches: Mutex::default(),
         }
+    }
+
+    pub(crate) fn refused_batches(&self) -> MutexGuard<'_, RefusedBatches> {
+        self.refused_batches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -13,6 +13,7 @@ mod connection;
 mod frames;
 mod login;
 mod refusal;
+mod refused_batches;
 mod server;
 
 pub use apis::{broker_config_table, served_apis};

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 80] = [
+pub const ALL: [&str; 81] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",
@@ -55,6 +55,7 @@ pub const ALL: [&str; 80] = [
     "a produce was acknowledged by the leader alone",
     "a produce's outcome was unknown",
     "a producer table was stored",
+    "a producer resumed",
     "a queue was purged",
     "a reader skipped an aborted transaction",
     "a replica could not rebuild its producer table",

@@ -39,11 +39,19 @@ pub(crate) struct Caller {
     /// Until when calls wait for a leader; `None`: each one for `Limits::leaders_wait_ms`.
     pub(crate) waits_until: Option<Instant>,
     pub(crate) isolation: Isolation,
+    /// See [`crate::BrokerSession::resuming`].
+    pub(crate) offer: Option<mq_types::batch::Offer>,
 }
 
 impl Caller {
     pub(crate) fn new(session: Session) -> Caller {
-        Caller { session, only_leader: None, waits_until: None, isolation: Isolation::Uncommitted }
+        Caller {
+            session,
+            only_leader: None,
+            waits_until: None,
+            isolation: Isolation::Uncommitted,
+            offer: None,
+        }
     }
 
     /// Whether the calls go to whichever broker leads.

@@ -194,7 +194,7 @@ impl BrokerSession {
     pub(super) fn hide_in(&self, reply: &mut groups::Reply) -> Result<(), Error> {
         use groups::Reply::{
             Changes, Done, Endings, Enlisted, Group, Groups, Heartbeat, Joined, Offsets, Pending, Producer,
-            Synced, Transactions,
+            Synced, Ticket, Transactions,
         };
         if let Groups(page) = reply {
             page.groups.retain(|group| self.allows(Permission::group(Describe, &group.name)));
@@ -235,7 +235,7 @@ impl BrokerSession {
             Heartbeat(reply) => reply.assignment.iter_mut().for_each(hide_held),
             // The members of a classic group need each other's bytes as they are.
             Done(()) | Joined(_) | Synced(_) | Pending(()) => {}
-            Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) => {}
+            Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) => {}
         }
         self.authority().admit(self.session())
     }

@@ -2,9 +2,11 @@
 
 use super::{BrokerSession, audited};
 use crate::api::{self, Error, ProducerState};
-use crate::broker::{Produce, ResolvedPartition, WhenFull};
+use crate::broker::{Produce, RETRY_SOON_MS, ResolvedPartition, WhenFull};
 use crate::forward::{Request, WRONG_REPLY};
-use crate::produce::QueuedBatch;
+use crate::produce::{Confirmed, QueuedBatch};
+use crate::routing;
+use futures::future::join_all;
 use mq_auth::Permission;
 use mq_engine::access::Operation::{Alter, Describe, Read, Write};
 use mq_engine::groups::{
@@ -12,14 +14,22 @@ use mq_engine::groups::{
     TransactionDescription,
 };
 use mq_types::name::check_group_name;
+use mq_types::{Offset, QuorumId};
+use std::collections::BTreeMap;
+
+/// How often offsets are sent to a group's coordinator that asks for a new ticket.
+const TICKETS_MAX_COUNT: usize = 3;
 
 /// A coordinator's confirmation that a producer's transaction is open, and has certain partitions and groups.
 #[derive(Clone, Debug)]
 pub struct Enlisted {
+    id: String,
     producer: Producer,
     number: i32,
     /// Sorted.
     participants: Participants,
+    /// The high watermarks of the partitions, from before the confirmation.
+    high_watermarks: BTreeMap<QuorumId, Offset>,
 }
 
 impl BrokerSession {
@@ -58,9 +68,46 @@ impl BrokerSession {
             });
         self.count_if_error(allowed)?;
         match self.call_transaction(id, Action::Enlist(enlist)).await? {
-            Reply::Enlisted(number) => Ok(Enlisted { producer, number, participants }),
+            Reply::Enlisted(number) => Ok(Enlisted {
+                id: id.to_owned(),
+                producer,
+                number,
+                participants,
+                high_watermarks: BTreeMap::new(),
+            }),
             _ => Err(WRONG_REPLY),
         }
+    }
+
+    /// The same as [`BrokerSession::enlist`], for partitions that get a batch now. However long that is delayed, they
+    /// can then tell whether its transaction may have ended.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::init_transactions`].
+    pub async fn enlist_for_batches(
+        &self,
+        id: &str,
+        producer: Producer,
+        partitions: &[ResolvedPartition],
+        verify_only: bool,
+    ) -> Result<Enlisted, Error> {
+        let (mut high_watermarks, mut elsewhere) = (BTreeMap::new(), BTreeMap::new());
+        for partition in partitions {
+            match self.inner.views.view(partition.quorum) {
+                Some(view) => _ = high_watermarks.insert(partition.quorum, view.high_watermark),
+                None => _ = elsewhere.insert(partition.quorum, partition),
+            }
+        }
+        let caller = &self.caller.without_waiting();
+        let found =
+            join_all(Vec::from_iter(elsewhere.values().map(|it| self.inner.bounds(caller, it)))).await;
+        for (quorum, bounds) in elsewhere.into_keys().zip(found) {
+            high_watermarks.insert(quorum, bounds.map_or(Offset(0), |bounds| bounds.high_watermark));
+        }
+        let partitions = partitions.iter().map(ResolvedPartition::key).collect();
+        let participants = Participants { partitions, groups: Vec::new() };
+        let enlisted = self.enlist(id, Enlist { producer, participants, verify_only }).await?;
+        Ok(Enlisted { high_watermarks, ..enlisted })
     }
 
     /// The same as [`BrokerSession::produce`] with [`WhenFull::Wait`], for a batch of a transaction.
@@ -69,14 +116,16 @@ impl BrokerSession {
     /// Nothing was appended, and nothing will be.
     pub async fn produce_in(&self, transaction: &Enlisted, produce: Produce) -> Result<QueuedBatch, Error> {
         let partition = self.count_if_error(self.resolve_for_writing(&produce.to))?;
-        let (Enlisted { producer, number, participants }, batch) = (transaction, &produce.batch);
+        let (Enlisted { producer, number, participants, .. }, batch) = (transaction, &produce.batch);
         let is_enlisted = batch.attributes().is_transactional()
             && (batch.producer_id(), batch.producer_epoch().into()) == (producer.id, producer.epoch)
             && participants.partitions.binary_search(&partition.key()).is_ok();
         self.count_if_error(
             self.authorize_partition(Write, &partition).and_then(|()| check(is_enlisted, *producer)),
         )?;
-        self.count_if_error(self.inner.produce(&self.caller, produce, WhenFull::Wait, Some(*number)).await)
+        let confirmed =
+            Confirmed { number: *number, after: transaction.high_watermarks.get(&partition.quorum).copied() };
+        self.count_if_error(self.inner.produce(&self.caller, produce, WhenFull::Wait, Some(confirmed)).await)
     }
 
     /// Stages offsets, which their group gets if the transaction is committed.
@@ -84,14 +133,25 @@ impl BrokerSession {
     /// # Errors
     /// As for a commit by [`BrokerSession::call_group`]; or the transaction has ended.
     pub async fn stage_offsets(&self, transaction: &Enlisted, commit: Commit) -> Result<(), Error> {
-        let Enlisted { producer, number, participants } = transaction;
+        let Enlisted { id, producer, number, participants, .. } = transaction;
         let is_enlisted = participants.groups.binary_search(&commit.group).is_ok();
         self.count_if_error(self.authorize_commit(&commit).and_then(|()| check(is_enlisted, *producer)))?;
-        let group = commit.group.clone();
-        let request =
-            Action::StageOffsets(StageOffsets { commit, producer_id: producer.id, number: *number })
-                .on(&group);
-        self.count_if_error(self.inner.call_group(&self.caller, request).await).map(drop)
+        let mut ticket = 0;
+        for _ in 0..TICKETS_MAX_COUNT {
+            let (commit, group) = (commit.clone(), &commit.group);
+            let stage =
+                StageOffsets { commit, producer_id: producer.id, number: *number, ticket: Some(ticket) };
+            let staged = self.inner.call_group(&self.caller, Action::StageOffsets(stage).on(group)).await;
+            let Reply::Ticket(present) = self.count_if_error(staged)? else { return Ok(()) };
+            ticket = present;
+            let verify =
+                Enlist { producer: *producer, participants: participants.clone(), verify_only: true };
+            if self.enlist(id, verify).await?.number != *number {
+                return Err(Error::TransactionNotOpen { producer_id: producer.id, problem: "it has ended" });
+            }
+        }
+        let problem = "too many other producers end their transactions in the group's coordinator".to_owned();
+        self.count_if_error(Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }))
     }
 
     /// Commits or aborts a producer's transaction, and returns when readers see that, or after three seconds of trying.
@@ -168,16 +228,20 @@ impl BrokerSession {
         Ok(all)
     }
 
-    /// The producers that a partition remembers. Not forwarded.
+    /// The producers that this broker's replica of a partition remembers.
     ///
     /// # Errors
-    /// This broker does not lead the partition.
+    /// This broker has no replica of the partition.
     pub async fn describe_producers(
         &self,
         partition: &ResolvedPartition,
     ) -> Result<Vec<ProducerState>, Error> {
         self.count_if_error(self.authorize_partition(Read, partition))?;
-        let quorum = self.count_if_error(self.inner.live_view(partition).map(|_| partition.quorum))?;
+        let quorum = partition.quorum;
+        self.count_if_error(match self.inner.views.view(quorum) {
+            Some(_) => routing::check_live(&self.inner.images.current(), partition).map(drop),
+            None => self.inner.live_view(partition).map(drop),
+        })?;
         match self
             .count_if_error(self.inner.submit_and_wait(quorum, api::Request::Producers { quorum }).await)?
         {

@@ -118,6 +118,18 @@ pub(super) struct Staged {
     pub(super) member: String,
     #[prost(int64, tag = "6")]
     pub(super) at_ms: i64,
+    /// For the partitions that another open transaction had staged before, by partition. The others have rank 0.
+    #[prost(message, repeated, tag = "7")]
+    pub(super) ranks: Vec<StagedRank>,
+}
+
+/// Of two transactions that have staged an offset for a partition, the later one has the higher rank.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(super) struct StagedRank {
+    #[prost(message, required, tag = "1")]
+    pub(super) partition: TopicPartition,
+    #[prost(uint64, tag = "2")]
+    pub(super) rank: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Copy, prost::Message)]

@@ -53,11 +53,14 @@ pub enum Reply {
     /// Transactional ids.
     #[prost(message, tag = "13")]
     Transactions(TransactionPage),
+    /// Nothing is staged yet: have the transaction confirmed again, and then repeat the request with this ticket.
+    #[prost(int64, tag = "20")]
+    Ticket(i64),
 }
 
 #[derive(Message)]
 struct Envelope {
-    #[prost(oneof = "Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(oneof = "Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20")]
     reply: Option<Reply>,
 }
 

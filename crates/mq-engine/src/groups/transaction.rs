@@ -42,7 +42,7 @@ pub enum Action {
     /// Replied to with `Reply::Transactions`: a page of one coordinator's, without partitions. The last page is empty.
     #[prost(message, tag = "8")]
     List(()),
-    /// Replied to with `Reply::Done`.
+    /// Replied to with `Reply::Done`, or with `Reply::Ticket`.
     #[prost(message, tag = "9")]
     StageOffsets(StageOffsets),
     /// Commits or drops the offsets that a transaction has staged in a group. Replied to with `Reply::Done`.
@@ -151,6 +151,9 @@ pub struct StageOffsets {
     /// The reply to an `Enlist` of the group.
     #[prost(int32, tag = "3")]
     pub number: i32,
+    /// The last `Reply::Ticket` from before that `Enlist`, or 0. `None`: the caller does not know of tickets.
+    #[prost(int64, optional, tag = "4")]
+    pub ticket: Option<i64>,
 }
 
 /// A transaction that is decided. All these partitions and groups must commit its marker; then comes `Complete`.

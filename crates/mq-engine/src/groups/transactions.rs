@@ -44,7 +44,8 @@ impl Staged {
     /// A marker cannot be refused, so this includes all that a commit may add: the group and its offsets.
     pub(super) fn size_bytes(&self, group: &str) -> usize {
         let committed_bytes = GROUP_BYTES + Places::default().growth_bytes(&self.offsets, false);
-        TRANSACTION_BYTES + group.len() + if self.has_ended { 0 } else { committed_bytes }
+        let open_bytes = committed_bytes + size_of_val(self.ranks.as_slice());
+        TRANSACTION_BYTES + group.len() + if self.has_ended { 0 } else { open_bytes }
     }
 }
 

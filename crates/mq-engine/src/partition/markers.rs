@@ -4,11 +4,13 @@ use super::acks::ProposalKind;
 use super::produce::Proposal;
 use super::{Partition, ReplicaStatus};
 use crate::api::{Error, ProducerState, Reply};
+use crate::fetch::RETRY_SOON_MS;
 use crate::groups::Marker;
 use crate::replica::EntryBuilder;
 use crate::turn::{STOPPING_RETRY_MS, Turn};
 use mq_types::batch::{ProducerIdentity, ValidatedBatch};
 use mq_types::outcomes::Outcomes;
+use mq_types::persist::ReplicaHealth;
 use mq_types::{Batch, Body, Offset};
 
 /// How many aborted transactions a partition may have before it refuses new ones. All are in memory and in each snapshot.
@@ -34,8 +36,8 @@ impl Partition {
         turn: &Turn,
     ) -> Result<Vec<ProducerState>, Error> {
         self.check_topic(status, turn)?;
-        status
-            .serving
+        // Tools ask each replica of a broker for the transactions that hang.
+        matches!(status.health, ReplicaHealth::Sound | ReplicaHealth::Damaged)
             .then(|| self.producers.table().states())
             .ok_or_else(|| turn.not_leader(status.leadership))
     }
@@ -48,6 +50,15 @@ impl Partition {
             || self.producers.in_flight.has_marker(producer_id, number);
         if has_ended && !mq_types::planted!("late_batch_taken") {
             return Err(Error::TransactionNotOpen { producer_id, problem: "it has ended" });
+        }
+        // The retry is confirmed by the coordinator anew.
+        if batch
+            .provenance()
+            .confirmed_after
+            .is_some_and(|at| transactions.may_have_forgotten(producer_id, at))
+        {
+            let problem = "the batch was delayed for so long that its transaction may have ended".to_owned();
+            return Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS });
         }
         if self.outcomes().aborted.len() >= ABORTED_COUNT_MAX
             && !transactions.open().contains_key(&producer_id)

@@ -13,7 +13,7 @@ pub(crate) mod retention;
 mod snapshots;
 
 pub use control::{Control, ControlError};
-pub use producers::ProducerTable;
+pub use producers::{ProducerTable, RESUMING_PRODUCERS};
 
 use crate::controller::{QueueOfTopic, TopicConfig};
 use crate::groups::Marker;
@@ -286,6 +286,7 @@ impl StateMachine for Partition {
             _ => None,
         };
         if meta.kind == mq_types::EntryKind::NoOp {
+            self.producers.note_election(meta.term, turn.now.monotonic_ms);
             self.check_queues(status.serving, turn); // a new leader takes no batch before it knows their lengths
         }
         while let Some(pending) = self.pending_requests.settled_by(meta) {

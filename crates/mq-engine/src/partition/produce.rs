@@ -8,12 +8,18 @@ use super::producers::{AppendedBatch, Original};
 use super::{Control, Partition, ReplicaStatus};
 use crate::RequestId;
 use crate::api::{self, Acks, Durability, Error, Produced, Reply, SizeLimit};
-use crate::controller::TopicConfig;
+use crate::controller::{Feature, TopicConfig};
 use crate::replica::EntryBuilder;
 use crate::turn::{NO_LEADER_RETRY_MS, STOPPING_RETRY_MS, Turn};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Body, Index};
+use mq_types::{Body, Index, Level};
 use std::collections::VecDeque;
+
+/// See [`mq_types::batch::ValidatedBatch::exceeds_first_level`].
+const LARGE_HEADERS_AND_WINDOWS: Feature = Feature {
+    name: "a record with more than 1,024 headers or 256 KiB of them, or a batch with zstd above level 19,",
+    level: Level::SECOND,
+};
 
 /// How soon a client should retry after too many bytes were in flight, in ms: about the length of one write.
 const OVERLOADED_RETRY_MS: u32 = 20;
@@ -155,8 +161,12 @@ impl Partition {
         }
         self.check_transaction(&produce.batch)?;
         // A duplicate is stored already, so none of the later refusals would be true of it.
-        if let Some(original) = self.producers.check(batch, builder.appended_at_ms())? {
+        let (appended_at_ms, now_ms) = (builder.appended_at_ms(), turn.now.monotonic_ms);
+        if let Some(original) = self.producers.check(&produce.batch, appended_at_ms, now_ms)? {
             return Ok(Verdict::Duplicate(original));
+        }
+        if produce.batch.exceeds_first_level() {
+            turn.image.require(LARGE_HEADERS_AND_WINDOWS)?;
         }
         if size_bytes as u64 > config.max_message_bytes {
             return Err(Error::BatchTooLarge {

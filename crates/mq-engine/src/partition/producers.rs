@@ -10,14 +10,21 @@ pub use table::ProducerTable;
 
 use crate::Event;
 use crate::api::Error;
-use crate::controller::Command;
+use crate::controller::{Command, Feature};
 use crate::replica::ReplicaStatus;
 use crate::turn::Turn;
-use mq_types::persist::RecoveredReplica;
-use mq_types::{Batch, EntryKind, EntryMeta, Offset};
-use sequences::SequencesInFlight;
+use mq_types::batch::{Offer, ValidatedBatch};
+use mq_types::persist::{RecoveredReplica, TrimPoint};
+use mq_types::{EntryKind, EntryMeta, Level, Offset, Term};
+use sequences::{Resume, SequencesInFlight};
 use transactions::Transactions;
 
+/// A leader of level 1 takes all records before a producer's last one for stored, also those that it has resumed after.
+pub const RESUMING_PRODUCERS: Feature =
+    Feature { name: "a producer that goes on after it was forgotten", level: Level::SECOND };
+
+/// The term of a partition's first leader.
+const FIRST_TERM: Term = Term(TrimPoint::INITIAL.prev_term.0 + 1);
 /// How many entries recovery must have to read before a snapshot is worth its syncs, and how many for each producer.
 const BACKLOG_ENTRIES_MIN: usize = 128;
 const BACKLOG_ENTRIES_PER_PRODUCER_MIN: usize = 4;
@@ -36,6 +43,8 @@ pub(crate) struct Producers {
     /// The offset before which the table has missed batches, until the operator is told.
     missed_before: Option<Offset>,
     next_announcement_ms: u64,
+    /// Until this monotonic time, batches may still be on their way to the leader of an earlier term.
+    leader_is_new_until_ms: u64,
 }
 
 impl Producers {
@@ -103,11 +112,25 @@ impl Producers {
         }
     }
 
+    /// The leader of this term has committed its first entry.
+    pub(super) fn note_election(&mut self, term: Term, now_ms: u64) {
+        if term > FIRST_TERM {
+            self.leader_is_new_until_ms = now_ms + Offer::EARLIER_BATCH_MS_MAX;
+        }
+    }
+
     /// Returns the original if the batch is a duplicate, and `None` if it is to be appended. Only a serving leader can
     /// tell.
-    pub(super) fn check(&self, batch: &Batch, appended_at_ms: i64) -> Result<Option<Original>, Error> {
-        let Some(identity) = batch.producer() else { return Ok(None) };
-        self.in_flight.check(&self.table, identity, batch.record_count(), appended_at_ms)
+    pub(super) fn check(
+        &self,
+        batch: &ValidatedBatch,
+        appended_at_ms: i64,
+        now_ms: u64,
+    ) -> Result<Option<Original>, Error> {
+        let Some(identity) = batch.batch().producer() else { return Ok(None) };
+        let is_leader_new = now_ms < self.leader_is_new_until_ms;
+        let resume = Resume::of(batch.provenance().offer, is_leader_new, batch.transaction().is_some());
+        self.in_flight.check(&self.table, identity, batch.batch().record_count(), appended_at_ms, resume)
     }
 
     /// How many entries a snapshot would spare recovery; `None`: too few. The queues count for `spared_count` more, and

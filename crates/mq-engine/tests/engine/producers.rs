@@ -1,14 +1,16 @@
 //! Idempotent producers on a real log: a retry is appended once, whatever has happened since the first attempt.
 
-use crate::brokers::Cluster;
-use crate::shell::{batch, produced};
+use crate::brokers::{Cluster, broker_options};
+use crate::shell::{Broker, batch, produced};
 use mq_engine::api::{Acks, Durability, Error, Outcome, Produce, Reply, Request};
 use mq_engine::{Event, Input, controller};
 use mq_log::{Disk, DiskFile, MemDisk};
-use mq_types::batch::{ProducerIdentity, ValidateOptions, validate};
+use mq_types::batch::{
+    BatchBuilder, NewRecord, Offer, ProducerIdentity, Provenance, ValidateOptions, validate,
+};
 use mq_types::message::MessageKind;
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Offset, QuorumId};
+use mq_types::{Compression, Level, Offset, QuorumId};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -202,4 +204,38 @@ fn a_corrupt_committed_frame_damages_the_replica_and_its_retry_is_not_appended()
     assert_eq!(send(&mut cluster, 999, 0), Err(Error::UnknownProducer { producer_id: 999 }));
     assert_eq!(send(&mut cluster, 7, 1), Ok((202, true)));
     assert_eq!(send(&mut cluster, 1_000, 0), Ok((203, false)));
+}
+
+#[test]
+fn a_new_leader_lets_a_producer_resume_only_with_a_batch_that_has_come_again() {
+    let offer = |cluster: &mut Cluster, id, offer| {
+        let plain = record(id, 5);
+        let batch = plain.batch.with_provenance(Provenance { offer: Some(offer), confirmed_after: None });
+        placed(&call(cluster, Request::Produce(Produce { batch, ..plain }))).is_ok()
+    };
+    let mut cluster = with_first_record(1, 1);
+    assert!(offer(&mut cluster, 8, Offer::First), "the first leader has no predecessor");
+    restart(&mut cluster, |_| ());
+    assert_eq!([Offer::First, Offer::Repeated].map(|it| offer(&mut cluster, 9, it)), [false, true]);
+    cluster.pass(Offer::EARLIER_BATCH_MS_MAX);
+    assert!(offer(&mut cluster, 10, Offer::First));
+}
+
+#[test]
+fn many_headers_wait_for_the_second_level() {
+    for level in [Level::FIRST, Level::SECOND] {
+        let mut cluster = Cluster::of(0);
+        let options = mq_engine::Options { new_cluster_level: level, ..broker_options(0) };
+        cluster.brokers.push(Broker::start_on_log(options, MemDisk::new()));
+        cluster.brokers[0].leads_controller = false;
+        cluster.pass(5_000);
+        cluster.create_topic(1);
+        let mut builder = BatchBuilder::new();
+        builder.push(&NewRecord { headers: &[("", None); 1_025], ..NewRecord::default() }).unwrap();
+        let limits = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
+        let batch = validate(&builder.finish(Compression::None), &limits).unwrap();
+        let outcome = placed(&call(&mut cluster, Request::Produce(Produce { batch, ..record(7, 0) })));
+        let expected = if level == Level::FIRST { Err(true) } else { Ok((0, false)) };
+        assert_eq!(outcome.map_err(|error| error.to_string().contains("needs level 2")), expected);
+    }
 }

@@ -5,20 +5,21 @@ use crate::call::{Call, FoundTopic, partition_of};
 use crate::connection::{Fault, QUOTA_PAUSE_MAX};
 use crate::frames::PendingReply;
 use crate::refusal::Refusal;
+use crate::refused_batches::SentBatch;
 use bytes::Bytes;
 use mq_broker::access::Operation;
 use mq_broker::api::{Acks, Error, Produced};
 use mq_broker::auth::{Meter, Permission};
 use mq_broker::controller::{Image, TopicConfig};
-use mq_broker::groups::{Enlist, Participants};
 use mq_broker::{
-    BrokerSession, Enlisted, OffsetSpec, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull,
+    BrokerSession, Enlisted, OffsetSpec, Produce, QueuedBatch, RESUMING_PRODUCERS, ResolvedPartition,
+    TopicPartition, WhenFull,
 };
 use mq_kafka_wire::produce::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, Request, Response, TopicProduceResponse,
 };
 use mq_kafka_wire::{ErrorCode, Records};
-use mq_types::batch::Batch;
+use mq_types::batch::{Batch, Offer, ProducerIdentity};
 use mq_types::{BrokerId, Compression, ErrorReason};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -34,8 +35,6 @@ const RECORD_ERRORS_MAX_COUNT: usize = 256;
 const TIMEOUT_MS_MIN: u64 = 1_000;
 /// A batch is copied if its request is so many times larger. The broker counts only the batch, and may keep it long.
 const PINNED_FACTOR_MAX_COUNT: usize = 16;
-/// For how long a refused batch explains a gap in the sequences that follow it.
-const REFUSAL_MEMORY: Duration = Duration::from_secs(30);
 
 /// What all batches of a request are appended with.
 struct Terms {
@@ -51,8 +50,8 @@ struct Terms {
 struct Submitted {
     partition: ResolvedPartition,
     queued: Result<QueuedBatch, Error>,
-    /// Kept only if the topic is compacted, to name the records without a key.
-    batch: Option<Batch>,
+    /// Kept to offer it again, and to name the records without a key.
+    batch: Batch,
 }
 
 /// Hands the batches of a request to the broker, in their order. Returns the reply, and the pause that the client's
@@ -78,12 +77,13 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
     for (data, topic) in request.topic_data.into_iter().zip(found) {
         let mut batches = Vec::with_capacity(data.partition_data.len());
         for data in data.partition_data {
+            let identity = identity_of(data.records.as_ref());
             let submitted = match (&terms, partition_of(&topic, data.index)) {
                 (Ok(terms), Ok(partition)) => submit_batch(&call, partition, data.records, terms).await,
                 (Err(refusal), _) => Err(refusal.clone()),
                 (_, Err(refusal)) => Err(refusal),
             };
-            batches.push((data.index, submitted));
+            batches.push((data.index, identity, submitted));
         }
         topics.push((
             TopicProduceResponse { name: data.name, topic_id: data.topic_id, ..Default::default() },
@@ -95,10 +95,18 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
     let reply = Box::pin(async move {
         let mut responses = Vec::with_capacity(topics.len());
         for (mut response, batches) in topics {
-            for (index, submitted) in batches {
-                response
-                    .partition_responses
-                    .push(PartitionProduceResponse { index, ..respond(&call, submitted).await });
+            for (index, identity, submitted) in batches {
+                let resolved = submitted.as_ref().ok().map(|it| Arc::clone(&it.partition.topic));
+                let answer = match (&terms, submitted) {
+                    (Ok(terms), Ok(submitted)) => respond(&call, terms, submitted).await,
+                    (Err(refusal), _) => refused(refusal.clone()),
+                    (_, Err(refusal)) => refused(refusal),
+                };
+                let topic = resolved.as_ref().map_or(&response.name, |topic| &topic.name);
+                if let Some(identity) = identity {
+                    note_answer(&call, SentBatch { topic, partition: index, identity }, answer.error_code);
+                }
+                response.partition_responses.push(PartitionProduceResponse { index, ..answer });
             }
             responses.push(response);
         }
@@ -152,17 +160,14 @@ async fn enlist(
             continue;
         };
         for data in &data.partition_data {
-            partitions.extend(ResolvedPartition::of(topic, data.index.into()).map(|found| found.key()));
-            first = first.or_else(|| decode_batch(data.records.clone(), 0).ok()?.producer());
+            partitions.extend(ResolvedPartition::of(topic, data.index.into()).ok());
+            first = first.or_else(|| identity_of(data.records.as_ref()));
         }
     }
     let Some(first) = first.filter(|_| !partitions.is_empty()) else { return Ok(None) };
-    let enlist = Enlist {
-        producer: producer(first.id, first.epoch),
-        participants: Participants { partitions, groups: Vec::new() },
-        verify_only: call.header.version < KIP_890_VERSION,
-    };
-    call.broker.enlist(id, enlist).await.map(Some).map_err(|error| match error.reason() {
+    let (producer, verify_only) = (producer(first.id, first.epoch), call.header.version < KIP_890_VERSION);
+    let enlisted = call.broker.enlist_for_batches(id, producer, &partitions, verify_only).await;
+    enlisted.map(Some).map_err(|error| match error.reason() {
         ErrorReason::UnknownProducer => {
             Refusal::new(ErrorCode::INVALID_PRODUCER_ID_MAPPING, error.to_string())
         }
@@ -183,8 +188,6 @@ fn check_topics_known(responses: &[TopicProduceResponse]) -> Result<(), Fault> {
     }
 }
 
-/// A client that can reach the leader is sent there. If this broker forwarded, a batch could overtake one that it has
-/// refused while the leader was changing.
 async fn submit_batch(
     call: &Call,
     partition: ResolvedPartition,
@@ -194,6 +197,23 @@ async fn submit_batch(
     let batch = decode_batch(records, terms.request_bytes).inspect_err(|refusal| {
         call.broker.count_rejection(&Error::CorruptBatch { problem: refusal.message.clone() });
     })?;
+    let queued = hand_over(call, &call.broker, &partition, &batch, terms).await;
+    // The broker has decompressed the batch to check it. Thousands in one request must not keep the thread to themselves.
+    if batch.compression().is_ok_and(|compression| compression != Compression::None) {
+        tokio::task::yield_now().await;
+    }
+    Ok(Submitted { partition, queued, batch })
+}
+
+/// A client that can reach the leader is sent there. If this broker forwarded, a batch could overtake one that it has
+/// refused while the leader was changing.
+async fn hand_over(
+    call: &Call,
+    broker: &BrokerSession,
+    partition: &ResolvedPartition,
+    batch: &Batch,
+    terms: &Terms,
+) -> Result<QueuedBatch, Error> {
     let produce = async |broker: &BrokerSession| {
         let (topic, topic_id) = (partition.topic.name.clone(), Some(partition.topic.id));
         let to = TopicPartition { topic, partition: partition.partition.into(), topic_id };
@@ -209,25 +229,23 @@ async fn submit_batch(
             None => broker.produce(produce, WhenFull::Wait).await,
         }
     };
-    let queued = match produce(&call.broker.without_forwarding()).await {
+    match produce(&broker.without_forwarding()).await {
         Err(Error::NotLeader { leader, .. })
             if terms.acks == Acks::None || !has_listener(call, terms, leader) =>
         {
-            Box::pin(produce(&call.broker)).await
+            Box::pin(produce(broker)).await
         }
         queued => queued,
-    };
-    // The broker has decompressed the batch to check it. Thousands in one request must not keep the thread to themselves.
-    if batch.compression().is_ok_and(|compression| compression != Compression::None) {
-        tokio::task::yield_now().await;
     }
-    let batch = TopicConfig::of(&partition.topic).compaction.and(Some(batch));
-    Ok(Submitted { partition, queued, batch })
 }
 
 fn has_listener(call: &Call, terms: &Terms, broker: BrokerId) -> bool {
     let image = terms.image.get_or_init(|| call.broker.image());
     image.brokers.get(&broker).is_some_and(|info| info.kafka_endpoints.len() > call.client.listener)
+}
+
+fn identity_of(records: Option<&Records>) -> Option<ProducerIdentity> {
+    ProducerIdentity::of_header(records?.0.last()?.first_chunk()?)
 }
 
 fn decode_batch(records: Option<Records>, request_bytes: usize) -> Result<Batch, Refusal> {
@@ -244,21 +262,38 @@ fn decode_batch(records: Option<Records>, request_bytes: usize) -> Result<Batch,
     Batch::decode(bytes).map_err(|error| Refusal::new(ErrorCode::INVALID_RECORD, error.to_string()))
 }
 
-async fn respond(call: &Call, submitted: Result<Submitted, Refusal>) -> PartitionProduceResponse {
-    let refused = |Refusal { code, message }| PartitionProduceResponse {
+fn refused(Refusal { code, message }: Refusal) -> PartitionProduceResponse {
+    PartitionProduceResponse {
         error_code: code,
         error_message: Some(message),
         base_offset: -1,
         ..Default::default()
-    };
-    let Submitted { partition, queued, batch } = match submitted {
-        Ok(submitted) => submitted,
-        Err(refusal) => {
-            call.client.refused_at.put(Instant::now());
-            return refused(refusal);
+    }
+}
+
+fn note_answer(call: &Call, batch: SentBatch<'_>, code: ErrorCode) {
+    if [ErrorCode::NONE, ErrorCode::DUPLICATE_SEQUENCE_NUMBER].contains(&code) {
+        call.client.refused_batches().note_stored(batch);
+    } else {
+        call.client.refused_batches().note_refused(batch, Instant::now());
+    }
+}
+
+async fn respond(call: &Call, terms: &Terms, submitted: Submitted) -> PartitionProduceResponse {
+    use ErrorReason::{DuplicateSequence, OutOfOrderSequence, UnknownProducer};
+    let Submitted { partition, queued, batch } = submitted;
+    let mut record_errors = Vec::new();
+    let outcome = match async { queued?.outcome().await }.await {
+        Ok(produced) => Ok(produced),
+        Err(error) if matches!(error.reason(), DuplicateSequence | OutOfOrderSequence | UnknownProducer) => {
+            Box::pin(resume(call, terms, &partition, &batch, error)).await
+        }
+        Err(error) => {
+            record_errors = records_without_key(&batch, &error);
+            Err(refusal_of(error))
         }
     };
-    match async { queued?.outcome().await }.await {
+    match outcome {
         Ok(Produced { base_offset, log_start, .. }) => {
             let base_offset = base_offset.map_or(-1, |offset| offset.0 as i64);
             let log_append_time_ms =
@@ -274,13 +309,13 @@ async fn respond(call: &Call, submitted: Result<Submitted, Refusal>) -> Partitio
             }
         }
         // Without a log start, Java takes UNKNOWN_PRODUCER_ID for a passing error.
-        Err(error) => PartitionProduceResponse {
+        Err(refusal) => PartitionProduceResponse {
             log_start_offset: call
                 .broker
                 .known_bounds(&partition)
                 .map_or(0, |bounds| bounds.log_start.0 as i64),
-            record_errors: batch.map(|batch| records_without_key(&batch, &error)).unwrap_or_default(),
-            ..refused(refusal_of(call, error))
+            record_errors,
+            ..refused(refusal)
         },
     }
 }
@@ -300,28 +335,47 @@ async fn append_time_ms(call: &Call, partition: &ResolvedPartition, offset: i64)
     found.ok().and_then(|found| found.appended_at_ms).unwrap_or(-1)
 }
 
-fn refusal_of(call: &Call, error: Error) -> Refusal {
+/// Offers a batch again that the partition has refused for its sequence, if its producer may have been forgotten. Most
+/// clients do not survive UNKNOWN_PRODUCER_ID. All earlier batches of the connection have been answered by now.
+async fn resume(
+    call: &Call,
+    terms: &Terms,
+    partition: &ResolvedPartition,
+    batch: &Batch,
+    error: Error,
+) -> Result<Produced, Refusal> {
+    // A gap after a refused batch closes when the client sends both again. Told OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka
+    // would raise its epoch instead, and write duplicates to other partitions.
+    let try_again = |error: Error| Refusal::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, error.to_string());
+    let is_out_of_order = |error: &Error| error.reason() == ErrorReason::OutOfOrderSequence;
+    let Some(identity) = batch.producer() else { return Err(refusal_of(error)) };
+    let sent = SentBatch { topic: &partition.topic.name, partition: partition.partition as i32, identity };
+    let offer = call.client.refused_batches().offer(sent, Instant::now());
+    let is_known = error.metadata().get("expected_sequence").is_some_and(|sequence| sequence != "0");
+    let Some(offer) = offer.filter(|offer| !is_known || *offer == Offer::Overdue) else {
+        return Err(try_again(error));
+    };
+    // By KIP-890 each transaction begins at sequence 0, so this one would lack its beginning.
+    let is_torn =
+        terms.transaction.is_some() && call.header.version >= KIP_890_VERSION && identity.base_sequence > 0;
+    if is_torn || !terms.image.get_or_init(|| call.broker.image()).has(RESUMING_PRODUCERS) {
+        return Err(match is_out_of_order(&error) && !is_known {
+            true => Refusal::new(ErrorCode::UNKNOWN_PRODUCER_ID, error.to_string()),
+            false => refusal_of(error),
+        });
+    }
+    let queued = hand_over(call, &call.broker.resuming(offer), partition, batch, terms).await;
+    async { queued?.outcome().await }.await.map_err(|error| match is_out_of_order(&error) {
+        true if offer != Offer::Overdue => try_again(error),
+        _ => refusal_of(error),
+    })
+}
+
+fn refusal_of(error: Error) -> Refusal {
     let code = match error.reason() {
-        ErrorReason::OutOfOrderSequence => {
-            let refused_at = call.client.refused_at.take().filter(|at| at.elapsed() < REFUSAL_MEMORY);
-            refused_at.into_iter().for_each(|at| call.client.refused_at.put(at));
-            let is_first = error.metadata().get("expected_sequence").is_some_and(|sequence| sequence == "0");
-            // A gap after a refused batch closes when the client sends both again. Told OUT_OF_ORDER_SEQUENCE_NUMBER,
-            // librdkafka would raise its epoch instead, and write duplicates to other partitions. A gap at the beginning
-            // that no refusal explains never closes: the topic was created again, and the client must number anew.
-            match is_first && refused_at.is_none() {
-                true => ErrorCode::UNKNOWN_PRODUCER_ID,
-                false => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-            }
-        }
-        ErrorReason::UnknownProducer => ErrorCode::UNKNOWN_PRODUCER_ID,
-        reason => {
-            call.client.refused_at.put(Instant::now());
-            if reason != ErrorReason::Overloaded {
-                return error.into();
-            }
-            ErrorCode::NOT_ENOUGH_REPLICAS // clients try again, and know that nothing was appended
-        }
+        ErrorReason::Overloaded => ErrorCode::NOT_ENOUGH_REPLICAS, // clients try again, and know that nothing was appended
+        _ if error.metadata().get("field").is_some_and(|field| field == "level") => ErrorCode::INVALID_RECORD,
+        _ => return error.into(),
     };
     Refusal::new(code, error.to_string())
 }

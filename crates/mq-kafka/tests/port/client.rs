@@ -35,6 +35,11 @@ impl Client {
         self.sent_count
     }
 
+    /// Closes the connection for requests. Responses can still be read.
+    pub(crate) async fn stop_sending(&mut self) {
+        self.socket.shutdown().await.expect("the connection is open");
+    }
+
     /// `None`: the broker has closed the connection.
     pub(crate) async fn frame(&mut self) -> Option<Bytes> {
         let mut frame = vec![0; within(self.socket.read_u32()).await.ok()? as usize];

@@ -126,3 +126,35 @@ async fn all_brokers_together_list_each_group_once() {
     listed.sort();
     assert_eq!(listed, names);
 }
+
+#[tokio::test]
+async fn a_new_leader_lets_a_producer_resume_when_its_batch_comes_again_also_through_another_broker() {
+    let brokers = start().await;
+    move_leader(&brokers, 2).await;
+    move_leader(&brokers, 3).await;
+    let mut client = Client::connect(brokers[0].addresses[1]).await;
+    produce(&mut client).await;
+    let request = crate::forgotten::numbered(7, 5);
+    let resuming = async { while client.try_produce(&request).await.error_code != ErrorCode::NONE {} };
+    within(resuming).await;
+    assert_eq!(client.try_produce(&request).await.base_offset, 1);
+}
+
+#[tokio::test]
+async fn every_replica_describes_its_producers() {
+    use mq_kafka_wire::describe_producers::{Request, TopicRequest};
+    let brokers = start().await;
+    let mut client = Client::connect(brokers[0].addresses[1]).await;
+    move_leader(&brokers, 3).await;
+    let request = crate::forgotten::numbered(7, 0);
+    within(async { while client.try_produce(&request).await.error_code != ErrorCode::NONE {} }).await;
+    let request =
+        Request { topics: vec![TopicRequest { name: "orders".to_owned(), partition_indexes: vec![0] }] };
+    for running in &brokers {
+        let mut client = running.connect().await;
+        within(async {
+            while client.call(&request).await.topics[0].partitions[0].active_producers.is_empty() {}
+        })
+        .await;
+    }
+}

@@ -6,6 +6,7 @@ mod client;
 mod cluster;
 mod configs;
 mod connections;
+mod forgotten;
 mod group_tools;
 mod groups;
 mod logins;

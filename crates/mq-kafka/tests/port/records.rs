@@ -7,7 +7,7 @@ use mq_kafka_wire::fetch::ForgottenTopic;
 use mq_kafka_wire::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use mq_kafka_wire::{ErrorCode, Uuid, delete_records, fetch, init_producer_id, list_offsets, produce};
 use mq_types::Compression;
-use mq_types::batch::ProducerIdentity;
+use mq_types::batch::{BatchBuilder, NewRecord, ProducerIdentity};
 
 #[tokio::test]
 async fn records_come_back_byte_for_byte_in_every_version() {
@@ -69,12 +69,6 @@ async fn a_retry_is_stored_once_and_a_gap_is_refused_with_a_code_that_keeps_the_
     let refused = client.try_produce(&produce_request(0, numbered(3).to_bytes())).await;
     assert_eq!(refused.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
     assert_eq!(client.produce(0, &numbered(2)).await, 2);
-    // As if the topic had been created again, and then after a refusal of the first batch.
-    let unknown = client.try_produce(&produce_request(1, numbered(3).to_bytes())).await;
-    assert_eq!((unknown.error_code, unknown.log_start_offset), (ErrorCode::UNKNOWN_PRODUCER_ID, 0));
-    client.try_produce(&produce_request(1, Bytes::new())).await;
-    let refused = client.try_produce(&produce_request(1, numbered(1).to_bytes())).await;
-    assert_eq!(refused.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
 }
 
 #[tokio::test]
@@ -304,4 +298,17 @@ async fn a_compacted_topic_names_the_records_that_lack_a_key() {
     let response = running.connect().await.try_produce(&request).await;
     let named = Vec::from_iter(response.record_errors.iter().map(|error| error.batch_index));
     assert_eq!((response.error_code, named), (ErrorCode::INVALID_RECORD, vec![0, 2]));
+}
+
+#[tokio::test]
+async fn a_record_may_have_any_headers_that_fit_into_its_batch() {
+    let running = start().await;
+    let (mut client, trace) = (running.connect().await, vec![b'v'; 1_000_000]);
+    for (offset, headers) in [(0, vec![("", None); 500_000]), (1, vec![("trace", Some(&trace[..]))])] {
+        let mut builder = BatchBuilder::new();
+        builder.push(&NewRecord { headers: &headers, ..NewRecord::default() }).unwrap();
+        let sent = builder.finish(Compression::None);
+        assert_eq!(client.produce(0, &sent).await, offset);
+        assert_eq!(batches(&client.fetch(&fetch_request(&[(0, offset)])).await[0])[0].rest(), sent.rest());
+    }
 }

@@ -282,6 +282,16 @@ async fn an_operator_finds_an_open_transaction_and_aborts_it_in_a_partition() {
         Vec::from_iter(admin.call(&list).await.transaction_states.into_iter().map(|it| it.transactional_id)),
         ["job"]
     );
+    for (pattern, code, count) in
+        [("j.*", OK, 1), ("j", OK, 0), ("", OK, 2), ("a)(b", ErrorCode::INVALID_REGULAR_EXPRESSION, 0)]
+    {
+        let list = list_transactions::Request {
+            transactional_id_pattern: Some(pattern.to_owned()),
+            ..Default::default()
+        };
+        let listed = admin.call(&list).await;
+        assert_eq!((listed.error_code, listed.transaction_states.len()), (code, count), "{pattern}");
+    }
     let topics =
         vec![describe_producers::TopicRequest { name: "orders".to_owned(), partition_indexes: vec![1] }];
     let found =
@@ -304,4 +314,34 @@ async fn an_operator_finds_an_open_transaction_and_aborts_it_in_a_partition() {
         );
     }
     assert_eq!(read(&running, &committed_from(1, 0)).await, ("|".to_owned(), 2));
+}
+
+#[tokio::test]
+async fn a_producer_that_a_partition_does_not_know_resumes_unless_its_transaction_lacks_its_beginning() {
+    let running = start().await;
+    for (versions, code) in [(KIP_98, OK), (KIP_890, ErrorCode::UNKNOWN_PRODUCER_ID)] {
+        let mut producer = Producer::start(&running, "job", versions, 60_000).await;
+        producer.sequences = [5; 2];
+        assert_eq!((producer.add(&[0]).await, producer.write(0, "a").await), (vec![OK], code));
+        producer.end(code == OK).await;
+    }
+    assert_eq!(read(&running, &committed_from(0, 0)).await.0, "a||");
+}
+
+#[tokio::test]
+async fn an_init_that_still_waits_when_its_client_leaves_is_given_up() {
+    let running = start().await;
+    // An attempt may be answered before the broker notices the end of its connection.
+    within(async {
+        loop {
+            let mut client = running.connect().await;
+            let id = client.send(4, &init_request("job", 60_000)).await;
+            client.stop_sending().await;
+            match client.receive::<init_producer_id::Request>(4, id).await.error_code {
+                OK => {}
+                code => break assert_eq!(code, ErrorCode::COORDINATOR_NOT_AVAILABLE),
+            }
+        }
+    })
+    .await;
 }

@@ -1,6 +1,7 @@
 //! Producers: each keeps several batches in flight, and retries those that failed or whose outcome is unknown.
 
 mod idempotent;
+mod resuming;
 
 use super::{ClientIo, Clients, Purpose, history_id};
 use crate::client_api::{ClientRequest, ClientResponse};
@@ -13,9 +14,10 @@ use crate::sometimes;
 use crate::time::EPOCH_WALL_MS;
 use mq_checker::history::{self, Durability, Fact, Identity, ProduceOutcome, ProduceSent, StreamId};
 use mq_engine::api::{self, Acks, Error, Reply};
-use mq_types::batch::ProducerIdentity;
+use mq_types::batch::{ProducerIdentity, Provenance};
 use mq_types::{Offset, QuorumId};
-use std::collections::{BTreeMap, VecDeque};
+use resuming::Role;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How long a producer waits before a retry, in microseconds.
 const RETRY_US: u64 = 60_000;
@@ -35,6 +37,9 @@ pub(super) struct Producer {
     producer_id: Option<i64>,
     /// The latest acknowledged batches of an idempotent producer.
     acknowledged: VecDeque<ProduceAttempt>,
+    /// Whether an idempotent producer goes by Kafka's rule, and the partitions in which its next batch must resume.
+    resumes: bool,
+    skipped: BTreeSet<QuorumId>,
 }
 
 /// An attempt to produce a batch.
@@ -46,6 +51,7 @@ pub(crate) struct ProduceAttempt {
     expected_next_offset: Option<Offset>,
     /// Whether the attempt is sent only to see the answer, and is not retried.
     is_extra: bool,
+    role: Role,
     pub(super) quorum: QuorumId,
     first_sequence: u64,
     value_bytes: Vec<usize>,
@@ -65,6 +71,8 @@ impl Producer {
             retries: VecDeque::new(),
             producer_id: None,
             acknowledged: VecDeque::new(),
+            resumes: false,
+            skipped: BTreeSet::new(),
         }
     }
 
@@ -96,6 +104,7 @@ impl Producer {
             }),
             expected_next_offset: None,
             is_extra: false,
+            role: Role::Plain,
             quorum,
             first_sequence,
             value_bytes,
@@ -148,6 +157,7 @@ impl Clients {
             sized.map(|(sequence, bytes)| payload::value(id, sequence, *bytes)).collect();
         let records: Vec<Identity> = values.iter().map(|value| payload::identity(value)).collect();
         let batch = payload::batch(&values, EPOCH_WALL_MS + (attempt.sent_us / 1_000) as i64, identity);
+        let batch = batch.with_provenance(Provenance { offer: attempt.role.offer(), confirmed_after: None });
         let (quorum, acks, attempts) = (attempt.quorum, attempt.acks, attempt.attempt);
         let stream = StreamId(id.id * self.config.brokers as u32 + broker as u32);
         let call = self.send_request(
@@ -197,6 +207,12 @@ impl Clients {
             ClientResponse::Engine(Err(Error::DuplicateSequence { .. })) => {
                 sometimes!("a duplicate was too old for its offset to be known");
                 ProduceOutcome::AlreadyStored
+            }
+            // The checker takes all batches before an acknowledged one for stored.
+            ClientResponse::OutOfOrder(_) | ClientResponse::ConditionFailed(_)
+                if attempt.role == Role::Skipped =>
+            {
+                ProduceOutcome::Fail
             }
             ClientResponse::OutOfOrder(term) => ProduceOutcome::OutOfOrder(*term),
             ClientResponse::ConditionFailed(term) => ProduceOutcome::ConditionFailed(*term),

@@ -15,6 +15,7 @@ use mq_peer::Frame;
 use mq_peer::wire::call::Request as Wire;
 use mq_peer::wire::call::offset_spec::Spec;
 use mq_peer::wire::{self, call};
+use mq_types::batch::{Offer, Provenance};
 use mq_types::{Batch, BrokerId, Index, Offset, QuorumId, Term, TopicId};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -41,6 +42,8 @@ pub(crate) fn encode_call(id: u64, Call { session, term, request }: Call) -> Fra
                 timeout_ms: append.deadline.saturating_duration_since(Instant::now()).as_millis() as u64,
                 pipelined: append.when_full == WhenFull::Wait,
                 transaction: append.transaction,
+                confirmed_after: append.provenance.confirmed_after.map(|offset| offset.0),
+                offer: encode_offer(append.provenance.offer).into(),
             })
         }
         Request::Fetch { from, bytes_max, isolation, .. } => Wire::Fetch(call::Fetch {
@@ -105,6 +108,25 @@ fn resolve(named: &call::Partition, image: &Image) -> Option<ResolvedPartition> 
     .ok()
 }
 
+fn encode_offer(offer: Option<Offer>) -> call::Offer {
+    match offer {
+        None => call::Offer::Unspecified,
+        Some(Offer::First) => call::Offer::First,
+        Some(Offer::Repeated) => call::Offer::Repeated,
+        Some(Offer::Overdue) => call::Offer::Overdue,
+    }
+}
+
+fn decode_provenance(produce: &call::Produce) -> Provenance {
+    let offer = match produce.offer() {
+        call::Offer::Unspecified => None,
+        call::Offer::First => Some(Offer::First),
+        call::Offer::Repeated => Some(Offer::Repeated),
+        call::Offer::Overdue => Some(Offer::Overdue),
+    };
+    Provenance { offer, confirmed_after: produce.confirmed_after.map(Offset) }
+}
+
 fn decode_request(
     request: Wire,
     partition: Option<ResolvedPartition>,
@@ -126,6 +148,7 @@ fn decode_request(
                 deadline: deadline_after(Duration::from_millis(produce.timeout_ms)),
                 when_full: if produce.pipelined { WhenFull::Wait } else { WhenFull::Refuse },
                 transaction: produce.transaction,
+                provenance: decode_provenance(&produce),
             })
         }
         Wire::Fetch(call::Fetch { from, bytes_max, only_committed }) => {

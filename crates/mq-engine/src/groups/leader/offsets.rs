@@ -33,6 +33,7 @@ impl Leader {
         let Commit { group, member, offsets, .. } = commit;
         if !offsets.is_empty() {
             self.admit_offsets(&group, &offsets, false)?;
+            self.supersede_staged(&group, offsets.iter().map(|offset| offset.partition));
             self.record_offsets(&group, Fact::Committed, member, offsets);
         }
         Ok(())
@@ -62,6 +63,9 @@ impl Leader {
         self.check_partitions(offsets.iter().map(|offset| offset.partition))?;
         self.admit_offsets(&group, &offsets, true)?;
         let changes = self.changes(&group, offsets.iter().map(|new| (new.partition, Some(new))));
+        if !validate_only {
+            self.supersede_staged(&group, offsets.iter().map(|offset| offset.partition));
+        }
         // A repeated seek must not replace what an undo brings back.
         if !validate_only && changes.changes.iter().any(|change| change.from != change.to) {
             self.record_offsets(&group, Fact::Sought, String::new(), offsets);
@@ -81,6 +85,7 @@ impl Leader {
         let changes =
             self.changes(&undo.group, before.iter().map(|old| (old.partition, old.position.as_ref())));
         if !undo.validate_only {
+            self.supersede_staged(&undo.group, changes.changes.iter().map(|change| change.partition));
             self.record_offsets(&undo.group, Fact::Undone, String::new(), Vec::new());
         }
         Ok(changes)
@@ -112,7 +117,9 @@ impl Leader {
         if read.is_none_or(|read| partitions.iter().any(|partition| read.contains(&partition.topic()))) {
             self.check_without_members(&name)?;
         }
-        partitions.retain(|partition| group.places.by_partition.contains_key(partition));
+        self.supersede_staged(&name, partitions.iter().copied());
+        let places = &self.group(&name)?.places;
+        partitions.retain(|partition| places.by_partition.contains_key(partition));
         if !partitions.is_empty() {
             self.record(&name, Fact::OffsetsDeleted(Partitions { partitions }));
         }

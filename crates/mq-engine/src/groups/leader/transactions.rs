@@ -63,7 +63,7 @@ impl Leader {
                 });
                 Ok(Reply::Transactions(TransactionPage { transactions: listed.collect() }))
             }
-            Action::StageOffsets(stage) => self.stage(stage).map(Reply::Done),
+            Action::StageOffsets(stage) => self.stage(stage),
             Action::Mark(marker) => {
                 self.end_staged(&name, marker);
                 Ok(Reply::Done(()))

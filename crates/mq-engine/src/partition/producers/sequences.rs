@@ -3,7 +3,7 @@
 use super::table::{AppendedBatch, Producer, ProducerTable};
 use crate::api::Error;
 use crate::fetch::RETRY_SOON_MS;
-use mq_types::batch::ProducerIdentity;
+use mq_types::batch::{Offer, ProducerIdentity};
 use mq_types::{Index, Offset};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,6 +16,33 @@ pub(crate) struct Original {
     pub(crate) base_offset: Offset,
     /// The index of its entry, if that is not committed yet.
     pub(crate) in_flight_at: Option<Index>,
+}
+
+/// Where a producer may go on although the partition lacks its batch before. Each variant allows what those above do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Resume {
+    /// Nowhere, and so all that it has passed is stored.
+    Never,
+    /// An unknown producer may begin again at sequence 0.
+    AtZero,
+    /// An unknown producer may go on anywhere.
+    IfUnknown,
+    /// A known producer may leave a gap too: its batches there were given up by a recovery, or by itself.
+    AfterGap,
+}
+
+impl Resume {
+    /// The rule for a batch. While the leader is new, an earlier batch may still be on its way to the old one. A
+    /// transaction with a gap must not be committed.
+    pub(crate) fn of(offer: Option<Offer>, is_leader_new: bool, is_transactional: bool) -> Resume {
+        match offer {
+            None if mq_types::planted!("every_producer_resumes") => Resume::IfUnknown,
+            None => Resume::Never,
+            Some(Offer::First) if is_leader_new => Resume::AtZero,
+            Some(Offer::Overdue) if !is_transactional => Resume::AfterGap,
+            Some(_) => Resume::IfUnknown,
+        }
+    }
 }
 
 /// What a leader has appended in its term and not applied yet.
@@ -66,11 +93,15 @@ impl SequencesInFlight {
         identity: ProducerIdentity,
         record_count: u32,
         appended_at_ms: i64,
+        resume: Resume,
     ) -> Result<Option<Original>, Error> {
         let ProducerIdentity { id: producer_id, epoch, base_sequence } = identity;
         let (known, in_flight) = (table.get(producer_id), self.batches.get(&producer_id));
         let last = in_flight.and_then(VecDeque::back).map(|(_, batch)| batch).or(known.map(Producer::last));
         let next = last.map(AppendedBatch::next);
+        if resume != Resume::Never && mq_types::planted!("resumed_retry_appended") {
+            return Ok(None);
+        }
         if next != Some(identity) {
             if let Some(original) = self.find_original(known, identity, record_count) {
                 let is_missed =
@@ -78,10 +109,16 @@ impl SequencesInFlight {
                 return Ok((!is_missed).then_some(original));
             }
             // A client that is told of a gap sends the records again in a new epoch.
-            if known.is_some_and(|known| known.has_passed(identity, record_count))
+            if let Some(known) = known.filter(|known| known.has_passed(identity, record_count))
                 && !mq_types::planted!("duplicate_called_a_gap")
             {
-                return Err(Error::DuplicateSequence { producer_id, base_sequence });
+                let is_stored = resume == Resume::Never
+                    || known.has_seen(identity)
+                    || mq_types::planted!("skipped_batch_called_stored");
+                return Err(match is_stored {
+                    true => Error::DuplicateSequence { producer_id, base_sequence },
+                    false => Error::UnknownProducer { producer_id },
+                });
             }
         }
         let expected_sequence = match next {
@@ -89,13 +126,18 @@ impl SequencesInFlight {
                 return Err(Error::FencedProducer { producer_id, epoch, current_epoch: next.epoch });
             }
             Some(next) if epoch == next.epoch => next.base_sequence,
-            Some(_) => 0,
-            None => {
+            None if resume == Resume::Never => {
                 table.check_not_forgotten(identity, appended_at_ms)?;
                 0
             }
+            _ => 0,
         };
-        if base_sequence != expected_sequence && !mq_types::planted!("sequence_gap_taken") {
+        let resumes = match next {
+            None => resume >= Resume::IfUnknown,
+            Some(next) if epoch > next.epoch => resume == Resume::AfterGap,
+            Some(_) => resume == Resume::AfterGap && identity.is_at_or_after(expected_sequence),
+        };
+        if base_sequence != expected_sequence && !resumes && !mq_types::planted!("sequence_gap_taken") {
             return Err(Error::OutOfOrderSequence { producer_id, base_sequence, expected_sequence });
         }
         if in_flight.is_some_and(|batches| batches.len() >= BATCHES_IN_FLIGHT_MAX) {

@@ -22,8 +22,8 @@ const REMEMBERED_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
 /// How many producers a table may have. A new one then evicts the one that has been idle longest.
 const PRODUCERS_COUNT_MAX: usize = 16_384;
 /// How far the table's clock advances from one batch to the next, in ms. Otherwise one leader with a wrong wall clock
-/// would make the table forget all producers.
-const CLOCK_STEP_MS_MAX: u64 = 60 * 60 * 1_000;
+/// would make the table forget producers that still retry.
+const CLOCK_STEP_MS_MAX: u64 = 60 * 1_000;
 /// Sequence numbers wrap around, so half of them count as before a given one, and half as after it.
 const SEQUENCES_BEHIND_MAX: u32 = 1 << 30;
 /// How soon a producer should try again that the table cannot admit yet, in ms.
@@ -58,6 +58,15 @@ pub(super) struct Producer {
     has_wrapped: bool,
     /// The table's clock at the last batch.
     seen_at_ms: u64,
+    /// The append time of the last batch.
+    appended_at_ms: i64,
+    /// From this sequence number on, the table has seen all batches of the present epoch.
+    first_sequence: i32,
+}
+
+/// How far a sequence number lies before another one.
+fn distance(from: i32, to: i32) -> u32 {
+    (to.wrapping_sub(from) & i32::MAX).cast_unsigned()
 }
 
 impl Producer {
@@ -68,10 +77,16 @@ impl Producer {
     /// Whether all of these records precede the producer's next sequence number, and so are committed.
     pub(super) fn has_passed(&self, identity: ProducerIdentity, record_count: u32) -> bool {
         let next = self.last().next();
-        let behind = (next.base_sequence.wrapping_sub(identity.base_sequence) & i32::MAX).cast_unsigned();
+        let behind = distance(identity.base_sequence, next.base_sequence);
         identity.epoch == next.epoch
             && (record_count..=SEQUENCES_BEHIND_MAX).contains(&behind)
             && (identity.base_sequence < next.base_sequence || self.has_wrapped)
+    }
+
+    /// Whether the table has seen a batch that the producer has passed. If not, the producer may have resumed after it.
+    pub(super) fn has_seen(&self, identity: ProducerIdentity) -> bool {
+        let next = self.last().next().base_sequence;
+        distance(identity.base_sequence, next) <= distance(self.first_sequence, next)
     }
 }
 
@@ -163,12 +178,11 @@ impl ProducerTable {
         Vec::from_iter(ids.into_iter().map(|&id| {
             let known = self.get(id);
             let last = known.map(|it| it.last().identity.after(it.last().record_count.saturating_sub(1)));
-            let idle_ms = known.map_or(0, |it| self.clock_ms - it.seen_at_ms);
             ProducerState {
                 id,
                 epoch: last.map_or(0, |last| last.epoch),
                 last_sequence: last.map(|last| last.base_sequence),
-                appended_at_ms: self.appended_at_ms.saturating_sub_unsigned(idle_ms),
+                appended_at_ms: known.map_or(self.appended_at_ms, |it| it.appended_at_ms),
                 open_from: open.get(&id).map(|begin| begin.offset),
             }
         }))
@@ -210,6 +224,9 @@ impl ProducerTable {
     fn add(&mut self, batch: AppendedBatch) {
         let ProducerIdentity { id, epoch, base_sequence } = batch.identity;
         let producer = self.producers.entry(id).or_default();
+        if producer.batches.back().map(AppendedBatch::next) != Some(batch.identity) {
+            producer.first_sequence = base_sequence;
+        }
         if let Some(last) = producer.batches.back() {
             self.by_age.remove(&(last.base_offset, id));
             producer.has_wrapped &= last.identity.epoch == epoch;
@@ -220,6 +237,7 @@ impl ProducerTable {
         producer.batches.push_back(batch);
         producer.has_wrapped |= batch.next().base_sequence <= base_sequence;
         producer.seen_at_ms = self.clock_ms;
+        producer.appended_at_ms = self.appended_at_ms;
         self.by_age.insert((batch.base_offset, id));
     }
 

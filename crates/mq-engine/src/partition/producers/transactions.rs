@@ -56,6 +56,13 @@ impl Transactions {
         self.ended.get(&producer_id).is_some_and(|ended| ended.number >= number)
     }
 
+    /// Whether the producer may have had a marker at or after this offset that is forgotten.
+    pub(crate) fn may_have_forgotten(&self, producer_id: i64, from: Offset) -> bool {
+        self.ended.len() >= ENDED_COUNT_MAX / 2
+            && !self.ended.contains_key(&producer_id)
+            && self.ended.values().all(|ended| ended.offset > from)
+    }
+
     pub(super) fn apply(&mut self, meta: &EntryMeta, part: TransactionPart, of: ProducerIdentity) {
         let (producer_id, offset) = (of.id, meta.base_offset);
         if part == TransactionPart::Records {

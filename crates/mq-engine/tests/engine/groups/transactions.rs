@@ -8,13 +8,21 @@ fn init(id: &str, producer_id: i64) -> Request {
     Action::Init(Init { producer_id, timeout_ms: 1_000, current: None }).on(id)
 }
 
-fn stage(number: i32, offsets: Vec<PartitionOffset>) -> Request {
+fn stage_as(producer_id: i64, number: i32, ticket: i64, offsets: Vec<PartitionOffset>) -> Request {
     let commit = Commit { group: "g".to_owned(), offsets, ..Commit::default() };
-    Action::StageOffsets(StageOffsets { commit, producer_id: 1, number }).on("g")
+    Action::StageOffsets(StageOffsets { commit, producer_id, number, ticket: Some(ticket) }).on("g")
+}
+
+fn stage(number: i32, offsets: Vec<PartitionOffset>) -> Request {
+    stage_as(1, number, 0, offsets)
+}
+
+fn mark_as(id: i64, number: i32) -> Request {
+    Action::Mark(Marker { producer: Producer { id, epoch: 0 }, number, is_commit: true }).on("g")
 }
 
 fn mark(number: i32) -> Request {
-    Action::Mark(Marker { producer: Producer { id: 1, epoch: 0 }, number, is_commit: true }).on("g")
+    mark_as(1, number)
 }
 
 #[test]
@@ -62,4 +70,50 @@ fn a_group_that_has_only_staged_offsets_can_be_deleted() {
     assert_ne!(groups.ok(fetch(&[])), Reply::Offsets(Default::default()));
     groups.ok(delete(false));
     assert_eq!(groups.ok(fetch(&[])), Reply::Offsets(Default::default()));
+}
+
+#[test]
+fn a_later_commit_or_seek_outlasts_a_staged_offset() {
+    for later in [commit("", 0, &[(0, 9)]), seek(&[(0, 9)], false)] {
+        let mut groups = Groups::single();
+        groups.ok(stage(1, positions(&[(0, 1), (1, 2)])));
+        groups.ok(seek(&[(1, 7)], true));
+        groups.ok(later);
+        groups.restart(0);
+        groups.ok(mark(1));
+        assert_eq!(groups.offsets(), [9, 2]);
+    }
+}
+
+#[test]
+fn of_two_transactions_the_offset_counts_that_was_staged_later() {
+    for order in [[1, 2], [2, 1]] {
+        let mut groups = Groups::single();
+        groups.ok(stage_as(1, 1, 0, positions(&[(0, 10)])));
+        groups.ok(stage_as(2, 1, 0, positions(&[(0, 20), (1, 21)])));
+        groups.ok(stage_as(1, 1, 0, positions(&[(1, 11)])));
+        groups.restart(0);
+        for id in order {
+            groups.ok(mark_as(id, 1));
+        }
+        assert_eq!(groups.offsets(), [20, 11], "{order:?}");
+    }
+}
+
+#[test]
+fn offsets_that_were_delayed_while_their_marker_was_forgotten_need_a_new_ticket() {
+    let mut groups = Groups::single();
+    let mut ticket = 0;
+    for ids in [1..2_049, 2_049..4_098] {
+        for id in ids {
+            groups.ask(mark_as(id, 1));
+        }
+        groups.pass(100);
+        let Reply::Ticket(present) = groups.ok(stage_as(0, 1, ticket, positions(&[(0, 1)]))) else {
+            panic!("the offsets are staged");
+        };
+        ticket = present;
+    }
+    assert_eq!(groups.ok(fetch(&[])), Reply::Offsets(Default::default()));
+    assert_eq!(groups.ok(stage_as(0, 1, ticket, positions(&[(0, 1)]))), Reply::Done(()));
 }

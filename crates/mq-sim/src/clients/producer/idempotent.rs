@@ -45,7 +45,10 @@ impl Clients {
         let attempt = match retries.min_by_key(|(_, (_, retry))| retry.first_sequence) {
             Some((_, (due_us, _))) if *due_us > io.context.now_us() => return,
             Some((at, _)) => producer.retries.remove(at).expect("it was just found").1,
-            None => producer.new_batch(number, quorum, &self.config.load, &mut self.random),
+            None => {
+                let new = producer.new_batch(number, quorum, &self.config.load, &mut self.random);
+                producer.cast(new)
+            }
         };
         let extra = match self.random.below(EXTRA_EVERY) {
             0 => Some(attempt.clone()),
@@ -67,6 +70,7 @@ impl Producer {
         if let ClientResponse::Engine(Ok(Reply::Controller(controller::Reply::ProducerIds(ids)))) = answer {
             self.producer_id = Some(ids.start);
             self.begin_as(history::Producer { id: self.id.id + HISTORY_ID_STEP, epoch: 0, ..self.id });
+            self.resumes = (self.id.id + self.id.id / HISTORY_ID_STEP).is_multiple_of(2);
         }
     }
 
@@ -74,14 +78,16 @@ impl Producer {
         self.id = id;
         self.next.clear();
         self.retries.clear();
+        self.skipped.clear();
     }
 
     pub(super) fn idempotent_attempt_ended(
         &mut self,
-        attempt: ProduceAttempt,
+        mut attempt: ProduceAttempt,
         outcome: ProduceOutcome,
         now_us: u64,
     ) {
+        attempt.role = attempt.role.after(outcome);
         match outcome {
             _ if attempt.is_extra || attempt.id != self.id => {}
             ProduceOutcome::AlreadyStored => {}

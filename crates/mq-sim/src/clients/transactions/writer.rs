@@ -167,7 +167,7 @@ impl Clients {
                     vec![PartitionOffset { partition: key_of(ledger, 0), offset, ..Default::default() }];
                 let commit = Commit { group: name(writer.group), offsets, ..Commit::default() };
                 self.to_coordinator(
-                    Action::StageOffsets(StageOffsets { commit, producer_id: id, number })
+                    Action::StageOffsets(StageOffsets { commit, producer_id: id, number, ticket: None })
                         .on(&name(writer.group)),
                 )
             }

@@ -75,6 +75,11 @@ struct ProducerWire {
     has_wrapped: bool,
     #[prost(uint64, tag = "4")]
     seen_at_ms: u64,
+    #[prost(uint32, tag = "5")]
+    first_sequence: u32,
+    /// Left out if the table's clock tells it.
+    #[prost(int64, optional, tag = "6")]
+    appended_at_ms: Option<i64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -98,7 +103,7 @@ impl ProducerTable {
             index: self.index.0,
             term: self.term.0,
             end_offset: self.end_offset.0,
-            producers: producers.map(|(id, producer)| ProducerWire::new(*id, producer)).collect(),
+            producers: producers.map(|(id, producer)| ProducerWire::new(*id, producer, self)).collect(),
             clock_ms: self.clock_ms,
             appended_at_ms: self.appended_at_ms,
             highest_expired_id: self.highest_expired_id,
@@ -135,13 +140,19 @@ impl ProducerTable {
             ..ProducerTable::default()
         };
         for wire in wire.producers {
-            let producer = wire.to_producer().filter(|producer| producer.seen_at_ms <= table.clock_ms)?;
+            let producer =
+                wire.to_producer(&table).filter(|producer| producer.seen_at_ms <= table.clock_ms)?;
             table.by_age.insert((producer.last().base_offset, wire.id));
             if table.producers.insert(wire.id, producer).is_some() {
                 return None;
             }
         }
         Some(table)
+    }
+
+    /// The append time at which the table's clock showed this, if the clock has followed the append times since.
+    fn append_time_ms(&self, clock_ms: u64) -> i64 {
+        self.appended_at_ms.saturating_sub_unsigned(self.clock_ms.saturating_sub(clock_ms))
     }
 }
 
@@ -187,18 +198,25 @@ impl TransactionsWire {
 }
 
 impl ProducerWire {
-    fn new(id: i64, producer: &Producer) -> ProducerWire {
+    fn new(id: i64, producer: &Producer, table: &ProducerTable) -> ProducerWire {
         let batches = producer.batches.iter().map(|batch| BatchWire {
             epoch: batch.identity.epoch.cast_unsigned().into(),
             base_sequence: batch.identity.base_sequence.cast_unsigned(),
             record_count: batch.record_count,
             base_offset: batch.base_offset.0,
         });
-        let Producer { has_wrapped, seen_at_ms, .. } = *producer;
-        ProducerWire { id, batches: batches.collect(), has_wrapped, seen_at_ms }
+        let Producer { has_wrapped, seen_at_ms, appended_at_ms, first_sequence, .. } = *producer;
+        ProducerWire {
+            id,
+            batches: batches.collect(),
+            has_wrapped,
+            seen_at_ms,
+            first_sequence: first_sequence.cast_unsigned(),
+            appended_at_ms: Some(appended_at_ms).filter(|at_ms| *at_ms != table.append_time_ms(seen_at_ms)),
+        }
     }
 
-    fn to_producer(&self) -> Option<Producer> {
+    fn to_producer(&self, table: &ProducerTable) -> Option<Producer> {
         let ProducerWire { id, has_wrapped, seen_at_ms, .. } = *self;
         if !(1..=REMEMBERED_BATCHES_COUNT).contains(&self.batches.len()) {
             return None;
@@ -213,6 +231,12 @@ impl ProducerWire {
             };
             i64::try_from(wire.base_offset).is_ok().then_some(batch)
         });
-        Some(Producer { batches: batches.collect::<Option<_>>()?, has_wrapped, seen_at_ms })
+        Some(Producer {
+            batches: batches.collect::<Option<_>>()?,
+            has_wrapped,
+            seen_at_ms,
+            appended_at_ms: self.appended_at_ms.unwrap_or(table.append_time_ms(seen_at_ms)),
+            first_sequence: self.first_sequence.try_into().ok()?,
+        })
     }
 }
