@@ -148,7 +148,8 @@ async fn subscribe(
 ) -> Result<Arc<Source>, Error> {
     let mut followed = FollowedPartitions::default();
     client.budget.follow(queue.queue.topic.partitions.len(), &mut followed)?;
-    let options = SubscribeOptions { credit: Credit::NONE, lock_ms, role, label: tag.to_owned() };
+    let options =
+        SubscribeOptions { credit: Credit::NONE, lock_ms, role, label: tag.to_owned(), ..Default::default() };
     let subscription = client.broker.subscribe(vec![queue.queue.clone()], options).await?;
     Ok(Arc::new(Source { subscription, queue, _followed: followed }))
 }

@@ -6,6 +6,7 @@ use crate::inbox::StopMode;
 use crate::options::StopError;
 use mq_log::PersistError;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,12 @@ pub(crate) struct Threads {
 }
 
 impl Broker {
+    /// For a program that ends some clients' connections before it calls [`Broker::stop`]: from here on, the records of
+    /// consumers that end count no attempt.
+    pub fn expect_stop(&self) {
+        self.inner.queues.is_stop_expected.store(true, Ordering::Relaxed);
+    }
+
     /// Stops the broker. It goes on serving until other brokers lead its partitions.
     /// Then new requests are refused, and waiting readers return. Requests in flight that take longer than
     /// `within` fail with OUTCOME_UNKNOWN. Then the logs are closed, and all threads end. After `Ok` the data directory
@@ -30,6 +37,7 @@ impl Broker {
     /// # Errors
     /// Stopping took too long, or the logs could not be closed. Nothing acknowledged is lost by that.
     pub async fn stop(&self, within: Duration) -> Result<(), StopError> {
+        self.expect_stop();
         let inner = &self.inner;
         let mut threads = inner.threads.lock().await;
         let Some(running) = threads.take() else { return Ok(()) };

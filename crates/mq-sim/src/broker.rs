@@ -238,7 +238,7 @@ impl Broker {
             // A broker whose disk was replaced joins the existing cluster. Creating another one would split the
             // cluster.
             new_cluster_id: self.creates_cluster.then(|| "sim".to_owned()),
-            new_cluster_level: mq_types::Levels::SUPPORTED.newest,
+            new_cluster_level: self.config.level,
             controller: controller::Options {
                 snapshot_interval_entries: self.config.snapshot_interval_entries,
                 coordinators_count: self.config.groups.coordinators,

@@ -9,10 +9,13 @@ use std::collections::BTreeMap;
 
 /// The topic of the queues. It has one partition, and the other clients do not write to it or read it.
 pub(crate) const JOBS: &str = "jobs";
-/// The names of its queues. The first has key order, and the second may have priorities.
+/// The names of its queues. The first has key order, and the second may have priorities, a greatest length
+/// and a single consumer.
 pub(crate) const QUEUES: [&str; 2] = ["ordered", "urgent"];
 /// Keys below this are used again and again, and all others once.
 pub(crate) const SHARED_KEYS_COUNT: u16 = 6;
+/// The prefetch of a worker that has credit for all jobs of a run.
+pub(crate) const GREEDY_CREDIT: u64 = 1_000_000;
 
 /// The options of the queues of a run.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +30,10 @@ pub(crate) struct JobOptions {
     pub(crate) fails_one_in: u64,
     /// One in so many scans waits long for a thread.
     pub(crate) slow_scans_one_in: u64,
+    /// Whether some workers have [`GREEDY_CREDIT`].
+    pub(crate) has_greedy_workers: bool,
+    /// Whether workers differ in priority.
+    pub(crate) has_ranked_workers: bool,
 }
 
 /// The configs of one queue.
@@ -38,6 +45,9 @@ pub(crate) struct QueueOptions {
     pub(crate) attempts_max: u32,
     backoff_ms: u64,
     pub(crate) keeps_dead_letters: bool,
+    /// A limit excuses the death of any job for which there was no credit.
+    pub(crate) ready_records_max: Option<u64>,
+    pub(crate) has_single_consumer: bool,
 }
 
 impl JobOptions {
@@ -49,15 +59,22 @@ impl JobOptions {
             attempts_max: random.between(2..=6) as u32,
             backoff_ms: random.scaled(1..=1_000) - 1,
             keeps_dead_letters: !random.one_in(4),
+            ready_records_max: None,
+            has_single_consumer: false,
         };
-        JobOptions {
+        let mut options = JobOptions {
             queues: [true, false].map(queue),
             mark_ahead_count: random.scaled(1..=31),
             deletes_acked: !random.one_in(4),
             has_purges: random.one_in(3),
             fails_one_in: random.scaled(4..=40),
             slow_scans_one_in: random.scaled(2..=20),
-        }
+            has_greedy_workers: random.one_in(3),
+            has_ranked_workers: random.one_in(2),
+        };
+        options.queues[1].ready_records_max = random.one_in(4).then(|| random.scaled(1..=50) - 1);
+        options.queues[1].has_single_consumer = random.one_in(5);
+        options
     }
 }
 
@@ -66,6 +83,8 @@ impl QueueOptions {
         let configs = [
             ("key.order", self.has_key_order.to_string()),
             ("priority.max", self.highest_priority.to_string()),
+            ("length.max", self.ready_records_max.map_or(-1, u64::cast_signed).to_string()),
+            ("single.consumer", self.has_single_consumer.to_string()),
             ("lock.ms", self.lock_ms.to_string()),
             ("attempts.max", self.attempts_max.to_string()),
             ("backoff.ms", self.backoff_ms.to_string()),

@@ -6,16 +6,20 @@
 //! | Q2 | A job that has ended does not come back. So a leader answers no pull that arrives after it was replaced. |
 //! | Q3 | A job has one valid lock, and only that lock's acks count. |
 //! | Q4 | With key order, a job is delivered only after all earlier ones of its key have ended. |
-//! | Q5 | Attempts never fall, and count only deliveries. |
+//! | Q5 | Attempts never fall, and count only deliveries that a worker has failed: never a broker that is down. |
 //! | Q6 | A delivery that is not called redelivered is the first. |
 //! | Q7 | Nothing is delivered before its time. |
 //! | Q8 | What is delivered is at its location, and is no copy taken for a job of its own. |
 //! | Q9 | Replicas that have applied the same entries have the same state. |
+//! | Q10 | No job expires or is pushed out while a consumer has credit for it. |
+//! | Q11 | A job goes to the highest priority that has credit. A single consumer holds jobs alone. |
+//! | Q12 | A pull that comes after a job was given back gets no later job before it. |
 //!
 //! A replica from which corruption has hidden entries delivers settled jobs again. Once one has led, only Q9 is judged.
 
 mod account;
 mod acks;
+mod consumers;
 mod deliveries;
 mod states;
 
@@ -69,12 +73,16 @@ pub(crate) struct QueueJudge {
     pending: BTreeMap<((BrokerIndex, Incarnation), RequestId), Pending>,
     /// The jobs that were acknowledged or delivered, by offset, and since when that is known.
     jobs: BTreeMap<u64, (Job, u64)>,
+    /// When the batch of each job that was acknowledged has reached the leader.
+    produced_at_us: BTreeMap<u64, u64>,
     offsets_by_id: BTreeMap<u16, u64>,
     keys_and_offsets: BTreeSet<(u16, u64)>,
     accounts: [Account; 2],
     /// When each consumer has last left or lost a reply, and when each broker was last said to be down.
     upset_at_us: BTreeMap<ConsumerId, u64>,
     down_at_us: BTreeMap<u32, u64>,
+    /// The consumers that have left, and whether each has failed.
+    gone: BTreeMap<ConsumerId, bool>,
     /// When a leader has last given up all its locks.
     abandoned_at_us: u64,
     /// The latest time that a leader's wall clock has shown.
@@ -93,11 +101,13 @@ impl QueueJudge {
             has_wrong_clocks: config.has_wrong_clocks(),
             pending: BTreeMap::new(),
             jobs: BTreeMap::new(),
+            produced_at_us: BTreeMap::new(),
             offsets_by_id: BTreeMap::new(),
             keys_and_offsets: BTreeSet::new(),
             accounts: options.queues.map(Account::new),
             upset_at_us: BTreeMap::new(),
             down_at_us: BTreeMap::new(),
+            gone: BTreeMap::new(),
             abandoned_at_us: 0,
             wall_ms_max: 0,
             newest_term: 0,
@@ -151,12 +161,19 @@ impl QueueJudge {
         };
         let (queue, operation) =
             (self.ids.iter().position(|id| *id == Some(request.queue))?, request.operation.clone()?);
+        if let Operation::Acknowledge(acks) = &operation {
+            let term = scene.view.filter(|view| view.serving).map(|view| view.term.0);
+            self.note_returns(queue, acks, Moment { at_us: scene.now_us, now: scene.now, term });
+        }
         self.accounts[queue].arrived(&operation);
         if let Operation::Pull(pull) = &operation
             && let Some(presence) = &pull.presence
             && (presence.role() == Role::Gone || presence.answered + 1 < presence.sequence)
         {
             self.upset_at_us.insert(presence.consumer, scene.now_us);
+            self.gone.extend(
+                (presence.role() == Role::Gone).then_some((presence.consumer, !presence.is_interrupted)),
+            );
         }
         Some(Asked::Queue(queue, operation))
     }
@@ -212,6 +229,8 @@ impl QueueJudge {
         let (queue, operation, reply) = match (&pending.asked, outcome) {
             (Asked::Produce(jobs), Ok(api::Reply::Produced(produced))) => {
                 let offsets = produced.base_offset.expect("a majority has acknowledged").0..;
+                self.produced_at_us
+                    .extend(offsets.clone().zip(jobs).map(|(offset, _)| (offset, pending.at_us)));
                 return offsets
                     .zip(jobs)
                     .try_for_each(|(offset, job)| self.found(offset, *job, moment.at_us));
@@ -224,8 +243,11 @@ impl QueueJudge {
                 Err(format!("Q2: a pull is answered at {moment:?}, after term {}", pending.newest_term))
             }
             (Operation::Pull(pull), Reply::Pulled(pulled)) => {
+                self.heard(queue, (pull, pulled), pending, moment);
                 pulled.deliveries.iter().try_for_each(|delivery| {
                     self.read(delivery, scene)?;
+                    self.check_receiver(queue, delivery.token, pull, moment)?;
+                    self.check_returned(queue, delivery.token, pending.at_us)?;
                     let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
                     self.delivered(queue, delivery, (consumer, pending.at_us), moment)
                 })
@@ -239,7 +261,8 @@ impl QueueJudge {
                 })
             }
             (Operation::Peek(peek), Reply::Peeked(peeked)) => {
-                self.peeked(queue, peek, &peeked.items, pending.at_us)
+                let spared = peeked.items.iter().try_for_each(|item| self.check_spared(queue, item, moment));
+                spared.and_then(|()| self.peeked(queue, peek, &peeked.items, pending.at_us))
             }
             (_, Reply::Changed(_)) => {
                 self.changed(queue, operation, pending.high_watermark, moment);

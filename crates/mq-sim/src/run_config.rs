@@ -82,6 +82,8 @@ pub struct RunConfig {
     /// The seed from which everything is drawn.
     pub seed: u64,
     pub(crate) brokers: usize,
+    /// The cluster's level. A quarter of the runs have the oldest one.
+    pub(crate) level: mq_types::Level,
     /// Whether replicas move between brokers.
     pub(crate) moves: bool,
     /// The fewest replicas that a partition is reassigned to.
@@ -144,6 +146,7 @@ impl RunConfig {
         RunConfig {
             seed,
             brokers,
+            level: draw_level(&mut Random::new(seed, "level")),
             moves,
             // With flipped bits, a partition with fewer replicas could lose its last good copy in a move.
             copies_min: if rot.contains_key(&FaultKind::BitFlip) { 3 } else { copies_min },
@@ -184,6 +187,11 @@ impl RunConfig {
     pub(crate) fn has_wrong_clocks(&self) -> bool {
         self.faults.keys().any(|kind| kind.is_of(Scenario::Time))
     }
+}
+
+fn draw_level(random: &mut Random) -> mq_types::Level {
+    let levels = mq_types::Levels::SUPPORTED;
+    if random.one_in(4) { levels.oldest } else { levels.newest }
 }
 
 fn draw_jobs(random: &mut Random, scenario: Scenario) -> Option<JobOptions> {

@@ -165,6 +165,7 @@ impl RunningBroker {
     pub(crate) async fn stop(self, within: Duration) -> anyhow::Result<()> {
         let deadline = tokio::time::Instant::now() + within;
         drop(self.socket_file); // while the directory is locked, or it could be the file of the next broker
+        self.broker.expect_stop();
         // AMQP's clients do not repeat acks, so theirs must be carried out while the broker still takes requests.
         self.amqp_stop.ordered.cancel();
         let _ = tokio::time::timeout(within / 8, self.amqp_stop.done.cancelled()).await;

@@ -18,7 +18,7 @@ pub(crate) use cache::RecordCache;
 pub(crate) use chores::LedQueues;
 pub(crate) use publisher::{Oversize, Publisher, Receipt};
 pub(crate) use reading::ScanReader;
-pub use subscription::{SubscribeOptions, Subscription};
+pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
 
 use crate::api::{self, Error};
 use crate::broker::{Inner, NO_LEADER, ResolvedPartition, WhenFull, acquire};
@@ -26,10 +26,10 @@ use crate::clock;
 use crate::forward::{self, Caller, WRONG_REPLY};
 use crate::inbox::Permits;
 use mq_engine::controller::{self, QueueChange, QueueConfig, Topic};
-use mq_engine::queues::{ConsumerId, Delivery, Operation, Pull, Pulled, Reply, Request};
+use mq_engine::queues::{ConsumerId, Delivery, LOCK_SECRETS, Operation, Pull, Pulled, Reply, Request};
 use prost::Message;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 
@@ -107,7 +107,7 @@ impl Credit {
     /// A pull for this much.
     pub(crate) fn pull(self, wait_ms: u32, lock_ms: u32) -> Pull {
         let records_max = u32::try_from(self.records).unwrap_or(u32::MAX);
-        Pull { presence: None, records_max, bytes_max: self.bytes.min(PULL_BYTES_MAX), wait_ms, lock_ms }
+        Pull { records_max, bytes_max: self.bytes.min(PULL_BYTES_MAX), wait_ms, lock_ms, ..Pull::default() }
     }
 }
 
@@ -183,6 +183,8 @@ pub(crate) struct Queues {
     partly_passed: dead_letters::PartlyPassed,
     discards: discards::UnreportedDiscards,
     last_number: AtomicU64,
+    /// Whether the broker is about to stop, so that consumers which end have not failed.
+    pub(crate) is_stop_expected: AtomicBool,
 }
 
 impl Default for Queues {
@@ -198,6 +200,7 @@ impl Default for Queues {
             partly_passed,
             discards,
             last_number,
+            is_stop_expected: AtomicBool::new(false),
         }
     }
 }
@@ -214,6 +217,10 @@ impl Inner {
         let last = &self.queues.last_number;
         last.fetch_max(clock::wall_ms().max(0).cast_unsigned() * 1_000, Ordering::Relaxed);
         ConsumerId { number: last.fetch_add(1, Ordering::Relaxed), broker: self.meta.broker_id.0 }
+    }
+
+    pub(crate) fn is_stop_expected(&self) -> bool {
+        self.queues.is_stop_expected.load(Ordering::Relaxed)
     }
 
     pub(crate) async fn change_queues(&self, caller: &Caller, change: QueueChange) -> Result<(), Error> {
@@ -245,8 +252,12 @@ impl Inner {
         &self,
         caller: &Caller,
         from: &QueuePartition,
-        pull: Pull,
+        mut pull: Pull,
     ) -> Result<Pulled, Error> {
+        if pull.records_max > 0 && self.images.current().has(LOCK_SECRETS) {
+            pull.secret = rand::random();
+        }
+        pull.broker = pull.presence.is_none().then_some(self.meta.broker_id.0);
         match self.call_queue(caller, from, Operation::Pull(pull)).await? {
             Reply::Pulled(pulled) => Ok(pulled),
             _ => Err(WRONG_REPLY),

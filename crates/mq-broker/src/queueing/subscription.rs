@@ -5,14 +5,17 @@
 //! allow.
 
 mod feed;
+mod shared_credit;
 
-use super::{Credit, Locked, QueuePartition, ResolvedQueue, is_passing, lock};
+pub use shared_credit::SharedCredit;
+
+use super::{Credit, Locked, PULL_BYTES_MAX, QueuePartition, ResolvedQueue, is_passing, lock};
 use crate::BrokerSession;
 use crate::api::Error;
 use crate::broker::NO_LEADER;
 use feed::Feed;
-use futures::future::join_all;
-use mq_engine::queues::{Ack, ConsumerId, Delivery, Role, Token, Verdict};
+use futures::future::{OptionFuture, join_all};
+use mq_engine::queues::{Ack, ConsumerId, Delivery, Prefetch, Role, Token, Verdict};
 use mq_types::batch::Record;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -20,6 +23,12 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+/// By how many records a consumer without acks may lag before limits of length and time apply to those that wait.
+const AUTO_ACK_PREFETCH: Credit = Credit { records: 65_536, ..Credit::UNLIMITED };
+/// A consumer that has not asked for records for so long is stalled, in ms. It is shorter than the time between two
+/// renewals of a lease, so the first renewal says it.
+const STALL_MS: u64 = 2_500;
 
 /// How a consumer takes part in its queues.
 #[derive(Clone, Debug)]
@@ -32,6 +41,28 @@ pub struct SubscribeOptions {
     pub role: Role,
     /// Who it is, for operators. Its user and address are added.
     pub label: String,
+    /// Consumers of lower priority get only the records for which this one has no credit.
+    pub priority: i32,
+    /// Whether its records are accepted as soon as they are sent. Then its client can take any number, and `credit`
+    /// only limits how many are on their way.
+    pub is_auto_ack: bool,
+    /// A limit that it shares with other consumers.
+    pub shared_credit: Option<SharedCredit>,
+}
+
+/// A subscriber without credit.
+impl Default for SubscribeOptions {
+    fn default() -> SubscribeOptions {
+        SubscribeOptions {
+            credit: Credit::NONE,
+            lock_ms: 0,
+            role: Role::Subscriber,
+            label: String::new(),
+            priority: 0,
+            is_auto_ack: false,
+            shared_credit: None,
+        }
+    }
 }
 
 /// A consumer. Dropping it closes it in the background.
@@ -44,6 +75,7 @@ struct Shared {
     id: ConsumerId,
     label: String,
     lock_ms: u32,
+    priority: i32,
     runtime: Handle,
     started_at: Instant,
     state: Mutex<State>,
@@ -58,6 +90,13 @@ struct Shared {
 struct State {
     role: Role,
     credit: Credit,
+    /// How often `credit` or the shared limit has changed.
+    revision: u64,
+    is_auto_ack: bool,
+    /// `None` also when the consumer has ended.
+    shared_credit: Option<SharedCredit>,
+    /// When a pull for records has last ended, or the credit has changed.
+    asked_at_ms: u64,
     /// The records and bytes that are held, or that pulls in flight may bring.
     used: (u64, u64),
     /// How many pulls for records are in flight.
@@ -68,6 +107,43 @@ struct State {
     failure: Option<Error>,
 }
 
+impl State {
+    fn shared_records_max(&self) -> Option<u64> {
+        self.shared_credit.as_ref().and_then(SharedCredit::records_max)
+    }
+
+    /// What the leaders are told.
+    fn prefetch(&self) -> Prefetch {
+        let credit =
+            if self.is_auto_ack && self.credit != Credit::NONE { AUTO_ACK_PREFETCH } else { self.credit };
+        let records = credit.records.min(self.shared_records_max().unwrap_or(u64::MAX));
+        Prefetch { records, bytes: credit.bytes, revision: self.revision, is_stalled: false }
+    }
+
+    fn has_credit(&self) -> bool {
+        self.credit.less(self.used) != Credit::NONE
+            && !self.shared_credit.as_ref().is_some_and(SharedCredit::is_used_up)
+    }
+
+    /// Sets aside the credit for one pull; `None`: there is none.
+    fn reserve(&mut self) -> Option<Credit> {
+        let left = self.credit.less(self.used);
+        let wanted_count = left.records.min(PULL_BYTES_MAX);
+        let records = self.shared_credit.as_ref().map_or(wanted_count, |shared| shared.reserve(wanted_count));
+        let credit = (records > 0).then_some(Credit { records, bytes: left.bytes.min(PULL_BYTES_MAX) })?;
+        self.used = (self.used.0 + credit.records, self.used.1 + credit.bytes);
+        Some(credit)
+    }
+
+    /// A part of the consumer that has used so many records and bytes of the credit uses `after`.
+    fn change_use(&mut self, before: (u64, u64), after: (u64, u64)) {
+        self.used = (self.used.0 + after.0 - before.0, self.used.1 + after.1 - before.1);
+        if let Some(shared) = self.shared_credit.as_ref().filter(|_| before.0 != after.0) {
+            shared.change_use(before.0, after.0);
+        }
+    }
+}
+
 impl Subscription {
     /// Makes the consumer known to the leaders that can be reached, and starts its feeds.
     pub(crate) async fn start(
@@ -75,21 +151,35 @@ impl Subscription {
         queues: &[ResolvedQueue],
         options: SubscribeOptions,
     ) -> Result<Subscription, Error> {
-        let SubscribeOptions { credit, lock_ms, role, label } = options;
-        let (feeds, pulled, failure) = Default::default();
+        let SubscribeOptions { credit, lock_ms, role, label, priority, is_auto_ack, shared_credit } = options;
+        let state = State {
+            role,
+            credit,
+            revision: 0,
+            is_auto_ack,
+            shared_credit: shared_credit.clone(),
+            asked_at_ms: 0,
+            used: (0, 0),
+            taking_count: 0,
+            feeds: BTreeMap::new(),
+            pulled: VecDeque::new(),
+            failure: None,
+        };
         let label = String::from_iter(label.chars().filter(|it| !it.is_control()).take(100));
         let shared = Arc::new(Shared {
             id: session.inner().new_consumer_id(),
             label: format!("{label} {}", session.session()).trim().to_owned(),
             session,
             lock_ms,
+            priority,
             runtime: Handle::current(),
             started_at: Instant::now(),
-            state: Mutex::new(State { role, credit, used: (0, 0), taking_count: 0, feeds, pulled, failure }),
+            state: Mutex::new(state),
             changed: watch::Sender::default(),
             cancelled: CancellationToken::new(),
             closed: CancellationToken::new(),
         });
+        shared_credit.inspect(|credit| credit.join(&shared));
         let subscription = Subscription { shared: Arc::clone(&shared) };
         let feeds = Vec::from_iter(
             queues.iter().flat_map(ResolvedQueue::partitions).filter_map(|of| shared.add_feed(of)),
@@ -142,9 +232,12 @@ impl Subscription {
         records
     }
 
-    /// Changes how much the consumer may hold. A pull that waits already may still bring as much as was allowed before.
+    /// Changes how much the consumer may hold. A pull may still bring as much as was allowed before, until its leader has
+    /// heard of the change.
     pub fn set_credit(&self, credit: Credit) {
-        self.shared.change(|state| state.credit = credit);
+        if lock(&self.shared.state).credit != credit {
+            self.shared.revise_credit(|state| state.credit = credit);
+        }
     }
 
     /// Queues an ack, which is sent in the background, and again to the next leader. The future says when it is durable,
@@ -175,8 +268,8 @@ impl Subscription {
         self.shared.end(Role::Holder).await
     }
 
-    /// Ends the consumer. The records that it still holds count as failed, and are ready again. Returns how many
-    /// subscribers are left.
+    /// Ends the consumer. The records that it still holds are ready again before a successor gets any. They count as
+    /// failed, unless the broker stops or their leader was lost. Returns how many subscribers are left.
     pub async fn close(&self) -> u32 {
         // In a task of its own, so that it is finished even if the caller goes away.
         let shared = Arc::clone(&self.shared);
@@ -218,14 +311,45 @@ impl Shared {
         result
     }
 
+    /// Changes the credit, and tells the leaders.
+    fn revise_credit(self: &Arc<Self>, change: impl FnOnce(&mut State)) {
+        let prefetch = self.change(|state| {
+            change(state);
+            state.revision += 1;
+            state.asked_at_ms = self.now_ms();
+            state.prefetch()
+        });
+        self.feeds().into_iter().for_each(|feed| feed.tell_prefetch(self, prefetch));
+    }
+
+    /// What a pull that asks for nothing tells the leaders.
+    fn idle_prefetch(&self) -> Prefetch {
+        let state = lock(&self.state);
+        let has_room = state.pulled.is_empty() && state.has_credit();
+        Prefetch {
+            is_stalled: !has_room && self.now_ms() >= state.asked_at_ms + STALL_MS,
+            ..state.prefetch()
+        }
+    }
+
+    /// Whether the consumer ends through no fault of its client.
+    fn is_interrupted(&self) -> bool {
+        self.session.inner().is_stop_expected() || lock(&self.state).failure.as_ref().is_some_and(is_passing)
+    }
+
     /// Waits until `take` finds something in the state.
     async fn wait_for<T>(&self, mut take: impl FnMut(&mut State) -> Option<T>) -> T {
         let mut changes = self.changed.subscribe();
+        let mut freed = lock(&self.state).shared_credit.as_ref().map(SharedCredit::watch);
         loop {
             if let Some(found) = take(&mut lock(&self.state)) {
                 return found;
             }
-            let _ = changes.changed().await; // `self` has the sender
+            tokio::select! {
+                biased;
+                _ = changes.changed() => {} // `self` has the sender
+                Some(Ok(())) = OptionFuture::from(freed.as_mut().map(watch::Receiver::changed)) => {}
+            }
         }
     }
 
@@ -238,21 +362,22 @@ impl Shared {
     /// left; `u32::MAX` if a leader does not say.
     async fn end(self: &Arc<Self>, role: Role) -> u32 {
         self.cancelled.cancel();
-        let (feeds, untaken) = self.change(|state| {
-            state.role = if state.role == Role::Gone { Role::Gone } else { Role::Holder };
-            (state.feeds.clone(), std::mem::take(&mut state.pulled))
-        });
+        let (feeds, untaken) = self.change(|state| (state.feeds.clone(), std::mem::take(&mut state.pulled)));
         for Locked { from, deliveries, .. } in untaken {
             let tokens = deliveries.iter().map(|delivery| delivery.token).collect();
             drop(
                 feeds[&(from.queue.id, from.partition)].acknowledge(self, Ack::new(Verdict::Unsent, tokens)),
             );
         }
-        // An ack that came after the end would find its record released.
+        // An ack that came after the end would find its record released. And a leader that heard of the new role before
+        // would let a single consumer's successor overtake the records that are given back.
         self.flush().await;
-        if role == Role::Gone {
-            self.change(|state| state.role = role);
-        }
+        self.change(|state| {
+            state.role = if state.role == Role::Gone { Role::Gone } else { role };
+            if let Some(shared) = state.shared_credit.take_if(|_| role == Role::Gone) {
+                shared.change_use(state.used.0, 0);
+            }
+        });
         let left =
             join_all(feeds.values().filter(|feed| feed.has_pulled()).map(|feed| feed.announce(self))).await;
         left.into_iter()

@@ -15,7 +15,7 @@ use mq_auth::Permission;
 use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, Describe, Read, Write};
 use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueChange, QueueConfig};
 use mq_engine::queues::{
-    Ack, Acknowledge, Delivery, Item, Operation, PULL_WAIT_MS_MAX, Peek, Pull, Pulled, Reply, Role,
+    Ack, Acknowledge, Delivery, Item, Operation, PULL_WAIT_MS_MAX, Peek, Prefetch, Pull, Pulled, Reply, Role,
 };
 use mq_engine::queues::{Summary, Token, Verdict};
 use mq_types::Offset;
@@ -211,6 +211,13 @@ impl BrokerSession {
         Ok(lost.tokens)
     }
 
+    /// Releases the records of a client that has gone. They count an attempt, unless this broker stops or their leader
+    /// has changed: that may be why it has gone. If this fails, the locks expire.
+    pub async fn release_left_behind(&self, of: &QueuePartition, tokens: Vec<Token>) {
+        let verdict = if self.inner.is_stop_expected() { Verdict::Return } else { Verdict::Release };
+        let _ = self.acknowledge(of, vec![Ack { is_implied: true, ..Ack::new(verdict, tokens) }]).await;
+    }
+
     /// Locks records in any of these partitions, and waits for the first one if none is ready. The locks belong to nobody:
     /// they last for `lock_ms`, or with 0 as their queue says. No record is locked while the call waits, so it may be dropped.
     ///
@@ -233,7 +240,9 @@ impl BrokerSession {
             if !locked.is_empty() || left.is_zero() || credit.less((0, 0)) == Credit::NONE {
                 return Ok(locked);
             }
-            let ask = Credit::NONE.pull(left.as_millis().clamp(1, PULL_WAIT_MS_MAX.into()) as u32, 0);
+            let wait_ms = left.as_millis().clamp(1, PULL_WAIT_MS_MAX.into()) as u32;
+            let prefetch = Prefetch { records: credit.records, bytes: credit.bytes, ..Prefetch::default() };
+            let ask = Pull { prefetch: Some(prefetch), ..Credit::NONE.pull(wait_ms, 0) };
             let asking = from.iter().map(|of| {
                 let asked = self.pull_for(of, ask.clone(), Role::Holder);
                 async move { (of, asked.await) }

@@ -2,9 +2,10 @@
 
 use crate::cluster::Cluster;
 use crate::running::{self, LONG, client, create, create_with, produce, read_all, stop, wait_until};
-use mq_broker::queues::{Ack, Operation, Role, Token, Verdict};
+use mq_broker::queues::{Ack, Operation, Token, Verdict};
 use mq_broker::{
-    Broker, Credit, Options, QueueDefaults, QueuePartition, SubscribeOptions, Subscription, WhenFull,
+    Broker, Credit, Options, QueueDefaults, QueuePartition, SharedCredit, SubscribeOptions, Subscription,
+    WhenFull,
 };
 use mq_types::Compression;
 use mq_types::batch::{BatchBuilder, NewRecord};
@@ -145,7 +146,7 @@ async fn an_idle_queue_is_deleted_and_its_topic_stays() {
 async fn subscribe(broker: &Broker) -> Subscription {
     let queue = client(broker).open_queue("jobs", "workers", QueueDefaults::Native).await.expect("it exists");
     let credit = Credit { records: 1, bytes: u64::MAX };
-    let options = SubscribeOptions { credit, lock_ms: 600_000, role: Role::Subscriber, label: String::new() };
+    let options = SubscribeOptions { credit, lock_ms: 600_000, ..SubscribeOptions::default() };
     client(broker).subscribe(vec![queue], options).await.expect("nobody is in the way")
 }
 
@@ -180,6 +181,114 @@ async fn a_busy_consumer_keeps_its_record_when_the_leader_dies_and_loses_it_when
     cluster.start(&[leader]).await;
     cluster.stop(busy_on).await;
     let again = timeout(LONG, idle.next()).await.unwrap().unwrap().deliveries[0];
-    assert_eq!((again.token.offset, again.is_redelivered), (0, true));
+    assert_eq!((again.token.offset, again.is_redelivered, again.token.attempts), (0, true, 0));
     assert!(again.token > held.deliveries[0].token);
+}
+
+async fn subscribe_to(broker: &Broker, of: &QueuePartition, options: SubscribeOptions) -> Subscription {
+    client(broker).subscribe(vec![of.queue.clone()], options).await.expect("nobody is in the way")
+}
+
+fn with_prefetch(records: u64) -> SubscribeOptions {
+    SubscribeOptions { credit: Credit { records, bytes: u64::MAX }, ..SubscribeOptions::default() }
+}
+
+/// The next so many deliveries, which must be all that the last pull has brought.
+async fn take(subscription: &Subscription, count: usize) -> Vec<Token> {
+    let mut tokens = Vec::new();
+    while tokens.len() < count {
+        let locked =
+            timeout(LONG, subscription.next()).await.expect("records come").expect("the queue is there");
+        tokens.extend(locked.deliveries.iter().map(|delivery| delivery.token));
+    }
+    assert_eq!(tokens.len(), count, "{tokens:?}");
+    tokens
+}
+
+fn offsets(tokens: &[Token]) -> Vec<u64> {
+    tokens.iter().map(|token| token.offset).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limits_spare_the_records_of_a_free_consumer() {
+    let directory = running::directory();
+    let broker = running::start(directory.path()).await;
+    let limits: [&[_]; 3] =
+        [&[("ttl.ms", "0")], &[("length.max", "1")], &[("length.max", "1"), ("overflow", "refuse")]];
+    for (topic, configs) in ["a", "b", "c"].into_iter().zip(limits) {
+        create(&broker, topic, 1).await;
+        let jobs = queue(&broker, topic, configs).await;
+        // Its window is smaller than a batch.
+        let consumer =
+            subscribe_to(&broker, &jobs, SubscribeOptions { is_auto_ack: true, ..with_prefetch(2) }).await;
+        produce(&broker, topic, 0, &["x"; 6]).await;
+        for first in [0, 2, 4] {
+            let tokens = take(&consumer, 2).await;
+            assert_eq!(offsets(&tokens), [first, first + 1]);
+            consumer.acknowledge(&jobs, Ack::new(Verdict::Accept, tokens)).await.unwrap();
+        }
+    }
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_ends_counts_an_attempt_unless_its_broker_is_about_to_stop() {
+    let directory = running::directory();
+    let broker = running::start(directory.path()).await;
+    create(&broker, "jobs", 1).await;
+    let jobs = queue(&broker, "jobs", &[("single.consumer", "true")]).await;
+    let mut active = subscribe_to(&broker, &jobs, with_prefetch(1)).await;
+    produce(&broker, "jobs", 0, &["held", "later"]).await;
+    take(&active, 1).await;
+    for _ in 0..2 {
+        let successor = subscribe_to(&broker, &jobs, with_prefetch(1)).await;
+        active.close().await;
+        let token = take(&successor, 1).await[0];
+        assert_eq!((token.offset, token.attempts), (0, 1));
+        active = successor;
+        broker.expect_stop();
+    }
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_is_given_back_comes_before_those_that_later_acks_make_room_for() {
+    let directory = running::directory();
+    let broker = running::start(directory.path()).await;
+    create(&broker, "jobs", 1).await;
+    let jobs = queue(&broker, "jobs", &[]).await;
+    produce(&broker, "jobs", 0, &["x"; 12]).await;
+    let consumer = subscribe_to(&broker, &jobs, with_prefetch(2)).await;
+    let mut held = take(&consumer, 2).await;
+    for next in 2..12 {
+        drop(consumer.acknowledge(&jobs, Ack::new(Verdict::Return, vec![held[0]])));
+        drop(consumer.acknowledge(&jobs, Ack::new(Verdict::Accept, vec![held[1]])));
+        held = take(&consumer, 2).await;
+        assert_eq!(offsets(&held), [0, next]);
+    }
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consumers_share_credit_and_an_idle_one_keeps_none_of_it() {
+    let directory = running::directory();
+    let broker = running::start(directory.path()).await;
+    tokio::join!(create(&broker, "a", 1), create(&broker, "b", 1));
+    let (a, b) = (queue(&broker, "a", &[]).await, queue(&broker, "b", &[]).await);
+    let shared = SharedCredit::default();
+    shared.set(Some(3));
+    let options = SubscribeOptions { shared_credit: Some(shared.clone()), ..with_prefetch(100) };
+    let (of_a, of_b) =
+        (subscribe_to(&broker, &a, options.clone()).await, subscribe_to(&broker, &b, options).await);
+    produce(&broker, "a", 0, &["x"; 3]).await;
+    let held = take(&of_a, 3).await;
+    produce(&broker, "b", 0, &["x"; 9]).await;
+    of_a.acknowledge(&a, Ack::new(Verdict::Accept, held[..1].to_vec())).await.unwrap();
+    take(&of_b, 1).await;
+    of_a.close().await;
+    take(&of_b, 2).await;
+    shared.set(Some(5));
+    take(&of_b, 2).await;
+    assert_eq!(client(&broker).describe_queue(&b).await.unwrap().locked_count, 5);
+    stop(&broker).await;
 }

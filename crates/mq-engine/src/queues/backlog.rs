@@ -38,6 +38,9 @@ pub(super) struct Status {
     /// Whether the record has been a dead letter. Then it has no time to live, or it would die again at once.
     #[prost(bool, tag = "7")]
     pub(super) was_redriven: bool,
+    /// How many deliveries have ended without failing.
+    #[prost(uint32, tag = "8")]
+    pub(super) returns_count: u32,
 }
 
 /// Why a record has become a dead letter.
@@ -112,9 +115,12 @@ impl Status {
         };
         Some(match change {
             Change::Sort(level) => Status { level: *level, ..self.clone() },
-            Change::Defer(it) => {
-                Status { due_ms: it.due_ms, key: it.key, ..delivered(it.was_delivered, it.has_failed) }
-            }
+            Change::Defer(it) => Status {
+                due_ms: it.due_ms,
+                key: it.key,
+                returns_count: self.returns_count.saturating_add(it.counts_return.into()),
+                ..delivered(it.was_delivered, it.has_failed)
+            },
             Change::Wake(_) if mq_types::planted!("attempts_reset") => Status { attempts: 0, ..ready },
             Change::Wake(_) => ready,
             Change::Bury(death) => {

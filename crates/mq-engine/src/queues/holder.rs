@@ -50,7 +50,7 @@ impl Holder {
         let held = (!self.is_known).then(|| Tokens { tokens: self.held.keys().copied().collect() });
         let label = if self.is_known { String::new() } else { self.label.clone() };
         let Holder { consumer, sequence, answered, .. } = *self;
-        Presence { consumer, sequence, answered, role: role.into(), held, label }
+        Presence { consumer, sequence, answered, role: role.into(), held, label, ..Presence::default() }
     }
 
     /// Takes the reply to the latest pull.

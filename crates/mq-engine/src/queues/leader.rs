@@ -6,13 +6,16 @@
 
 mod acks;
 mod consumers;
+mod credit;
 mod inspection;
 mod key_order;
+mod limits;
 mod lookahead;
 mod pulls;
 mod queue;
 mod scans;
 mod taken;
+mod tally;
 
 use super::backlog::QueueBacklog;
 use super::order::{Change, OrdersBuilder};
@@ -139,7 +142,10 @@ impl Leader {
     }
 
     pub(super) fn peer_down(&mut self, broker: BrokerId) {
-        self.queues.values_mut().for_each(|queue| queue.consumers.end_leases(broker));
+        for queue in self.queues.values_mut() {
+            queue.consumers.end_leases(broker);
+            queue.taken.excuse(broker);
+        }
     }
 
     pub(super) fn set_pinning(&mut self, queue: u64, below: u64) {
@@ -300,6 +306,7 @@ impl Leader {
                 Reply::Changed(0)
             }
             Operation::Describe(is_use) => Reply::Described(Box::new(queue.describe(is_use, around))),
+            Operation::SetPrefetch(change) => queue.set_prefetch(&change, around),
             Operation::Peek(peek) => Reply::Peeked(queue.peek(&peek, around)),
         };
         around.reply(id, at_once);

@@ -25,17 +25,26 @@ mod scan;
 mod service;
 mod state;
 
+use crate::controller::Feature;
 pub use backlog::{Cause, Death};
 pub use discards::{DiscardCause, Discards};
 pub use holder::Holder;
+use mq_types::Level;
 pub use order::Orders;
 pub use reply::{ACK_AGE_BOUNDS_MS, ConsumerSummary, Delivery, Item, Peeked, Pulled, Reply, Summary, Totals};
 pub use request::{
     Ack, Acknowledge, ConsumerId, LEASE_MS, Offsets, Operation, PEEK_ITEMS_MAX, PULL_WAIT_MS_MAX, Peek,
-    Presence, Pull, Request, Role, Selection, Token, Tokens, Verdict,
+    Prefetch, PrefetchChange, Presence, Pull, Request, Role, Selection, Token, Tokens, Verdict,
 };
 pub use scan::{
     APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, Facts, PRIORITY_HEADER, Scan, Scanned, TTL_HEADER,
 };
 pub(crate) use service::Queues;
 pub use state::QueueState;
+
+/// [`Token::secret`]. An older broker would drop the secret from the acks that pass through it.
+pub const LOCK_SECRETS: Feature = Feature { name: "a lock that cannot be guessed", level: Level::SECOND };
+/// [`Operation::SetPrefetch`].
+pub const PREFETCH_CHANGES: Feature = Feature { name: "a change of prefetch", level: Level::SECOND };
+/// [`Delivery::returns_count`]. An older replica would not count.
+const RETURNS_COUNT: Feature = Feature { name: "the count of a record's returns", level: Level::SECOND };

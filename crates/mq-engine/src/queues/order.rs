@@ -63,6 +63,9 @@ pub(super) struct Deferral {
     pub(super) was_delivered: bool,
     #[prost(bool, tag = "4")]
     pub(super) has_failed: bool,
+    /// Whether their count of returns rises.
+    #[prost(bool, tag = "5")]
+    pub(super) counts_return: bool,
 }
 
 /// One change of one queue.

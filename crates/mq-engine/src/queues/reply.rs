@@ -82,6 +82,9 @@ pub struct Delivery {
     /// `false`: no consumer has got the record before. `true`: one may have.
     #[prost(bool, tag = "4")]
     pub is_redelivered: bool,
+    /// How many deliveries have ended without counting as attempts. Those that ended with a leader are missing.
+    #[prost(uint32, tag = "5")]
+    pub returns_count: u32,
 }
 
 /// What a peek has found.

@@ -16,7 +16,7 @@ pub struct Request {
     #[prost(uint64, tag = "1")]
     pub queue: u64,
     /// What to do; `None`: something that this version does not know.
-    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub operation: Option<Operation>,
 }
 
@@ -50,6 +50,9 @@ pub enum Operation {
     /// Adds to the leader's totals, and changes no record.
     #[prost(message, tag = "10")]
     CountDiscards(super::Discards),
+    /// Changes a consumer's prefetch while its pull waits, and ends that pull.
+    #[prost(message, tag = "11")]
+    SetPrefetch(PrefetchChange),
 }
 
 impl Operation {
@@ -90,6 +93,44 @@ pub struct Pull {
     /// How long the locks last. 0: as the queue's `lock.ms` says.
     #[prost(uint32, tag = "5")]
     pub lock_ms: u32,
+    /// A subscriber's prefetch, which holds until it sends another. Without a presence, and with no `records_max`: how
+    /// many records the caller will pull when it is told that there are any.
+    #[prost(message, optional, tag = "6")]
+    pub prefetch: Option<Prefetch>,
+    /// The [`Token::secret`] of the locks.
+    #[prost(fixed64, tag = "7")]
+    pub secret: u64,
+    /// Without a presence: the broker that hands the records out. If that is down, they expire without an attempt.
+    #[prost(uint32, optional, tag = "8")]
+    pub broker: Option<u32>,
+}
+
+/// How much a consumer may hold. The leader takes the consumer's locks off, and so knows its credit between two pulls.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Prefetch {
+    /// Records.
+    #[prost(uint64, tag = "1")]
+    pub records: u64,
+    /// Bytes of their keys, values and headers. The last record may exceed them.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// Rises with each change, since requests overtake each other.
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
+    /// The consumer takes no more than it holds: its client does not read, or other partitions have used up its credit.
+    #[prost(bool, tag = "4")]
+    pub is_stalled: bool,
+}
+
+/// A consumer's new prefetch.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct PrefetchChange {
+    /// The consumer.
+    #[prost(message, required, tag = "1")]
+    pub consumer: ConsumerId,
+    /// What it may hold.
+    #[prost(message, required, tag = "2")]
+    pub prefetch: Prefetch,
 }
 
 /// A consumer's sign of life. [`Holder`](super::Holder) fills it in.
@@ -113,6 +154,12 @@ pub struct Presence {
     /// Who the consumer is, for people. Sent together with `held`.
     #[prost(string, tag = "6")]
     pub label: String,
+    /// Consumers of lower priority get only the records for which this one has no credit.
+    #[prost(sint32, tag = "7")]
+    pub priority: i32,
+    /// With [`Role::Gone`]: the consumer has not failed, its broker has ended it. No attempt is counted.
+    #[prost(bool, tag = "8")]
+    pub is_interrupted: bool,
 }
 
 /// Identifies a consumer in the cluster. Ids are ordered by their numbers, which should rise with time.
@@ -155,6 +202,9 @@ pub struct Token {
     /// How many attempts had failed before. A later leader sees by this whether the delivery has ended since.
     #[prost(uint32, tag = "4")]
     pub attempts: u32,
+    /// A random number that only the consumer is told, so that nobody else can settle the record while it is locked.
+    #[prost(fixed64, tag = "5")]
+    pub secret: u64,
 }
 
 /// Some tokens.
@@ -197,6 +247,10 @@ pub struct Ack {
     /// With `Reject`, why.
     #[prost(string, tag = "4")]
     pub reason: String,
+    /// With `Release`: the client has only gone away. If the leader has changed since the delivery, that may be why, and
+    /// no attempt is counted.
+    #[prost(bool, tag = "5")]
+    pub is_implied: bool,
 }
 
 impl Ack {
@@ -218,7 +272,7 @@ pub enum Verdict {
     Release = 2,
     /// No attempt can succeed.
     Reject = 3,
-    /// It has not begun with the record. No attempt is counted.
+    /// It gives the record back without having failed. No attempt is counted.
     Return = 4,
     /// The record has not reached the client, for example because it could not be read. It is looked up anew.
     Unsent = 5,

@@ -120,8 +120,9 @@ impl Queues {
 
     /// Takes a request for a replica that serves.
     pub(crate) fn request(&mut self, id: RequestId, request: Request) {
-        let needs_no_check = matches!(request.operation, Some(Operation::Acknowledge(_)))
-            || mq_types::planted!("deposed_leader_delivers");
+        let needs_no_check =
+            matches!(request.operation, Some(Operation::Acknowledge(_) | Operation::SetPrefetch(_)))
+                || mq_types::planted!("deposed_leader_delivers");
         match needs_no_check {
             true => self.requests.push((id, request)),
             false => self.unconfirmed.push_back((self.asked_count + 1, id, request)),

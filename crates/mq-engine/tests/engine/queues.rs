@@ -2,11 +2,14 @@
 //! are stored. The simulator has the changes of leaders.
 
 mod copies;
+mod credit;
 mod discards;
 mod limits;
+mod returns;
 mod stored;
 
-use crate::shell::Broker;
+use crate::disk::Disk;
+use crate::shell::{self, Broker};
 use bytes::Bytes;
 use mq_engine::RequestId;
 use mq_engine::api::{self, Acks, Error, Outcome, Produce};
@@ -16,12 +19,12 @@ use mq_engine::queues::{
     Ack, Acknowledge, Cause, ConsumerId, DELIVER_AT_HEADER, Holder, LEASE_MS, Offsets, Operation,
     PRIORITY_HEADER, Peek, Pull, Pulled, Reply, Role, Selection, Summary, TTL_HEADER, Token, Verdict,
 };
-use mq_types::QuorumId;
 use mq_types::batch::{
     BatchBuilder, NewRecord, ProducerIdentity, TransactionPart, ValidateOptions, ValidatedBatch, validate,
     validate_in,
 };
 use mq_types::compression::Compression;
+use mq_types::{Level, Levels, QuorumId};
 
 const QUORUM: QuorumId = QuorumId::FIRST_PARTITION;
 const LIMITS: ValidateOptions = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
@@ -36,7 +39,13 @@ struct Queue {
 
 impl Queue {
     fn with(configs: &[(&str, &str)]) -> Queue {
-        let mut broker = Broker::founded(1);
+        Queue::at_level(Levels::SUPPORTED.newest, configs)
+    }
+
+    fn at_level(new_cluster_level: Level, configs: &[(&str, &str)]) -> Queue {
+        let options = mq_engine::Options { new_cluster_level, ..shell::options(1, 1) };
+        let mut broker = Broker::start(options, vec![Disk::default()]);
+        broker.settle();
         assert_eq!(broker.create_topic("a", 1, &[]), [QUORUM]);
         let mut queue = Queue { broker, id: 0 };
         queue.configure(configs);
@@ -121,7 +130,7 @@ impl Queue {
             records_max: 100,
             bytes_max: u64::MAX,
             wait_ms: 3_000,
-            lock_ms: 0,
+            ..Pull::default()
         }));
         self.broker.settle();
         id

@@ -220,7 +220,7 @@ async fn a_token_that_is_garbage_or_of_another_queue_settles_nothing() {
     for (refused, said) in [
         (with(Bytes::new()), "(0 bytes) is no lock token"),
         (with(token.slice(1..)), "(56 bytes) is no lock token"),
-        (with(vec![0xff; token.len()].into()), "(57 bytes) is no lock token"),
+        (with(vec![0xff; token.len()].into()), "(65 bytes) is no lock token"),
         (ack(AckAction::Unspecified, &held), "set ACCEPT"),
         (
             v1::Ack { lock_tokens: vec![token.clone(); 10_001], ..ack(AckAction::Accept, &[]) },

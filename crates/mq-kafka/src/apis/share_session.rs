@@ -1,7 +1,7 @@
 //! The session of a share group's member with one broker: the partitions that it fetches, and the records that it holds.
 //!
 //! Clients acknowledge by offset, so the session keeps the tokens. It belongs to its connection, as in Kafka. However
-//! it ends, its records are released, which counts as an attempt.
+//! it ends, its records are released, which counts as an attempt unless a broker is to blame.
 
 use crate::call::Call;
 use crate::refusal::Refusal;
@@ -180,7 +180,7 @@ impl ShareSession {
         async move {
             let releases = held.values().map(|held| {
                 let tokens = held.locks.values().map(|(token, _)| *token).collect();
-                broker.acknowledge(&held.of, vec![Ack::new(Verdict::Release, tokens)])
+                broker.release_left_behind(&held.of, tokens)
             });
             join_all(Vec::from_iter(releases)).await;
         }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use mq_engine::api::{self, Acks, Produce};
 use mq_engine::controller::{self, Configure, QueueAction, QueueChange, Topic};
 use mq_engine::queues::{Ack, Delivery, Operation, Selection};
-use mq_types::{QuorumId, TopicId};
+use mq_types::{Level, QuorumId, TopicId};
 use operator::Operator;
 use std::sync::Arc;
 use worker::Worker;
@@ -28,6 +28,7 @@ const TOPIC_ID: TopicId = TopicId([8; 16]);
 
 pub(crate) struct Jobs {
     options: JobOptions,
+    level: Level,
     random: Random,
     /// The partition and the ids of its queues, once they exist.
     place: Option<(QuorumId, [u64; 2])>,
@@ -78,9 +79,10 @@ pub(super) enum JobCall {
 }
 
 impl Jobs {
-    pub(super) fn new(seed: u64, options: JobOptions) -> Jobs {
+    pub(super) fn new(seed: u64, level: Level, options: JobOptions) -> Jobs {
         Jobs {
             options,
+            level,
             random: Random::new(seed, "jobs"),
             place: None,
             is_open: [false; 2],

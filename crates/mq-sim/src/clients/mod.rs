@@ -109,7 +109,7 @@ impl Clients {
             groups: Groups::default(),
             classic: ClassicGroup::new(config.seed),
             transactions: Transactions::new(config.seed, config.compaction.is_some()),
-            jobs: config.jobs.map(|options| Jobs::new(config.seed, options)),
+            jobs: config.jobs.map(|options| Jobs::new(config.seed, config.level, options)),
             admin: Admin::default(),
             calls: BTreeMap::new(),
             last_call: 0,

@@ -1,13 +1,16 @@
 //! What the judge knows of one queue: what may have happened to each job, and what certainly has.
 
 use super::QueueJudge;
+use super::consumers::Greedy;
 use crate::job::{QueueOptions, SHARED_KEYS_COUNT};
 use mq_engine::Now;
 use mq_engine::queues::{ConsumerId, LEASE_MS, Operation, Token, Verdict};
 use std::collections::BTreeMap;
 
-/// For how long a consumer certainly keeps its lease after a pull, in microseconds. A leader's clock may run fast.
-const LEASE_US_MIN: u64 = LEASE_MS * 800;
+/// How many microseconds a leader's millisecond lasts at least: its clock may run fast.
+pub(super) const US_PER_MS_MIN: u64 = 800;
+/// For how long a consumer certainly keeps its lease after a pull, in microseconds.
+pub(super) const LEASE_US_MIN: u64 = LEASE_MS * US_PER_MS_MIN;
 
 /// When an engine has replied.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +34,9 @@ impl Moment {
 pub(super) struct Grant {
     pub(super) consumer: Option<ConsumerId>,
     pub(super) pulled_at_us: u64,
+    pub(super) at_us: u64,
+    /// Whether an ack has arrived that releases or rejects the job.
+    pub(super) has_failed: bool,
     /// How many acks with its token have arrived, without those that renew.
     pub(super) acks_count: u32,
 }
@@ -77,12 +83,27 @@ pub(super) struct Account {
     redriven_below: u64,
     /// For each key, the delivery with the highest offset.
     pub(super) furthest: BTreeMap<u16, Token>,
+    pub(super) greedy: BTreeMap<ConsumerId, Greedy>,
+    /// The newest delivery, if it has gone to a consumer.
+    pub(super) last_delivery: Option<(ConsumerId, Token)>,
+    /// The jobs that were given back and not delivered since.
+    pub(super) returned: BTreeMap<u64, Moment>,
 }
 
 impl Account {
     pub(super) fn new(options: QueueOptions) -> Account {
-        let (fates, furthest) = Default::default();
-        Account { options, fates, purged_below: 0, dead_purged_below: 0, redriven_below: 0, furthest }
+        let (fates, furthest, greedy, returned) = Default::default();
+        Account {
+            options,
+            fates,
+            purged_below: 0,
+            dead_purged_below: 0,
+            redriven_below: 0,
+            furthest,
+            greedy,
+            last_delivery: None,
+            returned,
+        }
     }
 
     pub(super) fn fate(&mut self, offset: u64) -> &mut Fate {
@@ -104,9 +125,10 @@ impl Account {
                     let fate = self.fate(token.offset);
                     fate.accepts_count += u32::from(verdict == Verdict::Accept);
                     fate.may_be_buried |= verdict == Verdict::Reject;
-                    fate.grants
-                        .entry(*token)
-                        .and_modify(|it| it.acks_count += u32::from(verdict != Verdict::Renew));
+                    if let Some(grant) = fate.grants.get_mut(token) {
+                        grant.acks_count += u32::from(verdict != Verdict::Renew);
+                        grant.has_failed |= matches!(verdict, Verdict::Release | Verdict::Reject);
+                    }
                 }
             }
             _ => {}
@@ -132,6 +154,7 @@ impl QueueJudge {
 
     pub(super) fn may_have_died(&self, queue: usize, offset: u64) -> bool {
         self.any(queue, offset, |fate| fate.may_be_buried)
+            || self.accounts[queue].options.ready_records_max.is_some()
             || self.jobs.get(&offset).is_none_or(|(job, _)| job.ttl_ms.is_some())
     }
 
@@ -170,7 +193,7 @@ impl QueueJudge {
         let fate = self.accounts[queue].fates.get(&offset)?;
         let lock =
             fate.lock.filter(|it| Some(it.term) == moment.term && moment.now.monotonic_ms < it.until_ms)?;
-        let Grant { consumer, pulled_at_us, acks_count } = *fate.grants.get(&lock.token)?;
+        let Grant { consumer, pulled_at_us, acks_count, .. } = *fate.grants.get(&lock.token)?;
         let may_be_dismissed = consumer.is_some_and(|consumer| {
             self.upset_at_us.get(&consumer).max(self.down_at_us.get(&consumer.broker)) >= Some(&pulled_at_us)
                 || moment.at_us >= pulled_at_us + LEASE_US_MIN

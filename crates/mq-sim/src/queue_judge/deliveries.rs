@@ -1,6 +1,6 @@
 //! Judges what leaders deliver, and what they list.
 
-use super::account::{Grant, Lock, Moment};
+use super::account::{Grant, Lock, Moment, US_PER_MS_MIN};
 use super::{QueueJudge, Scene};
 use crate::job::Job;
 use crate::queue_reads::read_record;
@@ -38,14 +38,15 @@ impl QueueJudge {
         let (token, offset) = (delivery.token, delivery.token.offset);
         let moment = Moment { term: Some(token.term), ..moment };
         self.accounts[queue].fate(offset);
-        self.check_history(queue, token, pulled_at_us)?;
+        self.check_history(queue, token, pulled_at_us, moment.at_us)?;
         self.check_key_order(queue, token)?;
         if let Some(lock) = self.valid_lock(queue, offset, 0, moment) {
             return Err(format!("Q3: {token:?} is delivered during {lock:?}"));
         }
         let options = self.accounts[queue].options;
         let fate = self.accounts[queue].fate(offset);
-        if fate.grants.insert(token, Grant { consumer, pulled_at_us, acks_count: 0 }).is_some() {
+        let grant = Grant { consumer, pulled_at_us, at_us: moment.at_us, has_failed: false, acks_count: 0 };
+        if fate.grants.insert(token, grant).is_some() {
             return Err(format!("Q3: {token:?} is given twice"));
         }
         let until_ms = moment.now.monotonic_ms + options.lock_ms;
@@ -58,7 +59,13 @@ impl QueueJudge {
     }
 
     /// Checks a delivery against what has happened to its job before.
-    fn check_history(&self, queue: usize, token: Token, pulled_at_us: u64) -> Result<(), String> {
+    fn check_history(
+        &self,
+        queue: usize,
+        token: Token,
+        pulled_at_us: u64,
+        now_us: u64,
+    ) -> Result<(), String> {
         let (account, offset) = (&self.accounts[queue], token.offset);
         let (fate, is_redriven) = (&account.fates[&offset], self.may_be_redriven(queue, offset));
         let is_past = |moment: &Moment| moment.is_before(pulled_at_us, Some(token.term));
@@ -72,8 +79,16 @@ impl QueueJudge {
         {
             return Err(format!("Q5: {token:?} has fewer attempts than {before:?}"));
         }
-        let is_explained =
-            token.attempts == 0 || fate.grants.keys().any(|it| it.attempts + 1 == token.attempts);
+        let may_have_failed = |grant: &Grant| {
+            grant.has_failed
+                || grant.consumer.is_some_and(|consumer| self.gone.get(&consumer) == Some(&true))
+                || now_us >= grant.at_us + account.options.lock_ms * US_PER_MS_MIN
+        };
+        let is_explained = token.attempts == 0
+            || fate
+                .grants
+                .iter()
+                .any(|(it, grant)| it.attempts + 1 == token.attempts && may_have_failed(grant));
         if !is_explained || token.attempts >= account.options.attempts_max {
             return Err(format!("Q5: {token:?} has too many attempts after {:?}", fate.grants.keys()));
         }

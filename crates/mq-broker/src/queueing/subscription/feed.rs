@@ -4,9 +4,12 @@ use super::{Shared, State};
 use crate::api::Error;
 use crate::broker::NO_LEADER;
 use crate::queueing::{Credit, Locked, PULL_BYTES_MAX, QueuePartition, ResolvedQueue, is_passing, lock};
-use mq_engine::queues::{Ack, Holder, LEASE_MS, PULL_WAIT_MS_MAX, Pull, Pulled, Role, Token, Verdict};
+use mq_engine::queues::{
+    Ack, Holder, LEASE_MS, Operation, PREFETCH_CHANGES, PULL_WAIT_MS_MAX, Prefetch, PrefetchChange,
+};
+use mq_engine::queues::{Presence, Pull, Pulled, Role, Token, Verdict};
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -36,6 +39,10 @@ pub(super) struct Feed {
     is_unanswered: AtomicBool,
     /// The acks that wait for the request in flight; `None`: there is no such request.
     acks: Mutex<Option<Vec<WaitingAck>>>,
+    /// How many unanswered acks make records ready at once. No pull is sent meanwhile: it could get there first, and
+    /// bring later records.
+    returning_count: AtomicUsize,
+    has_backoff: bool,
 }
 
 /// Credit that is set aside for a pull. Dropping it gives it back.
@@ -47,7 +54,8 @@ struct Reserved<'a> {
 impl Drop for Reserved<'_> {
     fn drop(&mut self) {
         self.shared.change(|state| {
-            state.used = (state.used.0 - self.credit.records, state.used.1 - self.credit.bytes);
+            state.change_use((self.credit.records, self.credit.bytes), (0, 0));
+            state.asked_at_ms = self.shared.now_ms();
             state.taking_count -= 1;
         });
     }
@@ -57,6 +65,8 @@ impl Feed {
     pub(super) fn new(of: QueuePartition, shared: &Shared) -> Feed {
         let holder = Mutex::new(Holder::new(shared.id, shared.label.clone()));
         Feed {
+            has_backoff: of.queue.config().backoff_ms_first > 0,
+            returning_count: AtomicUsize::new(0),
             of,
             holder,
             pulling: tokio::sync::Mutex::default(),
@@ -74,8 +84,7 @@ impl Feed {
         let mut holder = lock(&self.holder);
         let before = holder.credit_used();
         change(&mut holder);
-        let after = holder.credit_used();
-        state.used = (state.used.0 + after.0 - before.0, state.used.1 + after.1 - before.1);
+        state.change_use(before, holder.credit_used());
     }
 
     pub(super) fn spawn(self: Arc<Self>, shared: &Arc<Shared>) {
@@ -115,32 +124,30 @@ impl Feed {
 
     /// Pulls once. Returns whether the partition has more records, if the pull has told that.
     async fn step(&self, shared: &Shared, has_more: bool) -> Result<Option<bool>, Error> {
-        let is_alone = lock(&shared.state).feeds.len() == 1;
-        // Credit that waits at an empty partition would be missing at the others, so there the pull only asks.
-        let asks_first = !is_alone && !has_more;
         let demand = shared.wait_for(|state| {
             let has_room = state.role != Role::Holder
                 && state.pulled.is_empty()
-                && state.taking_count < TAKING_MAX_COUNT;
-            let left = state.credit.less(state.used);
+                && state.taking_count < TAKING_MAX_COUNT
+                && self.returning_count.load(Ordering::Relaxed) == 0;
+            if !has_room {
+                return None;
+            }
+            let is_alone = state.feeds.len() == 1 && state.shared_records_max().is_none();
+            // Credit that waits at an empty partition would be missing at the others, so there the pull only asks.
+            let asks_first = !is_alone && !has_more;
             let credit =
-                Credit { records: left.records.min(PULL_BYTES_MAX), bytes: left.bytes.min(PULL_BYTES_MAX) };
-            (has_room && credit != Credit::NONE).then(|| {
-                let credit = if asks_first { Credit::NONE } else { credit };
-                state.used = (state.used.0 + credit.records, state.used.1 + credit.bytes);
-                state.taking_count += usize::from(!asks_first);
-                (!asks_first).then(|| Reserved { shared, credit })
-            })
+                if asks_first { state.has_credit().then_some(Credit::NONE)? } else { state.reserve()? };
+            state.taking_count += usize::from(!asks_first);
+            let wait_ms = if is_alone || asks_first { PULL_WAIT_MS_MAX } else { 0 };
+            let pull = Pull { prefetch: Some(state.prefetch()), ..credit.pull(wait_ms, shared.lock_ms) };
+            Some((pull, (!asks_first).then(|| Reserved { shared, credit })))
         });
-        let reserved = tokio::select! {
+        let (pull, _reserved) = tokio::select! {
             biased;
-            reserved = demand => reserved,
+            demanded = demand => demanded,
             () = self.until_lease_is_due(shared) => return self.renew_lease(shared).await,
         };
-        let credit = reserved.as_ref().map_or(Credit::NONE, |reserved| reserved.credit);
-        let wait_ms = if is_alone || asks_first { PULL_WAIT_MS_MAX } else { 0 };
-        let pulled = self.pull(shared, credit.pull(wait_ms, shared.lock_ms), true).await?;
-        Ok(Some(pulled.has_more))
+        Ok(Some(self.pull(shared, pull, true).await?.has_more))
     }
 
     async fn keep_lease(&self, shared: &Shared) -> Result<Option<bool>, Error> {
@@ -174,7 +181,19 @@ impl Feed {
 
     /// Tells the leader the consumer's role, and asks for nothing.
     pub(super) async fn announce(&self, shared: &Shared) -> Result<Pulled, Error> {
-        self.pull(shared, Credit::NONE.pull(0, shared.lock_ms), false).await
+        let pull = Pull { prefetch: Some(shared.idle_prefetch()), ..Credit::NONE.pull(0, shared.lock_ms) };
+        self.pull(shared, pull, false).await
+    }
+
+    /// Tells the leader a new prefetch in the background. If that fails, the next pull tells it.
+    pub(super) fn tell_prefetch(self: Arc<Self>, shared: &Shared, prefetch: Prefetch) {
+        if !shared.cancelled.is_cancelled() && shared.session.inner().images.current().has(PREFETCH_CHANGES) {
+            let (session, change) =
+                (shared.session.clone(), PrefetchChange { consumer: shared.id, prefetch });
+            shared.runtime.spawn(async move {
+                drop(session.call_queue(&self.of, Operation::SetPrefetch(change)).await)
+            });
+        }
     }
 
     pub(super) async fn get(&self, shared: &Shared) -> Result<Option<Locked>, Error> {
@@ -190,7 +209,10 @@ impl Feed {
         for _ in 0..3 {
             let role = lock(&shared.state).role;
             self.is_unanswered.store(true, Ordering::Relaxed);
-            let pull = Pull { presence: Some(lock(&self.holder).presence(role)), ..pull.clone() };
+            let is_interrupted = role == Role::Gone && shared.is_interrupted();
+            let presence =
+                Presence { priority: shared.priority, is_interrupted, ..lock(&self.holder).presence(role) };
+            let pull = Pull { presence: Some(presence), ..pull.clone() };
             let pulled = timeout(PULL_TIME_MAX, shared.session.pull_for(&self.of, pull, role)).await;
             let mut pulled = pulled.unwrap_or(Err(NO_LEADER))?;
             shared.change(|state| {
@@ -234,7 +256,16 @@ impl Feed {
         lock(&self.acks).is_some()
     }
 
+    fn makes_ready(&self, ack: &Ack) -> bool {
+        match ack.verdict() {
+            Verdict::Return | Verdict::Unsent => true,
+            Verdict::Release => ack.delay_ms.map_or(!self.has_backoff, |delay_ms| delay_ms == 0),
+            Verdict::Renew | Verdict::Accept | Verdict::Reject => false,
+        }
+    }
+
     pub(super) fn acknowledge(self: &Arc<Self>, shared: &Arc<Shared>, ack: Ack) -> oneshot::Receiver<Answer> {
+        self.returning_count.fetch_add(self.makes_ready(&ack).into(), Ordering::Relaxed);
         shared
             .change(|state| self.change_holder(state, |holder| holder.acknowledging(&ack, shared.now_ms())));
         let (sender, answer) = oneshot::channel();
@@ -252,7 +283,9 @@ impl Feed {
                 waiting.iter().map(|(ack, _)| ack).filter(|ack| !ack.tokens.is_empty()).cloned(),
             );
             let lost = if acks.is_empty() { Ok(Vec::new()) } else { self.send(&shared, &acks).await };
+            let returned_count = waiting.iter().filter(|(ack, _)| self.makes_ready(ack)).count();
             shared.change(|state| {
+                self.returning_count.fetch_sub(returned_count, Ordering::Relaxed);
                 // The leader may keep these locks for as long as the consumer lives, so the consumer must end.
                 state.failure = state.failure.take().or(lost.as_ref().err().cloned());
                 self.change_holder(state, |holder| {

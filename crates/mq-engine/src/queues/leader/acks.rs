@@ -9,7 +9,7 @@ use super::taken::{Hold, Lock};
 use crate::api::Error;
 use crate::queues::backlog::END;
 use crate::queues::order::{Change, Deferral};
-use crate::queues::{Ack, Acknowledge, Cause, Token, Tokens, Verdict};
+use crate::queues::{Ack, Acknowledge, Cause, RETURNS_COUNT, Token, Tokens, Verdict};
 use mq_types::Offset;
 use std::ops::Range;
 
@@ -45,10 +45,13 @@ impl Queue {
             Some(lock) if lock.token == token || mq_types::planted!("stale_token_settles_anothers_lock") => {
                 Some(*lock)
             }
+            Some(lock) if mq_types::planted!("secret_not_compared") && lock.token.number == token.number => {
+                Some(*lock)
+            }
             Some(_) => return false,
             None if offset >= backlog.mark.max(self.inherited_mark).min(around.offsets.end) => return false,
             None if backlog.status(offset).is_none() => return verdict != Verdict::Renew,
-            None => Some(Lock { token, seat: 0, expires_ms: 0 }).filter(|lock| self.claim(*lock, around)),
+            None => Some(Lock::new(token, 0, 0)).filter(|lock| self.claim(*lock, around)),
         };
         let status = lock.is_none().then(|| backlog.status(offset)).flatten();
         match (verdict, lock) {
@@ -69,17 +72,13 @@ impl Queue {
             (Verdict::Reject, _) => self.bury(offset, Cause::Rejected, reason, around),
             (Verdict::Renew, Some(lock)) => {
                 let expires_ms = around.now_ms() + u64::from(ack.delay_ms.unwrap_or(self.config.lock_ms));
-                self.hold(offset, Hold::Locked(Lock { expires_ms, ..lock }), around);
+                self.hold(offset, Hold::Locked(Lock { expires_ms, is_excused: false, ..lock }), around);
             }
             (Verdict::Renew, None) => return false,
-            (Verdict::Release, Some(_)) => self.fail(token, ack.delay_ms, around),
-            (Verdict::Return, Some(_)) => {
-                self.change(
-                    offset,
-                    Change::Defer(Deferral { was_delivered: true, ..Deferral::default() }),
-                    around,
-                );
+            (Verdict::Release, Some(_)) if !ack.is_implied || token.term == around.term.0 => {
+                self.fail(token, ack.delay_ms, around);
             }
+            (Verdict::Release | Verdict::Return, Some(_)) => self.give_back(offset, around),
             (Verdict::Unsent, Some(_)) => self.put_back(offset, backlog, false),
             (Verdict::Release | Verdict::Return | Verdict::Unsent, None) => {}
         }
@@ -106,6 +105,13 @@ impl Queue {
         is_valid
     }
 
+    /// Ends the delivery of a locked record without counting an attempt.
+    pub(super) fn give_back(&mut self, offset: u64, around: &mut Surroundings<'_>) {
+        let counts_return = around.turn.image.has(RETURNS_COUNT);
+        let deferral = Deferral { was_delivered: true, counts_return, ..Deferral::default() };
+        self.change(offset, Change::Defer(deferral), around);
+    }
+
     /// Counts the delivery of a locked record as failed. It comes again after `delay_ms`, or after the queue's backoff.
     pub(super) fn fail(&mut self, token: Token, delay_ms: Option<u32>, around: &mut Surroundings<'_>) {
         let attempts = token.attempts.saturating_add(1);
@@ -118,7 +124,7 @@ impl Queue {
         let delay_ms = delay_ms.map_or_else(|| self.config.backoff_ms(attempts), i64::from);
         let due_ms = (delay_ms > 0 && may_park).then(|| around.turn.now.wall_ms.saturating_add(delay_ms));
         let key = due_ms.and(known).map_or(0, |known| known.key);
-        let deferral = Deferral { due_ms, key, was_delivered: true, has_failed: true };
+        let deferral = Deferral { due_ms, key, was_delivered: true, has_failed: true, counts_return: false };
         self.change(token.offset, Change::Defer(deferral), around);
     }
 

@@ -1,26 +1,62 @@
-//! The consumers of a queue that its leader has heard of within their leases.
+//! The consumers of a queue that its leader has heard of within their leases, and how many records each could take.
 
-use crate::queues::{ConsumerId, LEASE_MS, Role, Token};
+use super::taken::HeldChange;
+use crate::queues::{ConsumerId, LEASE_MS, Prefetch, Role, Token};
 use mq_types::BrokerId;
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct Consumer {
     /// Stands for the consumer in its locks. Never 0.
     pub(super) seat: u64,
     pub(super) label: String,
     role: Role,
+    pub(super) priority: i32,
     /// The number of its latest pull.
     pub(super) sequence: u64,
     /// What the reply to that pull has locked.
     pub(super) last_locks: Vec<Token>,
     lease_ends_ms: u64,
+    prefetch: Prefetch,
+    /// How many records its waiting pull asks for.
+    asked_count: u64,
+    held_count: u64,
+    held_bytes: u64,
+}
+
+impl Consumer {
+    /// How many more records it could take. A pull may overtake the acks that have made room for it.
+    pub(super) fn credit(&self) -> u64 {
+        let has_room = is_subscriber(self.role) && self.held_bytes < self.prefetch.bytes;
+        let left = if has_room { self.prefetch.records.saturating_sub(self.held_count) } else { 0 };
+        left.min(u32::MAX.into()).max(self.asked_count)
+    }
+
+    /// Whether the consumer has changed its prefetch since it had this one.
+    pub(super) fn has_replaced(&self, prefetch: &Prefetch) -> bool {
+        prefetch.revision < self.prefetch.revision
+    }
+}
+
+/// Who may get records.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Receivers {
+    All,
+    Only(ConsumerId),
+    /// The single consumer is about to be replaced, and still holds records.
+    Nobody,
 }
 
 #[derive(Default)]
 pub(super) struct Consumers {
     pub(super) all: BTreeMap<ConsumerId, Consumer>,
+    seats: BTreeMap<u64, ConsumerId>,
     last_seat: u64,
     pub(super) subscribers_count: u32,
+    /// The highest priority first, and then the oldest.
+    subscribers: BTreeSet<(Reverse<i32>, ConsumerId)>,
+    /// The sum of the consumers' credit, for each priority that has any.
+    credit: BTreeMap<i32, u64>,
     /// The subscriber that gets all records if the queue has a single consumer.
     active: Option<ConsumerId>,
     exclusive: Option<ConsumerId>,
@@ -40,34 +76,97 @@ impl Consumers {
         is_new && is_subscriber(role) && is_taken
     }
 
-    /// Adds a consumer, or gives it another role, and begins its lease anew.
-    pub(super) fn hear(&mut self, id: ConsumerId, role: Role, now_ms: u64) -> &mut Consumer {
-        let consumer = self.all.entry(id).or_insert_with(|| {
+    /// Adds a consumer, or gives it another role, and begins its lease anew. A consumer keeps its first priority.
+    pub(super) fn hear(&mut self, id: ConsumerId, role: Role, priority: i32, now_ms: u64) -> &mut Consumer {
+        let known = self.all.entry(id).or_insert_with(|| {
             self.last_seat += 1;
-            let (label, last_locks) = Default::default();
+            self.seats.insert(self.last_seat, id);
             Consumer {
                 seat: self.last_seat,
-                label,
+                label: String::new(),
                 role: Role::Holder,
+                priority,
                 sequence: 0,
-                last_locks,
+                last_locks: Vec::new(),
                 lease_ends_ms: 0,
+                prefetch: Prefetch::default(),
+                asked_count: 0,
+                held_count: 0,
+                held_bytes: 0,
             }
         });
-        self.subscribers_count -= u32::from(is_subscriber(consumer.role));
-        self.subscribers_count += u32::from(is_subscriber(role));
-        (consumer.role, consumer.lease_ends_ms) = (role, now_ms + LEASE_MS);
+        known.lease_ends_ms = now_ms + LEASE_MS;
+        if known.role != role {
+            self.set_role(id, role);
+        }
+        self.all.get_mut(&id).expect("it was just added")
+    }
+
+    fn set_role(&mut self, id: ConsumerId, role: Role) {
+        let rank = (Reverse(self.all[&id].priority), id);
+        self.change(id, |consumer| consumer.role = role);
+        match is_subscriber(role) {
+            true => self.subscribers.insert(rank),
+            false => self.subscribers.remove(&rank),
+        };
+        self.subscribers_count = self.subscribers.len() as u32;
         self.active.take_if(|active| *active == id && !is_subscriber(role));
         self.exclusive.take_if(|exclusive| *exclusive == id);
         self.exclusive = self.exclusive.or((role == Role::Exclusive).then_some(id));
-        consumer
     }
 
-    /// Removes a consumer, and returns its seat.
+    /// Removes a consumer whose pull has ended, and returns its seat.
     pub(super) fn remove(&mut self, id: ConsumerId) -> u64 {
-        let seat = self.hear(id, Role::Gone, 0).seat;
-        self.all.remove(&id);
-        seat
+        self.set_role(id, Role::Gone);
+        let consumer = self.all.remove(&id).expect("it has just got a role");
+        assert_eq!(consumer.credit(), 0, "a consumer that has gone leaves no credit behind");
+        self.seats.remove(&consumer.seat);
+        consumer.seat
+    }
+
+    /// Changes a consumer, and keeps the sums of credit in step.
+    fn change(&mut self, id: ConsumerId, change: impl FnOnce(&mut Consumer)) {
+        let Some(consumer) = self.all.get_mut(&id) else { return };
+        let before = consumer.credit();
+        change(consumer);
+        let sum = self.credit.entry(consumer.priority).or_default();
+        *sum = *sum + consumer.credit() - before;
+        if *sum == 0 {
+            self.credit.remove(&consumer.priority);
+        }
+    }
+
+    /// Takes a consumer's prefetch, unless a newer one is known.
+    pub(super) fn set_prefetch(&mut self, id: ConsumerId, prefetch: Prefetch) {
+        self.change(id, |consumer| {
+            if !consumer.has_replaced(&prefetch) {
+                let records_max = if prefetch.is_stalled { consumer.held_count } else { u64::MAX };
+                consumer.prefetch = Prefetch { records: prefetch.records.min(records_max), ..prefetch };
+            }
+        });
+    }
+
+    /// Notes how many records a consumer's waiting pull asks for; 0: it has ended.
+    pub(super) fn set_asked(&mut self, id: ConsumerId, count: u32) {
+        self.change(id, |consumer| consumer.asked_count = count.into());
+    }
+
+    pub(super) fn count_held(&mut self, HeldChange { seat, count, bytes }: HeldChange) {
+        let Some(id) = self.seats.get(&seat).copied() else { return };
+        self.change(id, |consumer| {
+            consumer.held_count = consumer.held_count.strict_add_signed(count);
+            consumer.held_bytes = consumer.held_bytes.strict_add_signed(bytes);
+        });
+    }
+
+    /// How many more records all consumers together could take.
+    pub(super) fn credit(&self) -> u64 {
+        self.credit.values().sum()
+    }
+
+    /// The same for those whose priority is higher than this.
+    pub(super) fn credit_above(&self, priority: i32) -> u64 {
+        self.credit.range(priority..).filter(|(own, _)| **own > priority).map(|(_, credit)| credit).sum()
     }
 
     /// Ends the leases of the consumers that are connected to this broker.
@@ -87,13 +186,19 @@ impl Consumers {
         self.all.iter().filter(|(_, consumer)| consumer.lease_ends_ms <= now_ms).map(|(id, _)| *id).collect()
     }
 
-    /// The subscriber that gets all records if the queue has a single consumer. The oldest takes over, so a new leader
-    /// chooses the one that its predecessor had.
-    pub(super) fn active(&mut self) -> Option<ConsumerId> {
-        if self.active.is_none() {
-            self.active =
-                self.all.iter().find(|(_, consumer)| is_subscriber(consumer.role)).map(|(id, _)| *id);
-        }
-        self.active
+    /// Who gets the records of a queue with a single consumer. A subscriber that holds records comes first, so a new
+    /// leader chooses the one that its predecessor had; until `is_final`, that one may not have been heard of yet. A
+    /// subscriber of higher priority takes over when the active one holds nothing.
+    pub(super) fn single(&mut self, is_final: bool) -> Receivers {
+        let Some(&(Reverse(highest), first)) = self.subscribers.first() else { return Receivers::All };
+        let holding = || self.subscribers.iter().map(|(_, id)| *id).find(|id| self.all[id].held_count > 0);
+        let active = self.active.or_else(holding).unwrap_or(first);
+        let (active, receivers) = match &self.all[&active] {
+            consumer if consumer.priority == highest => (active, Receivers::Only(active)),
+            consumer if consumer.held_count == 0 => (first, Receivers::Only(first)),
+            _ => (active, Receivers::Nobody),
+        };
+        self.active = is_final.then_some(active);
+        receivers
     }
 }

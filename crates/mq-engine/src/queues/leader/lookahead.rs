@@ -4,6 +4,7 @@
 //! with what a scan has told about it. Nothing is delivered past an unread record: it may have the same key.
 
 use super::key_order::KeyOrder;
+use super::tally::Tally;
 use rangemap::RangeSet;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -35,6 +36,22 @@ pub(super) struct Depth {
     pub(super) bytes: u64,
 }
 
+/// How many records there are, and the size of their values.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Length {
+    pub(super) count: u64,
+    pub(super) value_bytes: u64,
+}
+
+impl Length {
+    pub(super) fn less(self, other: Length) -> Length {
+        Length {
+            count: self.count.saturating_sub(other.count),
+            value_bytes: self.value_bytes.saturating_sub(other.value_bytes),
+        }
+    }
+}
+
 #[derive(Default)]
 struct Lane {
     unread: RangeSet<u64>,
@@ -55,10 +72,12 @@ pub(super) struct Lookahead {
     lanes: BTreeMap<u32, Lane>,
     /// `None`: the queue has no key order.
     pub(super) keys: Option<KeyOrder>,
+    /// `None`: the queue has no limit on its length.
+    pub(super) tally: Option<Tally>,
     pub(super) depth: Depth,
     /// How many records all windows have, and the size of their values.
     pub(super) known_count: u64,
-    pub(super) value_bytes: u64,
+    value_bytes: u64,
 }
 
 impl Lane {
@@ -76,8 +95,9 @@ impl Lane {
 }
 
 impl Lookahead {
-    pub(super) fn new(has_key_order: bool) -> Lookahead {
-        Lookahead { keys: has_key_order.then(KeyOrder::default), ..Lookahead::default() }
+    pub(super) fn new(has_key_order: bool, has_length_limit: bool) -> Lookahead {
+        let (keys, tally) = (has_key_order.then(KeyOrder::default), has_length_limit.then(Tally::default));
+        Lookahead { keys, tally, ..Lookahead::default() }
     }
 
     /// Key order has one lane, also for records that got a level while the queue had priorities.
@@ -87,12 +107,15 @@ impl Lookahead {
 
     pub(super) fn add_unread(&mut self, level: u32, offsets: Range<u64>) {
         let level = self.lane_of(level);
+        self.tally.iter_mut().for_each(|tally| tally.add(offsets.clone()));
         self.lanes.entry(level).or_default().unread.insert(offsets);
     }
 
     pub(super) fn remove_unread(&mut self, level: u32, offsets: Range<u64>) {
         let level = self.lane_of(level);
-        if let Some(lane) = self.lanes.get_mut(&level).filter(|lane| lane.first_unread() < offsets.end) {
+        let lane = self.lanes.get_mut(&level).filter(|lane| lane.first_unread() < offsets.end);
+        if let Some(lane) = lane.filter(|_| !offsets.is_empty()) {
+            self.tally.iter_mut().for_each(|tally| tally.remove(offsets.clone()));
             lane.unread.remove(offsets);
         }
     }
@@ -189,6 +212,56 @@ impl Lookahead {
     /// About how many records could be delivered now.
     pub(super) fn available_count(&self) -> u64 {
         self.keys.as_ref().map_or(self.known_count, |keys| self.known_count.min(keys.candidates.len() as u64))
+    }
+
+    /// Whether there are records in the window, and each waits for an earlier one with its key.
+    pub(super) fn waits_for_keys(&mut self) -> bool {
+        if let Some((keys, lane)) = self.keys.as_mut().zip(self.lanes.get(&0)) {
+            first_in_key_order(keys, &lane.window);
+        }
+        self.is_held_up_by_keys()
+    }
+
+    /// The same, unless a record was added or taken since [`Lookahead::waits_for_keys`].
+    pub(super) fn is_held_up_by_keys(&self) -> bool {
+        self.known_count > 0 && self.available_count() == 0
+    }
+
+    /// The ready records that scans have seen.
+    pub(super) fn length(&self) -> Length {
+        let (count, value_bytes) = self.tally.as_ref().map_or((0, 0), |it| (it.count, it.value_bytes));
+        Length { count: self.known_count + count, value_bytes: self.value_bytes + value_bytes }
+    }
+
+    /// Those of them from this offset on. The size may be too large.
+    pub(super) fn length_from(&self, offset: u64) -> Length {
+        let counted = self
+            .tally
+            .as_ref()
+            .map(|it| Length { count: it.count_from(offset), value_bytes: it.value_bytes });
+        let mut length = counted.filter(|counted| counted.count > 0).unwrap_or_default();
+        for (_, known) in self.lanes.values().flat_map(|lane| lane.window.range(offset..)) {
+            length.count += 1;
+            length.value_bytes += u64::from(known.value_bytes);
+        }
+        length
+    }
+
+    /// The size of the values of the next so many records, as far as they are in the windows.
+    pub(super) fn first_bytes(&self, count: u64) -> u64 {
+        let known = self.lanes.values().rev().flat_map(|lane| lane.window.values());
+        known.take(count as usize).map(|known| u64::from(known.value_bytes)).sum()
+    }
+
+    /// The oldest offset that a limit on the length has yet to count.
+    pub(super) fn first_uncounted(&self) -> u64 {
+        self.tally.as_ref().map_or(u64::MAX, Tally::first_uncounted)
+    }
+
+    /// The offsets to count next, all below `end`.
+    pub(super) fn uncounted(&self, end: u64) -> Option<Range<u64>> {
+        let from = self.first_uncounted();
+        (from < end).then(|| from..end.min(from + SCAN_OFFSETS_MAX))
     }
 
     /// The oldest unread offset of a lane, or of all lanes.

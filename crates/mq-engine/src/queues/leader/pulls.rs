@@ -1,8 +1,11 @@
-//! Pulls: who waits for records, who gets which, and which records die instead.
+//! Pulls: who waits for records, and who gets which.
 //!
 //! No record is delivered before a *mark* above it is committed. So the next leader knows which records may have been
 //! delivered, although locks are not logged.
 
+use super::consumers::Receivers;
+use super::credit::Moment;
+use super::limits::Later;
 use super::lookahead::{Head, Known};
 use super::queue::Queue;
 use super::taken::{Hold, Lock};
@@ -12,8 +15,11 @@ use crate::api::Error;
 use crate::queues::backlog::QueueBacklog;
 use crate::queues::order::Change;
 use crate::queues::{
-    Cause, ConsumerId, Delivery, PULL_WAIT_MS_MAX, Presence, Pull, Pulled, Reply, Role, Token,
+    ConsumerId, Delivery, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Reply, Role, Token,
 };
+use mq_types::Index;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// How long a pull may wait beyond its time for records that are about to be known, in ms.
 const PREPARATION_MS_MAX: u64 = 1_500;
@@ -24,29 +30,27 @@ const PULL_RECORDS_MAX_COUNT: u32 = 8_192;
 /// A full backlog with so many parked and dead records gets no more: records that were never delivered wait.
 const FAILED_MAX_COUNT: u64 = STATE_BYTES_MAX / 128;
 
+#[derive(Clone, Copy)]
 pub(super) struct WaitingPull {
     pub(super) id: RequestId,
     pub(super) consumer: Option<ConsumerId>,
+    priority: i32,
+    /// Whether its consumer is no subscriber, and asks for each record. A single consumer does not keep it out.
+    is_of_holder: bool,
+    /// That of the prefetch which it has come with.
+    pub(super) revision: u64,
     pub(super) records_max: u32,
+    /// If it has no consumer: how many records it takes, or its caller will come for.
+    pub(super) anonymous_credit: u64,
     bytes_max: u64,
     lock_ms: u32,
+    secret: u64,
+    broker: Option<u32>,
     deadline_ms: u64,
-    arrival: Arrival,
-}
-
-/// When a pull has arrived. A record that comes while a pull waits goes to it, even if it has no time to live, or no
-/// room in the queue.
-#[derive(Clone, Copy)]
-struct Arrival {
-    /// `i64::MIN` while the clock is not believed.
-    wall_ms: i64,
-    end: u64,
-}
-
-impl Arrival {
-    fn now(around: &Surroundings<'_>) -> Arrival {
-        Arrival { wall_ms: around.turn.believed_wall_ms.unwrap_or(i64::MIN), end: around.offsets.end }
-    }
+    /// The end of the partition when it arrived.
+    arrival_end: u64,
+    /// It waits for this entry, or it would get later records before those that were given back before it came.
+    last_return: Index,
 }
 
 impl Queue {
@@ -59,13 +63,16 @@ impl Queue {
     ) -> Result<Option<Reply>, Error> {
         let lock_ms = if pull.lock_ms == 0 { self.config.lock_ms } else { pull.lock_ms };
         let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
-        let has_left = pull.presence.as_ref().is_some_and(|presence| presence.role() == Role::Gone);
-        let is_heard = pull.presence.map_or(Ok(true), |presence| self.hear(presence, lock_ms, around))?;
+        let role = pull.presence.as_ref().map(Presence::role);
+        let is_heard = pull.presence.map_or(Ok(true), |it| self.hear(it, pull.prefetch, lock_ms, around))?;
         self.used_at_ms = around.now_ms();
-        if has_left {
+        if role == Some(Role::Gone) {
             return Ok(Some(Reply::Pulled(self.nothing(around))));
         }
-        if !is_heard || (pull.records_max, pull.wait_ms) == (0, 0) {
+        let known = consumer.and_then(|id| self.consumers.all.get(&id));
+        let priority = known.map_or(0, |known| known.priority);
+        let is_outdated = known.zip(pull.prefetch).is_some_and(|(known, own)| known.has_replaced(&own));
+        if !is_heard || is_outdated || (pull.records_max, pull.wait_ms) == (0, 0) {
             let pulled = Pulled { is_unknown: !is_heard, ..self.nothing(around) };
             around.reply(id, Reply::Pulled(pulled));
             return Ok(None);
@@ -73,14 +80,33 @@ impl Queue {
         if self.pulls.len() >= WAITING_PULLS_MAX_COUNT + self.consumers.all.len() {
             self.end_pull(None, around);
         }
+        let (records_max, prefetch) =
+            (pull.records_max.min(PULL_RECORDS_MAX_COUNT), pull.prefetch.unwrap_or_default());
+        let credit = prefetch.records.min(PULL_RECORDS_MAX_COUNT.into()).max(records_max.into());
+        match consumer {
+            Some(consumer) => self.consumers.set_asked(consumer, records_max),
+            None if records_max > 0 => self.credit.caller_came(),
+            None => {}
+        }
         self.pulls.push_back(WaitingPull {
             id,
             consumer,
-            records_max: pull.records_max.min(PULL_RECORDS_MAX_COUNT),
+            priority,
+            is_of_holder: role == Some(Role::Holder),
+            revision: prefetch.revision,
+            records_max,
+            anonymous_credit: if consumer.is_none() { credit } else { 0 },
             bytes_max: pull.bytes_max,
             lock_ms,
+            secret: pull.secret,
+            broker: pull.broker.filter(|_| consumer.is_none()),
             deadline_ms: around.now_ms() + u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)),
-            arrival: Arrival::now(around),
+            arrival_end: around.offsets.end,
+            last_return: if mq_types::planted!("returned_record_overtaken") {
+                Index(0)
+            } else {
+                self.last_return
+            },
         });
         Ok(None)
     }
@@ -89,6 +115,7 @@ impl Queue {
     fn hear(
         &mut self,
         presence: Presence,
+        prefetch: Option<Prefetch>,
         lock_ms: u32,
         around: &mut Surroundings<'_>,
     ) -> Result<bool, Error> {
@@ -101,7 +128,7 @@ impl Queue {
             return Err(Error::QueueInUse { group: self.name.clone() });
         }
         self.end_pull(Some(id), around);
-        let consumer = self.consumers.hear(id, role, around.now_ms());
+        let consumer = self.consumers.hear(id, role, presence.priority, around.now_ms());
         let is_reply_lost = std::mem::replace(&mut consumer.sequence, presence.sequence) > presence.answered;
         let (seat, last_locks) = (consumer.seat, std::mem::take(&mut consumer.last_locks));
         if last_sequence.is_none() {
@@ -110,39 +137,62 @@ impl Queue {
         for token in last_locks.into_iter().filter(|_| is_reply_lost) {
             if self.lock_of(token).is_some() {
                 self.put_back(token.offset, around.backlog(self.id), true);
+                self.credit.restore(1);
             }
         }
         for token in presence.held.into_iter().flat_map(|held| held.tokens) {
-            self.claim(Lock { token, seat, expires_ms: around.now_ms() + u64::from(lock_ms) }, around);
+            self.claim(Lock::new(token, seat, around.now_ms() + u64::from(lock_ms)), around);
+        }
+        self.count_held();
+        prefetch.into_iter().for_each(|prefetch| self.consumers.set_prefetch(id, prefetch));
+        if last_sequence.is_none() && presence.answered > 0 {
+            self.credit.restore(self.consumers.all[&id].credit()); // it has had this credit at an earlier leader
         }
         if role == Role::Gone {
-            self.dismiss(&[id], around);
+            self.dismiss(&[id], !presence.is_interrupted, around);
         }
         Ok(true)
     }
 
-    /// Removes consumers. Their records count as failed, and are ready again before later ones are delivered.
-    pub(super) fn dismiss(&mut self, consumers: &[ConsumerId], around: &mut Surroundings<'_>) {
+    /// Removes consumers. Their records are ready again before later ones are delivered.
+    pub(super) fn dismiss(
+        &mut self,
+        consumers: &[ConsumerId],
+        have_failed: bool,
+        around: &mut Surroundings<'_>,
+    ) {
         if consumers.is_empty() {
             return;
         }
         consumers.iter().for_each(|consumer| self.end_pull(Some(*consumer), around));
-        let seats =
-            std::collections::BTreeSet::from_iter(consumers.iter().map(|id| self.consumers.remove(*id)));
+        let seats = BTreeSet::from_iter(consumers.iter().map(|id| self.consumers.remove(*id)));
         let held = self.taken.locks().filter(|lock| seats.contains(&lock.seat)).map(|lock| lock.token);
         for token in Vec::from_iter(held) {
-            self.fail(token, Some(0), around);
+            match have_failed {
+                true => self.fail(token, Some(0), around),
+                false => self.give_back(token.offset, around),
+            }
             self.paused_until = around.entry;
         }
     }
 
     /// Answers the oldest pull of this consumer, or of none, without records.
-    fn end_pull(&mut self, consumer: Option<ConsumerId>, around: &mut Surroundings<'_>) {
+    pub(super) fn end_pull(&mut self, consumer: Option<ConsumerId>, around: &mut Surroundings<'_>) {
         let at = self.pulls.iter().position(|pull| pull.consumer == consumer);
         if let Some(pull) = at.and_then(|at| self.pulls.remove(at)) {
-            let pulled = self.nothing(around);
-            around.reply(pull.id, Reply::Pulled(pulled));
+            self.answer(&pull, self.nothing(around), around);
         }
+    }
+
+    fn answer(&mut self, pull: &WaitingPull, pulled: Pulled, around: &mut Surroundings<'_>) {
+        match pull.consumer {
+            Some(consumer) => self.consumers.set_asked(consumer, 0),
+            None if pull.records_max == 0 && pulled.has_more => {
+                self.credit.expect_caller(pull.anonymous_credit, around.now_ms());
+            }
+            None => {}
+        }
+        around.reply(pull.id, Reply::Pulled(pulled));
     }
 
     fn nothing(&self, around: &Surroundings<'_>) -> Pulled {
@@ -154,77 +204,128 @@ impl Queue {
         Pulled { ready_count, subscribers_count, ..Pulled::default() }
     }
 
-    /// Deals the records that can be delivered among the pulls, the oldest pull first, and answers those that are over.
+    /// Deals the records that can be delivered among the pulls, by priority and then the oldest pull first, and answers
+    /// those that are over.
     pub(super) fn serve_pulls(&mut self, around: &mut Surroundings<'_>) {
         let Some(oldest_deadline_ms) = self.pulls.iter().map(|pull| pull.deadline_ms).min() else { return };
         let (backlog, now_ms) = (around.backlog(self.id), around.now_ms());
         self.raise_mark(backlog.first(), around);
-        let is_held_back = now_ms < self.grace_ends_ms || around.applied < self.paused_until;
+        // The pull of a single consumer's successor has come before the records were given back.
+        let last_return = if self.config.has_single_consumer { self.last_return } else { Index(0) };
+        let is_held_back = now_ms < self.grace_ends_ms || around.applied < self.paused_until.max(last_return);
         let may_deliver = !is_held_back && !self.has_too_many_dead(backlog);
-        let mut left = if may_deliver { self.lookahead.available_count() } else { 0 };
-        if left == 0 && now_ms < oldest_deadline_ms {
+        if !(may_deliver && self.lookahead.available_count() > 0) && now_ms < oldest_deadline_ms {
             return;
         }
-        let only =
-            (may_deliver && self.config.has_single_consumer).then(|| self.consumers.active()).flatten();
-        let share = left.div_ceil(if only.is_some() { 1 } else { self.pulls.len() as u64 });
-        for pull in std::mem::take(&mut self.pulls) {
-            let has_turn = left > 0 && only.is_none_or(|only| pull.consumer == Some(only));
-            let pulled = has_turn.then(|| self.deliver(&pull, share, around)).flatten();
-            let patience_ms =
-                if is_held_back || self.is_preparing(&pull, backlog) { PREPARATION_MS_MAX } else { 0 };
-            match pulled.or_else(|| (now_ms >= pull.deadline_ms + patience_ms).then(|| self.nothing(around)))
-            {
-                Some(pulled) => {
-                    // A pull that only asks comes back for records, so no more of them are woken than there are.
-                    left = left.saturating_sub((pulled.deliveries.len() as u64).max(pulled.has_more.into()));
-                    around.reply(pull.id, Reply::Pulled(pulled));
+        let receivers = if may_deliver { self.receivers(now_ms) } else { Receivers::Nobody };
+        let mut pulls = Vec::from(std::mem::take(&mut self.pulls));
+        pulls.sort_by_key(|pull| Reverse(pull.priority));
+        for equals in pulls.chunk_by(|one, next| one.priority == next.priority) {
+            let mut left = self.count_for(equals[0].priority, receivers, around);
+            let share = left.div_ceil(if receivers == Receivers::All { equals.len() as u64 } else { 1 });
+            for pull in equals {
+                let is_receiver = match receivers {
+                    Receivers::Only(active) => pull.consumer == Some(active) || pull.is_of_holder,
+                    Receivers::All => true,
+                    Receivers::Nobody => false,
+                };
+                let has_turn = left > 0 && is_receiver && pull.last_return <= around.applied;
+                let pulled = has_turn.then(|| self.deliver(pull, share.min(left), around)).flatten();
+                let is_over = |queue: &Queue| {
+                    let may_wait = || is_held_back || queue.is_preparing(pull, around);
+                    now_ms >= pull.deadline_ms
+                        && (now_ms >= pull.deadline_ms + PREPARATION_MS_MAX || !may_wait())
+                };
+                match pulled.or_else(|| is_over(self).then(|| self.nothing(around))) {
+                    Some(pulled) => {
+                        // A pull that only asks comes back for records, so no more of them are woken than there are.
+                        left =
+                            left.saturating_sub((pulled.deliveries.len() as u64).max(pulled.has_more.into()));
+                        self.answer(pull, pulled, around);
+                    }
+                    None => self.pulls.push_back(*pull),
                 }
-                None => self.pulls.push_back(pull),
+            }
+        }
+    }
+
+    /// How many records the pulls of this priority may get: those for which consumers of higher priority have no credit.
+    fn count_for(&mut self, priority: i32, receivers: Receivers, around: &Surroundings<'_>) -> u64 {
+        let available_count = self.lookahead.available_count();
+        match receivers {
+            Receivers::Nobody => 0,
+            Receivers::Only(_) => available_count,
+            Receivers::All => {
+                self.count_held();
+                let credit = self.consumers.credit_above(priority);
+                let count = match self.config.has_key_order {
+                    _ if credit == 0 || mq_types::planted!("priority_only_among_waiting_pulls") => {
+                        return available_count;
+                    }
+                    true => available_count,
+                    false => self.ready_count(around.backlog(self.id), around.offsets.end),
+                };
+                available_count.min(count.saturating_sub(credit))
             }
         }
     }
 
     /// Whether a record that was there before the pull may become deliverable by a scan or a commit.
-    fn is_preparing(&self, pull: &WaitingPull, backlog: &QueueBacklog) -> bool {
-        let is_unread = self.lookahead.first_unread(None) < pull.arrival.end && self.scan_pause.is_none();
+    fn is_preparing(&self, pull: &WaitingPull, around: &Surroundings<'_>) -> bool {
+        let is_unread = self.lookahead.first_unread(None) < pull.arrival_end && self.scan_pause.is_none();
         (is_unread
             && !(self.is_read_far_enough
                 && self.lookahead.known_count >= self.lookahead.depth.records as u64 / 2))
             || self.taken.returning_count > 0
-            || (backlog.mark < self.ordered_mark && self.lookahead.known_count > 0)
+            || self.awaits_counting(pull.arrival_end, around)
+            || (around.backlog(self.id).mark < self.ordered_mark && self.lookahead.known_count > 0)
     }
 
     /// Locks up to `share` records for a pull. `None`: there is none for it.
     fn deliver(&mut self, pull: &WaitingPull, share: u64, around: &mut Surroundings<'_>) -> Option<Pulled> {
         let sorting_from = self.sorting.front().map_or(u64::MAX, |oldest| oldest.1);
-        if self.sorts(around) && self.lookahead.first_unread(Some(0)).min(sorting_from) < pull.arrival.end {
+        if self.sorts(around) && self.lookahead.first_unread(Some(0)).min(sorting_from) < pull.arrival_end {
             return None; // a record of higher priority may be among those that have no level yet
         }
-        if self.drops_head() && self.is_scanning && self.lookahead.first_unread(None) < pull.arrival.end {
-            return None; // the records that are being scanned may push the oldest ones out
+        if self.awaits_counting(pull.arrival_end, around) {
+            return None;
         }
         let seat =
             pull.consumer.and_then(|id| self.consumers.all.get(&id)).map_or(0, |consumer| consumer.seat);
         let expires_ms = around.now_ms() + u64::from(pull.lock_ms);
         let (mut deliveries, mut size_bytes) = (Vec::new(), 0);
-        let mut next = Some(self.next_for(pull.arrival, around)?);
+        let mut later = None;
+        let mut next = Some(self.next_to_deliver(&mut later, around)?);
         while let Some(Head { offset, known, .. }) = next.filter(|head| {
             let fits =
                 deliveries.is_empty() || size_bytes + u64::from(head.known.size_bytes) <= pull.bytes_max;
             fits && (deliveries.len() as u64) < share.min(pull.records_max.into())
         }) {
             *around.last_lock += 1;
-            let token =
-                Token { term: around.term.0, number: *around.last_lock, offset, attempts: known.attempts };
-            self.hold(offset, Hold::Locked(Lock { token, seat, expires_ms }), around);
+            let (term, number) = (around.term.0, *around.last_lock);
+            let token = Token { term, number, offset, attempts: known.attempts, secret: pull.secret };
+            let lock = Lock {
+                size_bytes: known.size_bytes,
+                broker: pull.broker,
+                ..Lock::new(token, seat, expires_ms)
+            };
+            self.hold(offset, Hold::Locked(lock), around);
+            self.credit.use_one();
             let is_redelivered = known.was_delivered || offset < self.inherited_mark;
             self.totals.delivered += 1;
             self.totals.redelivered += u64::from(is_redelivered);
             size_bytes += u64::from(known.size_bytes);
             let location = around.state.locate(offset).0;
-            deliveries.push(Delivery { token, location, size_bytes: known.size_bytes, is_redelivered });
-            next = self.next_for(pull.arrival, around);
+            let status = known.was_delivered.then(|| around.backlog(self.id).status(offset)).flatten();
+            let returns_count = status.map_or(0, |status| status.returns_count);
+            deliveries.push(Delivery {
+                token,
+                location,
+                size_bytes: known.size_bytes,
+                is_redelivered,
+                returns_count,
+            });
+            next = self.next_to_deliver(&mut later, around);
         }
         if let Some(consumer) = pull.consumer.and_then(|id| self.consumers.all.get_mut(&id)) {
             consumer.last_locks.extend(deliveries.iter().map(|delivery| delivery.token));
@@ -232,17 +333,15 @@ impl Queue {
         Some(Pulled { deliveries, lock_ms: pull.lock_ms, has_more: next.is_some(), ..self.nothing(around) })
     }
 
-    /// The record to deliver next. Records before it that should have died before the pull came do so now.
-    fn next_for(&mut self, arrival: Arrival, around: &mut Surroundings<'_>) -> Option<Head> {
+    /// The record to deliver next. Records before it that should have died before there was credit do so now.
+    fn next_to_deliver(&mut self, later: &mut Later, around: &mut Surroundings<'_>) -> Option<Head> {
         let backlog = around.backlog(self.id);
         let takes_new = !self.is_choked(backlog, around);
         while around.locks_left > 0 {
             let is_allowed = |known: &Known| takes_new || known.was_delivered || known.was_delayed;
             let head = self.lookahead.head(self.readable_end(around), is_allowed)?;
-            if head.known.expires_at_ms < arrival.wall_ms {
-                self.bury(head.offset, Cause::Expired, "", around);
-            } else if head.offset < arrival.end && self.is_too_long(backlog, around.offsets.end) {
-                self.bury(head.offset, Cause::Overflow, "", around);
+            if let Some(cause) = self.missed_death(&head, later, Moment::now(around)) {
+                self.bury(head.offset, cause, "", around);
             } else {
                 self.raise_mark(head.offset, around);
                 let mark =
@@ -273,72 +372,6 @@ impl Queue {
         if offset + ahead.div_ceil(2) > self.ordered_mark {
             self.ordered_mark = offset + ahead;
             around.orders.add(self.id, Change::Mark(self.ordered_mark), 0..0);
-        }
-    }
-
-    /// Lets the oldest records die that have expired, or for which the queue has no room. A waiting pull may yet get
-    /// them, once the mark is committed.
-    pub(super) fn shed(&mut self, around: &mut Surroundings<'_>) {
-        let (backlog, now) = (around.backlog(self.id), Arrival::now(around));
-        let is_promised =
-            !self.pulls.is_empty() && (backlog.mark < self.ordered_mark || !self.sorting.is_empty());
-        while around.locks_left > 0
-            && !is_promised
-            && around.now_ms() >= self.grace_ends_ms
-            && !(around.is_full && self.config.keeps_dead_letters)
-        {
-            let expired = self.lookahead.oldest().find(|head| head.known.expires_at_ms < now.wall_ms);
-            let surplus = || {
-                let oldest =
-                    self.is_too_long(backlog, now.end).then(|| self.lookahead.oldest().next()).flatten();
-                oldest.filter(|head| head.offset < self.lookahead.first_unread(Some(head.level)))
-            };
-            match expired.map(|head| (head, Cause::Expired)).or_else(|| Some((surplus()?, Cause::Overflow))) {
-                Some((head, cause)) => self.bury(head.offset, cause, "", around),
-                None => return,
-            }
-        }
-    }
-
-    /// How many records below `end` wait for a consumer.
-    pub(super) fn ready_count(&self, backlog: &QueueBacklog, end: u64) -> u64 {
-        let busy_count = backlog.parked_count() + backlog.dead_count() + self.taken.len() as u64;
-        (backlog.count_below(end) + self.taken.returning_count).saturating_sub(busy_count)
-    }
-
-    /// How many records are ready, and the size of their values. Unread offsets may have no record, or a delayed one, so
-    /// they count only if the windows have no room for them, and then like the records that are known.
-    fn length(&self, backlog: &QueueBacklog, end: u64) -> (u64, u64) {
-        let (known_count, bytes) = (self.lookahead.known_count, self.lookahead.value_bytes);
-        if !self.is_read_far_enough
-            || known_count == 0
-            || self.lookahead.first_unread(None) >= self.scanned_end
-        {
-            return (known_count, bytes);
-        }
-        let ready_count = self.ready_count(backlog, end);
-        (ready_count, ready_count.saturating_mul(bytes / known_count).max(bytes))
-    }
-
-    pub(super) fn drops_head(&self) -> bool {
-        !self.config.refuses_overflow
-            && (self.config.ready_records_max.is_some() || self.config.bytes_max.is_some())
-    }
-
-    fn is_too_long(&self, backlog: &QueueBacklog, end: u64) -> bool {
-        self.drops_head() && {
-            let (count, bytes) = self.length(backlog, end);
-            self.config.ready_records_max.is_some_and(|max| count > max)
-                || self.config.bytes_max.is_some_and(|max| bytes > max)
-        }
-    }
-
-    /// How many more records the queue takes; `None`: it refuses none.
-    pub(super) fn room(&self, backlog: &QueueBacklog, next_offset: u64) -> Option<u64> {
-        let ready_count = self.config.refuses_overflow.then(|| self.ready_count(backlog, next_offset))?;
-        match self.config.bytes_max.is_some_and(|max| self.length(backlog, next_offset).1 >= max) {
-            true => Some(0),
-            false => self.config.ready_records_max.map(|max| max.saturating_sub(ready_count)),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Surroundings;
 use super::consumers::Consumers;
+use super::credit::FreeCredit;
 use super::lookahead::{Known, Lookahead};
 use super::pulls::WaitingPull;
 use super::taken::{Hold, TakenRecords};
@@ -16,6 +17,8 @@ use std::collections::{BTreeSet, VecDeque};
 
 /// For how long a new leader delivers nothing if its predecessor may have, in ms. Consumers name their locks meanwhile.
 const GRACE_MS: u64 = 500;
+/// For how long a new leader drops nothing if its predecessor had consumers, in ms. They tell their credit meanwhile.
+const SHEDDING_GRACE_MS: u64 = 1_000;
 /// How many runs of parked records one turn wakes at most.
 const WAKES_PER_TURN_MAX_COUNT: usize = 16_384;
 
@@ -37,17 +40,20 @@ pub(super) struct Queue {
     pub(super) sorting: VecDeque<(Index, u64)>,
     pub(super) consumers: Consumers,
     pub(super) pulls: VecDeque<WaitingPull>,
+    pub(super) credit: FreeCredit,
     /// Records below this offset may have been delivered by an earlier leader, or before a restart.
     pub(super) inherited_mark: u64,
     /// The highest mark that was ordered.
     pub(super) ordered_mark: u64,
     pub(super) grace_ends_ms: u64,
+    pub(super) sheds_from_ms: Option<u64>,
+    /// The newest entry that makes delivered records ready again.
+    pub(super) last_return: Index,
     /// Nothing is delivered until this entry is applied, which changes what comes next.
     pub(super) paused_until: Index,
     pub(super) is_scanning: bool,
-    /// Whether the windows wanted no more of the records below `scanned_end` when they were last asked.
+    /// Whether the windows wanted no more records when they were last asked.
     pub(super) is_read_far_enough: bool,
-    pub(super) scanned_end: u64,
     /// Why the last scan has failed or stopped, and when to scan again.
     pub(super) scan_pause: Option<(String, u64)>,
     /// Records that are located below this offset should be appended again.
@@ -78,13 +84,15 @@ impl Queue {
             sorting: VecDeque::new(),
             consumers: Consumers::default(),
             pulls: VecDeque::new(),
+            credit: FreeCredit::default(),
             inherited_mark,
             ordered_mark: backlog.mark,
             grace_ends_ms: if backlog.first() < inherited_mark { now_ms + GRACE_MS } else { 0 },
+            sheds_from_ms: (mark > 0).then_some(now_ms + SHEDDING_GRACE_MS),
+            last_return: Index(0),
             paused_until: Index(0),
             is_scanning: false,
             is_read_far_enough: false,
-            scanned_end: 0,
             scan_pause: None,
             pinning_below: 0,
             has_buried: backlog.dead_count() > 0,
@@ -104,13 +112,13 @@ impl Queue {
 
     /// The backlog was replaced, and all locks have ended.
     pub(super) fn restarted(&mut self, backlog: &QueueBacklog) {
-        self.taken = TakenRecords::default();
+        self.taken.free(0..END, |_, _| {});
         self.rebuild(backlog);
     }
 
     /// Forgets all that scans have told.
     fn rebuild(&mut self, backlog: &QueueBacklog) {
-        self.lookahead = Lookahead::new(self.config.has_key_order);
+        self.lookahead = Lookahead::new(self.config.has_key_order, self.has_length_limit());
         self.parked.clear();
         for offset in Vec::from_iter(self.taken.iter().map(|(offset, _)| offset)) {
             self.taken.known_mut(offset).map(Option::take);
@@ -201,7 +209,10 @@ impl Queue {
         let lookahead = &mut self.lookahead;
         self.taken.hold(offset, hold, || {
             around.locks_left = around.locks_left.saturating_sub(1);
-            let known = lookahead.take(around.backlog(self.id).status(offset)?.level, offset)?;
+            let Some(known) = lookahead.take(around.backlog(self.id).status(offset)?.level, offset) else {
+                lookahead.tally.iter_mut().for_each(|tally| tally.take(offset));
+                return None;
+            };
             lookahead.keys.iter_mut().for_each(|keys| keys.add_taken(known.key, offset));
             Some(known)
         });
@@ -211,6 +222,9 @@ impl Queue {
     pub(super) fn change(&mut self, offset: u64, change: Change, around: &mut Surroundings<'_>) {
         let returns = matches!(change, Change::Sort(_) | Change::Defer(Deferral { due_ms: None, .. }));
         self.hold(offset, Hold::Changing { entry: around.entry, returns }, around);
+        if matches!(change, Change::Defer(Deferral { due_ms: None, .. })) {
+            self.last_return = around.entry;
+        }
         if change != Change::Settle(()) {
             self.changing.push_back((around.entry, offset));
         } else if mq_types::planted!("key_freed_when_the_ack_arrives")
@@ -242,6 +256,8 @@ impl Queue {
         let (now_ms, wall_ms) = (turn.now.monotonic_ms, turn.now.wall_ms);
         !self.pulls.is_empty()
             || !self.consumers.all.is_empty()
+            || self.credit.expects_callers()
+            || self.sheds_from_ms.is_some_and(|from_ms| from_ms <= now_ms)
             || self.scan_pause.is_some()
             || self.is_abandoned(now_ms)
             || self.taken.next_expiry_ms.is_some_and(|at_ms| at_ms <= now_ms)
@@ -253,8 +269,14 @@ impl Queue {
     pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
         let (now_ms, wall_ms) = (around.now_ms(), around.turn.now.wall_ms);
         let expired = self.consumers.expired(now_ms);
-        self.dismiss(&expired, around);
-        self.taken.expired(now_ms).into_iter().for_each(|token| self.fail(token, None, around));
+        // Brokers renew the leases, so it is the broker that has failed.
+        self.dismiss(&expired, mq_types::planted!("broker_failure_counts_an_attempt"), around);
+        for lock in self.taken.expired(now_ms) {
+            match lock.is_excused {
+                true => self.give_back(lock.token.offset, around),
+                false => self.fail(lock.token, None, around),
+            }
+        }
         let mut woken_count = 0;
         while let Some(&(_, start, end)) = self.parked.first().filter(|first| first.0 <= wall_ms)
             && woken_count < WAKES_PER_TURN_MAX_COUNT
@@ -271,7 +293,9 @@ impl Queue {
                 around.orders.add(self.id, Change::Subscribe(()), 0..0);
             }
         }
+        self.count_credit(around);
         self.serve_pulls(around);
+        self.count_credit(around);
         self.shed(around);
         self.scan_ahead(around);
     }

@@ -11,7 +11,7 @@ use std::ops::Range;
 
 /// How far a queue with consumers looks ahead. The shell still has these records decoded when they are delivered.
 const BUSY_DEPTH: Depth = Depth { records: 4_096, bytes: 8 << 20 };
-/// How far a queue looks that must find other keys, or know its length.
+/// How far a queue looks that must find other keys.
 const WIDE_DEPTH: Depth = Depth { records: 65_536, bytes: u64::MAX };
 /// How far a queue without consumers looks: it only has to see when its oldest records expire.
 const IDLE_DEPTH: Depth = Depth { records: WINDOW_RECORDS_MIN, bytes: 1 << 20 };
@@ -22,25 +22,25 @@ impl Queue {
     pub(super) fn scan_ahead(&mut self, around: &mut Surroundings<'_>) {
         let is_busy = !self.pulls.is_empty() || self.taken.len() > 0 || self.consumers.subscribers_count > 0;
         self.lookahead.depth = match is_busy {
-            _ if self.config.bytes_max.is_some() => WIDE_DEPTH,
             true if self.config.has_key_order => WIDE_DEPTH,
-            _ if let Some(max) = self.config.ready_records_max.filter(|_| self.drops_head()) => {
-                let records = max
-                    .saturating_add(WINDOW_RECORDS_MIN as u64)
-                    .saturating_mul(2)
-                    .min(WIDE_DEPTH.records as u64);
-                Depth { records: records as usize, ..WIDE_DEPTH }
-            }
-            true => BUSY_DEPTH,
-            false => IDLE_DEPTH,
+            false if !self.drops_head() => IDLE_DEPTH,
+            _ => BUSY_DEPTH,
         };
         let is_paused = self.scan_pause.as_ref().is_some_and(|pause| around.now_ms() < pause.1);
         self.is_read_far_enough = false;
         if self.is_scanning || is_paused || around.locks_left == 0 {
             return;
         }
-        let Some(wanted) = self.lookahead.wanted(around.offsets.end, self.sorts(around)) else {
-            (self.scan_pause, self.is_read_far_enough, self.scanned_end) = (None, true, around.offsets.end);
+        let wanted = self.lookahead.wanted(around.offsets.end, self.sorts(around));
+        self.is_read_far_enough = wanted.is_none();
+        // Otherwise new records that need their levels could put off the count for ever, and with it the deliveries.
+        let is_count_awaited = self.awaits_counting(around.offsets.end, around);
+        let wanted =
+            wanted.filter(|wanted| !is_count_awaited || wanted.start <= self.lookahead.first_uncounted());
+        let uncounted =
+            || self.lookahead.uncounted(around.offsets.end).filter(|_| self.needs_counting(around));
+        let Some(wanted) = wanted.or_else(uncounted) else {
+            self.scan_pause = None;
             return;
         };
         let (location, same_until) = around.state.locate(wanted.start);
@@ -94,7 +94,7 @@ impl Queue {
         });
     }
 
-    /// Reads unread records of one lane, as far as its window has room.
+    /// Reads unread records of one lane, as far as its window has room. A limit on the length counts the others.
     fn read_run(
         &mut self,
         level: u32,
@@ -104,28 +104,42 @@ impl Queue {
         around: &mut Surroundings<'_>,
     ) -> Result<(), String> {
         let position = |offset: u64| records.partition_point(|facts| facts.location < offset + distance);
-        let (mut next, mut outcome) = (run.start, Ok(true));
-        for (offsets, status) in around.backlog(self.id).within(run.clone()) {
+        // The offsets from `placed.start` to `placed.end` are read, and not yet removed from the unread ones.
+        let (mut placed, mut outcome) = (run.start..run.start, Ok(()));
+        let mut has_room =
+            self.lookahead.tally.is_none() || self.lookahead.first_unread(Some(level)) >= run.start;
+        'reading: for (offsets, status) in around.backlog(self.id).within(run.clone()) {
             let has_taken = self.taken.overlaps(offsets.clone());
             for facts in &records[position(offsets.start)..position(offsets.end)] {
                 let offset = facts.location - distance;
-                self.skip(next..offset, around);
-                outcome = self.read_record(offset, status, facts, has_taken, around);
-                next = offset + u64::from(outcome == Ok(true));
-                if outcome != Ok(true) {
-                    break;
+                self.skip(placed.end..offset, around);
+                placed.end = offset;
+                let is_placed = match self.read_record(offset, status, facts, has_taken, around) {
+                    Ok(None) => true,
+                    Ok(Some(known)) => has_room && self.lookahead.put(status.level, offset, known),
+                    Err(problem) => {
+                        outcome = Err(problem);
+                        break 'reading;
+                    }
+                };
+                match &mut self.lookahead.tally {
+                    None if is_placed => {}
+                    None => break 'reading,
+                    Some(tally) if is_placed => tally.uncount(offset, facts.value_bytes),
+                    Some(tally) => {
+                        tally.count(offset, facts.value_bytes);
+                        self.lookahead.remove_unread(level, placed.clone());
+                        placed.start = offset + 1;
+                        has_room = false;
+                    }
                 }
+                placed.end = offset + 1;
             }
-            if outcome != Ok(true) {
-                break;
-            }
-            self.skip(next..offsets.end, around);
-            next = offsets.end;
+            self.skip(placed.end..offsets.end, around);
+            placed.end = offsets.end;
         }
-        if run.start < next {
-            self.lookahead.remove_unread(level, run.start..next);
-        }
-        outcome.map(drop)
+        self.lookahead.remove_unread(level, placed);
+        outcome
     }
 
     /// Settles offsets without a record: markers, aborted records, and those that compaction has removed.
@@ -139,7 +153,7 @@ impl Queue {
         }
     }
 
-    /// Returns whether the record has found a place; `false`: its window is full.
+    /// Returns what is known of the record if it belongs into its window; `None`: it is taken.
     fn read_record(
         &mut self,
         offset: u64,
@@ -147,11 +161,11 @@ impl Queue {
         facts: &Facts,
         may_be_taken: bool,
         around: &mut Surroundings<'_>,
-    ) -> Result<bool, String> {
+    ) -> Result<Option<Known>, String> {
         let known = self.known(offset, facts, status);
         if may_be_taken && self.taken.get(offset).is_some() {
             self.note_taken(offset, known);
-            return Ok(true);
+            return Ok(None);
         }
         let before = self.lookahead.keys.as_ref().and_then(|keys| keys.before(known.key, offset));
         let parked_behind = before.and_then(|before| around.backlog(self.id).status(before)?.due_ms);
@@ -180,10 +194,10 @@ impl Queue {
                 around,
             );
         } else if !is_sorted {
-            return Ok(self.lookahead.put(status.level, offset, known));
+            return Ok(Some(known));
         }
         self.note_taken(offset, known);
-        Ok(true)
+        Ok(None)
     }
 
     fn note_taken(&mut self, offset: u64, known: Known) {

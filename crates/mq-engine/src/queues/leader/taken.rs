@@ -3,7 +3,7 @@
 
 use super::lookahead::Known;
 use crate::queues::Token;
-use mq_types::Index;
+use mq_types::{BrokerId, Index};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Range;
@@ -15,6 +15,26 @@ pub(super) struct Lock {
     /// The consumer's seat; 0: the lock belongs to nobody.
     pub(super) seat: u64,
     pub(super) expires_ms: u64,
+    /// What the record takes of its consumer's prefetch; 0 for a lock of an earlier leader.
+    pub(super) size_bytes: u32,
+    /// The broker that has handed out the record, if the lock belongs to nobody.
+    pub(super) broker: Option<u32>,
+    /// Whether that broker has gone down, so that the client may never have got the record, or cannot acknowledge it.
+    pub(super) is_excused: bool,
+}
+
+impl Lock {
+    pub(super) fn new(token: Token, seat: u64, expires_ms: u64) -> Lock {
+        Lock { token, seat, expires_ms, size_bytes: 0, broker: None, is_excused: false }
+    }
+}
+
+/// How many locks a consumer has got, or lost if that is negative, and the size of their records.
+#[derive(Clone, Copy)]
+pub(super) struct HeldChange {
+    pub(super) seat: u64,
+    pub(super) count: i64,
+    pub(super) bytes: i64,
 }
 
 /// Why a record is taken.
@@ -42,6 +62,8 @@ pub(super) struct TakenRecords {
     pub(super) returning_count: u64,
     /// No lock expires before this time.
     pub(super) next_expiry_ms: Option<u64>,
+    /// What the consumers have not been told yet. Each turn tells them, which is cheaper than a lookup for each record.
+    pub(super) held_changes: Vec<HeldChange>,
 }
 
 impl TakenRecords {
@@ -101,18 +123,37 @@ impl TakenRecords {
         self.records = records;
     }
 
+    /// Notes that a broker is down.
+    pub(super) fn excuse(&mut self, broker: BrokerId) {
+        for record in self.records.values_mut() {
+            if let Hold::Locked(lock) = &mut record.hold {
+                lock.is_excused |= lock.broker == Some(broker.0);
+            }
+        }
+    }
+
     /// The locks that have expired.
-    pub(super) fn expired(&mut self, now_ms: u64) -> Vec<Token> {
+    pub(super) fn expired(&mut self, now_ms: u64) -> Vec<Lock> {
         if self.next_expiry_ms.is_none_or(|next_ms| now_ms < next_ms) {
             return Vec::new();
         }
         self.next_expiry_ms = self.locks().map(|lock| lock.expires_ms).filter(|at_ms| *at_ms > now_ms).min();
-        self.locks().filter(|lock| lock.expires_ms <= now_ms).map(|lock| lock.token).collect()
+        self.locks().filter(|lock| lock.expires_ms <= now_ms).copied().collect()
     }
 
     fn count(&mut self, hold: Hold, sign: i64) {
         match hold {
-            Hold::Locked(_) => self.locked_count = self.locked_count.strict_add_signed(sign),
+            Hold::Locked(Lock { seat, size_bytes, .. }) => {
+                self.locked_count = self.locked_count.strict_add_signed(sign);
+                let bytes = sign * i64::from(size_bytes);
+                match self.held_changes.last_mut() {
+                    Some(last) if last.seat == seat => {
+                        last.count += sign;
+                        last.bytes += bytes;
+                    }
+                    _ => self.held_changes.push(HeldChange { seat, count: sign, bytes }),
+                }
+            }
             Hold::Changing { returns: true, .. } => {
                 self.returning_count = self.returning_count.strict_add_signed(sign);
             }

@@ -2,7 +2,7 @@
 
 use super::{PLAIN, Queue, batch};
 use mq_engine::api::Error;
-use mq_engine::queues::{Cause, Operation, Verdict};
+use mq_engine::queues::{Cause, DELIVER_AT_HEADER, Offsets, Operation, Verdict};
 use mq_types::batch::NewRecord;
 
 #[test]
@@ -70,4 +70,27 @@ fn a_partition_has_a_limited_number_of_locks() {
     assert!(queue.summary().obstacle.contains("must acknowledge"));
     queue.ack(Verdict::Accept, &first);
     assert_eq!(queue.pull_all(), [LOCKS_MAX_COUNT, LOCKS_MAX_COUNT + 1]);
+}
+
+#[test]
+fn a_limit_counts_records_beyond_the_window_and_no_delayed_ones() {
+    const COUNT: u64 = 10 * 512;
+    for limit in [("length.max", COUNT), ("length.max.bytes", COUNT * 10)] {
+        let mut queue = Queue::with(&[(limit.0, &limit.1.to_string())]);
+        (0..10).for_each(|_| queue.send(&[PLAIN; 512]));
+        (0..3).for_each(|_| queue.send_with(DELIVER_AT_HEADER, i64::MAX));
+        assert_eq!(queue.counts(), [COUNT, 0, 3, 0], "{limit:?}");
+        queue.call(Operation::Cancel(Offsets { offsets: vec![COUNT - 1] })).unwrap();
+        queue.send(&[PLAIN; 3]);
+        assert_eq!(queue.dead(), [(0, Cause::Overflow), (1, Cause::Overflow)], "{limit:?}");
+    }
+}
+
+#[test]
+fn a_queue_that_refuses_counts_no_delayed_records() {
+    let mut queue = Queue::with(&[("length.max", "101"), ("overflow", "refuse")]);
+    queue.send(&[PLAIN; 100]);
+    (0..3).for_each(|_| queue.send_with(DELIVER_AT_HEADER, i64::MAX));
+    queue.send(&[PLAIN]);
+    assert_eq!(queue.counts(), [101, 0, 3, 0]);
 }

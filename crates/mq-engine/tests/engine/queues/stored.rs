@@ -5,7 +5,7 @@ use crate::shell::Broker;
 use mq_engine::api::Request;
 use mq_engine::controller::QueueAction;
 use mq_engine::queues::{Offsets, Operation, PRIORITY_HEADER, Verdict};
-use mq_types::Offset;
+use mq_types::{Level, Offset};
 use std::fmt::Write;
 
 const ORDERS: [&str; 16] = [
@@ -47,8 +47,8 @@ fn hex(bytes: &[u8]) -> String {
 
 /// A queue with records in all states, of which the first is deleted and the second was copied. The deletion has
 /// stored a snapshot.
-fn with_all_states() -> Queue {
-    let mut queue = Queue::with(&[("priority.max", "1")]);
+fn with_all_states(level: Level) -> Queue {
+    let mut queue = Queue::at_level(level, &[("priority.max", "1")]);
     queue.send(&[PLAIN; 5]);
     queue.send_with(PRIORITY_HEADER, 1);
     let tokens = queue.pull(6);
@@ -70,7 +70,7 @@ fn with_all_states() -> Queue {
 
 #[test]
 fn orders_keep_their_bytes() {
-    let mut queue = with_all_states();
+    let mut queue = with_all_states(Level::FIRST);
     queue.broker.pass(1_000);
     queue.call(Operation::Purge(false)).unwrap();
     queue.call(Operation::Restart(3)).unwrap();
@@ -81,7 +81,7 @@ fn orders_keep_their_bytes() {
 
 #[test]
 fn a_snapshot_keeps_its_bytes_and_restores_all_states() {
-    let mut queue = with_all_states();
+    let mut queue = with_all_states(Level::FIRST);
     assert_eq!(hex(&queue.broker.stored(QUORUM).snapshot.as_ref().unwrap().data), SNAPSHOT);
     let counts = queue.counts();
     assert_eq!((counts, queue.summary().trimmed_count), ([2, 0, 1, 1], 1));
@@ -89,6 +89,17 @@ fn a_snapshot_keeps_its_bytes_and_restores_all_states() {
     queue.broker.pass(700);
     assert_eq!((queue.counts(), queue.summary().trimmed_count), (counts, 1));
     assert_eq!(queue.pull_all(), [2, 4]);
+}
+
+#[test]
+fn level_two_counts_returns_in_orders_and_snapshots() {
+    let queue = with_all_states(Level::SECOND);
+    let stored = queue.broker.stored(QUORUM);
+    assert_eq!(hex(stored.controls()[7]), "120e0a0c0807120204013a0418012801");
+    let expected = SNAPSHOT
+        .replace("a20157", "a20159")
+        .replace("120a080410011a0408011801", "120c080410011a06080118014001");
+    assert_eq!(hex(&stored.snapshot.as_ref().unwrap().data), expected);
 }
 
 /// Otherwise a queue with `start=latest` would begin at the log start, and all its records would count as redelivered.

@@ -17,7 +17,7 @@ use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::BoxStream;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
-use mq_broker::queues::{Ack, Role, Token, Verdict};
+use mq_broker::queues::{Ack, Token, Verdict};
 use mq_broker::{Credit, Locked, QueuePartition, SubscribeOptions, Subscription};
 use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
@@ -285,7 +285,7 @@ fn options(start: &v1::StreamingPullStart, label: String) -> Result<SubscribeOpt
         bytes => bytes,
     };
     let lock_ms = not_negative("lock_ms", start.lock_ms)?;
-    Ok(SubscribeOptions { credit: Credit { records, bytes }, lock_ms, role: Role::Subscriber, label })
+    Ok(SubscribeOptions { credit: Credit { records, bytes }, lock_ms, label, ..SubscribeOptions::default() })
 }
 
 /// The response with these records; `None` if none of them could be read.

@@ -1,11 +1,12 @@
-//! Workers pull jobs and acknowledge them. They fail jobs, forget them, stall, leave, die, lose replies, and send acks
-//! late and twice.
+//! Workers pull jobs and acknowledge them. They fail jobs, forget them, stall, leave, die, lose replies, change their
+//! prefetch, guess tokens, and send acks late and twice.
 
 use super::{JobCall, Jobs, WORKERS_COUNT};
-use crate::job::QUEUES;
+use crate::job::{GREEDY_CREDIT, QUEUES};
 use crate::sometimes;
 use mq_engine::queues::{
-    Ack, Acknowledge, ConsumerId, Holder, Operation, Presence, Pull, Reply, Role, Token, Verdict,
+    Ack, Acknowledge, ConsumerId, Holder, LOCK_SECRETS, Operation, PREFETCH_CHANGES, Prefetch,
+    PrefetchChange, Presence, Pull, Reply, Role, Token, Verdict,
 };
 
 /// In one of so many turns a worker stalls, and in as many it leaves, or dies.
@@ -13,14 +14,17 @@ const UPSET_TURNS: u64 = 400;
 const STALL_US_MAX: u64 = 12_000_000;
 const WAIT_MS_MAX: u64 = 2_500;
 const STRAGGLERS_COUNT_MAX: usize = 16;
+/// For one in so many deliveries, somebody sends an ack with all of the token but its secret.
+const GUESSES_ONE_IN: u64 = 100;
 
 #[derive(Debug)]
 pub(super) struct Worker {
-    number: u64,
+    id: ConsumerId,
     queue: usize,
     /// `None`: its locks belong to nobody.
     holder: Option<Holder>,
-    credit: u64,
+    prefetch: Prefetch,
+    priority: i32,
     is_pulling: bool,
     wakes_at_us: u64,
     /// The acks that it will send, and when.
@@ -33,9 +37,9 @@ impl Worker {
     }
 }
 
-fn pull(presence: Option<Presence>, records_max: u64, wait_ms: u64) -> Operation {
+fn pull(presence: Option<Presence>, records_max: u64, wait_ms: u64) -> Pull {
     let (records_max, wait_ms) = (records_max as u32, wait_ms as u32);
-    Operation::Pull(Pull { presence, records_max, bytes_max: 2_000, wait_ms, lock_ms: 0 })
+    Pull { presence, records_max, bytes_max: 2_000, wait_ms, ..Pull::default() }
 }
 
 impl Jobs {
@@ -53,6 +57,7 @@ impl Jobs {
                 _ if now_us < self.workers[slot].wakes_at_us => {}
                 0 => self.workers[slot].wakes_at_us = now_us + self.random.scaled(500_000..=STALL_US_MAX),
                 upset @ (1 | 2) => self.replace(slot, brokers, upset == 1),
+                3..8 => self.change_prefetch(slot),
                 _ => self.work(slot, now_us),
             }
         }
@@ -63,7 +68,7 @@ impl Jobs {
         }
         if self.former_leader.is_some() && !is_healed && self.random.one_in(4) {
             let queue = self.random.below(2) as usize;
-            self.ask(queue, pull(None, 4, 0), JobCall::Stray { queue });
+            self.ask(queue, Operation::Pull(pull(None, 4, 0)), JobCall::Stray { queue });
         }
     }
 
@@ -71,14 +76,36 @@ impl Jobs {
         self.last_worker += 1;
         let id =
             ConsumerId { number: self.last_worker, broker: self.random.between(1..=brokers as u64) as u32 };
+        let (queue, is_consumer) = (slot % QUEUES.len(), slot >= QUEUES.len());
+        let is_greedy = is_consumer && self.options.has_greedy_workers && self.random.one_in(2);
+        let records = if is_greedy { GREEDY_CREDIT } else { self.draw_credit(queue) };
         Worker {
-            number: id.number,
-            queue: slot % QUEUES.len(),
-            holder: (slot >= QUEUES.len()).then(|| Holder::new(id, format!("worker {}", id.number))),
-            credit: self.random.scaled(1..=15),
+            id,
+            queue,
+            holder: is_consumer.then(|| Holder::new(id, format!("worker {}", id.number))),
+            prefetch: Prefetch { records, bytes: u64::MAX, ..Prefetch::default() },
+            priority: if self.options.has_ranked_workers { self.random.below(3) as i32 - 1 } else { 0 },
             is_pulling: false,
             wakes_at_us: 0,
             plans: Vec::new(),
+        }
+    }
+
+    /// A single consumer must keep up with the producer alone.
+    fn draw_credit(&mut self, queue: usize) -> u64 {
+        self.random.scaled(1..=15) + if self.options.queues[queue].has_single_consumer { 8 } else { 0 }
+    }
+
+    fn change_prefetch(&mut self, slot: usize) {
+        let Worker { id: consumer, queue, prefetch, ref holder, .. } = self.workers[slot];
+        if holder.is_none() || prefetch.records == GREEDY_CREDIT {
+            return;
+        }
+        let prefetch =
+            Prefetch { records: self.draw_credit(queue), revision: prefetch.revision + 1, ..prefetch };
+        self.workers[slot].prefetch = prefetch;
+        if self.level >= PREFETCH_CHANGES.level {
+            self.ask(queue, Operation::SetPrefetch(PrefetchChange { consumer, prefetch }), JobCall::Ignored);
         }
     }
 
@@ -87,7 +114,8 @@ impl Jobs {
         let Worker { queue, holder, plans, .. } = std::mem::replace(&mut self.workers[slot], successor);
         plans.into_iter().for_each(|(_, ack)| self.keep_straggler(queue, ack));
         if let Some(mut holder) = holder.filter(|_| says_goodbye) {
-            self.ask(queue, pull(Some(holder.presence(Role::Gone)), 0, 0), JobCall::Ignored);
+            let presence = Presence { is_interrupted: self.random.one_in(2), ..holder.presence(Role::Gone) };
+            self.ask(queue, Operation::Pull(pull(Some(presence), 0, 0)), JobCall::Ignored);
         }
     }
 
@@ -100,13 +128,13 @@ impl Jobs {
     /// Sends the acks that are due, and a pull if there is credit.
     fn work(&mut self, slot: usize, now_us: u64) {
         let worker = &mut self.workers[slot];
-        let (number, queue) = (worker.number, worker.queue);
+        let Worker { id: ConsumerId { number, broker }, queue, prefetch, priority, .. } = *worker;
         let mut acks =
             Vec::from_iter(worker.plans.extract_if(.., |plan| plan.0 <= now_us).map(|plan| plan.1));
         // The reply could not say which of two acks with the same token is lost.
         acks.sort_by_key(|ack| (ack.tokens[0], ack.verdict() == Verdict::Renew));
         acks.dedup_by_key(|ack| ack.tokens[0]);
-        let mut credit = worker.credit;
+        let mut credit = prefetch.records;
         if let Some(holder) = &mut worker.holder {
             holder.expire(now_us / 1_000);
             acks.iter().for_each(|ack| holder.acknowledging(ack, now_us / 1_000));
@@ -114,20 +142,29 @@ impl Jobs {
         }
         let pulls = !worker.is_pulling && (credit > 0 || self.random.one_in(10));
         worker.is_pulling |= pulls;
-        let presence =
-            worker.holder.as_mut().filter(|_| pulls).map(|holder| holder.presence(Role::Subscriber));
+        let presence = worker
+            .holder
+            .as_mut()
+            .filter(|_| pulls)
+            .map(|holder| Presence { priority, ..holder.presence(Role::Subscriber) });
         if !acks.is_empty() {
             let operation = Operation::Acknowledge(Acknowledge { acks: acks.clone() });
             self.ask(queue, operation, JobCall::Acks { worker: number, acks });
         }
         if pulls {
             let wait_ms = if self.random.one_in(8) { 0 } else { self.random.below(WAIT_MS_MAX) };
-            self.ask(queue, pull(presence, credit, wait_ms), JobCall::Pull { worker: number });
+            let pull = Pull {
+                prefetch: presence.is_some().then_some(prefetch),
+                secret: if self.level >= LOCK_SECRETS.level { self.random.between(1..=1 << 40) } else { 0 },
+                broker: presence.is_none().then_some(broker),
+                ..pull(presence, credit, wait_ms)
+            };
+            self.ask(queue, Operation::Pull(pull), JobCall::Pull { worker: number });
         }
     }
 
     pub(super) fn pull_answered(&mut self, number: u64, reply: Option<Reply>, now_us: u64) {
-        let Some(slot) = self.workers.iter().position(|worker| worker.number == number) else { return };
+        let Some(slot) = self.workers.iter().position(|worker| worker.id.number == number) else { return };
         let worker = &mut self.workers[slot];
         worker.is_pulling = false;
         let Some(Reply::Pulled(pulled)) = reply else { return };
@@ -147,6 +184,10 @@ impl Jobs {
                 self.received.push((queue, delivery));
             }
             self.workers[slot].plans.extend(plans);
+            if delivery.token.secret != 0 && self.random.one_in(GUESSES_ONE_IN) {
+                let guess = Ack::new(Verdict::Accept, vec![Token { secret: 0, ..delivery.token }]);
+                self.ask(queue, Operation::Acknowledge(Acknowledge { acks: vec![guess] }), JobCall::Ignored);
+            }
         }
     }
 
@@ -190,7 +231,7 @@ impl Jobs {
     }
 
     pub(super) fn acks_answered(&mut self, number: u64, acks: Vec<Ack>, reply: Option<Reply>) {
-        let Some(worker) = self.workers.iter_mut().find(|worker| worker.number == number) else { return };
+        let Some(worker) = self.workers.iter_mut().find(|worker| worker.id.number == number) else { return };
         let Some(Reply::Acknowledged(lost)) = reply else {
             return worker.plans.extend(acks.into_iter().map(|ack| (0, ack)));
         };

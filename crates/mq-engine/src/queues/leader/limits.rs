@@ -1,0 +1,109 @@
+//! Limits on the time that a record waits, and on the length of a queue: which records die, and how many are refused.
+
+use super::Surroundings;
+use super::credit::Moment;
+use super::lookahead::{Head, Length};
+use super::queue::Queue;
+use crate::queues::Cause;
+use crate::queues::backlog::QueueBacklog;
+
+/// Delivery waits for scans that count the length only if no more than so many offsets are left to count. A new leader
+/// of a very long queue rather delivers some records that would have been dropped.
+const COUNTING_WAIT_OFFSETS_MAX: u64 = 65_536;
+
+/// The records that have come after a moment, so that they need not be summed up for each delivery.
+pub(super) type Later = Option<(Moment, Length)>;
+
+impl Queue {
+    /// Why the next record should have died before there was credit for it.
+    pub(super) fn missed_death(&self, head: &Head, later: &mut Later, now: Moment) -> Option<Cause> {
+        let Head { offset, known, .. } = head;
+        // Credit spares a record once. Otherwise one that consumers give back again and again would never expire.
+        if known.was_delivered {
+            return (known.expires_at_ms < now.wall_ms).then_some(Cause::Expired);
+        }
+        let since = Some(self.credit.since().unwrap_or(now)).filter(|since| *offset < since.end)?;
+        if known.expires_at_ms <= since.wall_ms {
+            return Some(Cause::Expired);
+        }
+        let length = Some(self.lookahead.length()).filter(|length| self.is_too_long(*length))?;
+        later.take_if(|(moment, _)| *moment != since);
+        let (_, later) = *later.get_or_insert_with(|| (since, self.lookahead.length_from(since.end)));
+        self.is_too_long(length.less(later)).then_some(Cause::Overflow)
+    }
+
+    /// Lets the oldest records die that have expired, or for which the queue has no room, unless there is credit.
+    pub(super) fn shed(&mut self, around: &mut Surroundings<'_>) {
+        self.sheds_from_ms.take_if(|from_ms| *from_ms <= around.now_ms());
+        let wall_ms = Moment::now(around).wall_ms;
+        while around.locks_left > 0
+            && self.sheds_from_ms.is_none()
+            && (self.credit.count() == 0 || self.lookahead.waits_for_keys())
+            && !(around.is_full && self.config.keeps_dead_letters)
+        {
+            let expired = self.lookahead.oldest().find(|head| head.known.expires_at_ms < wall_ms);
+            let surplus = || {
+                let oldest =
+                    self.lookahead.oldest().next().filter(|_| self.is_too_long(self.lookahead.length()));
+                oldest.filter(|head| head.offset < self.lookahead.first_unread(Some(head.level)))
+            };
+            match expired.map(|head| (head, Cause::Expired)).or_else(|| Some((surplus()?, Cause::Overflow))) {
+                Some((head, cause)) => self.bury(head.offset, cause, "", around),
+                None => return,
+            }
+        }
+    }
+
+    /// How many offsets below `end` wait for a consumer. Those that no scan has seen may have no record.
+    pub(super) fn ready_count(&self, backlog: &QueueBacklog, end: u64) -> u64 {
+        let busy_count = backlog.parked_count() + backlog.dead_count() + self.taken.len() as u64;
+        (backlog.count_below(end) + self.taken.returning_count).saturating_sub(busy_count)
+    }
+
+    pub(super) fn has_length_limit(&self) -> bool {
+        self.config.ready_records_max.is_some() || self.config.bytes_max.is_some()
+    }
+
+    pub(super) fn drops_head(&self) -> bool {
+        !self.config.refuses_overflow && self.has_length_limit()
+    }
+
+    fn is_too_long(&self, length: Length) -> bool {
+        self.drops_head()
+            && (self.config.ready_records_max.is_some_and(|max| length.count > max)
+                || self.config.bytes_max.is_some_and(|max| length.value_bytes > max))
+    }
+
+    /// Whether the queue may be so near its limit that scans must count it.
+    pub(super) fn needs_counting(&self, around: &Surroundings<'_>) -> bool {
+        let is_near = |max: u64| self.ready_count(around.backlog(self.id), around.offsets.end) > max / 2;
+        !around.is_full
+            && (self.config.bytes_max.is_some() || self.config.ready_records_max.is_some_and(is_near))
+    }
+
+    /// Whether records below `end` are about to be counted that may push the oldest ones out.
+    pub(super) fn awaits_counting(&self, end: u64, around: &Surroundings<'_>) -> bool {
+        let end = self.credit.since().map_or(end, |since| since.end.min(end));
+        self.drops_head()
+            && (1..=COUNTING_WAIT_OFFSETS_MAX).contains(&end.saturating_sub(self.lookahead.first_uncounted()))
+            && self.scan_pause.is_none()
+            && around.locks_left > 0
+            && self.needs_counting(around)
+    }
+
+    /// How many more records the queue takes; `None`: it refuses none. Records for which there is credit take no room.
+    pub(super) fn room(&self, backlog: &QueueBacklog, next_offset: u64) -> Option<u64> {
+        let ready_count = self.config.refuses_overflow.then(|| self.ready_count(backlog, next_offset))?;
+        let credit = if self.lookahead.is_held_up_by_keys() { 0 } else { self.credit.count() };
+        let is_full = |max: u64| {
+            let bytes = self.lookahead.length().value_bytes;
+            bytes >= max
+                && (max == 0 || ready_count > credit)
+                && bytes - self.lookahead.first_bytes(credit) >= max
+        };
+        match self.config.bytes_max.is_some_and(is_full) {
+            true => Some(credit.saturating_sub(ready_count)),
+            false => self.config.ready_records_max.map(|max| (max + credit).saturating_sub(ready_count)),
+        }
+    }
+}
