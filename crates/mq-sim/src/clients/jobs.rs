@@ -111,6 +111,7 @@ impl Jobs {
 
     /// Sends a batch. Now and then it has more jobs than the smallest window of a leader.
     fn produce(&mut self, needs_keys: bool, now_us: u64) {
+        let expires_one_in = if self.options.has_greedy_workers { 5 } else { 20 };
         let random = &mut self.random;
         let (count, value_bytes) = match random.one_in(150) {
             true => (random.between(70..=140), 2),
@@ -128,7 +129,7 @@ impl Jobs {
                 id: self.last_job,
                 key,
                 due_ms: random.one_in(10).then(|| wall_ms + random.below(DELAY_MS_MAX) as i64),
-                ttl_ms: random.one_in(20).then(|| random.scaled(1..=2_000) as i64),
+                ttl_ms: random.one_in(expires_one_in).then(|| random.scaled(1..=2_000) as i64),
                 priority: random.one_in(2).then(|| random.below(5) as i64),
             }
         }));

@@ -62,6 +62,11 @@ impl Jobs {
                 self.delete_before(before);
             }
             67..70 if has_purges => self.operator.emptying_turns_left = EMPTYING_TURNS,
+            // The judge learns of deaths from peeks, and must do so while the worker that had credit is still there.
+            70..190 if self.options.has_greedy_workers => {
+                let peek = Peek { from: 0, items_max: PEEK_ITEMS_MAX, selection: Selection::Dead.into() };
+                self.ask(1, Operation::Peek(peek), JobCall::Ignored);
+            }
             _ => {}
         }
     }

@@ -9,6 +9,7 @@ use crate::clients::{ClientIo, Clients, Purpose};
 use mq_checker::history::{self, Durability, ProduceOutcome};
 use mq_engine::api::{Acks, Reply};
 use mq_engine::controller;
+use mq_engine::partition::RESUMING_PRODUCERS;
 use mq_types::QuorumId;
 
 /// In one of this many turns a producer asks for a new id, and in as many it raises its epoch.
@@ -47,7 +48,7 @@ impl Clients {
             Some((at, _)) => producer.retries.remove(at).expect("it was just found").1,
             None => {
                 let new = producer.new_batch(number, quorum, &self.config.load, &mut self.random);
-                producer.cast(new)
+                if self.config.level >= RESUMING_PRODUCERS.level { producer.cast(new) } else { new }
             }
         };
         let extra = match self.random.below(EXTRA_EVERY) {
