@@ -93,6 +93,7 @@ struct State {
     /// How often `credit` or the shared limit has changed.
     revision: u64,
     is_auto_ack: bool,
+    is_finishing: bool,
     /// `None` also when the consumer has ended.
     shared_credit: Option<SharedCredit>,
     /// When a pull for records has last ended, or the credit has changed.
@@ -157,6 +158,7 @@ impl Subscription {
             credit,
             revision: 0,
             is_auto_ack,
+            is_finishing: false,
             shared_credit: shared_credit.clone(),
             asked_at_ms: 0,
             used: (0, 0),
@@ -266,6 +268,12 @@ impl Subscription {
     /// Ends the deliveries. The consumer keeps the records that it has taken. Returns how many subscribers are left.
     pub async fn cancel(&self) -> u32 {
         self.shared.end(Role::Holder).await
+    }
+
+    /// The same as [`Subscription::cancel`], but a single consumer's successor waits until this one holds nothing.
+    pub async fn finish(&self) {
+        self.shared.change(|state| state.is_finishing = true);
+        self.cancel().await;
     }
 
     /// Ends the consumer. The records that it still holds are ready again before a successor gets any. They count as

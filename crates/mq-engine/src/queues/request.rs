@@ -160,6 +160,9 @@ pub struct Presence {
     /// With [`Role::Gone`]: the consumer has not failed, its broker has ended it. No attempt is counted.
     #[prost(bool, tag = "8")]
     pub is_interrupted: bool,
+    /// With [`Role::Holder`]: in a queue with a single consumer, its successor waits until it holds nothing.
+    #[prost(bool, tag = "9")]
+    pub is_finishing: bool,
 }
 
 /// Identifies a consumer in the cluster. Ids are ordered by their numbers, which should rise with time.

@@ -1,7 +1,7 @@
 //! StreamingPull: room for records, acks, the ways in which a stream ends, and brokers that do not lead.
 
 use crate::forward::create;
-use crate::queues::{ack, shown};
+use crate::queues::{ack, configure, shown};
 use crate::running::{Running, connect, start, start_three, within};
 use crate::users::next;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
@@ -100,6 +100,23 @@ async fn acks_make_room_and_a_worker_that_stops_in_order_costs_no_attempt() {
     assert_eq!(next(&mut worker.responses).await.unwrap().event, Some(Event::Acked(result)));
     assert_eq!(next(&mut worker.responses).await, Err("the end".to_owned()));
     assert_eq!(shown(&running.pull("t", 3).await), [(1, 1, true), (2, 1, true), (3, 1, false)]);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn the_successor_of_a_single_worker_that_stops_in_order_gets_the_returned_records_first() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.queues().configure_queue(configure("g", "single.consumer", "true")).await.unwrap();
+    running.append("t", 0, &["a", "b", "c"]).await;
+    let mut worker = Worker::start(running.channel(), 2).await;
+    let held = worker.receive(2, 0).await;
+    let mut successor = Worker::start(running.channel(), 9).await;
+    worker.send(Action::Stop(v1::StreamingPullStop {})).await;
+    assert_eq!(worker.next().await, Ok(Event::Stopped(v1::StreamingPullStopped {})));
+    worker.acknowledge(1, AckAction::Return, &held).await;
+    assert_eq!(shown(&successor.receive(3, 0).await), [(0, 1, true), (1, 1, true), (2, 1, false)]);
+    drop((worker, successor));
     running.stop().await;
 }
 

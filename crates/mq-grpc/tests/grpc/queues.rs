@@ -61,7 +61,7 @@ fn pull_from(topic: &str) -> v1::PullRequest {
     v1::PullRequest { group: "g".into(), topics: vec![topic.into()], ..Default::default() }
 }
 
-fn configure(group: &str, key: &str, value: &str) -> v1::ConfigureQueueRequest {
+pub(crate) fn configure(group: &str, key: &str, value: &str) -> v1::ConfigureQueueRequest {
     let set = [(key.to_owned(), value.to_owned())].into();
     v1::ConfigureQueueRequest { topic: "t".into(), group: group.into(), set, unset: Vec::new() }
 }
@@ -219,7 +219,7 @@ async fn a_token_that_is_garbage_or_of_another_queue_settles_nothing() {
     let with = |bad: Bytes| v1::Ack { lock_tokens: vec![token.clone(), bad], ..ack(AckAction::Accept, &[]) };
     for (refused, said) in [
         (with(Bytes::new()), "(0 bytes) is no lock token"),
-        (with(token.slice(1..)), "(56 bytes) is no lock token"),
+        (with(token.slice(1..)), "(64 bytes) is no lock token"),
         (with(vec![0xff; token.len()].into()), "(65 bytes) is no lock token"),
         (ack(AckAction::Unspecified, &held), "set ACCEPT"),
         (
@@ -245,6 +245,9 @@ async fn a_token_that_is_garbage_or_of_another_queue_settles_nothing() {
             .await;
         assert_eq!(failures[0].lock_tokens, [changed], "byte {position}");
     }
+    let without_secret = Bytes::from([&[1], &token[1..57]].concat());
+    let guess = v1::Ack { lock_tokens: vec![without_secret.clone()], ..ack(AckAction::Accept, &[]) };
+    assert_eq!(running.acknowledge(vec![guess]).await[0].lock_tokens, [without_secret], "version 1 is read");
     assert_eq!(running.counts("t").await, [0, 1, 0, 0]);
     running.stop().await;
 }
@@ -264,5 +267,26 @@ async fn exclusive_amqp_queues_are_in_no_list() {
         running.queues().list_queues(v1::ListQueuesRequest::default()).await.unwrap().into_inner().queues;
     assert_eq!(Vec::from_iter(queues.into_iter().map(|queue| queue.topic)), ["shared"]);
     host.close().await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_pull_that_waits_gets_records_in_spite_of_the_limits() {
+    let running = start().await;
+    running.create("t", 1).await;
+    for (key, value) in [("ttl.ms", "0"), ("length.max", "0")] {
+        running.queues().configure_queue(configure("g", key, value)).await.unwrap();
+    }
+    // Nothing shows when the pull has begun to wait. Batches that come before that die.
+    let appending = async {
+        loop {
+            running.append("t", 0, &["a", "b", "c"]).await;
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    };
+    tokio::select! {
+        pulled = running.pull("t", 3) => assert_eq!(pulled.len(), 3),
+        () = appending => {}
+    }
     running.stop().await;
 }

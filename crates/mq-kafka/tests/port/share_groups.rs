@@ -255,6 +255,10 @@ async fn records_are_released_however_their_session_ends() {
         killed_at.elapsed() < Duration::from_secs(4),
         "the fetch of a client that has gone has waited on"
     );
+
+    running.broker.expect_stop();
+    drop(heir);
+    assert_eq!(Member::join(&running, "last").await.take(1).await, [(1, 4)], "a stop counts no attempt");
 }
 
 #[tokio::test]

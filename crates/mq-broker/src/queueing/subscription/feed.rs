@@ -207,11 +207,15 @@ impl Feed {
         let _pulling = self.pulling.lock().await;
         // A leader that does not know the consumer is told its locks by the second pull.
         for _ in 0..3 {
-            let role = lock(&shared.state).role;
+            let State { role, is_finishing, .. } = *lock(&shared.state);
             self.is_unanswered.store(true, Ordering::Relaxed);
             let is_interrupted = role == Role::Gone && shared.is_interrupted();
-            let presence =
-                Presence { priority: shared.priority, is_interrupted, ..lock(&self.holder).presence(role) };
+            let presence = Presence {
+                priority: shared.priority,
+                is_interrupted,
+                is_finishing,
+                ..lock(&self.holder).presence(role)
+            };
             let pull = Pull { presence: Some(presence), ..pull.clone() };
             let pulled = timeout(PULL_TIME_MAX, shared.session.pull_for(&self.of, pull, role)).await;
             let mut pulled = pulled.unwrap_or(Err(NO_LEADER))?;

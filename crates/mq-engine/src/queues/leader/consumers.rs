@@ -59,6 +59,8 @@ pub(super) struct Consumers {
     credit: BTreeMap<i32, u64>,
     /// The subscriber that gets all records if the queue has a single consumer.
     active: Option<ConsumerId>,
+    /// Its predecessor, which may yet give records back.
+    finishing: Option<ConsumerId>,
     exclusive: Option<ConsumerId>,
     /// No lease ends before this time.
     next_lease_end_ms: u64,
@@ -186,10 +188,21 @@ impl Consumers {
         self.all.iter().filter(|(_, consumer)| consumer.lease_ends_ms <= now_ms).map(|(id, _)| *id).collect()
     }
 
+    /// A consumer wants no more records, and no successor before it has ended those that it holds.
+    pub(super) fn finish(&mut self, id: ConsumerId) {
+        if self.all[&id].held_count > 0 {
+            self.finishing = Some(id);
+        }
+    }
+
     /// Who gets the records of a queue with a single consumer. A subscriber that holds records comes first, so a new
     /// leader chooses the one that its predecessor had; until `is_final`, that one may not have been heard of yet. A
     /// subscriber of higher priority takes over when the active one holds nothing.
     pub(super) fn single(&mut self, is_final: bool) -> Receivers {
+        self.finishing.take_if(|id| self.all.get(id).is_none_or(|consumer| consumer.held_count == 0));
+        if self.finishing.is_some() {
+            return Receivers::Nobody;
+        }
         let Some(&(Reverse(highest), first)) = self.subscribers.first() else { return Receivers::All };
         let holding = || self.subscribers.iter().map(|(_, id)| *id).find(|id| self.all[id].held_count > 0);
         let active = self.active.or_else(holding).unwrap_or(first);

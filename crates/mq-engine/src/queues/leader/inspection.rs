@@ -90,7 +90,8 @@ impl Queue {
                 .has_key_order
                 .then(|| "each record waits for an earlier one with its key (key.order)".to_owned())?
         } else if self.config.has_single_consumer {
-            "only one consumer gets records (single.consumer), and it has no room".to_owned()
+            "only one consumer gets records (single.consumer), and it has no room or is being replaced"
+                .to_owned()
         } else {
             return None;
         })

@@ -149,7 +149,10 @@ impl Queue {
             self.credit.restore(self.consumers.all[&id].credit()); // it has had this credit at an earlier leader
         }
         if role == Role::Gone {
-            self.dismiss(&[id], !presence.is_interrupted, around);
+            // One that has left before this leader has heard of it may have done so for want of a leader.
+            self.dismiss(&[id], !presence.is_interrupted && last_sequence.is_some(), around);
+        } else if presence.is_finishing {
+            self.consumers.finish(id);
         }
         Ok(true)
     }

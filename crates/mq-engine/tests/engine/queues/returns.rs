@@ -35,6 +35,35 @@ fn a_consumer_that_leaves_has_failed_unless_its_broker_has_ended_it() {
 }
 
 #[test]
+fn a_consumer_that_leaves_before_a_new_leader_knows_it_counts_no_attempt() {
+    let mut queue = Queue::with(&[]);
+    let mut holder = queue.subscribe(1, prefetch(1), 0);
+    queue.send(&[PLAIN]);
+    queue.take(&mut holder, 1);
+    queue.broker = queue.broker.crash();
+    queue.broker.settle();
+    queue.take(&mut holder, 0); // it learns that it must name its locks
+    queue.wait(&mut holder, Role::Gone);
+    queue.broker.pass(700);
+    assert_eq!(queue.history(Pull::default()), (0, 1));
+}
+
+#[test]
+fn the_successor_of_a_single_consumer_waits_while_that_finishes() {
+    let mut queue = Queue::with(&[("single.consumer", "true")]);
+    let [mut active, mut successor] = [1, 2].map(|number| queue.subscribe(number, prefetch(9), 0));
+    queue.send(&[PLAIN; 3]);
+    let held = queue.take(&mut active, 2);
+    let waiting = queue.wait(&mut successor, Role::Subscriber);
+    let presence = Some(Presence { is_finishing: true, ..active.presence(Role::Holder) });
+    queue.call(Operation::Pull(Pull { presence, ..Pull::default() })).unwrap();
+    queue.ack(Verdict::Return, &held[1..]);
+    assert_eq!(queue.got(&mut successor, waiting), None);
+    queue.ack(Verdict::Accept, &held[..1]);
+    assert_eq!(queue.got(&mut successor, waiting), Some(vec![1, 2]));
+}
+
+#[test]
 fn a_lease_that_ends_counts_no_attempt() {
     let mut queue = Queue::with(&[("attempts.max", "1")]);
     let mut holder = queue.subscribe(1, prefetch(1), 0);

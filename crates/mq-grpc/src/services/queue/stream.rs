@@ -234,7 +234,7 @@ impl Stream {
             Some(Action::Stop(_)) => {
                 if self.phase == Phase::Delivering {
                     self.phase = Phase::Stopping;
-                    self.subscription.cancel().await;
+                    self.subscription.finish().await;
                 }
                 Ok(())
             }
