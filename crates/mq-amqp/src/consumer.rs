@@ -4,6 +4,7 @@ use crate::connection::Client;
 use crate::ledger::{DELIVERY_OVERHEAD_BYTES, Ledger, Occasion, Source};
 use crate::outbox::Charge;
 use crate::stream::Cursor;
+use mq_broker::amqp::ReplyAddress;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::{Ack, Delivery, Verdict};
@@ -42,6 +43,7 @@ impl Wishes {
 pub(crate) enum Feed {
     Queue(Arc<Source>),
     Stream(Cursor),
+    Replies(ReplyAddress),
 }
 
 /// A consumer that has ended by itself.
@@ -56,7 +58,7 @@ pub(crate) struct Ended {
 /// The channel's side of a consumer.
 pub(crate) struct Consumer {
     pub(crate) wishes: Wishes,
-    /// `None` for a stream.
+    /// `None` for a stream, and for replies.
     source: Option<Arc<Source>>,
     /// Closed when the task has ended.
     is_flowing: watch::Sender<bool>,
@@ -118,6 +120,7 @@ impl Task {
     async fn run(mut self, feed: Feed, stop: CancellationToken) -> Option<Ended> {
         let error = match feed {
             Feed::Stream(cursor) => stop.run_until_cancelled(cursor.deliver(&mut self)).await?,
+            Feed::Replies(address) => stop.run_until_cancelled(self.deliver_replies(&address)).await?,
             Feed::Queue(source) => {
                 let mut in_hand = None;
                 let ended = stop.run_until_cancelled(self.deliver(&source, &mut in_hand)).await;

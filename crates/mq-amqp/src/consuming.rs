@@ -6,9 +6,10 @@ use crate::consumer::{Consumer, Ended, Feed, Wishes, read};
 use crate::ledger::{Occasion, Source};
 use crate::outbox::Charge;
 use crate::refusal::{NOT_ALLOWED, NOT_IMPLEMENTED, PRECONDITION_FAILED, of_consumer, unexpected};
+use crate::replies::{DIRECT_REPLY_TO, declare_reply_queue};
 use crate::stream::Cursor;
 use mq_amqp_wire::{Method, Table, Value};
-use mq_broker::amqp::{AmqpQueue, QueueDeclaration, Refusal};
+use mq_broker::amqp::{AmqpQueue, Refusal};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::Role;
@@ -17,10 +18,6 @@ use mq_port::FollowedPartitions;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use tokio::task::JoinSet;
-
-/// The name under which a client consumes replies without declaring a queue. It gets an exclusive queue all the same,
-/// whose name replaces this one in the `reply_to` of its messages. So a reply may come through any broker.
-pub(crate) const DIRECT_REPLY_TO: &str = "amq.rabbitmq.reply-to";
 
 impl Channel {
     /// Answers `basic.consume`, and starts the consumer's task.
@@ -42,18 +39,20 @@ impl Channel {
             return Err(NOT_ALLOWED.because(format_args!("attempt to reuse consumer tag '{tag}'")));
         }
         let is_for_replies = queue == DIRECT_REPLY_TO;
-        let name = match is_for_replies {
-            true => self.declare_reply_queue(client, no_ack).await?,
-            false => self.queue_name(&queue)?,
-        };
-        let queue = client.host.queue(&name).await?;
-        client.host.check_consumer(&queue, &arguments)?;
-        let feed = if queue.is_stream {
-            Feed::Stream(Cursor::open(client, &queue, &arguments).await?)
-        } else {
-            let role = if exclusive { Role::Exclusive } else { Role::Subscriber };
-            let source = subscribe(client, queue, role, lock_ms(&arguments)?, &tag).await;
-            Feed::Queue(source.map_err(|error| of_consumer(&error, &client.describe(&name)))?)
+        if is_for_replies {
+            self.check_reply_consumer(no_ack)?;
+        }
+        let (name, feed) = match is_for_replies.then(|| client.host.open_reply_address()).flatten() {
+            Some(address) => (address.name().to_owned(), Feed::Replies(address)),
+            None => {
+                let name = if is_for_replies {
+                    declare_reply_queue(client).await?
+                } else {
+                    self.queue_name(&queue)?
+                };
+                let feed = open_feed(client, &name, &tag, exclusive, &arguments).await?;
+                (name, feed)
+            }
         };
         if !no_wait {
             client.outbox.send(self.ledger.channel, &Method::BasicConsumeOk { consumer_tag: tag.clone() });
@@ -111,24 +110,23 @@ impl Channel {
     pub(crate) fn halt_consumers(&self) {
         self.consumers.values().for_each(crate::consumer::Consumer::halt);
     }
+}
 
-    /// The queue behind [`DIRECT_REPLY_TO`].
-    pub(crate) fn reply_queue(&self) -> Option<&str> {
-        self.consumers.values().map(|it| &it.wishes).find(|it| it.is_for_replies).map(|it| it.queue.as_str())
+async fn open_feed(
+    client: &Client,
+    name: &str,
+    tag: &str,
+    is_exclusive: bool,
+    arguments: &Table,
+) -> Result<Feed, Refusal> {
+    let queue = client.host.queue(name).await?;
+    client.host.check_consumer(&queue, arguments)?;
+    if queue.is_stream {
+        return Ok(Feed::Stream(Cursor::open(client, &queue, arguments).await?));
     }
-
-    async fn declare_reply_queue(&self, client: &Client, no_ack: bool) -> Result<String, Refusal> {
-        if !no_ack {
-            return Err(PRECONDITION_FAILED.because("reply consumer cannot acknowledge"));
-        }
-        if self.reply_queue().is_some() {
-            return Err(PRECONDITION_FAILED.because("reply consumer already set"));
-        }
-        let arguments = Table::default();
-        let declared =
-            QueueDeclaration { is_durable: false, is_exclusive: true, is_auto_delete: true, arguments };
-        Ok(client.host.declare_queue("", Some(declared)).await?.0)
-    }
+    let role = if is_exclusive { Role::Exclusive } else { Role::Subscriber };
+    let source = subscribe(client, queue, role, lock_ms(arguments)?, tag).await;
+    Ok(Feed::Queue(source.map_err(|error| of_consumer(&error, &client.describe(name)))?))
 }
 
 /// How long the consumer's locks last; 0: as long as the queue says.

@@ -2,10 +2,12 @@
 
 use crate::channel::Channel;
 use crate::connection::Client;
-use crate::consuming::DIRECT_REPLY_TO;
 use crate::refusal::unexpected;
+use crate::replies::DIRECT_REPLY_TO;
 use mq_amqp_wire::Method;
-use mq_broker::amqp::{Counts, Destination, ExchangeDeclaration, QueueDeclaration, Refusal, VirtualHost};
+use mq_broker::amqp::{
+    Counts, Destination, ExchangeDeclaration, QueueDeclaration, REPLY_ADDRESS_PREFIX, Refusal, VirtualHost,
+};
 
 const CLASS_EXCHANGE: u16 = 40;
 const CLASS_QUEUE: u16 = 50;
@@ -70,6 +72,10 @@ async fn about_queue(host: &VirtualHost, channel: &mut Channel, request: Method)
     match request {
         // Libraries declare every queue before they consume it.
         Method::QueueDeclare { queue, no_wait, .. } if queue == DIRECT_REPLY_TO => {
+            Ok((Method::QueueDeclareOk { queue, messages: 0, consumers: 1 }, no_wait))
+        }
+        Method::QueueDeclare { queue, no_wait, .. } if queue.starts_with(REPLY_ADDRESS_PREFIX) => {
+            host.check_reply_address(&queue).await?;
             Ok((Method::QueueDeclareOk { queue, messages: 0, consumers: 1 }, no_wait))
         }
         Method::QueueDeclare { queue, passive, durable, exclusive, auto_delete, no_wait, arguments } => {

@@ -3,10 +3,10 @@
 use crate::arrivals::Arrival;
 use crate::confirms::Pending;
 use crate::connection::Client;
-use crate::consuming::DIRECT_REPLY_TO;
 use crate::dispatcher::Dispatcher;
 use crate::outbox::Charge;
 use crate::refusal::{Ending, PRECONDITION_FAILED};
+use crate::replies::DIRECT_REPLY_TO;
 use mq_amqp_wire::{Method, write_content, write_method};
 use mq_broker::amqp::{Message, Refusal};
 use mq_port::RequestPermit;
@@ -46,10 +46,10 @@ impl Dispatcher {
         let (client, channel) =
             (&self.client, self.channels.get_mut(&number).expect("it has begun a message"));
         if message.properties.reply_to.as_deref() == Some(DIRECT_REPLY_TO.as_bytes()) {
-            let queue = channel.reply_queue();
-            let queue =
-                queue.ok_or_else(|| PRECONDITION_FAILED.because("fast reply consumer does not exist"))?;
-            message.properties.reply_to = Some(queue.to_owned().into());
+            let address = channel
+                .reply_address()
+                .ok_or_else(|| PRECONDITION_FAILED.because("fast reply consumer does not exist"))?;
+            message.properties.reply_to = Some(address.to_owned().into());
         }
         self.used.1 += size_bytes;
         if let Some(transaction) = &mut channel.transaction {

@@ -118,12 +118,13 @@ impl Dispatcher {
             let Uncommitted { mut message, properties, routed, is_mandatory, memory } = uncommitted;
             let size_bytes = MESSAGE_OVERHEAD_BYTES + properties.len() + message.body.len();
             message.properties = Properties::read(properties).expect("this broker has written them");
-            published.push((self.client.host.publish_routed(&message, &routed).await?, memory));
-            match (routed.has_queues(), is_mandatory) {
+            let queued = self.client.host.publish_routed(&message, &routed).await?;
+            match (routed.has_queues() || queued.is_routed(), is_mandatory) {
                 (true, _) => {}
                 (false, true) => send_return(&self.client, number, message, size_bytes).await?,
                 (false, false) => self.client.host.count_unroutable(),
             }
+            published.push((queued, memory));
         }
         let (ledger, outcome) = (Arc::clone(&channel.ledger), Arc::new(SetOnce::new()));
         transaction.commit = Some(Arc::clone(&outcome));

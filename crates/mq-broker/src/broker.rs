@@ -230,6 +230,7 @@ pub(crate) struct Inner {
     pub(crate) forwarding: Forwarding,
     pub(crate) coordinators: Coordinators,
     pub(crate) owners: crate::amqp::Owners,
+    pub(crate) mailboxes: crate::amqp::Mailboxes,
     pub(crate) queues: crate::queueing::Queues,
     pub(crate) append_times: Arc<AppendTimeCache>,
     /// Decompressed records that a response had no room for.

@@ -255,6 +255,7 @@ async fn assemble(
         coordinators: Default::default(),
         queues: Default::default(),
         owners: Default::default(),
+        mailboxes: Default::default(),
         append_times: Arc::default(),
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
         caught_up: CancellationToken::new(),

@@ -1,7 +1,7 @@
 //! Three brokers, of which each serves every queue.
 
 use crate::client::{ack, consume, declare, qos, within};
-use crate::consuming::ask_and_reply;
+use crate::replies::ask_and_reply;
 use crate::running::start_cluster;
 use mq_amqp_wire::Method;
 use mq_broker::ResolvedPartition;

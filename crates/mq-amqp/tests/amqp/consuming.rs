@@ -1,8 +1,8 @@
-//! Prefetch, acks, consumers that end, streams and direct replies.
+//! Prefetch, acks, consumers that end, and streams.
 
-use crate::client::{Client, ack, consume, declare, publish, qos, within};
+use crate::client::{Client, ack, consume, declare, qos, within};
 use crate::running::{Running, start};
-use mq_amqp_wire::{Method, Properties, Value};
+use mq_amqp_wire::{Method, Value};
 
 /// A broker whose queue "q" has the messages "0", "1" and so on.
 pub(crate) async fn filled(count: u32, arguments: &[(&str, Value)]) -> (Running, Client) {
@@ -159,26 +159,4 @@ async fn a_stream_is_read_from_any_offset_and_keeps_its_messages() {
     client.ok(&consume("q", false, &[])).await;
     client.publish("q", "new");
     assert_eq!(client.delivery().await.body, "new");
-}
-
-/// A request through one connection, and its reply through another.
-pub(crate) async fn ask_and_reply(asker: &mut Client, worker: &mut Client) {
-    let properties = Properties { reply_to: Some("amq.rabbitmq.reply-to".into()), ..Properties::default() };
-    worker.ok(&declare("requests", false, &[])).await;
-    worker.ok(&consume("requests", true, &[])).await;
-    asker.send_message(&publish("", "requests", false), &properties, b"too early");
-    assert_eq!(asker.channel_error().await.0, 406);
-    asker.ok(&consume("amq.rabbitmq.reply-to", true, &[])).await;
-    asker.send_message(&publish("", "requests", false), &properties, b"question");
-    asker.flush().await;
-    let reply_to = worker.delivery().await.properties.reply_to.unwrap();
-    worker.publish(str::from_utf8(&reply_to).unwrap(), "answer");
-    worker.flush().await;
-    assert_eq!(asker.delivery().await.body, "answer");
-}
-
-#[tokio::test]
-async fn a_direct_reply_needs_no_queue_of_the_asker() {
-    let running = start().await;
-    ask_and_reply(&mut running.connect().await, &mut running.connect().await).await;
 }

@@ -1,6 +1,7 @@
 //! Logging in and rules, while rules are enforced.
 
 use crate::client::{Client, consume, declare};
+use crate::replies::ask_and_reply;
 use crate::running::{Running, start_cluster};
 use mq_amqp_wire::Table;
 use mq_broker::access::{
@@ -62,6 +63,20 @@ async fn a_user_may_do_what_the_rules_say_for_as_long_as_it_exists() {
 
     running.local().change_access(Change::DeleteUser("ada".to_owned()), false).await.unwrap();
     assert_eq!(ada.connection_error().await.0, 320);
+}
+
+#[tokio::test]
+async fn direct_replies_need_no_rule() {
+    let running = start_secured(None).await;
+    let resource =
+        Resource { kind: ResourceType::Topic.into(), name: "requests".to_owned(), is_prefix: false };
+    let rule =
+        Rule { subject: "ada".to_owned(), resource, operation: Operation::All.into(), ..Default::default() };
+    running.local().change_access(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
+    let log_in = async || {
+        Client::connect(running.address).await.log_in("PLAIN", b"\0ada\0correct horse").await.unwrap()
+    };
+    ask_and_reply(&mut log_in().await, &mut log_in().await).await;
 }
 
 #[tokio::test]

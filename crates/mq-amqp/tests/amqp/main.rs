@@ -10,6 +10,7 @@ mod consuming;
 mod dead_letters;
 mod logins;
 mod publishing;
+mod replies;
 mod running;
 mod transactions;
 mod user_ids;

@@ -4,7 +4,7 @@
 //! able to route dead letters, whether or not it listens for AMQP.
 //!
 //! Reading order: `host` and `exchanges` (what a client can declare), `arguments`, `publishing`, `routing` and `storing`,
-//! `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues), `user_ids`.
+//! `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues), `replies`, `user_ids`.
 
 mod arguments;
 mod dead_letters;
@@ -14,6 +14,7 @@ mod host;
 mod message;
 mod owners;
 mod publishing;
+mod replies;
 mod routing;
 mod storing;
 mod user_ids;
@@ -24,6 +25,8 @@ pub use host::VirtualHost;
 pub use message::Message;
 pub(crate) use owners::Owners;
 pub use publishing::{Published, Routed};
+pub(crate) use replies::Mailboxes;
+pub use replies::{REPLY_ADDRESS_PREFIX, ReplyAddress};
 pub(crate) use user_ids::without_unchecked_user_id;
 
 use crate::ResolvedQueue;

@@ -1,6 +1,7 @@
 //! Publishes a client's message: checks it, routes it, and queues a copy for each of its queues.
 
 use super::message::DELAY;
+use super::replies::{self, REPLY_ADDRESS_PREFIX};
 use super::routing::{self, Route};
 use super::{Message, Refusal, VirtualHost};
 use crate::api::Error;
@@ -17,12 +18,13 @@ pub(super) const KEYS_MAX_COUNT: usize = 256;
 #[derive(Default)]
 pub struct Published {
     receipts: Vec<Receipt>,
+    is_reply: bool,
 }
 
 impl Published {
-    /// Whether the message goes to any queue.
+    /// Whether the message goes to any queue, or to an address for replies.
     pub fn is_routed(&self) -> bool {
-        !self.receipts.is_empty()
+        !self.receipts.is_empty() || self.is_reply
     }
 
     /// Whether [`Published::outcome`] would return at once.
@@ -127,7 +129,10 @@ impl VirtualHost {
         }
         let route = host.map(|host| routing::route(host, message)).unwrap_or_default();
         // The queue may have been declared a moment ago, through another broker, and wait for this very reply.
-        if route.queues.is_empty() && lock(&self.caught_up_at).is_none_or(|at| at < received_at) {
+        if route.queues.is_empty()
+            && replies::addresses(image, message).is_empty()
+            && lock(&self.caught_up_at).is_none_or(|at| at < received_at)
+        {
             return Ok(None);
         }
         if exchange.is_none() {
@@ -158,10 +163,14 @@ impl VirtualHost {
         message: &Message,
     ) -> Result<Published, Refusal> {
         let receipts = self.session.inner().publish_message(image, &self.name, route, message).await;
-        match receipts.iter().find_map(Receipt::size_error) {
-            Some(error) => Err(error.clone().into()),
-            None => Ok(Published { receipts }),
+        if let Some(error) = receipts.iter().find_map(Receipt::size_error) {
+            return Err(error.clone().into());
         }
+        let addresses = replies::addresses(image, message);
+        if !addresses.is_empty() {
+            Box::pin(self.send_reply(&addresses, message)).await;
+        }
+        Ok(Published { receipts, is_reply: !addresses.is_empty() })
     }
 
     /// Counts a message as discarded by the full queues that have refused it. Its publisher does not learn of that.
@@ -199,7 +208,9 @@ impl VirtualHost {
             )));
         }
         match message.exchange.as_str() {
-            "" => routing::keys(message).try_for_each(|queue| self.authorize_publishing("", Some(queue)))?,
+            "" => routing::keys(message)
+                .filter(|key| !key.starts_with(REPLY_ADDRESS_PREFIX))
+                .try_for_each(|queue| self.authorize_publishing("", Some(queue)))?,
             exchange => self.authorize_publishing(exchange, None)?,
         }
         if let Some(expiration) = properties.expiration.as_ref().filter(|_| message.ttl_ms().is_none()) {

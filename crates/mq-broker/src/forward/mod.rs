@@ -12,7 +12,7 @@ mod watches;
 mod windows;
 
 pub(crate) use calling::call;
-pub(crate) use leaders::is_not_leading;
+pub(crate) use leaders::{Leader, is_not_leading};
 pub(crate) use request::{Outcome, Reply, Request, WRONG_REPLY};
 pub(crate) use serving::serve;
 

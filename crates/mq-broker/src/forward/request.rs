@@ -9,6 +9,7 @@ use crate::produce::Append;
 use crate::reports::{BrokerReport, ReportRequest};
 use mq_engine::fetch::Isolation;
 use mq_engine::{controller, groups, queues};
+use mq_peer::wire::call::DirectReply;
 use mq_types::{BrokerId, Index, Offset, QuorumId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,6 +62,7 @@ pub(crate) enum Request {
         partition: ResolvedPartition,
         request: queues::Request,
     },
+    DirectReply(DirectReply),
 }
 
 /// The replies, in the order of their requests.
@@ -80,6 +82,7 @@ pub(crate) enum Reply {
     Tails(BTreeMap<Position, Tail>),
     Marked,
     Queue(queues::Reply),
+    HasAddress(bool),
 }
 
 pub(crate) type Outcome = Result<Reply, Error>;
@@ -101,6 +104,7 @@ impl Request {
             | Request::Report(_)
             | Request::Group { .. }
             | Request::Mark { .. }
+            | Request::DirectReply(_)
             | Request::Tails(_) => None,
         }
     }
@@ -116,7 +120,7 @@ impl Request {
     /// Whether the request does no harm twice, and so may be sent again when its answer is missing.
     pub(super) fn is_repeatable(&self) -> bool {
         match self {
-            Request::Produce(_) | Request::ChangeMetadata(_) => false,
+            Request::Produce(_) | Request::ChangeMetadata(_) | Request::DirectReply(_) => false,
             Request::DeleteRecords { validate_only, .. } | Request::TransferLeader { validate_only, .. } => {
                 *validate_only
             }
@@ -188,6 +192,7 @@ impl Inner {
             Request::Queue { partition, request } => {
                 self.call_queue_here(&partition, request).await.map(Reply::Queue)
             }
+            Request::DirectReply(call) => Ok(Reply::HasAddress(self.mailboxes.deliver(call))),
             Request::Tails(positions) => Ok(Reply::Tails(self.tails(positions).await)),
         }
     }

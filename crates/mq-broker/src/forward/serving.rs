@@ -99,6 +99,11 @@ async fn receive_calls(
             Request::Produce(append) if append.when_full == WhenFull::Wait => {
                 pipeline.send((append, term, responder)).await.map_err(|_| PeerError::Closed)?;
             }
+            // Not in a task of its own, where it could overtake the reply before it.
+            request @ Request::DirectReply(_) => {
+                let outcome = Box::pin(inner.execute(request, term)).await;
+                responder.spawn(&mut tasks, std::future::ready(outcome));
+            }
             request => {
                 let inner = Arc::clone(inner);
                 responder.spawn(&mut tasks, async move { inner.execute(request, term).await });

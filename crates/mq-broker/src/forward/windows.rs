@@ -30,6 +30,9 @@ const GROUP_CHANGE_BYTES_MAX: u32 = 8 << 20;
 const GROUP_READS_MAX_COUNT: u32 = 64;
 /// How many bytes of coordinators' replies may wait for the socket. A small heartbeat may be answered with megabytes.
 const GROUP_REPLY_BYTES_MAX: usize = 32 << 20;
+/// The window for direct replies to AMQP's clients, and what the smallest takes of it, in bytes.
+const DIRECT_REPLY_BYTES_MAX: u32 = 8 << 20;
+const DIRECT_REPLY_BYTES_MIN: u32 = 4 << 10;
 
 /// How many calls fit into all windows together.
 pub(super) const CALLS_MAX_COUNT: usize = (PRODUCE_BYTES_MAX / PRODUCE_BYTES_MIN
@@ -38,6 +41,7 @@ pub(super) const CALLS_MAX_COUNT: usize = (PRODUCE_BYTES_MAX / PRODUCE_BYTES_MIN
     + SLOW_CALLS_MAX_COUNT
     + (HEARTBEAT_BYTES_MAX + GROUP_CHANGE_BYTES_MAX) / GROUP_REQUEST_BYTES_MIN
     + GROUP_READS_MAX_COUNT
+    + DIRECT_REPLY_BYTES_MAX / DIRECT_REPLY_BYTES_MIN
     + QUICK_CALLS_MAX_COUNT) as usize;
 
 /// The windows of one end of a connection.
@@ -51,6 +55,7 @@ pub(super) struct Windows {
     group_change_bytes: Arc<Semaphore>,
     group_reads: Arc<Semaphore>,
     group_reply_bytes: Arc<Semaphore>,
+    direct_reply_bytes: Arc<Semaphore>,
 }
 
 impl Windows {
@@ -66,6 +71,7 @@ impl Windows {
             group_change_bytes: window(GROUP_CHANGE_BYTES_MAX),
             group_reads: window(GROUP_READS_MAX_COUNT),
             group_reply_bytes: window(GROUP_REPLY_BYTES_MAX as u32),
+            direct_reply_bytes: window(DIRECT_REPLY_BYTES_MAX),
         }
     }
 
@@ -75,6 +81,10 @@ impl Windows {
             Request::Produce(append) => {
                 let bytes = u32::try_from(append.batch.len_bytes()).unwrap_or(u32::MAX);
                 (&self.produce_bytes, bytes.clamp(PRODUCE_BYTES_MIN, PRODUCE_BYTES_MAX))
+            }
+            Request::DirectReply(call) => {
+                let bytes = u32::try_from(prost::Message::encoded_len(call)).unwrap_or(u32::MAX);
+                (&self.direct_reply_bytes, bytes.clamp(DIRECT_REPLY_BYTES_MIN, DIRECT_REPLY_BYTES_MAX))
             }
             Request::Fetch { .. } => (&self.fetches, 1),
             Request::Bounds { known: Some(_), .. } => (&self.polls, 1),
@@ -129,6 +139,7 @@ impl Windows {
     pub(super) async fn changes_answered(&self) {
         drop(self.produce_bytes.acquire_many(PRODUCE_BYTES_MAX).await);
         drop(self.group_change_bytes.acquire_many(GROUP_CHANGE_BYTES_MAX).await);
+        drop(self.direct_reply_bytes.acquire_many(DIRECT_REPLY_BYTES_MAX).await);
         drop(self.slow_calls.acquire_many(SLOW_CALLS_MAX_COUNT).await);
     }
 }

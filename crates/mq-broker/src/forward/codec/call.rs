@@ -70,6 +70,7 @@ pub(crate) fn encode_call(id: u64, Call { session, term, request }: Call) -> Fra
             Wire::Mark(call::Mark { quorum: quorum.0, producer_id, producer_epoch, number, is_commit })
         }
         Request::Queue { request, .. } => Wire::Queue(prost::Message::encode_to_vec(&request)),
+        Request::DirectReply(call) => Wire::DirectReply(call),
         Request::Tails(positions) => {
             Wire::Tails(call::Tails { positions: positions.into_iter().map(encode_position).collect() })
         }
@@ -181,6 +182,7 @@ fn decode_request(
         Wire::Queue(bytes) => {
             Request::Queue { partition: partition?, request: prost::Message::decode(&*bytes).ok()? }
         }
+        Wire::DirectReply(call) => Request::DirectReply(call),
         Wire::Tails(asked) => Request::Tails(asked.positions.into_iter().map(decode_position).collect()),
         Wire::Report(call::Report { quorums, findings }) => {
             Request::Report(ReportRequest { quorums: quorums.into_iter().map(QuorumId).collect(), findings })

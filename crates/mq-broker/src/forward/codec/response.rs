@@ -60,6 +60,7 @@ pub(crate) fn encode_response(id: u64, outcome: Outcome) -> Frame<wire::Response
         Ok(Reply::Report(report)) => Wire::Report(encode_report(report)),
         Ok(Reply::Group(reply)) => Wire::Group(reply.to_bytes().into()),
         Ok(Reply::Queue(reply)) => Wire::Queue(reply.into_bytes()),
+        Ok(Reply::HasAddress(exists)) => Wire::HasAddress(exists),
         Ok(Reply::Marked) => Wire::Marked(true),
         Ok(Reply::Tails(tails)) => {
             Wire::Tails(response::Tails { tails: tails.into_iter().map(encode_tail).collect() })
@@ -117,6 +118,7 @@ pub(crate) fn decode_response(Frame { head, batches }: Frame<wire::Response>) ->
         Wire::Report(report) => Reply::Report(decode_report(report)?),
         Wire::Group(reply) => Reply::Group(groups::Reply::from_bytes(&reply).ok()?),
         Wire::Queue(reply) => Reply::Queue(mq_engine::queues::Reply::from_bytes(&reply)?),
+        Wire::HasAddress(exists) => Reply::HasAddress(exists),
         Wire::Marked(_) => Reply::Marked,
         Wire::Tails(found) => Reply::Tails(found.tails.into_iter().map(decode_tail).collect::<Option<_>>()?),
     }))

@@ -1,0 +1,65 @@
+//! Direct reply-to: a client consumes replies without declaring a queue.
+
+use crate::channel::Channel;
+use crate::connection::Client;
+use crate::consumer::Task;
+use crate::ledger::{Occasion, Outgoing};
+use crate::outbox::Charge;
+use crate::refusal::PRECONDITION_FAILED;
+use mq_broker::amqp::{QueueDeclaration, Refusal, ReplyAddress};
+use mq_broker::api::Error;
+use mq_broker::auth::Meter;
+use mq_port::COPIES;
+
+/// The name under which a client consumes replies. Its address replaces this name in the `reply_to` of its messages.
+pub(crate) const DIRECT_REPLY_TO: &str = "amq.rabbitmq.reply-to";
+/// How much is sent at once, unless one reply is larger.
+const SEND_BYTES: usize = 64 << 10;
+
+impl Channel {
+    /// The address behind [`DIRECT_REPLY_TO`].
+    pub(crate) fn reply_address(&self) -> Option<&str> {
+        self.consumers.values().map(|it| &it.wishes).find(|it| it.is_for_replies).map(|it| it.queue.as_str())
+    }
+
+    /// Checks that the channel may begin to consume replies.
+    pub(crate) fn check_reply_consumer(&self, no_ack: bool) -> Result<(), Refusal> {
+        if !no_ack {
+            return Err(PRECONDITION_FAILED.because("reply consumer cannot acknowledge"));
+        }
+        if self.reply_address().is_some() {
+            return Err(PRECONDITION_FAILED.because("reply consumer already set"));
+        }
+        Ok(())
+    }
+}
+
+/// Declares the queue that stands in for an address while brokers of level 1 may have to send replies.
+pub(crate) async fn declare_reply_queue(client: &Client) -> Result<String, Refusal> {
+    let declared =
+        QueueDeclaration { is_exclusive: true, is_auto_delete: true, ..QueueDeclaration::default() };
+    Ok(client.host.declare_queue("", Some(declared)).await?.0)
+}
+
+impl Task {
+    /// Delivers replies until their address ends.
+    pub(crate) async fn deliver_replies(&mut self, address: &ReplyAddress) -> Error {
+        loop {
+            let turn = self.next_turn().await;
+            let size_bytes = match address.next_size_bytes().await {
+                Ok(size_bytes) => size_bytes.max(SEND_BYTES),
+                Err(error) => return error,
+            };
+            self.until_flowing().await;
+            let client = &self.ledger.client;
+            let mut memory = client.budget.acquire(size_bytes * COPIES).await;
+            let (replies, size_bytes) = address.take(size_bytes);
+            memory.shrink(size_bytes);
+            client.broker.charge(Meter::BytesOut, size_bytes);
+            let outgoing =
+                replies.into_iter().map(|message| Outgoing { message, is_redelivered: false, held: None });
+            let charge = Charge { _memory: memory, _turn: Some(turn) };
+            self.ledger.send(Occasion::Consumer(&self.wishes.tag), outgoing, size_bytes, charge);
+        }
+    }
+}
