@@ -11,7 +11,7 @@ use crate::connection::Client;
 use crate::consumer::Ended;
 use crate::declarations;
 use crate::input::Input;
-use crate::refusal::{BASIC_PUBLISH, CHANNEL_ERROR, Ending, INTERNAL_ERROR, MethodId};
+use crate::refusal::{BASIC_PUBLISH, CHANNEL_ERROR, Ending, INTERNAL_ERROR, MethodId, UPDATE_SECRET};
 use crate::refusal::{NO_METHOD, NOT_ALLOWED, NOT_IMPLEMENTED, is_deleted, is_soft, of_consumer, unexpected};
 use futures::future::join_all;
 use mq_amqp_wire::{Frame, Method, Payload};
@@ -127,6 +127,9 @@ impl Dispatcher {
                 self.catch_up().await?;
                 return Err(Ending::Asked);
             }
+            Payload::Method(Method::ConnectionUpdateSecret { secret, .. }) if number == 0 => {
+                return Box::pin(self.update_secret(&secret)).await;
+            }
             _ if self.closing.contains(&number) => {
                 self.handle_while_closing(number, &payload);
                 return Ok(());
@@ -148,6 +151,21 @@ impl Dispatcher {
             Ok(()) => Ok(()),
             Err(refusal) => Box::pin(self.refuse(number, refusal, id)).await,
         }
+    }
+
+    async fn update_secret(&mut self, secret: &[u8]) -> Result<(), Ending> {
+        let Client { broker, outbox, .. } = &*self.client;
+        self.used.0 += 1;
+        broker.authority().renew(broker.session(), &String::from_utf8_lossy(secret)).await.map_err(
+            |why| {
+                Ending::Refused(
+                    NOT_ALLOWED.because(format_args!("New secret was refused: {why}")),
+                    UPDATE_SECRET,
+                )
+            },
+        )?;
+        outbox.send(0, &Method::ConnectionUpdateSecretOk);
+        Ok(())
     }
 
     fn handle_while_closing(&mut self, number: u16, payload: &Payload) {
@@ -184,14 +202,6 @@ impl Dispatcher {
     fn open_channel(&mut self, number: u16, method: &Method) -> Result<(), Refusal> {
         let most = self.client.terms.channels_max;
         match method {
-            Method::ConnectionUpdateSecret { .. } => {
-                if self.client.broker.session().expires_at_ms().is_some() {
-                    return Err(NOT_IMPLEMENTED.because("a login cannot be renewed; open a new connection"));
-                }
-                // As in RabbitMQ, the secret means nothing to a login that does not expire.
-                self.client.outbox.send(0, &Method::ConnectionUpdateSecretOk);
-                Ok(())
-            }
             _ if number == 0 => Err(unexpected(method)),
             Method::ChannelOpen if number > most => Err(NOT_ALLOWED
                 .because(format_args!("channel {number} is above the negotiated channel_max ({most})"))),

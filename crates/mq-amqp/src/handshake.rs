@@ -176,18 +176,10 @@ async fn log_in(
 fn plain(response: &[u8]) -> Option<Credentials> {
     let parts = Vec::from_iter(str::from_utf8(response).ok()?.splitn(4, '\0'));
     let [acts_as, user, password] = parts[..] else { return None };
-    (acts_as.is_empty() || acts_as == user).then(|| credentials(user, password))
+    (acts_as.is_empty() || acts_as == user).then(|| Credentials::from_password_or_token(user, password))
 }
 
 fn amqplain(response: Bytes) -> Option<Credentials> {
     let table = Table::from_bytes(response).ok()?;
-    Some(credentials(table.get("LOGIN")?.as_str()?, table.get("PASSWORD")?.as_str()?))
-}
-
-/// RabbitMQ's clients send a token as the password of a user without a name.
-fn credentials(user: &str, password: &str) -> Credentials {
-    match user {
-        "" => Credentials::from_authorization(format!("Bearer {password}").as_bytes()),
-        _ => Credentials::from_password(user, password),
-    }
+    Some(Credentials::from_password_or_token(table.get("LOGIN")?.as_str()?, table.get("PASSWORD")?.as_str()?))
 }

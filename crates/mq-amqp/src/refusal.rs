@@ -29,6 +29,7 @@ pub(crate) const INTERNAL_ERROR: Code = Code(541, "INTERNAL_ERROR");
 pub(crate) type MethodId = (u16, u16);
 /// For refusals that no method has caused.
 pub(crate) const NO_METHOD: MethodId = (0, 0);
+pub(crate) const UPDATE_SECRET: MethodId = (10, 70);
 pub(crate) const BASIC_PUBLISH: MethodId = (60, 40);
 pub(crate) const TX_COMMIT: MethodId = (90, 20);
 

@@ -175,7 +175,7 @@ impl Authority {
         let access = &self.policy.load().access;
         let mut roles = match (&session.principal, session.login().map(|login| &login.proof)) {
             (Principal::Local, _) => vec![ADMIN_ROLE.to_owned()],
-            (_, Some(Proof::Token { roles, .. })) => roles.clone(),
+            (_, Some(Proof::Token(token))) => token.load().roles.clone(),
             _ => Vec::new(),
         };
         roles.extend(access.users.get(session.user()).into_iter().flat_map(|user| user.roles.clone()));

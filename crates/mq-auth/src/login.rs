@@ -27,6 +27,11 @@ pub(crate) enum Shown {
         password: Password,
     },
     Token(String),
+    /// A user's name and password, unless the secret is a valid token.
+    PasswordOrToken {
+        user: String,
+        secret: String,
+    },
     Certificate(Certificate),
     /// Why it cannot be checked at all.
     Unusable(&'static str),
@@ -54,6 +59,14 @@ impl Credentials {
     /// A user's name and password.
     pub fn from_password(user: &str, password: &str) -> Credentials {
         Credentials(Shown::Password { user: user.to_owned(), password: Password(password.into()) })
+    }
+
+    /// For protocols whose clients send a token in the place of a password, with any name.
+    pub fn from_password_or_token(user: &str, secret: &str) -> Credentials {
+        match user {
+            "" => Credentials(Shown::Token(secret.trim().into())),
+            _ => Credentials(Shown::PasswordOrToken { user: user.to_owned(), secret: secret.to_owned() }),
+        }
     }
 
     /// A client certificate that a TLS handshake has verified.
@@ -119,14 +132,34 @@ impl Authority {
         let policy = self.policy.load_full();
         let login = match credentials.0 {
             Shown::Password { user, password } => self.check_password(&policy, client, user, password).await,
-            Shown::Token(token) => match &self.tokens {
-                Some(tokens) => tokens.verify(&token).await.map_err(Rejected::because),
-                None => Err(Rejected::because("this broker accepts no tokens: oidc.issuer is not set")),
-            },
+            Shown::Token(token) => self.check_token(&token).await,
+            Shown::PasswordOrToken { user, secret } => {
+                self.check_password_or_token(&policy, client, user, &secret).await
+            }
             Shown::Certificate(certificate) => self.check_certificate(&policy, &certificate),
             Shown::Unusable(why) => Err(Rejected::because(why)),
         };
         self.session_after(&policy, client, login)
+    }
+
+    /// Lets a session that rests on a token go on with a new one of the same user. To any other session, a new secret
+    /// means nothing.
+    ///
+    /// # Errors
+    /// Why the token is not accepted, while rules are enforced. The session keeps its old one.
+    pub async fn renew(&self, session: &Session, secret: &str) -> Result<(), String> {
+        let Some(Login { user, proof: Proof::Token(token) }) = session.login() else { return Ok(()) };
+        let why = match self.check_token(secret.trim()).await {
+            Ok(Login { user: new_user, proof: Proof::Token(new) }) if new_user == *user => {
+                token.store(new.into_inner());
+                return Ok(());
+            }
+            Ok(_) => "the token is for another user".to_owned(),
+            Err(rejected) => rejected.why,
+        };
+        let Some(outcome) = Outcome::in_mode(self.mode()) else { return Ok(()) };
+        self.audit.refusal(session, "renew its token", outcome, &why);
+        if outcome == Outcome::Refused { Err(why) } else { Ok(()) }
     }
 
     /// The keys to store for a new password.
@@ -164,6 +197,31 @@ impl Authority {
         client.with(Principal::Rejected(Arc::new(rejection)))
     }
 
+    async fn check_token(&self, token: &str) -> Result<Login, Rejected> {
+        match &self.tokens {
+            Some(tokens) => tokens.verify(token).await.map_err(Rejected::because),
+            None => Err(Rejected::because("this broker accepts no tokens: oidc.issuer is not set")),
+        }
+    }
+
+    /// A password may look like a token, so a token that is refused is still tried as one.
+    async fn check_password_or_token(
+        &self,
+        policy: &Policy,
+        client: &Session,
+        user: String,
+        secret: &str,
+    ) -> Result<Login, Rejected> {
+        let as_password = self.check_password(policy, client, user, Password(secret.into()));
+        if self.tokens.is_none() || jsonwebtoken::decode_header(secret).is_err() {
+            return as_password.await;
+        }
+        match self.check_token(secret.trim()).await {
+            Ok(login) => Ok(login),
+            Err(rejected) => as_password.await.map_err(|_| rejected),
+        }
+    }
+
     async fn check_password(
         &self,
         policy: &Policy,
@@ -185,7 +243,7 @@ impl Authority {
             self.hasher.run_for(client.ip(), in_turn).await
         };
         checked.await.map_err(|failure| Rejected::password(policy, &user, failure))?;
-        Ok(Login { user, proof: Proof::Password { salt }, expires_at_ms: None })
+        Ok(Login { user, proof: Proof::Password { salt } })
     }
 
     /// The user must exist, so that deleting it revokes its certificates.
@@ -199,7 +257,7 @@ impl Authority {
                 Err(Rejected::because("the certificate is a broker's, not a user's"))
             }
             Some(user) if policy.access.users.contains_key(&user) => {
-                Ok(Login { user, proof: Proof::Certificate, expires_at_ms: Some(certificate.expires_at_ms) })
+                Ok(Login { user, proof: Proof::Certificate { expires_at_ms: certificate.expires_at_ms } })
             }
             Some(user) => Err(Rejected::because(format!("the certificate is for {user:?}, who is no user"))),
             None => Err(Rejected::because(format!(

@@ -2,7 +2,7 @@
 //! occurs in the rules of the user, of its roles and of everybody. It does not depend on the number of rules.
 
 use crate::permission::Permission;
-use crate::session::{Login, Proof, Session};
+use crate::session::{Login, Proof, Session, Token};
 use foldhash::HashMap;
 use ipnet::IpNet;
 use mq_engine::access::{ADMIN_ROLE, Access, Operation, Quota, ResourceType, Rule, Subject, built_in_rules};
@@ -50,7 +50,7 @@ pub(crate) struct Rights<'policy> {
     policy: &'policy Policy,
     /// `None`: a holder of a token who is not listed as a user.
     user: Option<&'policy CompiledUser>,
-    token_roles: &'policy [String],
+    token: Option<Arc<Token>>,
     ip: IpAddr,
 }
 
@@ -90,15 +90,15 @@ impl Policy {
         session: &Session,
     ) -> Result<Rights<'policy>, &'static str> {
         let rights = self.rights_of_user(&login.user, session.ip());
-        let expires_at_ms = login.expires_at_ms.filter(|_| !session.outlasts_expiry);
+        let expires_at_ms = login.expires_at_ms().filter(|_| !session.outlasts_expiry);
         match (&login.proof, rights.user) {
             _ if expires_at_ms.is_some_and(|at_ms| at_ms <= crate::now_ms()) => {
                 Err("its token or certificate has expired")
             }
-            (Proof::Token { key, .. }, _) if key.strong_count() == 0 => {
+            (Proof::Token(token), _) if token.load().key.strong_count() == 0 => {
                 Err("the key of its token was withdrawn")
             }
-            (Proof::Token { roles, .. }, _) => Ok(Rights { token_roles: roles, ..rights }),
+            (Proof::Token(token), _) => Ok(Rights { token: Some(token.load_full()), ..rights }),
             (_, None) => Err("its user was deleted"),
             (Proof::Password { salt }, Some(user)) if user.salt.as_ref() != Some(salt) => {
                 Err("its password was changed")
@@ -108,7 +108,7 @@ impl Policy {
     }
 
     pub(crate) fn rights_of_user(&self, name: &str, ip: IpAddr) -> Rights<'_> {
-        Rights { policy: self, user: self.users.get(name), token_roles: &[], ip }
+        Rights { policy: self, user: self.users.get(name), token: None, ip }
     }
 
     pub(crate) fn quota_of(&self, name: &str) -> Option<Quota> {
@@ -119,7 +119,7 @@ impl Policy {
 impl<'policy> Rights<'policy> {
     pub(crate) fn is_administrator(&self) -> bool {
         self.user.is_some_and(|user| user.is_administrator)
-            || self.token_roles.iter().any(|role| role == ADMIN_ROLE)
+            || self.token_roles().any(|role| role == ADMIN_ROLE)
     }
 
     pub(crate) fn allows(&self, permission: Permission<'_>) -> bool {
@@ -151,9 +151,13 @@ impl<'policy> Rights<'policy> {
         rules.any(|compiled| !compiled.rule.deny && compiled.applies(operation, self.ip))
     }
 
+    fn token_roles(&self) -> impl Iterator<Item = &String> {
+        self.token.iter().flat_map(|token| &token.roles)
+    }
+
     fn rule_sets(&self) -> impl Iterator<Item = &'policy RuleSet> {
         let policy = self.policy;
-        let of_token = self.token_roles.iter().filter_map(|role| policy.roles.get(role));
+        let of_token = self.token_roles().filter_map(|role| policy.roles.get(role));
         let of_user = self.user.into_iter().flat_map(|user| &user.rule_sets);
         of_user.chain(of_token).map(|rule_set| &**rule_set).chain([&policy.everybody])
     }

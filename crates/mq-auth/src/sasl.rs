@@ -140,7 +140,7 @@ impl Scram {
         let last =
             signature.filter(|_| checked.is_ok()).map(|signature| format!("v={}", BASE64.encode(signature)));
         let login = match checked {
-            Ok(()) => Ok(Login { user: self.user, proof: Proof::Password { salt }, expires_at_ms: None }),
+            Ok(()) => Ok(Login { user: self.user, proof: Proof::Password { salt } }),
             Err(failure) => Err(Rejected::password(&policy, &self.user, failure)),
         };
         (authority.session_after(&policy, &self.client, login), last.unwrap_or_default())

@@ -1,6 +1,7 @@
 //! The session of a call: who the client is, how it has logged in, and where it calls from.
 
 use crate::key_set::Key;
+use arc_swap::ArcSwap;
 use std::borrow::Cow;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -37,8 +38,6 @@ pub(crate) enum Principal {
 pub(crate) struct Login {
     pub(crate) user: String,
     pub(crate) proof: Proof,
-    /// When the token or the certificate expires, in ms since the Unix epoch.
-    pub(crate) expires_at_ms: Option<i64>,
 }
 
 /// What a login rests on. The session ends when that is gone.
@@ -47,9 +46,30 @@ pub(crate) enum Proof {
     /// The password with this salt.
     Password { salt: Vec<u8> },
     /// A certificate of a user who exists.
-    Certificate,
-    /// A token that this key has signed, with the roles that it names.
-    Token { key: Weak<Key>, roles: Vec<String> },
+    Certificate { expires_at_ms: i64 },
+    /// The newest token that the client has shown. All copies of its session see a renewal.
+    Token(ArcSwap<Token>),
+}
+
+/// What a verified token says.
+#[derive(Debug)]
+pub(crate) struct Token {
+    /// The key that has signed it.
+    pub(crate) key: Weak<Key>,
+    pub(crate) roles: Vec<String>,
+    /// In ms since the Unix epoch.
+    pub(crate) expires_at_ms: i64,
+}
+
+impl Login {
+    /// When the token or the certificate expires, in ms since the Unix epoch.
+    pub(crate) fn expires_at_ms(&self) -> Option<i64> {
+        match &self.proof {
+            Proof::Password { .. } => None,
+            Proof::Certificate { expires_at_ms } => Some(*expires_at_ms),
+            Proof::Token(token) => Some(token.load().expires_at_ms),
+        }
+    }
 }
 
 /// A login that has failed.
@@ -121,8 +141,8 @@ impl Session {
         match (&self.principal, self.login().map(|login| &login.proof)) {
             (Principal::Local, _) => Some("socket"),
             (_, Some(Proof::Password { .. })) => Some("password"),
-            (_, Some(Proof::Certificate)) => Some("certificate"),
-            (_, Some(Proof::Token { .. })) => Some("token"),
+            (_, Some(Proof::Certificate { .. })) => Some("certificate"),
+            (_, Some(Proof::Token(_))) => Some("token"),
             (_, None) => None,
         }
     }
@@ -137,7 +157,7 @@ impl Session {
 
     /// When the client's token or certificate expires, in ms since the Unix epoch.
     pub fn expires_at_ms(&self) -> Option<i64> {
-        self.login()?.expires_at_ms
+        self.login()?.expires_at_ms()
     }
 
     pub(crate) fn login(&self) -> Option<&Login> {

@@ -3,7 +3,7 @@
 use crate::authority::Authority;
 use crate::key_set::{self, Key};
 use crate::lock;
-use crate::session::{Login, Proof};
+use crate::session::{Login, Proof, Token};
 use arc_swap::ArcSwap;
 use jsonwebtoken::errors::{Error as TokenError, ErrorKind};
 use jsonwebtoken::{Header, Validation};
@@ -163,8 +163,11 @@ impl Tokens {
         }
         Ok(Login {
             user: user.ok_or("the token has no valid name in the claim of oidc.user_claim")?,
-            proof: Proof::Token { key: Arc::downgrade(key), roles },
-            expires_at_ms: Some(expires_at_ms),
+            proof: Proof::Token(ArcSwap::from_pointee(Token {
+                key: Arc::downgrade(key),
+                roles,
+                expires_at_ms,
+            })),
         })
     }
 

@@ -141,6 +141,36 @@ async fn a_session_ends_when_its_token_expires_or_its_key_is_withdrawn() {
 }
 
 #[tokio::test]
+async fn a_token_may_come_as_the_password_of_any_name() {
+    let key = SigningKey::new("1");
+    let (fixture, _file) = with_keys(&json!([key.jwk()])).await;
+    let log_in = async |user: &str, secret: &str| {
+        fixture.authority.log_in(&client("10.0.0.1"), Credentials::from_password_or_token(user, secret)).await
+    };
+    for user in ["", "guest", "admin"] {
+        assert_eq!(log_in(user, &key.sign(&claims(600))).await.user(), "oidc:ada");
+        assert_eq!(log_in(user, &key.sign(&claims(-1))).await.login_error(), Some("the token has expired"));
+    }
+    assert_eq!(log_in("guest", "guest").await.login_error(), Some("wrong user or password"));
+}
+
+#[tokio::test]
+async fn all_copies_of_a_session_go_on_with_a_new_token_of_the_same_user() {
+    let key = SigningKey::new("1");
+    let (fixture, _file) = with_keys(&json!([key.jwk()])).await;
+    let session = log_in(&fixture, &key.sign(&claims(300))).await;
+    let (copy, expires_at_ms) = (session.clone(), session.expires_at_ms());
+    for refused in [key.sign(&with("sub", json!("eve"))), key.sign(&claims(-1)), "a password".to_owned()] {
+        assert!(fixture.authority.renew(&session, &refused).await.is_err());
+    }
+    assert!(fixture.allows(&copy, "write topic:t") && copy.expires_at_ms() == expires_at_ms);
+    let reader = key.sign(&with("realm", json!({"roles": ["reader"]})));
+    fixture.authority.renew(&session, &reader).await.unwrap();
+    assert!(fixture.allows(&copy, "read topic:t") && !fixture.allows(&copy, "write topic:t"));
+    assert!(copy.expires_at_ms() > expires_at_ms);
+}
+
+#[tokio::test]
 async fn keys_are_found_by_discovery_and_fetched_again_for_a_new_one() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let issuer = format!("http://{}", listener.local_addr().unwrap());
