@@ -4,15 +4,18 @@ use crate::acks::Acks;
 use crate::connection::Client;
 use crate::consumer::Consumer;
 use crate::ledger::{Ledger, Source};
+use crate::prefetch::Prefetch;
 use crate::refusal::{CHANNEL_ERROR, NOT_FOUND, NOT_IMPLEMENTED, PRECONDITION_FAILED, unexpected};
 use crate::transaction::{Transaction, not_transactional};
 use futures::future::join_all;
 use mq_amqp_wire::Method;
+use mq_broker::SharedCredit;
 use mq_broker::amqp::Refusal;
 use mq_broker::queues::Verdict;
 use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::time::Instant;
 
 /// An open channel.
 pub(crate) struct Channel {
@@ -27,11 +30,12 @@ pub(crate) struct Channel {
     pub(crate) published_count: Option<u64>,
     /// `None`: the client has not selected transactions.
     pub(crate) transaction: Option<Transaction>,
-    /// The prefetch of each consumer that begins from now on; 0: no limit.
-    pub(crate) prefetch: u16,
+    pub(crate) prefetch: Prefetch,
     /// The prefetch of all consumers together; 0: no limit.
-    shared_prefetch: u16,
-    is_flowing: bool,
+    pub(crate) shared_prefetch: u16,
+    /// What the consumers with acks draw that prefetch from.
+    pub(crate) shared_credit: SharedCredit,
+    pub(crate) is_flowing: bool,
 }
 
 impl Channel {
@@ -43,8 +47,9 @@ impl Channel {
             last_queue: None,
             published_count: None,
             transaction: None,
-            prefetch: 0,
+            prefetch: Prefetch::default(),
             shared_prefetch: 0,
+            shared_credit: SharedCredit::default(),
             is_flowing: true,
         }
     }
@@ -55,22 +60,27 @@ impl Channel {
             Method::ChannelOpen => return Err(CHANNEL_ERROR.because("second 'channel.open' seen")),
             Method::ChannelFlow { active } => {
                 self.is_flowing = active;
-                self.share_credit();
+                self.update_credit();
                 Some(Method::ChannelFlowOk { active })
             }
             Method::BasicQos { prefetch_size: size @ 1.., .. } => {
                 return Err(NOT_IMPLEMENTED.because(format_args!("prefetch_size!=0 ({size})")));
             }
             Method::BasicQos { prefetch_count, global, .. } => {
-                *(if global { &mut self.shared_prefetch } else { &mut self.prefetch }) = prefetch_count;
-                self.share_credit();
+                if !global {
+                    self.prefetch.set(prefetch_count, !self.consumers.is_empty(), Instant::now());
+                    self.update_credit();
+                }
+                // As in RabbitMQ, a prefetch for each consumer ends the shared one, but not the other way round.
+                self.shared_prefetch = if global { prefetch_count } else { 0 };
+                self.shared_credit.set((self.shared_prefetch > 0).then_some(prefetch_count.into()));
                 Some(Method::BasicQosOk)
             }
             Method::BasicRecover { requeue } | Method::BasicRecoverAsync { requeue } => {
                 if !requeue {
                     return Err(NOT_IMPLEMENTED.because("requeue=false"));
                 }
-                self.ledger.recover(Verdict::Release, acks);
+                self.ledger.recover(Verdict::Return, acks);
                 matches!(request, Method::BasicRecover { .. }).then_some(Method::BasicRecoverOk)
             }
             Method::ConfirmSelect { .. } if self.transaction.is_some() => {
@@ -108,20 +118,11 @@ impl Channel {
         }
     }
 
-    /// Tells each consumer how many records it may hold. A shared prefetch is divided evenly, with at least one for
-    /// each: their queues have different leaders, which cannot draw on one count.
-    pub(crate) fn share_credit(&self) {
-        let share = match usize::from(self.shared_prefetch) {
-            0 => u16::MAX,
-            shared => (shared / self.consumers.len().max(1)).max(1) as u16,
-        };
-        self.consumers.values().for_each(|consumer| consumer.allow(self.is_flowing.then_some(share)));
-    }
-
-    /// Forgets a consumer whose task has ended.
-    pub(crate) fn forget_consumer(&mut self, tag: &str) {
-        self.consumers.remove(tag);
-        self.share_credit();
+    /// Tells each consumer how many records it may hold.
+    pub(crate) fn update_credit(&self) {
+        for consumer in self.consumers.values() {
+            consumer.allow(self.is_flowing, self.prefetch.of_running(consumer.wishes.prefetch));
+        }
     }
 
     /// Ends holders that hold nothing, and fails if the client has kept a delivery for too long.
@@ -132,11 +133,24 @@ impl Channel {
 
     /// Ends the consumers, and gives back what the client has not acknowledged.
     pub(crate) async fn release(&mut self, client: &Client) {
-        join_all(std::mem::take(&mut self.consumers).into_values().map(|it| it.cancel(client))).await;
+        let consumed = join_all(std::mem::take(&mut self.consumers).into_values().map(Consumer::stop)).await;
         if let Some(transaction) = &self.transaction {
             transaction.until_committed().await;
         }
         self.holders.clear();
-        join_all(self.ledger.take_sources().iter().map(|source| source.subscription.close())).await;
+        // Closed without a cancel before: that would let a successor begin while earlier messages are still locked.
+        let mut sources = self.ledger.take_sources();
+        let consumed = Vec::from_iter(consumed.into_iter().flatten());
+        for source in &consumed {
+            sources.remove(&Source::address(source));
+        }
+        let ending = join_all(consumed.iter().map(|source| close_consumed(client, source)));
+        tokio::join!(ending, join_all(sources.values().map(|source| source.subscription.close())));
     }
+}
+
+/// Returns when an auto-delete queue has gone with its last consumer.
+async fn close_consumed(client: &Client, source: &Source) {
+    let subscribers_left = source.subscription.close().await;
+    client.host.consumer_ended(&source.queue, subscribers_left).await;
 }

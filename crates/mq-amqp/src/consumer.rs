@@ -35,7 +35,20 @@ pub(crate) struct Wishes {
 impl Wishes {
     /// How many deliveries the client may have without acknowledging them.
     pub(crate) fn held_max(&self) -> u16 {
-        if self.prefetch == 0 { u16::MAX } else { self.prefetch }
+        held_max(self.prefetch)
+    }
+}
+
+pub(crate) fn held_max(prefetch: u16) -> u16 {
+    if prefetch == 0 { u16::MAX } else { prefetch }
+}
+
+/// How much a queue may lock for a consumer.
+pub(crate) fn credit(is_flowing: bool, no_ack: bool, prefetch: u16) -> Credit {
+    match (is_flowing, no_ack) {
+        (false, _) => Credit::NONE,
+        (true, true) => NO_ACK_CREDIT,
+        (true, false) => Credit { records: held_max(prefetch).into(), ..Credit::UNLIMITED },
     }
 }
 
@@ -89,15 +102,12 @@ impl Consumer {
         Consumer { wishes, source, is_flowing, stop }
     }
 
-    /// Sets the consumer's share of its channel's prefetch; `None` pauses it.
-    pub(crate) fn allow(&self, share: Option<u16>) {
-        self.is_flowing.send_replace(share.is_some());
-        let Some(source) = &self.source else { return };
-        source.subscription.set_credit(match share {
-            None => Credit::NONE,
-            Some(_) if self.wishes.no_ack => NO_ACK_CREDIT,
-            Some(share) => Credit { records: share.min(self.wishes.held_max()).into(), ..Credit::UNLIMITED },
-        });
+    /// Lets the consumer go on with this prefetch, or pauses it.
+    pub(crate) fn allow(&self, is_flowing: bool, prefetch: u16) {
+        self.is_flowing.send_replace(is_flowing);
+        if let Some(source) = &self.source {
+            source.subscription.set_credit(credit(is_flowing, self.wishes.no_ack, prefetch));
+        }
     }
 
     /// Delivers nothing more. A client that closes discards what comes, and without acks that would be lost.
@@ -105,11 +115,16 @@ impl Consumer {
         self.stop.cancel();
     }
 
-    /// Returns when nothing more is delivered, and an auto-delete queue has gone with its last consumer.
-    pub(crate) async fn cancel(self, client: &Client) {
+    /// Returns when nothing more is delivered. The queue still counts the consumer.
+    pub(crate) async fn stop(self) -> Option<Arc<Source>> {
         self.stop.cancel();
         self.is_flowing.closed().await;
-        if let Some(source) = self.source {
+        self.source
+    }
+
+    /// Returns when nothing more is delivered, and an auto-delete queue has gone with its last consumer.
+    pub(crate) async fn cancel(self, client: &Client) {
+        if let Some(source) = self.stop().await {
             let subscribers_left = source.subscription.cancel().await;
             client.host.consumer_ended(&source.queue, subscribers_left).await;
         }

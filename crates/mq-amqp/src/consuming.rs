@@ -2,18 +2,18 @@
 
 use crate::channel::Channel;
 use crate::connection::Client;
-use crate::consumer::{Consumer, Ended, Feed, Wishes, read};
+use crate::consumer::{Consumer, Ended, Feed, Wishes, credit, held_max, read};
 use crate::ledger::{Occasion, Source};
 use crate::outbox::Charge;
 use crate::refusal::{NOT_ALLOWED, NOT_IMPLEMENTED, PRECONDITION_FAILED, of_consumer, unexpected};
 use crate::replies::{DIRECT_REPLY_TO, declare_reply_queue};
 use crate::stream::Cursor;
 use mq_amqp_wire::{Method, Table, Value};
+use mq_broker::SubscribeOptions;
 use mq_broker::amqp::{AmqpQueue, Refusal};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::Role;
-use mq_broker::{Credit, SubscribeOptions};
 use mq_port::FollowedPartitions;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -42,33 +42,63 @@ impl Channel {
         if is_for_replies {
             self.check_reply_consumer(no_ack)?;
         }
-        let (name, feed) = match is_for_replies.then(|| client.host.open_reply_address()).flatten() {
-            Some(address) => (address.name().to_owned(), Feed::Replies(address)),
-            None => {
-                let name = if is_for_replies {
-                    declare_reply_queue(client).await?
-                } else {
-                    self.queue_name(&queue)?
-                };
-                let feed = open_feed(client, &name, &tag, exclusive, &arguments).await?;
-                (name, feed)
-            }
+        let address = is_for_replies.then(|| client.host.open_reply_address()).flatten();
+        let queue = match &address {
+            Some(address) => address.name().to_owned(),
+            None if is_for_replies => declare_reply_queue(client).await?,
+            None => self.queue_name(&queue)?,
         };
+        let mut wishes =
+            Wishes { tag: tag.clone(), queue, no_ack, prefetch: self.prefetch.of_new(), is_for_replies };
+        let feed = match address {
+            Some(address) => Feed::Replies(address),
+            None => self.open_feed(client, &wishes, exclusive, &arguments).await?,
+        };
+        // A stream locks nothing, so it cannot draw on the shared credit.
+        if let Feed::Stream(_) = feed {
+            wishes.prefetch = wishes.held_max().min(held_max(self.shared_prefetch));
+        }
         if !no_wait {
             client.outbox.send(self.ledger.channel, &Method::BasicConsumeOk { consumer_tag: tag.clone() });
         }
-        let wishes =
-            Wishes { tag: tag.clone(), queue: name, no_ack, prefetch: self.prefetch, is_for_replies };
+        if let Some(prefetch) = self.prefetch.consumer_begins() {
+            self.consumers.values_mut().for_each(|running| running.wishes.prefetch = prefetch);
+        }
         self.consumers.insert(tag, Consumer::start(Arc::clone(&self.ledger), feed, wishes, tasks));
-        self.share_credit();
+        self.update_credit();
         Ok(())
+    }
+
+    async fn open_feed(
+        &self,
+        client: &Client,
+        wishes: &Wishes,
+        is_exclusive: bool,
+        arguments: &Table,
+    ) -> Result<Feed, Refusal> {
+        let queue = client.host.queue(&wishes.queue).await?;
+        client.host.check_consumer(&queue, arguments)?;
+        if queue.is_stream {
+            return Ok(Feed::Stream(Cursor::open(client, &queue, arguments).await?));
+        }
+        let options = SubscribeOptions {
+            // Known to the leader before the client has its answer, or a message that cannot wait would be dropped.
+            credit: credit(self.is_flowing, wishes.no_ack, wishes.prefetch),
+            lock_ms: lock_ms(arguments)?,
+            role: if is_exclusive { Role::Exclusive } else { Role::Subscriber },
+            label: wishes.tag.clone(),
+            priority: priority(&queue, arguments),
+            is_auto_ack: wishes.no_ack,
+            shared_credit: (!wishes.no_ack).then(|| self.shared_credit.clone()),
+        };
+        let source = subscribe(client, queue, options).await;
+        Ok(Feed::Queue(source.map_err(|error| of_consumer(&error, &client.describe(&wishes.queue)))?))
     }
 
     /// Ends a consumer's deliveries. Those that the client has got can still be acknowledged.
     pub(crate) async fn cancel(&mut self, client: &Client, tag: &str) {
         if let Some(consumer) = self.consumers.remove(tag) {
             consumer.cancel(client).await;
-            self.share_credit();
         }
     }
 
@@ -90,7 +120,14 @@ impl Channel {
     async fn get_from(&mut self, client: &Client, queue: AmqpQueue, no_ack: bool) -> Result<(), Error> {
         let source = &*match self.holders.entry((queue.queue.topic.id, queue.queue.id)) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(subscribe(client, queue, Role::Holder, 0, "basic.get").await?),
+            Entry::Vacant(new) => {
+                let options = SubscribeOptions {
+                    role: Role::Holder,
+                    label: "basic.get".to_owned(),
+                    ..SubscribeOptions::default()
+                };
+                new.insert(subscribe(client, queue, options).await?)
+            }
         };
         client.broker.wait_for_quota(Meter::BytesOut).await;
         if let Some(locked) = source.subscription.get().await? {
@@ -112,21 +149,11 @@ impl Channel {
     }
 }
 
-async fn open_feed(
-    client: &Client,
-    name: &str,
-    tag: &str,
-    is_exclusive: bool,
-    arguments: &Table,
-) -> Result<Feed, Refusal> {
-    let queue = client.host.queue(name).await?;
-    client.host.check_consumer(&queue, arguments)?;
-    if queue.is_stream {
-        return Ok(Feed::Stream(Cursor::open(client, &queue, arguments).await?));
-    }
-    let role = if is_exclusive { Role::Exclusive } else { Role::Subscriber };
-    let source = subscribe(client, queue, role, lock_ms(arguments)?, tag).await;
-    Ok(Feed::Queue(source.map_err(|error| of_consumer(&error, &client.describe(name)))?))
+/// As in RabbitMQ, a classic queue chooses its single active consumer without regard to priorities.
+fn priority(queue: &AmqpQueue, arguments: &Table) -> i32 {
+    let priority = arguments.get("x-priority").and_then(Value::as_i64);
+    let priority = priority.filter(|_| queue.is_quorum || !queue.queue.config().has_single_consumer);
+    priority.map_or(0, |priority| priority.clamp(i32::MIN.into(), i32::MAX.into()) as i32)
 }
 
 /// How long the consumer's locks last; 0: as long as the queue says.
@@ -136,18 +163,13 @@ fn lock_ms(arguments: &Table) -> Result<u32, Refusal> {
     ms.ok_or_else(|| PRECONDITION_FAILED.because("invalid arg 'x-consumer-timeout': expected milliseconds"))
 }
 
-/// Begins without credit, so that nothing is locked before the client has its answer.
 async fn subscribe(
     client: &Client,
     queue: AmqpQueue,
-    role: Role,
-    lock_ms: u32,
-    tag: &str,
+    options: SubscribeOptions,
 ) -> Result<Arc<Source>, Error> {
     let mut followed = FollowedPartitions::default();
     client.budget.follow(queue.queue.topic.partitions.len(), &mut followed)?;
-    let options =
-        SubscribeOptions { credit: Credit::NONE, lock_ms, role, label: tag.to_owned(), ..Default::default() };
     let subscription = client.broker.subscribe(vec![queue.queue.clone()], options).await?;
     Ok(Arc::new(Source { subscription, queue, _followed: followed }))
 }

@@ -13,7 +13,7 @@ use crate::declarations;
 use crate::input::Input;
 use crate::refusal::{BASIC_PUBLISH, CHANNEL_ERROR, Ending, INTERNAL_ERROR, MethodId, UPDATE_SECRET};
 use crate::refusal::{NO_METHOD, NOT_ALLOWED, NOT_IMPLEMENTED, is_deleted, is_soft, of_consumer, unexpected};
-use futures::future::join_all;
+use futures::future::{OptionFuture, join_all};
 use mq_amqp_wire::{Frame, Method, Payload};
 use mq_broker::amqp::Refusal;
 use mq_broker::auth::Meter;
@@ -25,7 +25,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncRead;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{self, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
 /// How often heartbeats and other deadlines are checked.
 const TICK: Duration = Duration::from_secs(1);
@@ -44,6 +44,8 @@ pub(crate) struct Dispatcher {
     pub(crate) consumers: JoinSet<Option<Ended>>,
     /// Commits that are under way. Each ends with the number of its channel.
     pub(crate) commits: JoinSet<u16>,
+    /// No change of a prefetch is due before this; `None`: none waits.
+    prefetch_due_at: Option<time::Instant>,
     /// When the frames that are being handled were read.
     pub(crate) received_at: Instant,
     /// The requests and the bytes of messages among them, for the quotas.
@@ -60,6 +62,7 @@ impl Dispatcher {
             acks: Acks::default(),
             consumers: JoinSet::new(),
             commits: JoinSet::new(),
+            prefetch_due_at: None,
             received_at: Instant::now(),
             used: (0, 0),
             client,
@@ -95,6 +98,7 @@ impl Dispatcher {
                     Some(number) = self.commits.join_next() => {
                         Box::pin(self.check_commit(number.map_err(|error| INTERNAL_ERROR.ends(error))?)).await?;
                     }
+                    Some(()) = OptionFuture::from(self.prefetch_due_at.map(sleep_until)) => self.apply_due_prefetches(),
                     _ = ticks.tick() => {
                         input.shrink();
                         Box::pin(self.check_deadlines(silent_since)).await?;
@@ -181,15 +185,17 @@ impl Dispatcher {
 
     async fn handle_method(&mut self, number: u16, method: Method) -> Result<Result<(), Refusal>, Ending> {
         let Some(channel) = self.channels.get(&number) else { return Ok(self.open_channel(number, &method)) };
-        let failed = |requeue| if requeue { Verdict::Release } else { Verdict::Reject };
         let mut settle =
             |tag, multiple, verdict| channel.ledger.settle(tag, multiple, verdict, &mut self.acks);
         Ok(match method {
             Method::BasicAck { delivery_tag, multiple } => settle(delivery_tag, multiple, Verdict::Accept),
             Method::BasicNack { delivery_tag, multiple, requeue } => {
-                settle(delivery_tag, multiple, failed(requeue))
+                // As in RabbitMQ 4.3, a rejection counts towards the delivery limit, and a nack does not.
+                settle(delivery_tag, multiple, if requeue { Verdict::Return } else { Verdict::Reject })
             }
-            Method::BasicReject { delivery_tag, requeue } => settle(delivery_tag, false, failed(requeue)),
+            Method::BasicReject { delivery_tag, requeue } => {
+                settle(delivery_tag, false, if requeue { Verdict::Release } else { Verdict::Reject })
+            }
             Method::BasicPublish { immediate: true, .. } => Err(NOT_IMPLEMENTED.because("immediate=true")),
             Method::BasicPublish { exchange, routing_key, mandatory, .. } => {
                 self.arrivals.begin(number, exchange, routing_key, mandatory);
@@ -246,10 +252,25 @@ impl Dispatcher {
                 channel.cancel(client, &consumer_tag).await;
                 Ok((!no_wait).then_some(Method::BasicCancelOk { consumer_tag }))
             }
-            _ if declarations::is_one(&request) => declarations::answer(client, channel, request).await,
+            _ if declarations::is_one(&request) => {
+                let answer = declarations::answer(client, channel, request).await;
+                channel.prefetch.postpone(time::Instant::now());
+                answer
+            }
             _ => channel.answer(&request, &mut self.acks),
         };
+        self.prefetch_due_at = self.prefetch_due_at.or(channel.prefetch.due_at());
         Ok(answer.map(|answer| answer.iter().for_each(|method| client.outbox.send(number, method))))
+    }
+
+    fn apply_due_prefetches(&mut self) {
+        let now = time::Instant::now();
+        for channel in self.channels.values_mut() {
+            if channel.prefetch.apply_due(now) {
+                channel.update_credit();
+            }
+        }
+        self.prefetch_due_at = self.channels.values().filter_map(|channel| channel.prefetch.due_at()).min();
     }
 
     /// Waits for the outcomes of all messages and acks so far.
@@ -299,7 +320,7 @@ impl Dispatcher {
         if !is_deleted(&error) {
             return self.refuse(number, of_consumer(&error, &self.client.describe(&queue)), NO_METHOD).await;
         }
-        channel.forget_consumer(&tag);
+        channel.consumers.remove(&tag);
         if self.client.terms.hears_cancel {
             self.client.outbox.send(number, &Method::BasicCancel { consumer_tag: tag, no_wait: true });
         }

@@ -20,12 +20,13 @@ const FRAME_BYTES_MAX: u32 = 128 << 10;
 const HEARTBEAT_SECONDS: u16 = 60;
 
 /// RabbitMQ's extensions. Clients refuse to use those that a server does not name.
-const CAPABILITIES: [&str; 8] = [
+const CAPABILITIES: [&str; 9] = [
     "publisher_confirms",
     "exchange_exchange_bindings",
     "basic.nack",
     "consumer_cancel_notify",
     "connection.blocked",
+    "consumer_priorities",
     "authentication_failure_close",
     "per_consumer_qos",
     "direct_reply_to",

@@ -4,7 +4,7 @@ use crate::acks::Acks;
 use crate::connection::Client;
 use crate::outbox::Charge;
 use crate::refusal::PRECONDITION_FAILED;
-use mq_amqp_wire::{Method, Value, write_content, write_method};
+use mq_amqp_wire::{Method, Table, Value, write_content, write_method};
 use mq_broker::amqp::{AmqpQueue, Message, Refusal};
 use mq_broker::queues::{Ack, Delivery, Token, Verdict};
 use mq_broker::{Locked, QueuePartition, Subscription};
@@ -23,6 +23,13 @@ pub(crate) struct Source {
     pub(crate) subscription: Subscription,
     pub(crate) queue: AmqpQueue,
     pub(crate) _followed: FollowedPartitions,
+}
+
+impl Source {
+    /// Tells sources apart.
+    pub(crate) fn address(source: &Arc<Source>) -> usize {
+        Arc::as_ptr(source).addr()
+    }
 }
 
 /// What the deliveries of one pull have in common.
@@ -111,8 +118,7 @@ impl Ledger {
         let outgoing = records.iter().map(|(delivery, record)| {
             let mut message = Message::of_record(record, &source.queue.name);
             if source.queue.is_quorum && delivery.is_redelivered {
-                let count = Value::I64(delivery.token.attempts.into());
-                message.properties.headers.get_or_insert_default().set("x-delivery-count", count);
+                set_counts(message.properties.headers.get_or_insert_default(), delivery);
             }
             let held = (!no_ack).then(|| Held::Lock(Arc::clone(&origin), delivery.token));
             Outgoing { message, is_redelivered: delivery.is_redelivered, held }
@@ -236,11 +242,13 @@ impl Ledger {
         Ok(())
     }
 
-    /// Forgets all deliveries. Returns what holds their locks.
-    pub(crate) fn take_sources(&self) -> Vec<Arc<Source>> {
-        let entries = std::mem::take(&mut *self.lock());
-        let sources = entries.origins().map(|it| (Arc::as_ptr(&it.source), &it.source));
-        BTreeMap::from_iter(sources).into_values().cloned().collect()
+    /// Forgets all deliveries. Returns what holds their locks, by [`Source::address`].
+    pub(crate) fn take_sources(&self) -> BTreeMap<usize, Arc<Source>> {
+        let (entries, mut sources) = (std::mem::take(&mut *self.lock()), BTreeMap::new());
+        for Origin { source, .. } in entries.origins() {
+            sources.entry(Source::address(source)).or_insert_with(|| Arc::clone(source));
+        }
+        sources
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries> {
@@ -248,10 +256,21 @@ impl Ledger {
     }
 }
 
+/// The headers by which a quorum queue tells how often a message was delivered before, and how often that has failed.
+fn set_counts(headers: &mut Table, delivery: &Delivery) {
+    let failed_count = i64::from(delivery.token.attempts);
+    headers.set("x-acquired-count", Value::I64((failed_count + i64::from(delivery.returns_count)).max(1)));
+    if failed_count > 0 {
+        headers.set("x-delivery-count", Value::I64(failed_count));
+    }
+}
+
 impl Held {
     fn settle(self, verdict: Verdict, acks: &mut Acks) {
         if let Held::Lock(origin, token) = self {
-            acks.add(origin, verdict, token);
+            // A classic queue has a limit or a backoff only if an operator has set one, who wants it for nacks too.
+            let counts = verdict == Verdict::Return && !origin.source.queue.is_quorum;
+            acks.add(origin, if counts { Verdict::Release } else { verdict }, token);
         }
     }
 

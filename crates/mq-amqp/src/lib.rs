@@ -13,7 +13,7 @@
 //!
 //! Reading order: `server`, `connection` (from the first byte to the last), `handshake`, `input`, `outbox`, `dispatcher`
 //! (which function handles which method), `channel`, `declarations`, `arrivals` and `publishing` and `confirms` (messages
-//! in), `consuming` and `consumer` and `stream` and `replies` (messages out), `ledger` and `acks`, `transaction`, `refusal`.
+//! in), `consuming` and `consumer` and `stream` and `replies` (messages out), `prefetch`, `ledger` and `acks`, `transaction`, `refusal`.
 
 mod acks;
 mod arrivals;
@@ -28,6 +28,7 @@ mod handshake;
 mod input;
 mod ledger;
 mod outbox;
+mod prefetch;
 mod publishing;
 mod refusal;
 mod replies;

@@ -88,7 +88,8 @@ pub(crate) async fn send_return(
     size_bytes: usize,
 ) -> Result<(), Refusal> {
     let charge = Charge { _memory: client.budget.acquire_in_time(size_bytes).await?, _turn: None };
-    let Message { exchange, routing_key, properties, body } = message;
+    let Message { exchange, routing_key, mut properties, body } = message;
+    properties.headers.as_mut().and_then(|headers| headers.remove("BCC"));
     let returned = Method::BasicReturn { code: NO_ROUTE, text: "NO_ROUTE".to_owned(), exchange, routing_key };
     client.outbox.send_charged(charge, |out| {
         write_method(out, channel, &returned);

@@ -48,17 +48,24 @@ async fn acks_make_room_in_the_prefetch_and_count_after_a_cancel() {
 
 #[tokio::test]
 async fn a_requeued_message_keeps_its_place_and_a_rejected_one_is_gone() {
-    let (_running, mut client) = filled(2, &[("x-queue-type", "quorum".into())]).await;
-    assert_eq!(client.get("q", false).await.header("x-delivery-count"), None);
-    client.send(&Method::BasicNack { delivery_tag: 1, multiple: false, requeue: true });
-    let again = client.get("q", false).await;
-    assert_eq!(
-        (&again.body[..], again.is_redelivered, again.header("x-delivery-count")),
-        (&b"0"[..], true, Some(1))
-    );
-    client.ok(&Method::BasicRecover { requeue: true }).await;
-    assert_eq!(client.get("q", false).await.header("x-delivery-count"), Some(2));
-    client.send(&Method::BasicReject { delivery_tag: 3, requeue: false });
+    let arguments = [("x-queue-type", "quorum".into()), ("x-delivery-limit", Value::I32(1))];
+    let (_running, mut client) = filled(2, &arguments).await;
+    assert_eq!(client.get("q", false).await.properties.headers, None);
+    let nack = |delivery_tag| Method::BasicNack { delivery_tag, multiple: false, requeue: true };
+    // Only the rejection counts towards the limit.
+    for (requeue, failed_count) in [
+        (nack(1), None),
+        (nack(2), None),
+        (Method::BasicRecoverAsync { requeue: true }, None),
+        (Method::BasicReject { delivery_tag: 4, requeue: true }, Some(1)),
+    ] {
+        client.send(&requeue);
+        let again = client.get("q", false).await;
+        assert_eq!((&again.body[..], again.is_redelivered), (&b"0"[..], true));
+        assert_eq!(again.header("x-delivery-count"), failed_count);
+        assert_eq!(again.header("x-acquired-count"), Some(again.tag as i64 - 1));
+    }
+    client.send(&Method::BasicReject { delivery_tag: 5, requeue: false });
     assert_eq!(client.get("q", true).await.body, "1");
     client.ok(&Method::ChannelClose { code: 200, text: String::new(), class: 0, method: 0 }).await;
     client.open(1).await;
@@ -81,6 +88,35 @@ async fn what_a_killed_consumer_held_goes_to_another() {
     let begun = std::time::Instant::now();
     expect(&mut heir, &[(1, "0", true), (2, "2", true)]).await;
     assert!(begun.elapsed().as_secs() < 5, "the records came only when the lease had ended");
+}
+
+#[tokio::test]
+async fn the_successor_of_a_single_active_consumer_gets_what_that_one_held_first() {
+    let (running, mut first) = filled(4, &[("x-single-active-consumer", Value::Bool(true))]).await;
+    first.ok(&qos(2, false)).await;
+    first.ok(&consume("q", false, &[])).await;
+    expect(&mut first, &[(1, "0", false), (2, "1", false)]).await;
+    let mut successor = running.connect().await;
+    successor.ok(&consume("q", false, &[])).await;
+    first.ok(&Method::ChannelClose { code: 200, text: String::new(), class: 0, method: 0 }).await;
+    expect(&mut successor, &[(1, "0", true), (2, "1", true), (3, "2", false), (4, "3", false)]).await;
+}
+
+#[tokio::test]
+async fn a_consumer_gets_only_what_those_of_higher_priority_have_no_room_for() {
+    let (running, mut publisher) = filled(0, &[]).await;
+    let (mut low, mut high) = (running.connect().await, running.connect().await);
+    low.ok(&consume("q", false, &[("x-priority", Value::I8(-1))])).await;
+    high.ok(&qos(3, false)).await;
+    high.ok(&consume("q", false, &[])).await;
+    for number in 0..3 {
+        publisher.publish("q", number.to_string());
+        publisher.flush().await;
+        assert_eq!(high.delivery().await.body, number.to_string());
+    }
+    publisher.publish("q", "3");
+    publisher.flush().await;
+    assert_eq!(low.delivery().await.body, "3");
 }
 
 #[tokio::test]

@@ -48,10 +48,18 @@ async fn a_return_precedes_its_ack_and_confirms_precede_the_error_of_their_chann
     client.ok(&declare("q", false, &[])).await;
     client.send(&Method::ConfirmSelect { no_wait: true });
     let properties = Properties { message_id: Some("7".into()), ..Properties::default() };
-    client.send_message(&publish("", "nowhere", true), &properties, b"back");
+    let blind = Some(Table::from_iter([("BCC", Value::Array(vec!["secret".into()]))]));
+    client.send_message(
+        &publish("", "nowhere", true),
+        &Properties { headers: blind, ..properties.clone() },
+        b"back",
+    );
     let (text, exchange, routing_key) = ("NO_ROUTE".to_owned(), String::new(), "nowhere".to_owned());
     assert_eq!(client.method().await, Method::BasicReturn { code: 312, text, exchange, routing_key });
-    assert_eq!(client.content().await, (properties.clone(), "back".into()));
+    assert_eq!(
+        client.content().await,
+        (Properties { headers: Some(Table::default()), ..properties.clone() }, "back".into())
+    );
     client.confirms(0, 1).await;
 
     client.publish("nowhere", "not mandatory");
