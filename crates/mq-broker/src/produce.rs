@@ -238,7 +238,7 @@ impl Inner {
 
     /// Validates a batch, and compresses it as the topic's `compression.type` says. This runs on the client's task, so
     /// shards spend no time on it and receive only valid batches.
-    fn validate_and_compress(
+    pub(crate) fn validate_and_compress(
         &self,
         batch: &Batch,
         topic: &TopicConfig,

@@ -7,9 +7,13 @@ use crate::broker::Inner;
 use bytes::Bytes;
 use mq_auth::{Permission, Session};
 use mq_engine::access::Operation::Alter;
-use mq_engine::controller::{DeclaredQueue, Topic};
+use mq_engine::controller::{DeclaredQueue, Topic, TopicConfig};
+use mq_types::Compression;
 use mq_types::batch::{Batch, Record};
 use std::borrow::Cow;
+
+/// Up to this size, an uncompressed batch is decoded before it is validated. Its headers then take at most 16 MiB.
+const UNCHECKED_BYTES_MAX: usize = 256 << 10;
 
 fn has_amqp_queue(topic: &Topic) -> bool {
     topic.queues.contains_key(DeclaredQueue::GROUP)
@@ -29,6 +33,10 @@ impl Inner {
         batch: &Batch,
     ) -> Result<(), Error> {
         let Some(user) = session.logged_in_user().filter(|_| has_amqp_queue(topic)) else { return Ok(()) };
+        // Only validation limits the memory of decoded headers. The number of a transaction plays no part in it.
+        if batch.len_bytes() > UNCHECKED_BYTES_MAX || batch.compression() != Ok(Compression::None) {
+            self.validate_and_compress(batch, &TopicConfig::of(topic), Some(0))?;
+        }
         // A batch that cannot be read is refused by its leader.
         let records =
             batch.records(self.limits.decompressed_bytes_max).into_iter().flatten().map_while(Result::ok);

@@ -227,10 +227,8 @@ impl Inner {
         }
         if !originals.is_empty() {
             let batch = builder.finish(Compression::None);
-            let options = ValidateOptions {
-                size_bytes_max: usize::MAX,
-                decompressed_bytes_max: self.limits.decompressed_bytes_max,
-            };
+            // The originals have kept the limits. With its one more header, a copy may exceed them.
+            let options = ValidateOptions { size_bytes_max: usize::MAX, decompressed_bytes_max: usize::MAX };
             let permits = self.permits(quorum, batch.len_bytes(), WhenFull::Refuse).await?;
             let batch = validate(&batch, &options)
                 .map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
