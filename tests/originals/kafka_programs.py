@@ -4,6 +4,7 @@ import contextlib
 
 from kafka.protocol.metadata import ApiVersionsRequest
 from kafka_connection import Cluster
+from kafka_differences import DIVERGING, intended
 from kafka_session import Session
 
 __all__ = ["DIVERGING", "JOBS", "Session", "intended", "program", "version"]
@@ -67,9 +68,6 @@ BAD_CONFIGS = [
     ["segment.bytes", "10"],
     ["segment.ms", "0"],
 ]
-# The defaults that mq has instead of Kafka's.
-DEFAULTS = {"max.compaction.lag.ms": ("compaction-lag", "604800000"), "message.timestamp.after.max.ms": ("future-times", LONGEST)}
-DIVERGING = {"future-records"}
 
 
 def version(address):
@@ -204,21 +202,3 @@ def program(random):
     for number in range(STEPS_COUNT):
         step = chooser.create(TOPICS[number]) if number < 2 else chooser.step()
         chooser.note(step, (yield step))
-
-
-def is_limited(earlier, topic):
-    """Whether the program has ever limited how far ahead a topic's records may be dated."""
-    limit = ["message.timestamp.after.max.ms", str(HOUR_MS)]
-    changes = [step for step, _ in earlier if step[0] in ("create", "alter", "replace") and step[2] == topic]
-    return any(config[-2:] == limit for step in changes for config in step[-2])
-
-
-def intended(earlier, step, original, mq):
-    if step[0] == "config" and step[3] in DEFAULTS and isinstance(original, list):
-        name, default = DEFAULTS[step[3]]
-        [[[_, is_set, *rest]]] = original
-        return name if not is_set and mq == [[[default, is_set, *rest]]] else None
-    is_ahead = step[0] == "produce" and any(record[0] > HOUR_MS for record in step[5])
-    if is_ahead and original != mq and not is_limited(earlier, step[2]):
-        return "future-records"
-    return None
