@@ -68,7 +68,8 @@ public class Mirror {
     settings.put("to->from.emit.heartbeats.enabled", "false");
     settings.put("sync.group.offsets.enabled", "true");
     settings.put("offset.lag.max", "0");
-    for (String task : List.of("sync.topic.configs", "sync.group.offsets", "emit.checkpoints")) {
+    String tasks = "refresh.topics sync.topic.configs sync.group.offsets emit.checkpoints";
+    for (String task : tasks.split(" ")) {
       settings.put(task + ".interval.seconds", "1");
     }
     // The source has one broker.
