@@ -13,6 +13,7 @@ pub const ALL: [&str; 81] = [
     "a broker was removed",
     "a broker was told that its clock is wrong",
     "a classic leader came back without a rebalance",
+    "a classic member joined a group with both protocols",
     "a client's request met a broker that was down",
     "a clock jumped back",
     "a clock jumped by more than a day",

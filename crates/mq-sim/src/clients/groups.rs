@@ -4,6 +4,7 @@
 
 mod classic;
 mod member;
+mod migrating;
 mod operator;
 
 use super::{ClientIo, Clients, Purpose, history_id};
@@ -15,6 +16,7 @@ use crate::sometimes;
 use classic::ClassicCall;
 pub(super) use classic::ClassicGroup;
 use member::Member;
+use migrating::{MigratingCall, MigratingGroup};
 use mq_checker::history::{Fact, GroupFact, GroupId, GroupPartition, MemberId};
 use mq_engine::api::{self, Error};
 use mq_engine::controller::{Image, Topic};
@@ -36,6 +38,8 @@ pub(crate) struct GroupOptions {
     groups: u32,
     /// The number of members in one more group, which is a classic one.
     pub(crate) classic_members: u32,
+    /// The number of members in one more group, which changes its protocol back and forth.
+    pub(crate) migrating_members: u32,
     pub(crate) has_transactions: bool,
     pub(crate) coordinators: u32,
     pub(crate) of_engine: Options,
@@ -45,6 +49,7 @@ pub(crate) struct GroupOptions {
 
 impl GroupOptions {
     /// A third of the runs have groups. A third of those have a classic one too, and half of them transactions.
+    /// Those with the fewest members have one that changes its protocol.
     pub(crate) fn draw(random: &mut Random) -> GroupOptions {
         let members = if random.one_in(3) { random.between(3..=5) as u32 } else { 0 };
         GroupOptions {
@@ -57,6 +62,7 @@ impl GroupOptions {
             },
             upset_turns: random.scaled(30..=200),
             classic_members: if members > 0 && random.one_in(3) { random.between(2..=4) as u32 } else { 0 },
+            migrating_members: if members == 3 { 3 } else { 0 },
             has_transactions: members > 0 && random.one_in(2),
         }
     }
@@ -68,6 +74,8 @@ pub(super) struct Groups {
     pub(super) image: Arc<Image>,
     members: Vec<Member>,
     sessions_count: u32,
+    /// `None` until its topic exists, and in runs without it.
+    migrating: Option<MigratingGroup>,
     /// The presumed leader of each coordinator.
     leaders: BTreeMap<QuorumId, BrokerIndex>,
 }
@@ -87,6 +95,7 @@ enum CallKind {
         is_join: bool,
     },
     Classic(ClassicCall),
+    Migrating(MigratingCall),
     Commit,
     Seek,
     /// Without a member, the operator asks.
@@ -113,6 +122,7 @@ impl Clients {
             self.run_member(slot, io);
         }
         self.run_classic_members(io);
+        self.run_migrating_members(io);
         self.operate_groups(io);
     }
 
@@ -124,6 +134,7 @@ impl Clients {
             |group, partition| members.iter().any(|member| member.group == group && member.reads(partition));
         members.len() == self.config.groups.members as usize
             && self.classic.is_stable(now_us.saturating_sub(STABLE_US))
+            && self.groups.migrating.as_ref().is_none_or(|group| group.is_settled(now_us))
             && self.groups.admitted().all(|member| member.has_lease(now_us))
             && self
                 .subscribed()
@@ -221,6 +232,10 @@ impl Clients {
             }
             (CallKind::Classic(asked), outcome) => {
                 self.classic.answered(call, &asked, outcome, self.groups.coordinator(group), context);
+            }
+            (CallKind::Migrating(asked), outcome) => {
+                let group = self.groups.migrating.as_mut().expect("its member has called");
+                group.answered(asked, outcome, context);
             }
             (kind @ (CallKind::Commit | CallKind::Seek), outcome) => {
                 match (kind, &outcome) {
