@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 81] = [
+pub const ALL: [&str; 82] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",

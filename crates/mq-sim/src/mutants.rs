@@ -231,6 +231,7 @@ fn hunt_one(
 fn may_run(config: &RunConfig, file: &str) -> bool {
     (config.groups.members > 0 || !file.contains("/groups/"))
         && (config.groups.classic_members > 0 || !file.contains("/classic"))
+        && (config.groups.migrating_members > 0 || !(file.contains("/migration") || file.contains("/mixed")))
         && (config.jobs.is_some() || !file.contains("/queues/"))
         && (config.compaction.is_some() || !file.contains("/compaction"))
 }

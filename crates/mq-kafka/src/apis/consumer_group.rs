@@ -167,10 +167,8 @@ async fn beat(call: &Call, mut request: heartbeat::Request) -> Result<HeartbeatR
 pub(super) async fn describe(call: &Call, request: describe::Request) -> describe::Response {
     let mut described = Vec::new();
     for group_id in request.group_ids {
-        let found = groups::describe(call, &group_id).await.and_then(|group| match group.kind() {
-            _ if group.is_sharing() => {
-                Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is a share group"))
-            }
+        let found = groups::describe_consumer_group(call, &group_id).await;
+        let found = found.and_then(|group| match group.kind() {
             GroupKind::Consumer => Ok(group),
             GroupKind::Classic => {
                 Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is a classic one"))

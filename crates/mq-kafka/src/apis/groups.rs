@@ -116,14 +116,14 @@ fn as_in_kafka(mut group: GroupDescription) -> GroupDescription {
     group
 }
 
-/// Describes every group as a classic one, so that older tools show all members.
+/// Describes every consumer group as a classic one, so that older tools show all members.
 pub(super) async fn describe_groups(
     call: &Call,
     request: describe_groups::Request,
 ) -> describe_groups::Response {
     let mut groups = Vec::new();
     for group_id in request.groups {
-        let found = describe(call, &group_id).await;
+        let found = describe_consumer_group(call, &group_id).await;
         let (mut error_code, error_message) = status_of(&found);
         let group_state = found.as_ref().map_or("Dead", state).to_owned();
         if error_code == ErrorCode::GROUP_ID_NOT_FOUND && call.header.version < 6 {
@@ -202,6 +202,15 @@ pub(super) async fn describe(call: &Call, group: &str) -> Result<GroupDescriptio
     match call.group(Request::Describe(Describe { group: group.to_owned() })).await? {
         Reply::Group(description) => Ok(as_in_kafka(description)),
         _ => Err(wrong_reply()),
+    }
+}
+
+/// Describes a group unless it is a share group.
+pub(super) async fn describe_consumer_group(call: &Call, group: &str) -> Result<GroupDescription, Refusal> {
+    let found = describe(call, group).await?;
+    match found.is_sharing() {
+        true => Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is a share group")),
+        false => Ok(found),
     }
 }
 

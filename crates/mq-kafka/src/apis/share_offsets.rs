@@ -151,13 +151,18 @@ pub(super) async fn delete_queues(call: &Call, queues: &[ResolvedQueue]) -> Resu
     Ok(())
 }
 
-/// Checks that the client may do this to the group, and that the group has no members.
+/// Checks that the client may do this to the group, and that the group has no members. A reset would also make a
+/// share group of it, so for that it must be no consumer group.
 async fn check_empty(call: &Call, operation: Operation, group: &str) -> Result<(), Refusal> {
     call.authorize(Permission::group(operation, group))?;
     match groups::describe(call, group).await {
         Ok(found) if found.member_count > 0 => {
             Err(Refusal::new(ErrorCode::NON_EMPTY_GROUP, "the group has members; stop them first"))
         }
+        Ok(found) if operation == Operation::Alter && !found.offsets.is_empty() => Err(Refusal::new(
+            ErrorCode::GROUP_ID_NOT_FOUND,
+            "the group is a consumer group, and has committed offsets",
+        )),
         Err(refusal) if refusal.code != ErrorCode::GROUP_ID_NOT_FOUND => Err(refusal),
         Ok(_) | Err(_) => Ok(()),
     }

@@ -5,6 +5,7 @@ use crate::groups::{GROUP, commit_request, join_request, sync};
 use crate::running::start;
 use bytes::{Buf, BufMut, BytesMut};
 use mq_broker::QueueDefaults;
+use mq_kafka_wire::alter_share_group_offsets as share_offsets;
 use mq_kafka_wire::offset_delete::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use mq_kafka_wire::offset_fetch::OffsetFetchRequestGroup;
 use mq_kafka_wire::{ErrorCode, consumer_group_describe, delete_groups, describe_groups, join_group};
@@ -93,6 +94,21 @@ async fn a_queue_that_no_share_group_has_consumed_is_neither_listed_nor_deleted(
     assert_eq!(listed(&mut client).await, ["billing classic \"\""]);
     assert_eq!(client.call(&delete).await.results[0].error_code, ErrorCode::NONE);
     running.local().queue("orders", GROUP).expect("its workers keep their records");
+}
+
+#[tokio::test]
+async fn the_tools_for_consumer_groups_and_for_share_groups_do_not_take_one_for_the_other() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    let topics =
+        vec![share_offsets::RequestTopic { topic_name: "orders".to_owned(), partitions: Vec::new() }];
+    let reset = share_offsets::Request { group_id: GROUP.to_owned(), topics };
+    assert_eq!(client.call(&reset).await.error_code, ErrorCode::NONE);
+    assert_eq!(described(&mut client).await.error_code, ErrorCode::GROUP_ID_NOT_FOUND);
+
+    client.call_in(9, &commit_request("readers", &[(0, 1)])).await;
+    let reset = share_offsets::Request { group_id: "readers".to_owned(), ..reset };
+    assert_eq!(client.call(&reset).await.error_code, ErrorCode::GROUP_ID_NOT_FOUND);
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use crate::client::{Client, within};
 use crate::running::start;
 use bytes::Bytes;
 use mq_broker::groups::{Describe, Reply, Request};
+use mq_kafka_wire::consumer_group_describe;
 use mq_kafka_wire::consumer_group_heartbeat::{self as beat, TopicPartitions};
 use mq_kafka_wire::join_group::JoinGroupRequestProtocol;
 use mq_kafka_wire::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -194,6 +195,29 @@ impl Member {
         self.partitions = told.unwrap_or(std::mem::take(&mut self.partitions));
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+}
+
+#[tokio::test]
+async fn a_classic_member_and_one_of_kip_848_share_a_group() {
+    let running = start().await;
+    let (id, mut old) = (running.topic_id("orders"), running.connect().await);
+    let joined = old.call_in(2, &join_request("")).await;
+    assert_eq!(sync(&mut old, &joined).await, assignment(&[0]));
+    let mut new = Member::new(running.connect().await, "new");
+    within(async {
+        while new.partitions.is_empty() {
+            new.beat(id).await;
+        }
+    })
+    .await;
+    assert_eq!(new.partitions, [1]);
+    assert_eq!(commit(&mut old, &joined.member_id, joined.generation_id).await, ErrorCode::NONE);
+    assert_eq!(commit(&mut old, &joined.member_id, new.epoch).await, ErrorCode::ILLEGAL_GENERATION);
+    let request =
+        consumer_group_describe::Request { group_ids: vec![GROUP.to_owned()], ..Default::default() };
+    let members = old.call(&request).await.groups.remove(0).members;
+    let types = Vec::from_iter(members.iter().map(|member| (member.member_id.as_str(), member.member_type)));
+    assert_eq!(types, [("new", 1), (joined.member_id.as_str(), 0)]);
 }
 
 #[tokio::test]

@@ -27,8 +27,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A leader of the first level would take guests for members of KIP-848.
-pub(super) const MIXED_GROUPS: Feature =
-    Feature { name: "a group with both protocols", level: Level::SECOND };
+const MIXED_GROUPS: Feature = Feature { name: "a group with both protocols", level: Level::SECOND };
 
 /// How large the facts of an upgrade may be, in bytes. They are one entry.
 const UPGRADE_BYTES_MAX: usize = 2 << 20;
@@ -62,15 +61,19 @@ pub(super) fn subscription_of(group: &str, member: &Member) -> Result<Subscripti
 }
 
 impl Leader {
+    /// A leader that has just started does not know the level yet. Clients would take its refusal for final.
+    pub(super) fn check_may_mix(&self, name: &str) -> Result<(), Error> {
+        self.check_image()?;
+        let problem =
+            "its members use the other protocol, and a group has both only after `mqctl cluster raise-level`";
+        if self.image.has(MIXED_GROUPS) { Ok(()) } else { Err(mismatch(name, problem)) }
+    }
+
     pub(super) fn plan_upgrade(&self, name: &str, group: &Group) -> Result<Upgrade, Error> {
         if !group.is_classic() || group.members.is_empty() {
             return Ok(Upgrade::default());
         }
-        if !self.image.has(MIXED_GROUPS) {
-            let problem = "its members use Kafka's classic protocol, and others can join them only after \
-                           `mqctl cluster raise-level`";
-            return Err(mismatch(name, problem));
-        }
+        self.check_may_mix(name)?;
         let too_large = || mismatch(name, "it is too large to change its protocol while it has members");
         if group.classic_members().map(Message::encoded_len).sum::<usize>() > UPGRADE_BYTES_MAX {
             return Err(too_large());
@@ -101,7 +104,6 @@ impl Leader {
     /// All that the members of a stable classic group may be reading: their assignments, and what they owned when they
     /// joined and nobody was assigned. A cooperative assignor holds such partitions back until they are given up.
     fn holdings_of_classic(&self, name: &str, group: &Group) -> Result<Vec<Holding>, Error> {
-        self.check_image()?;
         let is_plain = PLAIN_ASSIGNORS.contains(&group.generation.protocol.as_str());
         let custom = || mismatch(name, "its assignor is one that the coordinator cannot take the place of");
         let (mut assigned, mut owned) = (BTreeMap::new(), BTreeMap::<_, Holding>::new());

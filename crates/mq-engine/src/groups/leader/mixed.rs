@@ -10,7 +10,7 @@
 //! shows that the client has had the reply to that join.
 
 use super::classic::{mismatch, rebalancing};
-use super::migration::{MIXED_GROUPS, subscription_of};
+use super::migration::subscription_of;
 use super::{Leader, unknown_member};
 use crate::api::Error;
 use crate::groups::classic_consumer::{Named, named};
@@ -21,11 +21,7 @@ use crate::groups::{Join, Joined, SyncAssignment, Synced};
 impl Leader {
     pub(super) fn join_as_guest(&mut self, join: &Join) -> Result<Joined, Error> {
         let Join { group: name, member: id, .. } = join;
-        if !self.image.has(MIXED_GROUPS) {
-            let problem = "its members have their partitions assigned by the coordinator, and classic members can \
-                           join them only after `mqctl cluster raise-level`";
-            return Err(mismatch(name, problem));
-        }
+        self.check_may_mix(name)?;
         let (group, old) = (self.group(name)?, self.joins_as(join)?);
         if join.is_repeat {
             return Err(rebalancing(name)); // the client began to wait while the group was a classic one

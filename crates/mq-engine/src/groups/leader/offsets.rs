@@ -113,6 +113,7 @@ impl Leader {
         if group.classic_members().any(|member| member.protocol_type != GroupDescription::CONSUMER) {
             return Err(mismatch(&name, "its members are no consumers, and may use any offset"));
         }
+        self.check_image()?;
         let read = self.topics_in_use(group);
         if read.is_none_or(|read| partitions.iter().any(|partition| read.contains(&partition.topic()))) {
             self.check_without_members(&name)?;
