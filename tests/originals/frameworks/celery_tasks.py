@@ -114,7 +114,19 @@ def passes(check):
 def main():
     signal.signal(signal.SIGALRM, lambda *_: sys.exit(f"FAILED: not done after {RUN_MAX_S} s"))
     signal.alarm(RUN_MAX_S)
-    command = [sys.executable, "-B", "-m", "celery", "-A", "celery_tasks", "worker", "-n", WORKER, "-c", str(PROCESSES_COUNT)]
+    command = [
+        sys.executable,
+        "-B",
+        "-m",
+        "celery",
+        "-A",
+        "celery_tasks",
+        "worker",
+        "-n",
+        WORKER,
+        "-c",
+        str(PROCESSES_COUNT),
+    ]
     with tempfile.TemporaryFile("w+") as log:
         worker = subprocess.Popen(command, cwd=pathlib.Path(__file__).parent, stdout=log, stderr=log, start_new_session=True)
         try:

@@ -1,0 +1,208 @@
+"""The AMQP side of differential.py, and how to recognise each intended difference from RabbitMQ."""
+
+import collections
+import contextlib
+import copy
+
+import amqp_session
+import amqp_steps
+
+JOBS = 4
+
+
+def version(address):
+    with contextlib.closing(Session([address], 0)) as session:
+        return f"{session.server['product']} {session.server['version']}"
+
+
+def program(random):
+    return amqp_steps.Program(random).steps()
+
+
+class Session(amqp_session.Session):
+    """A session that does not wait for the original's answer once it has one that differs as intended."""
+
+    def __init__(self, addresses, wait_s):
+        super().__init__(addresses, wait_s)
+        self.earlier = []
+
+    def perform(self, step, expected):
+        answer = super().perform(step, expected)
+        self.earlier.append((step, expected))
+        return answer
+
+    def is_awaited(self, step, expected, answer):
+        return answer == expected or intended(self.earlier, step, expected, answer) is not None
+
+
+def intended(earlier, step, original, mq):
+    case = Case(earlier, step, original, mq)
+    for name, leave_out in PASSING_RULES.items():
+        case.original, case.mq = leave_out(case, case.original), leave_out(case, case.mq)
+        if case.original == case.mq:
+            return name
+    return next((name for name, applies in DIVERGING_RULES.items() if applies(case)), None)
+
+
+class Case:
+    """Two answers that differ, and what the steps before them have declared."""
+
+    def __init__(self, earlier, step, original, mq):
+        self.original, self.mq = original, mq
+        _, self.method, self.fields = step
+        # The arguments of each queue that has existed, its count before this step, and the queue of each consumer.
+        self.arguments, self.ready, self.queues = {}, {}, {"get": self.fields.get("queue")}
+        # The queues that have got several messages in one step.
+        self.filled_at_once = set()
+        self.has_exclusive = False
+        for earlier_step, answer in earlier:
+            self.note(earlier_step, answer)
+            self.ready |= answer.get("ready", {})
+        self.note(step, original)
+
+    def note(self, step, answer):
+        _, method, fields = step
+        if method == "Queue.Declare" and fields["queue"] in answer.get("ready", {}):
+            self.arguments[fields["queue"]] = fields.get("arguments", {})
+        if method == "Basic.Consume" and "reply" in answer:
+            self.queues[fields["consumer_tag"]] = fields["queue"]
+            self.has_exclusive |= "exclusive" in fields
+        added = collections.Counter()
+        for queue, count in answer.get("ready", {}).items():
+            added[queue] += (count or 0) - (self.ready.get(queue) or 0)
+        for consumer, messages in answer.get("delivered", {}).items():
+            added[self.queues[consumer]] += len(messages)
+        self.filled_at_once |= {queue for queue, count in added.items() if count > 1}
+
+    def is_quorum(self, queue):
+        return self.arguments.get(queue, {}).get("x-queue-type") == "quorum"
+
+    def is_refused_only_by_original(self, code):
+        return code in self.original.get("closed", {}).values() and "closed" not in self.mq
+
+    def full_queues(self):
+        """The queues that may refuse what this step publishes."""
+        if self.method not in ("Basic.Publish", "Tx.Commit"):
+            return
+        for queue, arguments in self.arguments.items():
+            length_max = arguments.get("x-max-length", arguments.get("x-max-length-bytes", 0) // amqp_steps.BODY_MAX_BYTES)
+            is_refusing = arguments.get("x-overflow", "drop-head") != "drop-head"
+            if is_refusing and self.ready[queue] is not None and self.ready[queue] >= length_max:
+                yield queue
+
+    def first_swap(self):
+        """The queue, and the two messages that one receiver has got in the place of each other. None if there are none."""
+        of_mq = received(self.mq)
+        for receiver, messages in received(self.original).items():
+            for one, other in zip(messages, of_mq.get(receiver, []), strict=False):
+                if one["body"] != other["body"]:
+                    return self.queues[receiver], [one, other]
+        return None, []
+
+
+def received(answer):
+    """The messages of each consumer, and that of a get."""
+    match answer.get("reply"):
+        case ["Basic.GetOk", {"message": message}]:
+            return answer.get("delivered", {}) | {"get": [message]}
+    return answer.get("delivered", {})
+
+
+def without_consumer_counts_of_quorum_queues(case, answer):
+    counts = {queue: count for queue, count in answer.get("consumers", {}).items() if not case.is_quorum(queue)}
+    return answer | {"consumers": counts}
+
+
+def with_delivery_counts_of_rabbitmq_4_2(_case, answer):
+    """4.2 has in `x-delivery-count` what 4.3 has in `x-acquired-count`."""
+    answer = copy.deepcopy(answer)
+    for messages in received(answer).values():
+        for headers in (message.get("headers", {}) for message in messages):
+            if "x-acquired-count" in headers:
+                headers["x-delivery-count"] = headers.pop("x-acquired-count")
+    return answer
+
+
+def is_order_of_requeued(case):
+    queue, messages = case.first_swap()
+    return case.is_quorum(queue) and all("redelivered" in message for message in messages)
+
+
+def is_order_of_dead_letters(case):
+    queue, messages = case.first_swap()
+    reasons = {message.get("headers", {}).get("x-last-death-reason") for message in messages}
+    return len(reasons) == 1 and None not in reasons and queue in case.filled_at_once
+
+
+def is_length_of_quorum_queue(case):
+    return any(case.is_quorum(queue) for queue in case.full_queues())
+
+
+def is_length_of_classic_queue(case):
+    """The limit is in bytes, or 0."""
+    return any(not case.arguments[queue].get("x-max-length") for queue in case.full_queues())
+
+
+def is_requeue_beyond_length(case):
+    of_original = {message["body"] for messages in received(case.original).values() for message in messages}
+    return case.method not in ("Basic.Get", "Basic.Consume", "Basic.Ack", "Basic.Qos") and any(
+        "redelivered" in message and message["body"] not in of_original
+        for consumer, messages in case.mq.get("delivered", {}).items()
+        if case.arguments[case.queues[consumer]].keys() & {"x-max-length", "x-max-length-bytes"}
+        for message in messages
+    )
+
+
+def is_commit_after_delete(case):
+    return case.method == "Tx.Commit" and case.original.get("closed") == {"0": 506} and "reply" in case.mq
+
+
+def is_exclusive_consumer(case):
+    is_refused = "reply" in case.original and 403 in case.mq.get("closed", {}).values()
+    return case.method == "Basic.Consume" and case.is_quorum(case.fields["queue"]) and is_refused and case.has_exclusive
+
+
+def is_argument_of_other_type(case):
+    arguments = case.fields.get("arguments", {})
+    name = "x-max-priority" if arguments.get("x-queue-type") == "quorum" else "x-delivery-limit"
+    return case.method == "Queue.Declare" and name in arguments and case.is_refused_only_by_original(406)
+
+
+def is_limit_as_text(case):
+    is_text = isinstance(case.fields.get("arguments", {}).get("x-delivery-limit"), str)
+    return is_text and "reply" in case.original and 406 in case.mq.get("closed", {}).values()
+
+
+def is_conditional_delete(case):
+    is_conditional = case.method == "Queue.Delete" and case.fields.keys() & {"if_empty", "if_unused"}
+    return is_conditional and case.is_quorum(case.fields["queue"]) and case.original.get("closed") == {"0": 540}
+
+
+def is_get_beside_single_consumer(case):
+    return case.method == "Basic.Get" and case.is_quorum(case.fields["queue"]) and case.is_refused_only_by_original(405)
+
+
+def is_user_id(case):
+    return case.fields.get("properties", {}).get("user_id") == "other" and case.is_refused_only_by_original(406)
+
+
+# After these differences a program goes on. Each function returns an answer without what may differ.
+PASSING_RULES = {
+    "quorum-consumer-count": without_consumer_counts_of_quorum_queues,
+    "delivery-count": with_delivery_counts_of_rabbitmq_4_2,
+}
+DIVERGING_RULES = {
+    "quorum-requeue-order": is_order_of_requeued,
+    "dead-letter-order": is_order_of_dead_letters,
+    "quorum-length": is_length_of_quorum_queue,
+    "classic-length": is_length_of_classic_queue,
+    "quorum-exclusive": is_exclusive_consumer,
+    "requeue-beyond-length": is_requeue_beyond_length,
+    "commit-after-delete": is_commit_after_delete,
+    "shared-arguments": is_argument_of_other_type,
+    "limit-as-text": is_limit_as_text,
+    "quorum-conditional-delete": is_conditional_delete,
+    "quorum-get": is_get_beside_single_consumer,
+    "user-id": is_user_id,
+}
+DIVERGING = DIVERGING_RULES.keys()
