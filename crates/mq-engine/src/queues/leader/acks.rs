@@ -79,7 +79,10 @@ impl Queue {
                 self.fail(token, ack.delay_ms, around);
             }
             (Verdict::Release | Verdict::Return, Some(_)) => self.give_back(offset, around),
-            (Verdict::Unsent, Some(_)) => self.put_back(offset, backlog, false),
+            (Verdict::Unsent, Some(_)) => {
+                self.put_back(offset, backlog, false);
+                self.credit.restore(1);
+            }
             (Verdict::Release | Verdict::Return | Verdict::Unsent, None) => {}
         }
         true

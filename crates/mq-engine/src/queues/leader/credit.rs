@@ -24,13 +24,19 @@ pub(super) struct Moment {
     pub(super) wall_ms: i64,
     /// The records from this offset on have come later.
     pub(super) end: u64,
+    /// Whether all ready records below `end` were ready then.
+    pub(super) tells_length: bool,
 }
 
 impl Moment {
-    const BEFORE_ALL: Moment = Moment { wall_ms: i64::MIN, end: 0 };
+    const BEFORE_ALL: Moment = Moment { wall_ms: i64::MIN, end: 0, tells_length: false };
 
     pub(super) fn now(around: &Surroundings<'_>) -> Moment {
-        Moment { wall_ms: around.turn.believed_wall_ms.unwrap_or(i64::MIN), end: around.offsets.end }
+        Moment {
+            wall_ms: around.turn.believed_wall_ms.unwrap_or(i64::MIN),
+            end: around.offsets.end,
+            tells_length: true,
+        }
     }
 }
 
@@ -69,6 +75,11 @@ impl FreeCredit {
             _ => self.parts.push_front((Moment::BEFORE_ALL, count)),
         }
         self.count += count;
+    }
+
+    /// Old records have become ready. The credit that is free was there before them, whatever their offsets say.
+    pub(super) fn note_old_records(&mut self) {
+        self.parts.iter_mut().for_each(|(since, _)| since.tells_length = false);
     }
 
     fn set(&mut self, count: u64, now: Moment) {

@@ -26,7 +26,8 @@ impl Queue {
         if known.expires_at_ms <= since.wall_ms {
             return Some(Cause::Expired);
         }
-        let length = Some(self.lookahead.length()).filter(|length| self.is_too_long(*length))?;
+        let length =
+            Some(self.lookahead.length()).filter(|length| since.tells_length && self.is_too_long(*length))?;
         later.take_if(|(moment, _)| *moment != since);
         let (_, later) = *later.get_or_insert_with(|| (since, self.lookahead.length_from(since.end)));
         self.is_too_long(length.less(later)).then_some(Cause::Overflow)

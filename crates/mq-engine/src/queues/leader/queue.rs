@@ -157,6 +157,12 @@ impl Queue {
             }
             self.has_buried |= to.as_ref().is_some_and(|to| to.death.is_some());
         }
+        let comes_back = |Transition { from, to, .. }: &Transition| {
+            to.as_ref().is_some_and(|to| to.is_ready() && (to.was_delivered || !from.is_ready()))
+        };
+        if transitions.iter().any(comes_back) {
+            self.credit.note_old_records();
+        }
         while let Some((entry, offset)) = self.changing.pop_front_if(|oldest| oldest.0 <= index) {
             let hold = self.taken.get(offset).map(|taken| taken.hold);
             if matches!(hold, Some(Hold::Changing { entry: latest, .. }) if latest == entry) {

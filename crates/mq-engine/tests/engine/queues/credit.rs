@@ -3,7 +3,8 @@
 use super::{PLAIN, Queue, batch};
 use mq_engine::api::Error;
 use mq_engine::queues::{
-    Cause, ConsumerId, Holder, Operation, Prefetch, PrefetchChange, Presence, Pull, Role, Token, Verdict,
+    Cause, ConsumerId, DELIVER_AT_HEADER, Holder, Operation, Prefetch, PrefetchChange, Presence, Pull, Role,
+    Token, Verdict,
 };
 
 pub(super) fn prefetch(records: u64) -> Prefetch {
@@ -66,6 +67,29 @@ fn an_ack_frees_credit_before_the_next_pull_and_only_for_later_records() {
     queue.broker.pass(100);
     assert_eq!(offsets(&queue.take(&mut holder, 2)), [1, 3]);
     assert_eq!(queue.dead(), [(2, Cause::Expired)]);
+}
+
+#[test]
+fn credit_spares_delayed_records_that_become_due_together() {
+    let mut queue = Queue::with(&[("length.max", "1")]);
+    (0..5).for_each(|_| queue.send_with(DELIVER_AT_HEADER, queue.broker.now.wall_ms + 200));
+    let mut holder = queue.subscribe(1, prefetch(3), 0);
+    queue.broker.pass(300);
+    assert_eq!(
+        (offsets(&queue.take(&mut holder, 3)), queue.dead()),
+        (vec![0, 1, 2], vec![(3, Cause::Overflow)])
+    );
+}
+
+#[test]
+fn a_record_that_could_not_be_sent_keeps_its_credit() {
+    let mut queue = Queue::with(&[("ttl.ms", "0")]);
+    let mut holder = queue.subscribe(1, prefetch(1), 0);
+    queue.send(&[PLAIN]);
+    let tokens = queue.take(&mut holder, 1);
+    queue.broker.pass(100);
+    queue.ack(Verdict::Unsent, &tokens);
+    assert_eq!(offsets(&queue.take(&mut holder, 1)), [0]);
 }
 
 #[test]
