@@ -46,7 +46,7 @@ async fn a_new_prefetch_is_for_the_next_consumer_or_else_for_the_running_ones() 
 
 #[tokio::test]
 async fn any_consumer_may_use_all_of_a_shared_prefetch_and_together_they_hold_no_more() {
-    let (_running, mut client) = filled(10, &[]).await;
+    let (_running, mut client) = filled(200, &[]).await;
     for queue in ["a", "b", "c"] {
         fill(&mut client, queue, 0).await;
     }
@@ -56,15 +56,13 @@ async fn any_consumer_may_use_all_of_a_shared_prefetch_and_together_they_hold_no
     }
     receive(&mut client, 2).await;
     client.publish("a", "a");
-    assert_eq!((client.count("a").await, client.count("q").await), (1, 8));
-    // The queue with the backlog does not starve the other.
-    let mut tag = 1;
-    loop {
+    assert_eq!((client.count("a").await, client.count("q").await), (1, 198));
+    // Chance decides which queue gets the room that an ack frees.
+    for tag in 1..190 {
         client.send(&ack(tag, false));
         if client.delivery().await.body == "a" {
-            break;
+            return;
         }
-        tag += 1;
     }
-    assert!(tag < 9, "the other queue was served only when the backlog was gone");
+    panic!("the queue with the backlog has starved the other");
 }
