@@ -2,7 +2,10 @@
 
 use crate::client::{Client, Delivery, declare, publish, within};
 use crate::running::{Running, start, start_cluster};
+use crate::user_ids::produce;
 use mq_amqp_wire::{Method, Properties, Table, Value};
+use mq_broker::ResolvedPartition;
+use mq_types::batch::NewRecord;
 use std::time::Duration;
 
 type Arguments = Vec<(&'static str, Value)>;
@@ -98,6 +101,44 @@ async fn a_message_that_is_published_again_begins_a_new_history() {
     }
     client.send_message(&publish("", "work", false), &properties, b"job");
     assert_eq!(next(&mut client, "work").await.properties, properties);
+}
+
+#[tokio::test]
+async fn dead_letters_come_in_the_order_of_their_rejection() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.ok(&declare("q", false, &to("dead", &[]))).await;
+    client.ok(&declare("dead", false, &[])).await;
+    for number in 1..=5_u64 {
+        client.publish("q", number.to_string());
+        assert_eq!(client.get("q", false).await.tag, number);
+    }
+    let order = [4, 2, 3, 5, 1];
+    for delivery_tag in order {
+        client.send(&Method::BasicReject { delivery_tag, requeue: false });
+    }
+    for number in order {
+        assert_eq!(next(&mut client, "dead").await.body, number.to_string());
+    }
+}
+
+#[tokio::test]
+async fn the_dead_letter_of_another_ports_record_keeps_its_headers_its_timestamp_and_its_key() {
+    let running = start().await;
+    let (mut client, local) = (running.connect().await, running.local());
+    client.ok(&declare("q", false, &to("dead", &[]))).await;
+    client.ok(&declare("dead", false, &[])).await;
+    let headers = &[("h", None), ("mq-priority", Some(&b"3"[..])), ("mq-ttl-ms", Some(b"1"))];
+    produce(&local, "q", &NewRecord { timestamp_ms: 7, key: Some(b"\xff"), value: None, headers })
+        .await
+        .unwrap();
+    assert_eq!(deaths(&next(&mut client, "dead").await, "reason"), ["expired".into()]);
+    let partition = ResolvedPartition::of(&local.topic("dead").unwrap(), 0).unwrap();
+    let batches = local.fetch(&partition, 0, 1 << 20).await.unwrap().batches;
+    let record = batches[0].records(1 << 20).unwrap().next().unwrap().unwrap();
+    assert_eq!((record.timestamp_ms, &record.value), (7, &None));
+    let kept = Vec::from_iter(record.headers[1..].iter().map(|it| (it.key.as_str(), it.value.as_deref())));
+    assert_eq!(kept, [headers[0], headers[1], ("mq-dead-key", Some(&b"\xff"[..]))]);
 }
 
 #[tokio::test]

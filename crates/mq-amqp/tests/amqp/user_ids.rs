@@ -12,11 +12,22 @@ use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::{Compression, ErrorReason};
 use std::time::Duration;
 
-async fn produce(producer: &BrokerSession, topic: &str, user_id: &'static str) -> Result<(), Error> {
-    let (mut header, mut builder) = (vec![0], BatchBuilder::new());
+async fn claim(producer: &BrokerSession, topic: &str, user_id: &'static str) -> Result<(), Error> {
+    let mut header = vec![0];
     Properties { user_id: Some(user_id.into()), app_id: Some("app".into()), ..Properties::default() }
         .write(&mut header);
-    builder.push(&NewRecord { headers: &[("mq-amqp", Some(&header))], ..NewRecord::default() }).unwrap();
+    produce(producer, topic, &NewRecord { headers: &[("mq-amqp", Some(&header))], ..NewRecord::default() })
+        .await
+}
+
+/// Appends a record as the other ports do.
+pub(crate) async fn produce(
+    producer: &BrokerSession,
+    topic: &str,
+    record: &NewRecord<'_>,
+) -> Result<(), Error> {
+    let mut builder = BatchBuilder::new();
+    builder.push(record).unwrap();
     let produce = Produce {
         to: TopicPartition { topic: topic.to_owned(), partition: 0, topic_id: None },
         batch: builder.finish(Compression::Lz4),
@@ -49,11 +60,11 @@ async fn only_an_administrator_produces_another_users_id() {
     };
     let (ada, admin) = (log_in("ada").await, log_in("admin").await);
     assert_eq!(
-        produce(&ada, "q", "admin").await.map_err(|error| error.reason()),
+        claim(&ada, "q", "admin").await.map_err(|error| error.reason()),
         Err(ErrorReason::InvalidRequest)
     );
     for producer in [&ada, &admin] {
-        produce(producer, "q", "ada").await.unwrap();
+        claim(producer, "q", "ada").await.unwrap();
         assert_eq!(consumer.get("q", true).await.properties.user_id, Some("ada".into()));
     }
 
@@ -70,7 +81,7 @@ async fn only_an_administrator_produces_another_users_id() {
     let set = [("dead.letter.topic", "q"), ("length.max", "0")]
         .map(|(key, value)| (key.to_owned(), value.to_owned()));
     local.configure_queue("q2", "workers", set.into(), Vec::new()).await.unwrap();
-    produce(&ada, "q2", "admin").await.unwrap();
+    claim(&ada, "q2", "admin").await.unwrap();
     consumer.ok(&consume("q", true, &[])).await;
     let properties = consumer.delivery().await.properties;
     assert_eq!((properties.user_id, properties.app_id), (None, Some("app".into())));

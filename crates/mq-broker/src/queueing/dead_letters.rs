@@ -91,8 +91,13 @@ impl Inner {
         let (mut from, mut staying_count) = (0, 0);
         loop {
             let _step = steps.acquire().await;
-            let dead = self.read_selected(caller, of, Selection::Dead, from).await?;
+            let mut dead = self.read_selected(caller, of, Selection::Dead, from).await?;
             let Some(until) = dead.last().map(|(item, _)| item.offset + 1) else { return Ok(()) };
+            // Consumers give up records in any order. The others die by offset, which no clock can upset.
+            let has_failed = |death: &Death| matches!(death.cause(), Cause::Rejected | Cause::Exhausted);
+            if dead.iter().any(|(item, _)| item.death.as_ref().is_some_and(has_failed)) {
+                dead.sort_by_key(|(item, _)| item.death.as_ref().map(|death| death.at_ms));
+            }
             // A dead letter without a route is discarded, and its queue may have been declared a moment ago.
             let image = self.confirmed_image(caller).await?;
             let Some(destination) = Destination::of(&image, &of.queue).transpose()? else { return Ok(()) };

@@ -7,6 +7,7 @@
 mod acks;
 mod consumers;
 mod credit;
+mod death_times;
 mod inspection;
 mod key_order;
 mod limits;

@@ -3,6 +3,7 @@
 use super::Surroundings;
 use super::consumers::Consumers;
 use super::credit::FreeCredit;
+use super::death_times::DeathTimes;
 use super::lookahead::{Known, Lookahead};
 use super::pulls::WaitingPull;
 use super::taken::{Hold, TakenRecords};
@@ -59,6 +60,7 @@ pub(super) struct Queue {
     /// Records that are located below this offset should be appended again.
     pub(super) pinning_below: u64,
     pub(super) has_buried: bool,
+    death_times: DeathTimes,
     pub(super) used_at_ms: u64,
     /// When the queue last had a subscriber; `None`: never.
     pub(super) subscribed_at_ms: Option<u64>,
@@ -96,6 +98,7 @@ impl Queue {
             scan_pause: None,
             pinning_below: 0,
             has_buried: backlog.dead_count() > 0,
+            death_times: DeathTimes::default(),
             used_at_ms: now_ms,
             subscribed_at_ms: backlog.had_subscriber.then_some(now_ms),
             totals: Totals::default(),
@@ -244,12 +247,13 @@ impl Queue {
 
     /// Makes a record a dead letter, or settles it if the queue keeps none.
     pub(super) fn bury(&mut self, offset: u64, cause: Cause, reason: &str, around: &mut Surroundings<'_>) {
-        if !self.config.keeps_dead_letters {
+        let change = if self.config.keeps_dead_letters {
+            let at_ms = self.death_times.next(offset, around.turn.now.wall_ms);
+            Change::Bury(Death { cause: cause.into(), reason: reason.to_owned(), at_ms })
+        } else {
             self.totals.count_discards(cause.into(), 1);
-        }
-        let death =
-            || Death { cause: cause.into(), reason: reason.to_owned(), at_ms: around.turn.now.wall_ms };
-        let change = if self.config.keeps_dead_letters { Change::Bury(death()) } else { Change::Settle(()) };
+            Change::Settle(())
+        };
         self.change(offset, change, around);
     }
 
