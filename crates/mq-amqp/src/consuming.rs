@@ -77,7 +77,7 @@ impl Channel {
         arguments: &Table,
     ) -> Result<Feed, Refusal> {
         let queue = client.host.queue(&wishes.queue).await?;
-        client.host.check_consumer(&queue, arguments)?;
+        client.host.check_consumer(&queue, is_exclusive, arguments)?;
         if queue.is_stream {
             return Ok(Feed::Stream(Cursor::open(client, &queue, arguments).await?));
         }
@@ -159,7 +159,7 @@ fn priority(queue: &AmqpQueue, arguments: &Table) -> i32 {
 /// How long the consumer's locks last; 0: as long as the queue says.
 fn lock_ms(arguments: &Table) -> Result<u32, Refusal> {
     let Some(timeout) = arguments.get("x-consumer-timeout") else { return Ok(0) };
-    let ms = Value::as_i64(timeout).and_then(|ms| u32::try_from(ms).ok());
+    let ms = Value::as_i64(timeout).and_then(|ms| u32::try_from(ms.min(u32::MAX.into())).ok());
     ms.ok_or_else(|| PRECONDITION_FAILED.because("invalid arg 'x-consumer-timeout': expected milliseconds"))
 }
 

@@ -44,6 +44,34 @@ async fn arguments_of_other_types_of_queues_and_wrong_values_are_refused() {
 }
 
 #[tokio::test]
+async fn of_two_faults_the_one_is_named_that_rabbitmq_names() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    let arguments = Table::from_iter([("x-match", "some".into())]);
+    let (queue, exchange, routing_key) = ("missing".to_owned(), "amq.match".to_owned(), String::new());
+    client.send(&Method::QueueBind { queue, exchange, routing_key, no_wait: false, arguments });
+    assert_eq!(client.channel_error().await.0, 404);
+    let properties = Properties { expiration: Some("soon".into()), ..Properties::default() };
+    for (exchange, code) in [("missing", 404), ("amq.direct", 406)] {
+        client.send_message(&publish(exchange, "", false), &properties, b"x");
+        assert_eq!(client.channel_error().await.0, code);
+    }
+}
+
+#[tokio::test]
+async fn a_classic_queue_with_a_single_active_consumer_takes_no_exclusive_one() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.ok(&declare("q", false, &[("x-single-active-consumer", Value::Bool(true))])).await;
+    let mut method = consume("q", false, &[]);
+    if let Method::BasicConsume { exclusive, .. } = &mut method {
+        *exclusive = true;
+    }
+    client.send(&method);
+    assert_eq!(client.channel_error().await.0, 403);
+}
+
+#[tokio::test]
 async fn a_second_declaration_compares_only_the_arguments_of_its_type() {
     let running = start().await;
     let mut client = running.connect().await;

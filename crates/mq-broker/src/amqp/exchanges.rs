@@ -143,6 +143,10 @@ impl VirtualHost {
         arguments: Option<&Table>,
     ) -> Result<(), Refusal> {
         let source = self.existing_exchange(source).await?;
+        match to {
+            Destination::Queue(name) => self.check_bindable(name).await?,
+            Destination::Exchange(name) => drop(self.existing_exchange(name).await?),
+        }
         let is_known = |mode: &Value| mode.as_str().is_some_and(|mode| MATCH_MODES.contains(&mode));
         let routes_by_headers = source.kind == "headers"
             || (source.kind == DELAYED
@@ -153,10 +157,7 @@ impl VirtualHost {
                 MATCH_MODES.join(", ")
             )));
         }
-        match to {
-            Destination::Queue(name) => self.check_bindable(name).await,
-            Destination::Exchange(name) => self.existing_exchange(name).await.map(drop),
-        }
+        Ok(())
     }
 
     fn exchange(&self, name: &str) -> Option<Exchange> {

@@ -180,14 +180,24 @@ impl VirtualHost {
     /// Checks the arguments of a consumer of this queue.
     ///
     /// # Errors
-    /// One is for another type of queue, or has a wrong value.
-    pub fn check_consumer(&self, queue: &AmqpQueue, arguments: &Table) -> Result<(), Refusal> {
+    /// One is for another type of queue, or has a wrong value. Or the consumer is exclusive, and must be able to stand by.
+    pub fn check_consumer(
+        &self,
+        queue: &AmqpQueue,
+        is_exclusive: bool,
+        arguments: &Table,
+    ) -> Result<(), Refusal> {
         let kind = match queue {
             AmqpQueue { is_stream: true, .. } => QueueType::Stream,
             AmqpQueue { is_quorum: true, .. } => QueueType::Quorum,
             _ => QueueType::Classic,
         };
-        arguments::check_consumer(arguments, kind, &self.named("queue", &queue.name))
+        let named = self.named("queue", &queue.name);
+        arguments::check_consumer(arguments, kind, &named)?;
+        if is_exclusive && kind == QueueType::Classic && queue.queue.config().has_single_consumer {
+            return Err(Refusal::access_refused(format_args!("{named} in exclusive use")));
+        }
+        Ok(())
     }
 
     /// The queue with this name, to consume it.

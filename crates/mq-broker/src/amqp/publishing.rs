@@ -7,7 +7,7 @@ use super::{Message, Refusal, VirtualHost};
 use crate::api::Error;
 use crate::queueing::{Receipt, lock};
 use mq_amqp_wire::Value;
-use mq_engine::controller::Image;
+use mq_engine::controller::{Exchange, Image};
 use mq_types::ErrorReason;
 use std::time::Instant;
 
@@ -77,7 +77,9 @@ impl VirtualHost {
     /// # Errors
     /// The exchange does not exist, or the message is not valid. If it is too large for a topic, others may get it.
     pub async fn publish(&self, message: &Message, received_at: Instant) -> Result<Published, Refusal> {
-        self.check(message)?;
+        if let Err(refusal) = self.check(message) {
+            return Err(Box::pin(self.first_refusal(message, refusal)).await);
+        }
         loop {
             let image = self.image();
             match self.find_route(&image, message, received_at)? {
@@ -92,7 +94,9 @@ impl VirtualHost {
     /// # Errors
     /// The exchange does not exist, or the message is not valid, or too large for one of its queues.
     pub async fn route(&self, message: &Message, received_at: Instant) -> Result<Routed, Refusal> {
-        self.check(message)?;
+        if let Err(refusal) = self.check(message) {
+            return Err(Box::pin(self.first_refusal(message, refusal)).await);
+        }
         loop {
             let image = self.image();
             let Some(route) = self.find_route(&image, message, received_at)? else {
@@ -123,10 +127,7 @@ impl VirtualHost {
     ) -> Result<Option<Route<'a>>, Refusal> {
         let host = image.topology.hosts.get(&self.name);
         let exchange = routing::exchange(host, &message.exchange);
-        if exchange.is_some_and(|exchange| exchange.is_internal) {
-            let named = self.named("exchange", &message.exchange);
-            return Err(Refusal::access_refused(format_args!("cannot publish to internal {named}")));
-        }
+        exchange.map_or(Ok(()), |exchange| self.check_not_internal(&message.exchange, exchange))?;
         let route = host.map(|host| routing::route(host, message)).unwrap_or_default();
         // The queue may have been declared a moment ago, through another broker, and wait for this very reply.
         if route.queues.is_empty()
@@ -147,6 +148,27 @@ impl VirtualHost {
             ));
         }
         Ok(Some(route))
+    }
+
+    fn check_not_internal(&self, name: &str, exchange: &Exchange) -> Result<(), Refusal> {
+        if exchange.is_internal {
+            let named = self.named("exchange", name);
+            return Err(Refusal::access_refused(format_args!("cannot publish to internal {named}")));
+        }
+        Ok(())
+    }
+
+    /// What to tell the publisher of a message that is refused. RabbitMQ checks the permission, then the exchange, then the
+    /// properties. A client without the permission must not learn whether the exchange exists.
+    async fn first_refusal(&self, message: &Message, refusal: Refusal) -> Refusal {
+        if refusal.code != 406 || message.exchange.is_empty() {
+            return refusal;
+        }
+        let checks = async {
+            self.authorize_publishing(&message.exchange, None)?;
+            self.check_not_internal(&message.exchange, &self.existing_exchange(&message.exchange).await?)
+        };
+        checks.await.err().unwrap_or(refusal)
     }
 
     async fn catch_up_since(&self, received_at: Instant) -> Result<(), Error> {
