@@ -22,23 +22,32 @@ impl Brokers {
         let states = call.broker.broker_states(image).into_iter();
         let up =
             BTreeSet::from_iter(states.filter(|(_, state)| state.is_up).map(|(id, _)| id).chain([own_id]));
-        let node = |id: &BrokerId| {
-            let info = image.brokers.get(id);
-            // The image may still have the endpoints from before a restart.
-            let endpoints =
-                if *id == own_id { call.broker.kafka_endpoints() } else { &info?.kafka_endpoints };
-            let (host, port) = endpoints.get(call.client.listener)?.rsplit_once(':')?;
-            Some(Node {
-                node_id: node_id(*id),
-                host: host.trim_matches(['[', ']']).to_owned(),
-                port: port.parse().ok()?,
-                rack: info.map(|info| info.rack.clone()).filter(|rack| !rack.is_empty()),
-            })
-        };
         // A broker that is cut off must name the others, or its clients would know no broker to go on with.
         let is_cut_off = 2 * up.len() <= image.brokers.len();
         let listed = BTreeSet::from_iter(up.iter().chain(image.brokers.keys().filter(|_| is_cut_off)));
-        Brokers { nodes: listed.into_iter().filter_map(node).collect(), up, own_id }
+        Brokers {
+            nodes: listed.into_iter().filter_map(|id| Brokers::node(call, image, *id)).collect(),
+            up,
+            own_id,
+        }
+    }
+
+    /// The address of a broker, whether it is up or not; `None`: it lacks the client's listener.
+    pub(crate) fn node(call: &Call, image: &Image, id: BrokerId) -> Option<Node> {
+        let info = image.brokers.get(&id);
+        // The image may still have the endpoints from before a restart.
+        let endpoints = if id == call.broker.broker_id() {
+            call.broker.kafka_endpoints()
+        } else {
+            &info?.kafka_endpoints
+        };
+        let (host, port) = endpoints.get(call.client.listener)?.rsplit_once(':')?;
+        Some(Node {
+            node_id: node_id(id),
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: port.parse().ok()?,
+            rack: info.map(|info| info.rack.clone()).filter(|rack| !rack.is_empty()),
+        })
     }
 
     pub(crate) fn is_up(&self, broker: BrokerId) -> bool {

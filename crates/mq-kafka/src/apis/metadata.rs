@@ -180,6 +180,10 @@ pub(super) async fn describe_cluster(
     }
     let image = call.broker.image();
     let brokers = Brokers::of(call, &image);
+    let down = image.brokers.keys().filter(|id| request.include_fenced_brokers && !brokers.is_up(**id));
+    let fenced = Vec::from_iter(down.filter_map(|id| Brokers::node(call, &image, *id)));
+    let working = brokers.nodes.iter().filter(|node| !fenced.contains(node));
+    let nodes = working.map(|node| (node, false)).chain(fenced.iter().map(|node| (node, true)));
     describe_cluster::Response {
         cluster_id: image.cluster_id.clone(),
         controller_id: brokers.controller_id(),
@@ -189,12 +193,12 @@ pub(super) async fn describe_cluster(
             "",
             request.include_cluster_authorized_operations,
         ),
-        brokers: Vec::from_iter(brokers.nodes.into_iter().map(|node| DescribeClusterBroker {
+        brokers: Vec::from_iter(nodes.map(|(node, is_fenced)| DescribeClusterBroker {
             broker_id: node.node_id,
-            host: node.host,
+            host: node.host.clone(),
             port: node.port,
-            rack: node.rack,
-            is_fenced: false,
+            rack: node.rack.clone(),
+            is_fenced,
         })),
         ..Default::default()
     }
