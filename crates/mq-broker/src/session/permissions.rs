@@ -92,6 +92,7 @@ impl BrokerSession {
             AlterTopicConfigs { name, .. } => self.authorize_topic(AlterConfigs, name),
             AddPartitions { name, topic_id, .. } => self.authorize_name_or_id(Alter, name, *topic_id),
             DeleteTopic { name, topic_id, .. } => self.authorize_name_or_id(Delete, name, *topic_id),
+            ConfigureBroker { .. } => self.authorize(Permission::cluster(AlterConfigs)),
             ChangeQueues(_) => Err(Error::Internal { what: "queues have calls of their own" }),
             ChangeAccess { .. } => self.authority().authorize_administrator(self.session()),
             ReassignPartition { .. }
@@ -100,7 +101,6 @@ impl BrokerSession {
             | RemoveBroker { .. }
             | Rebalance { .. }
             | RaiseLevel { .. }
-            | ConfigureBroker { .. }
             | CreateCoordinators
             | AllocateProducerIds => self.authorize(Permission::cluster(Alter)),
         }

@@ -118,7 +118,7 @@ impl Rule {
         match (self.operation(), asked) {
             (All, _) | (Describe, DescribeConfigs) => true,
             (own, _) if own == asked => true,
-            (Alter, AlterConfigs) => self.resource.kind() == ResourceType::Group,
+            (Alter, AlterConfigs) => self.resource.kind() != ResourceType::Topic,
             (Create | IdempotentWrite | ClusterAction, _) => false,
             (_, Describe | DescribeConfigs) => !self.deny,
             _ => false,

@@ -47,7 +47,7 @@ fn find_broker(image: &Image, name: &str) -> Result<Option<BrokerId>, Refusal> {
 }
 
 pub(super) fn describe(call: &Call, image: &Image, name: &str) -> Result<Vec<Config>, Refusal> {
-    call.authorize(Permission::cluster(Operation::Describe))?;
+    call.authorize(Permission::cluster(Operation::DescribeConfigs))?;
     Ok(describe_found(call, image, find_broker(image, name)?))
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn alter(
     name: &str,
     Alteration { operations, replaces_all, validate_only }: Alteration<'_>,
 ) -> Result<(), Refusal> {
-    call.authorize(Permission::cluster(Operation::Alter))?;
+    call.authorize(Permission::cluster(Operation::AlterConfigs))?;
     let broker = find_broker(image, name)?;
     let present = describe_found(call, image, Some(broker.unwrap_or(call.broker.broker_id())));
     let mut changes = BrokerConfigs { broker: broker.map(|broker| broker.0), ..Default::default() };

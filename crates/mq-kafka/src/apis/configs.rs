@@ -17,8 +17,6 @@ use mq_kafka_wire::list_config_resources::{self, ConfigResource};
 use mq_kafka_wire::{ErrorCode, alter_configs};
 use std::collections::BTreeSet;
 
-pub(super) use super::config_values::{DEFAULT, SET_ON_GROUP, type_of, value_after};
-
 // The types of resources.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -72,7 +70,11 @@ pub(super) async fn describe_configs(
 
 fn describe(call: &Call, image: &Image, resource_type: i8, name: &str) -> Result<Vec<Config>, Refusal> {
     match resource_type {
-        TOPIC => call.topic(name).map(|topic| topic_configs::describe(call, image, &topic)),
+        TOPIC => {
+            let topic = call.topic(name)?;
+            call.authorize(Permission::topic(Operation::DescribeConfigs, name))?;
+            Ok(topic_configs::describe(call, image, &topic))
+        }
         BROKER => broker_configs::describe(call, image, name),
         GROUP => group_configs::describe(call, name),
         CLIENT_METRICS => Ok(Vec::new()),
@@ -158,13 +160,14 @@ pub(super) async fn list_config_resources(
     call: &Call,
     request: list_config_resources::Request,
 ) -> list_config_resources::Response {
-    if let Err(refusal) = call.authorize(Permission::cluster(Operation::Describe)) {
+    if let Err(refusal) = call.authorize(Permission::cluster(Operation::DescribeConfigs)) {
         return list_config_resources::Response { error_code: refusal.code, ..Default::default() };
     }
     let (image, types) = (call.broker.image(), request.resource_types);
     let topics = listed_topics(&image).map(|name| (TOPIC, name));
     let brokers = Brokers::of(call, &image).nodes.into_iter().map(|node| (BROKER, node.node_id.to_string()));
-    let may_describe = |group: &&String| call.broker.allows(Permission::group(Operation::Describe, group));
+    let may_describe =
+        |group: &&String| call.broker.allows(Permission::group(Operation::DescribeConfigs, group));
     let groups = image.group_configs.keys().filter(may_describe).map(|group| (GROUP, group.clone()));
     // Version 0 asks only for subscriptions to the metrics of clients.
     let is_asked = |kind: i8| call.header.version > 0 && (types.is_empty() || types.contains(&kind));

@@ -1,6 +1,6 @@
 //! The configs of share groups. They are configs of all the group's queues, present and future, under Kafka's names.
 
-use super::configs::{DEFAULT, SET_ON_GROUP, type_of, value_after};
+use super::config_values::{DEFAULT, SET_ON_GROUP, type_of, value_after};
 use crate::call::Call;
 use crate::refusal::Refusal;
 use mq_broker::access::Operation;

@@ -7,6 +7,7 @@ use crate::running::start;
 use mq_kafka_wire::create_acls::AclCreation;
 use mq_kafka_wire::create_topics::CreatableTopic;
 use mq_kafka_wire::describe_configs::DescribeConfigsResource;
+use mq_kafka_wire::incremental_alter_configs::{self as incremental, AlterConfigsResource};
 use mq_kafka_wire::{ErrorCode, create_acls, create_topics, describe_acls, describe_client_quotas};
 use mq_kafka_wire::{describe_configs, describe_user_scram_credentials, heartbeat, init_producer_id};
 
@@ -15,6 +16,7 @@ const TOPIC: (i8, &str) = (2, "orders");
 const THE_GROUP: (i8, &str) = (3, GROUP);
 const CLUSTER: (i8, &str) = (4, "kafka-cluster");
 const CREATE: i8 = 5;
+const ALTER: i8 = 7;
 const CLUSTER_ACTION: i8 = 9;
 const DESCRIBE_CONFIGS: i8 = 10;
 const ALTER_CONFIGS: i8 = 11;
@@ -96,6 +98,22 @@ async fn acls_on_the_cluster_are_taken_honoured_and_listed() {
 }
 
 #[tokio::test]
+async fn whoever_may_alter_the_cluster_may_configure_brokers_unless_that_is_denied() {
+    let (_running, mut admin, mut ada) = start_secured().await;
+    let broker =
+        AlterConfigsResource { resource_type: 4, resource_name: "1".to_owned(), configs: Vec::new() };
+    let request = incremental::Request { resources: vec![broker], validate_only: false };
+    for (permission, operation, code) in [
+        (ALLOW, DESCRIBE_CONFIGS, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+        (ALLOW, ALTER, ErrorCode::NONE),
+        (DENY, ALTER_CONFIGS, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+    ] {
+        assert_eq!(add(&mut admin, permission, operation, CLUSTER).await, ErrorCode::NONE);
+        assert_eq!(ada.call(&request).await.responses[0].error_code, code, "{permission} {operation}");
+    }
+}
+
+#[tokio::test]
 async fn denying_describe_configs_hides_the_configs_and_nothing_else() {
     let (_running, mut admin, mut ada) = start_secured().await;
     for (operation, resource) in [(WRITE, TOPIC), (READ, THE_GROUP)] {
@@ -106,6 +124,7 @@ async fn denying_describe_configs_hides_the_configs_and_nothing_else() {
         assert_eq!(add(&mut admin, DENY, DESCRIBE_CONFIGS, resource).await, ErrorCode::NONE);
     }
     assert_eq!(describe_configs(&mut ada, 32, GROUP).await, ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    assert_eq!(describe_configs(&mut ada, TOPIC.0, TOPIC.1).await, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     assert_eq!(ada.produce(0, &batch(b"x")).await, 0);
 }
 
