@@ -5,6 +5,7 @@ pub mod add_partitions_to_txn;
 pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
+pub mod alter_replica_log_dirs;
 pub mod alter_share_group_offsets;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
@@ -74,8 +75,8 @@ macro_rules! for_each_api {
             produce fetch list_offsets metadata offset_commit offset_fetch find_coordinator join_group
             heartbeat leave_group sync_group describe_groups list_groups sasl_handshake api_versions
             create_topics delete_topics delete_records init_producer_id offset_for_leader_epoch
-            add_partitions_to_txn add_offsets_to_txn end_txn write_txn_markers txn_offset_commit
-            describe_acls create_acls delete_acls describe_configs alter_configs describe_log_dirs
+            add_partitions_to_txn add_offsets_to_txn end_txn write_txn_markers txn_offset_commit describe_acls
+            create_acls delete_acls describe_configs alter_configs alter_replica_log_dirs describe_log_dirs
             sasl_authenticate create_partitions delete_groups elect_leaders incremental_alter_configs
             alter_partition_reassignments list_partition_reassignments offset_delete describe_client_quotas
             alter_client_quotas describe_user_scram_credentials alter_user_scram_credentials describe_quorum

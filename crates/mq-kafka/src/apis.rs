@@ -110,6 +110,7 @@ apis! {
     incremental_alter_configs => configs::incremental_alter_configs,
     list_config_resources => configs::list_config_resources,
     describe_log_dirs => replicas::describe_log_dirs,
+    alter_replica_log_dirs => replicas::alter_log_dirs,
     elect_leaders => replicas::elect_leaders,
     alter_partition_reassignments => replicas::alter_reassignments,
     list_partition_reassignments => replicas::list_reassignments,

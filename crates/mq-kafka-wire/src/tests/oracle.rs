@@ -73,6 +73,7 @@ fn the_oracle_agrees_on_every_api() {
         compare::<crate::delete_acls::Request, DeleteAclsRequest>(),
         compare::<crate::describe_configs::Request, DescribeConfigsRequest>(),
         compare::<crate::alter_configs::Request, AlterConfigsRequest>(),
+        compare::<crate::alter_replica_log_dirs::Request, AlterReplicaLogDirsRequest>(),
         compare::<crate::describe_log_dirs::Request, DescribeLogDirsRequest>(),
         compare::<crate::sasl_authenticate::Request, SaslAuthenticateRequest>(),
         compare::<crate::create_partitions::Request, CreatePartitionsRequest>(),

@@ -57,13 +57,13 @@ pub(super) async fn alter_quotas(call: &Call, request: alter::Request) -> alter:
 /// reach such a user.
 async fn alter_quota(call: &Call, entry: &alter::EntryData, validate_only: bool) -> Result<(), Refusal> {
     let invalid = |message: String| Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
-    let access = call.broker.access()?;
     let name = match &entry.entity[..] {
         [only] if only.entity_type == USER && only.entity_name.as_deref() != Some("") => {
             only.entity_name.clone()
         }
         _ => return invalid("there are quotas only for a user, and a default for all users".to_owned()),
     };
+    let access = call.broker.access()?;
     let (own, fallback) = match &name {
         Some(name) => {
             (access.users.get(name).and_then(|user| user.quota), access.default_quota.unwrap_or_default())

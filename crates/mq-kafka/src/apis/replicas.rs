@@ -4,7 +4,7 @@ use super::metadata::quorums;
 use super::topics::{broker_ids, change};
 use crate::brokers::node_id;
 use crate::call::{Call, partition_of};
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, code_of, status_of};
 use mq_broker::access::Operation;
 use mq_broker::auth::Permission;
 use mq_broker::controller::{Image, PartitionInfo, Request, Topic};
@@ -12,6 +12,9 @@ use mq_broker::{MoveProgress, QuorumState, ResolvedPartition};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_partition_reassignments::{
     self as alter, ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use mq_kafka_wire::alter_replica_log_dirs::{
+    self as log_dirs, AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use mq_kafka_wire::describe_log_dirs::{
     self, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -24,6 +27,8 @@ use mq_types::BrokerId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// A broker's only directory of logs, within its data directory.
+const LOG_DIR: &str = "quorums";
 /// The other type of election would choose a replica that lacks acknowledged records.
 const PREFERRED_ELECTION: i8 = 0;
 
@@ -70,8 +75,32 @@ pub(super) async fn describe_log_dirs(
         partitions: asked.of(topic).filter_map(describe).collect(),
     });
     let topics = topics.filter(|topic| !topic.partitions.is_empty()).collect();
-    let directory = DescribeLogDirsResult { log_dir: "quorums".to_owned(), topics, ..Default::default() };
+    let directory = DescribeLogDirsResult { log_dir: LOG_DIR.to_owned(), topics, ..Default::default() };
     describe_log_dirs::Response { results: vec![directory], ..Default::default() }
+}
+
+/// Moves nothing. Kafka's tool prints a plan to take a reassignment back, which names the directory that replicas are in.
+pub(super) async fn alter_log_dirs(call: &Call, request: log_dirs::Request) -> log_dirs::Response {
+    let (allowed, mut results) = (call.authorize(Permission::cluster(Operation::Alter)), Vec::new());
+    for directory in request.dirs {
+        for asked in directory.topics {
+            let topic = allowed.clone().and_then(|()| call.topic(&asked.name));
+            let partitions = asked.partitions.into_iter().map(|partition_index| {
+                let partition = partition_of(&topic, partition_index);
+                let error_code = match &partition {
+                    Ok(_) if directory.path != LOG_DIR => ErrorCode::LOG_DIR_NOT_FOUND,
+                    Ok(found) if call.broker.view(found.quorum).is_none() => ErrorCode::REPLICA_NOT_AVAILABLE,
+                    _ => code_of(&partition),
+                };
+                AlterReplicaLogDirPartitionResult { partition_index, error_code }
+            });
+            results.push(AlterReplicaLogDirTopicResult {
+                topic_name: asked.name,
+                partitions: partitions.collect(),
+            });
+        }
+    }
+    log_dirs::Response { results, ..Default::default() }
 }
 
 pub(super) async fn elect_leaders(call: &Call, request: elect_leaders::Request) -> elect_leaders::Response {
@@ -166,11 +195,15 @@ async fn reassign(
 }
 
 /// The old replicas vote until all new ones do. After that the move has ended, even if the metadata still lists both.
+/// Their order is not stored, so the leader comes first: it then need not change.
 fn brokers_before_move(state: &QuorumState<'_>) -> Result<Vec<BrokerId>, Refusal> {
     if state.replicas.iter().all(|replica| replica.is_voter != replica.is_removing) {
         return Err(Refusal::new(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, "the partition is not moving"));
     }
-    Ok(state.replicas.iter().filter(|replica| replica.is_voter).map(|replica| replica.id.broker()).collect())
+    let voters = state.replicas.iter().filter(|replica| replica.is_voter);
+    let mut brokers = Vec::from_iter(voters.map(|replica| replica.id.broker()));
+    brokers.sort_by_key(|broker| Some(*broker) != state.leader);
+    Ok(brokers)
 }
 
 pub(super) async fn list_reassignments(call: &Call, request: list::Request) -> list::Response {
@@ -202,3 +235,6 @@ pub(super) async fn list_reassignments(call: &Call, request: list::Request) -> l
         ..Default::default()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -132,3 +132,6 @@ pub(super) async fn alter(
 fn invalid(problem: impl std::fmt::Display) -> Refusal {
     Refusal::new(ErrorCode::INVALID_CONFIG, problem.to_string())
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,12 +1,14 @@
-//! What only Kafka's command line tools ask for: chosen brokers, internal topics, and the quorum of the metadata.
+//! What only Kafka's command line tools ask for: chosen brokers, internal topics, directories, and the state of brokers.
 
 use crate::client::{Client, within};
 use crate::running::{Running, start, start_cluster};
+use mq_kafka_wire::alter_client_quotas::{self, EntityData, EntryData};
+use mq_kafka_wire::alter_replica_log_dirs::{self, AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use mq_kafka_wire::create_partitions::{self, CreatePartitionsAssignment, CreatePartitionsTopic};
 use mq_kafka_wire::create_topics::{self, CreatableReplicaAssignment, CreatableTopic};
 use mq_kafka_wire::describe_quorum::{self, PartitionData, TopicData};
 use mq_kafka_wire::metadata::{self, MetadataRequestTopic};
-use mq_kafka_wire::{ErrorCode, Uuid};
+use mq_kafka_wire::{ErrorCode, Uuid, describe_cluster, describe_log_dirs};
 use std::time::Duration;
 
 /// Creates a topic whose partitions have these numbers and brokers.
@@ -111,5 +113,58 @@ async fn every_broker_describes_the_quorum_of_the_metadata() {
         })
         .await;
         assert!((1..=3).contains(&quorum.leader_id) && quorum.high_watermark > 3, "{quorum:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_replica_may_be_sent_to_the_directory_that_it_is_in_and_to_no_other() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    let own = client.call(&describe_log_dirs::Request::default()).await.results.remove(0).log_dir;
+    for (path, code) in [(own, ErrorCode::NONE), ("/other".to_owned(), ErrorCode::LOG_DIR_NOT_FOUND)] {
+        let topics = vec![AlterReplicaLogDirTopic { name: "orders".to_owned(), partitions: vec![0] }];
+        let response = client
+            .call(&alter_replica_log_dirs::Request { dirs: vec![AlterReplicaLogDir { path, topics }] })
+            .await;
+        assert_eq!(response.results[0].partitions[0].error_code, code);
+    }
+}
+
+#[tokio::test]
+async fn an_open_cluster_says_that_an_address_has_no_quota() {
+    let running = start().await;
+    let entity = vec![EntityData { entity_type: "ip".to_owned(), entity_name: Some("127.0.0.1".to_owned()) }];
+    let request = alter_client_quotas::Request {
+        entries: vec![EntryData { entity, ops: Vec::new() }],
+        validate_only: false,
+    };
+    assert_eq!(
+        running.connect().await.call(&request).await.entries[0].error_code,
+        ErrorCode::INVALID_REQUEST
+    );
+}
+
+#[tokio::test]
+async fn a_broker_that_is_down_is_listed_as_fenced_if_the_client_asks_for_such() {
+    let brokers = start_cluster(&[1, 1, 1]).await;
+    brokers[2].broker.stop(mq_testkit::LONG).await.expect("it stops");
+    let mut client = brokers[0].connect().await;
+    for (include_fenced_brokers, expected) in
+        [(false, &[(1, false), (2, false)][..]), (true, &[(1, false), (2, false), (3, true)])]
+    {
+        let request = describe_cluster::Request { include_fenced_brokers, ..Default::default() };
+        within(async {
+            while !client
+                .call(&request)
+                .await
+                .brokers
+                .iter()
+                .map(|it| (it.broker_id, it.is_fenced))
+                .eq(expected.iter().copied())
+            {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        })
+        .await;
     }
 }
