@@ -2,7 +2,8 @@
 //!
 //! A recorder writes down a [`history`]. The [`Checker`] reads it once, event by event, and reports each violation at
 //! the first event that shows it. No search is needed, because the cluster itself says which offset each record has.
-//! The checker does not know whether the cluster is simulated or real.
+//! The checker does not know whether the cluster is simulated or real. Clients that are told no offsets have a judge of
+//! their own, in [`deliveries`].
 //!
 //! ```
 //! use mq_checker::history::{Event, Fact};
@@ -16,6 +17,7 @@
 
 mod checker;
 mod compaction;
+pub mod deliveries;
 mod final_logs;
 mod found_records;
 mod groups;

@@ -3,6 +3,7 @@
 mod cluster;
 mod compaction;
 mod deletion;
+mod deliveries;
 mod groups;
 mod history_builder;
 mod liveness;
