@@ -96,7 +96,7 @@ fn wiped_disks_get_new_replicas_with_all_records() {
         // An operator goes on to the next broker as soon as this one is ready.
         run.cluster.wait_until_ready();
         let new = replicas(&data_dir);
-        assert!(new.len() == PARTITIONS + 1 && new.is_disjoint(&old), "{old:?} were replaced by {new:?}");
+        assert!(new.len() == old.len() && new.is_disjoint(&old), "{old:?} were replaced by {new:?}");
         run.recover();
     }
     run.finish();

@@ -1,5 +1,6 @@
 //! Reads the logs of the partitions from a broker's data directory, without asking the broker.
 
+use super::history::{PARTITIONS, quorum};
 use mq_checker::history::{FinalContent, FinalLog, PlacedRecord};
 use mq_checker::payload;
 use mq_log::OsDisk;
@@ -11,12 +12,17 @@ use std::path::Path;
 
 const READ_BYTES_MAX: usize = 1 << 20;
 
+/// Whether a quorum is a partition of gRPC's clients. The others never come to rest.
+fn is_judged(candidate: QuorumId) -> bool {
+    (0..PARTITIONS).any(|partition| quorum(partition) == candidate)
+}
+
 /// The last entry of each partition. The broker may be running.
 pub(crate) fn ends(data_dir: &Path) -> BTreeMap<QuorumId, (Index, Term)> {
     let (mut ends, mut current) = (BTreeMap::new(), QuorumId::CONTROLLER);
     let mut note = |item| match item {
         Item::Segment { quorum, .. } => current = quorum,
-        Item::Entry { meta, .. } if current != QuorumId::CONTROLLER => {
+        Item::Entry { meta, .. } if is_judged(current) => {
             ends.insert(current, (meta.index, meta.term));
         }
         _ => {}
@@ -34,7 +40,7 @@ pub(crate) fn read(data_dir: &Path) -> Vec<FinalLog> {
     for recovered in &shard.recovered {
         let (quorum, replica, end) = (recovered.quorum, recovered.replica, recovered.next_offset);
         assert_eq!(recovered.health, ReplicaHealth::Sound, "replica {replica} of quorum {quorum}");
-        if quorum == QuorumId::CONTROLLER {
+        if !is_judged(quorum) {
             continue;
         }
         let reader = shard.store.reader(quorum).expect("a recovered replica has a log");

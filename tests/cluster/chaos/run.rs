@@ -1,8 +1,10 @@
 //! A cluster under load, and the steps that all scenarios share: wait for something, and judge the history in the end.
 
-use super::final_logs;
 use super::history::{PARTITIONS, Progress, Via};
+use super::judged::{Judged, listen};
 use super::workload::{TOPIC, Workload, reap};
+use super::{amqp, final_logs, transactions};
+use mq_checker::deliveries::Promise;
 use mq_client::Client;
 use mq_proto::v1;
 use mq_proto::v1::admin_service_client::AdminServiceClient;
@@ -50,6 +52,8 @@ pub(crate) struct Run {
     pub(crate) cluster: Cluster,
     pub(crate) client: Client,
     pub(crate) workload: Arc<Workload>,
+    queue: Arc<Judged>,
+    transactions: Arc<Judged>,
     clients: JoinSet<()>,
     pub(crate) runtime: Arc<Runtime>,
     faults: usize,
@@ -60,9 +64,11 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Starts the brokers, creates the topic, and starts the clients.
+    /// Starts the brokers, creates the topics, and starts the clients.
     pub(crate) fn start(name: &'static str, mut cluster: Cluster) -> Run {
         let begun = Instant::now();
+        let amqp_addresses = listen(&mut cluster, "MQ__AMQP__LISTEN");
+        let kafka_addresses = listen(&mut cluster, "MQ__KAFKA__LISTEN");
         (0..BROKERS).for_each(|broker| cluster.start(broker));
         cluster.wait_until_ready();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
@@ -71,14 +77,7 @@ impl Run {
         let (client, workload) = runtime.block_on(async {
             let client =
                 Client::connect(&endpoints, mq_client::Options::default()).await.expect("brokers are ready");
-            let request = v1::CreateTopicRequest {
-                topic: TOPIC.to_owned(),
-                partition_count: PARTITIONS as i32,
-                replication_factor: BROKERS as i32,
-                configs: [("segment.bytes".to_owned(), "1048576".to_owned())].into(), // rolls are part of the test
-                ..Default::default()
-            };
-            client.create_topic(request).await.expect("the topic is created");
+            create_topics(&client).await;
             let channels = endpoints.map(|endpoint| {
                 let endpoint =
                     Channel::from_shared(format!("http://{endpoint}")).expect("an address is a valid URI");
@@ -91,6 +90,8 @@ impl Run {
             name,
             cluster,
             client,
+            queue: Judged::new(&workload, amqp_addresses, Promise::AtLeastOnce),
+            transactions: Judged::new(&workload, kafka_addresses, Promise::ExactlyOnce),
             workload,
             clients,
             runtime,
@@ -100,9 +101,49 @@ impl Run {
             printed_at: begun,
         };
         (0..BROKERS).for_each(|broker| run.wait_until_in_sync(broker));
-        run.clients = run.runtime.block_on(run.workload.start(&run.client));
+        run.start_clients();
         run.recover();
         run
+    }
+
+    /// Returns when the queue and the coordinators exist, so that no fault meets them half made.
+    fn start_clients(&mut self) {
+        self.clients = self.runtime.block_on(async {
+            let mut clients = self.workload.start(&self.client).await;
+            amqp::start(&self.queue, &mut clients);
+            transactions::start(&self.transactions, &mut clients);
+            clients
+        });
+        self.wait_for_commit(&self.queue.clone(), amqp::CONFIRMS, self.begun);
+        self.wait_for_commit(&self.transactions.clone(), transactions::PRODUCER, self.begun);
+    }
+
+    #[track_caller]
+    fn wait_for_commit(&mut self, judged: &Judged, sender: &str, begun_after: Instant) {
+        self.wait_for(|_| {
+            let state = judged.state();
+            require(state.committed_begun_at.get(sender) > Some(&begun_after), || {
+                format!("{sender} commits nothing; last errors: {:?}", state.errors)
+            })
+        });
+    }
+
+    /// Lets each sender of AMQP and Kafka commit once more, and their consumers get all that is committed.
+    fn drain(&mut self) {
+        let (queue, transactions, now) = (self.queue.clone(), self.transactions.clone(), Instant::now());
+        for judged in [&queue, &transactions] {
+            judged.state().ending_since = Some(now);
+        }
+        self.wait_for_commit(&queue, amqp::CONFIRMS, now);
+        self.wait_for_commit(&queue, amqp::TRANSACTIONS, now);
+        self.wait_for_commit(&transactions, transactions::PRODUCER, now);
+        for judged in [&queue, &transactions] {
+            self.wait_for(|_| {
+                let state = judged.state();
+                let first = state.judge.missing().into_iter().next();
+                first.map_or(Ok(()), |violation| Err(format!("{violation}; last errors: {:?}", state.errors)))
+            });
+        }
     }
 
     /// The same as [`Cluster::wait_for`], but also panics as soon as the history has a violation.
@@ -110,7 +151,7 @@ impl Run {
     pub(crate) fn wait_for<T>(&mut self, mut attempt: impl FnMut(&Cluster) -> Result<T, String>) -> T {
         self.cluster.wait_for(|cluster| {
             reap(&mut self.clients);
-            let violations = self.workload.history().violations().join("\n");
+            let violations = violations(&self.workload, [&self.queue, &self.transactions]);
             assert!(violations.is_empty(), "broken after {} {}: {violations}", self.faults, self.name);
             attempt(cluster)
         })
@@ -216,6 +257,7 @@ impl Run {
 
     /// Lets consumers and replicas reach the end, kills the brokers, and judges the history with what is on their disks.
     pub(crate) fn finish(mut self) {
+        self.drain();
         for partition in 0..PARTITIONS {
             let last = self.workload.history().partitions[partition].acknowledged_offset;
             self.wait_for_clients(partition, "a consumer at its end", |progress| progress.read_offset > last);
@@ -232,16 +274,43 @@ impl Run {
             self.cluster.hosts.iter().flat_map(|host| final_logs::read(&host.data_dir)).collect();
         assert_eq!(logs.len(), PARTITIONS * BROKERS);
         let checked = self.workload.history().finish(logs);
-        let Run { faults, name, begun, gaps, workload, .. } = &mut self;
-        let violations = workload.history().violations().join("\n");
+        let Run { faults, name, begun, gaps, workload, queue, transactions, .. } = &mut self;
+        let violations = violations(workload, [queue, transactions]);
         assert!(violations.is_empty(), "broken after {faults} {name}: {violations}");
         gaps.sort();
         let [median, longest] = [gaps[gaps.len() / 2], gaps[gaps.len() - 1]].map(|gap| gap.as_millis());
         print_always(&format!(
-            "survived {faults} {name} in {:.0?}: {checked}; gaps: median {median} ms, longest {longest} ms",
-            begun.elapsed()
+            "survived {faults} {name} in {:.0?}: {checked}; gaps: median {median} ms, longest {longest} ms; \
+             AMQP: {}; Kafka's transactions: {}",
+            begun.elapsed(),
+            queue.state().judge.counts(),
+            transactions.state().judge.counts()
         ));
     }
+}
+
+/// The first is the topic of gRPC's clients, whose quorums `history` knows by their order.
+async fn create_topics(client: &Client) {
+    for (topic, partition_count) in [(TOPIC, PARTITIONS), (transactions::TOPIC, transactions::PARTITIONS)] {
+        let request = v1::CreateTopicRequest {
+            topic: topic.to_owned(),
+            partition_count: partition_count as i32,
+            replication_factor: BROKERS as i32,
+            configs: [("segment.bytes".to_owned(), "1048576".to_owned())].into(), // rolls are part of the test
+            ..Default::default()
+        };
+        client.create_topic(request).await.expect("the topic is created");
+    }
+}
+
+/// The first violations of all judges, one on each line.
+fn violations(workload: &Workload, others: [&Judged; 2]) -> String {
+    let mut lines = workload.history().violations().to_vec();
+    for (port, judged) in ["AMQP", "Kafka"].into_iter().zip(others) {
+        lines
+            .extend(judged.state().judge.violations().iter().map(|violation| format!("{port}: {violation}")));
+    }
+    lines.join("\n")
 }
 
 fn leader(partitions: &[v1::Partition], partition: usize) -> Option<Leader> {

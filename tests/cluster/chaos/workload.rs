@@ -1,4 +1,4 @@
-//! The clients. Each partition has three producers (unary calls, a stream, `mq-client`), a consumer, and a client that
+//! The clients of gRPC. Each partition has three producers (unary calls, a stream, `mq-client`), a consumer, and a client that
 //! asks for the end of the log. All but `mq-client` call brokers at random, whoever leads.
 //!
 //! Clients do not wait for a response before they send the next request. So a broker that wakes up finds requests that
@@ -66,7 +66,7 @@ impl Workload {
         self.burst_end.send_replace(Instant::now() + duration);
     }
 
-    async fn pause(&self) {
+    pub(crate) async fn pause(&self) {
         let mut burst_end = self.burst_end.subscribe();
         let longest_ms = if Instant::now() < *burst_end.borrow() { BURST_PAUSE_MS_MAX } else { PAUSE_MS_MAX };
         let pause = Duration::from_millis(rand::random_range(0..longest_ms));

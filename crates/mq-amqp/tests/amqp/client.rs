@@ -10,10 +10,11 @@ use tokio::net::TcpStream;
 
 pub(crate) const FRAME_BYTES_MAX: u32 = 8_192;
 
-pub(crate) use mq_testkit::within;
+// The chaos tests include this file too, and have their own bound for waits.
+pub(crate) use super::within;
 
-pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
+pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Socket for T {}
 
 pub(crate) struct Client {
     socket: Box<dyn Socket>,
@@ -108,7 +109,9 @@ impl Client {
     /// Opens the connection and channel 1. Fails with the code and the text of `connection.close`.
     pub(crate) async fn log_in(mut self, mechanism: &str, response: &[u8]) -> Result<Client, (u16, String)> {
         self.output.extend_from_slice(&PROTOCOL_HEADER);
-        assert!(matches!(self.method().await, Method::ConnectionStart { major: 0, minor: 9, .. }));
+        let ended = || (0, "the connection has ended".to_owned());
+        let start = self.try_method().await.ok_or_else(ended)?;
+        assert!(matches!(start, Method::ConnectionStart { major: 0, minor: 9, .. }));
         let capabilities = Table::from_iter([("consumer_cancel_notify", Value::Bool(true))]);
         let properties = Table::from_iter([("capabilities", Value::Table(capabilities))]);
         let (mechanism, response, locale) =
@@ -121,13 +124,16 @@ impl Client {
         });
         self.send(&Method::ConnectionOpen { virtual_host: self.virtual_host.to_owned() });
         let tune = Method::ConnectionTune { channel_max: 2_047, frame_max: 131_072, heartbeat: 60 };
-        for expected in [tune, Method::ConnectionOpenOk] {
-            match self.method().await {
+        for expected in [tune, Method::ConnectionOpenOk, Method::ChannelOpenOk] {
+            if expected == Method::ChannelOpenOk {
+                self.channel = 1;
+                self.send(&Method::ChannelOpen);
+            }
+            match self.try_method().await.ok_or_else(ended)? {
                 Method::ConnectionClose { code, text, .. } => return Err((code, text)),
                 method => assert_eq!(method, expected),
             }
         }
-        self.open(1).await;
         Ok(self)
     }
 
@@ -156,7 +162,7 @@ impl Client {
 
     /// The next frame; `None`: the broker has closed the socket.
     pub(crate) async fn frame(&mut self) -> Option<Payload> {
-        self.flush().await;
+        within(self.socket.write_all_buf(&mut self.output)).await.ok()?;
         loop {
             if let Some(frame) = Frame::take(&mut self.input, self.frame_bytes_max - 8).unwrap() {
                 return Some(frame.payload);
@@ -167,8 +173,12 @@ impl Client {
     }
 
     pub(crate) async fn method(&mut self) -> Method {
-        match self.frame().await {
-            Some(Payload::Method(method)) => method,
+        self.try_method().await.expect("the socket is open")
+    }
+
+    pub(crate) async fn try_method(&mut self) -> Option<Method> {
+        match self.frame().await? {
+            Payload::Method(method) => Some(method),
             other => panic!("{other:?} is no method"),
         }
     }
@@ -185,15 +195,17 @@ impl Client {
     }
 
     pub(crate) async fn content(&mut self) -> (Properties, Bytes) {
-        let Some(Payload::Header { body_bytes, properties }) = self.frame().await else {
-            panic!("no header")
-        };
+        self.try_content().await.expect("the socket is open")
+    }
+
+    pub(crate) async fn try_content(&mut self) -> Option<(Properties, Bytes)> {
+        let Payload::Header { body_bytes, properties } = self.frame().await? else { panic!("no header") };
         let mut body = Vec::new();
         while (body.len() as u64) < body_bytes {
-            let Some(Payload::Body(piece)) = self.frame().await else { panic!("no body") };
+            let Payload::Body(piece) = self.frame().await? else { panic!("no body") };
             body.extend_from_slice(&piece);
         }
-        (Properties::read(properties).unwrap(), body.into())
+        Some((Properties::read(properties).unwrap(), body.into()))
     }
 
     /// The next delivery, for a consumer or for `basic.get`.

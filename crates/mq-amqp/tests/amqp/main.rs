@@ -15,3 +15,5 @@ mod replies;
 mod running;
 mod transactions;
 mod user_ids;
+
+pub(crate) use mq_testkit::within;

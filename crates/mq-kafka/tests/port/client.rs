@@ -10,7 +10,8 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-pub(crate) use mq_testkit::within;
+// The chaos tests include this file too, and have their own bound for waits.
+pub(crate) use super::within;
 
 pub(crate) struct Client {
     socket: TcpStream,
@@ -19,9 +20,13 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) async fn connect(address: SocketAddr) -> Client {
-        let socket = TcpStream::connect(address).await.expect("the port is open");
-        socket.set_nodelay(true).expect("it is a socket");
-        Client { socket, sent_count: 0 }
+        Client::try_connect(address).await.expect("the port is open")
+    }
+
+    pub(crate) async fn try_connect(address: SocketAddr) -> Option<Client> {
+        let socket = TcpStream::connect(address).await.ok()?;
+        socket.set_nodelay(true).ok()?;
+        Some(Client { socket, sent_count: 0 })
     }
 
     pub(crate) async fn send_bytes(&mut self, mut bytes: impl Buf) {
@@ -43,12 +48,16 @@ impl Client {
     /// `None`: the broker has closed the connection.
     pub(crate) async fn frame(&mut self) -> Option<Bytes> {
         let mut frame = vec![0; within(self.socket.read_u32()).await.ok()? as usize];
-        within(self.socket.read_exact(&mut frame)).await.expect("a frame is whole");
+        within(self.socket.read_exact(&mut frame)).await.ok()?;
         Some(frame.into())
     }
 
     pub(crate) async fn receive<R: Request>(&mut self, version: i16, correlation_id: i32) -> R::Response {
         let frame = self.frame().await.unwrap_or_else(|| panic!("{} {version} is not answered", R::API.name));
+        Client::response::<R>(version, correlation_id, frame)
+    }
+
+    fn response<R: Request>(version: i16, correlation_id: i32, frame: Bytes) -> R::Response {
         let (answered_id, response) =
             read_response::<R>(version, frame).expect("the response is well formed");
         assert_eq!(answered_id, correlation_id);
@@ -56,8 +65,17 @@ impl Client {
     }
 
     pub(crate) async fn call_in<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
-        let correlation_id = self.send(version, request).await;
-        self.receive::<R>(version, correlation_id).await
+        let response = self.try_call_in(version, request).await;
+        response.unwrap_or_else(|| panic!("{} {version} is not answered", R::API.name))
+    }
+
+    /// `None`: the connection has ended.
+    pub(crate) async fn try_call_in<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
+        self.sent_count += 1;
+        let mut frame = write_request(version, self.sent_count, "test", request);
+        within(self.socket.write_all_buf(&mut frame)).await.ok()?;
+        let frame = self.frame().await?;
+        Some(Client::response::<R>(version, self.sent_count, frame))
     }
 
     /// Calls in the newest version.

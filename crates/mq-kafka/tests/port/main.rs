@@ -15,3 +15,5 @@ mod running;
 mod share_groups;
 mod tools;
 mod transactions;
+
+pub(crate) use mq_testkit::within;
