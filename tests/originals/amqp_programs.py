@@ -123,6 +123,25 @@ def with_delivery_counts_of_rabbitmq_4_2(_case, answer):
     return answer
 
 
+def without_deliveries_of_dead_letters(case, answer):
+    answer = copy.deepcopy(answer)
+    for receiver, messages in received(answer).items():
+        for message in messages:
+            if case.is_quorum(case.queues.get(receiver)) and "x-death" in message.get("headers", {}):
+                message.pop("redelivered", None)
+                message["headers"].pop("x-delivery-count", None)
+    return answer
+
+
+def without_count_of_get_before_expiry(case, answer):
+    answer = copy.deepcopy(answer)
+    queue = case.fields.get("queue")
+    ready_after = case.original.get("ready", {}).get(queue)
+    if "get" in received(answer) and ready_after is not None and ready_after < case.ready[queue] - 1:
+        answer["reply"][1].pop("message_count", None)
+    return answer
+
+
 def is_order_of_requeued(case):
     queue, messages = case.first_swap()
     return case.is_quorum(queue) and all("redelivered" in message for message in messages)
@@ -190,6 +209,8 @@ def is_user_id(case):
 PASSING_RULES = {
     "quorum-consumer-count": without_consumer_counts_of_quorum_queues,
     "delivery-count": with_delivery_counts_of_rabbitmq_4_2,
+    "dead-letter-deliveries": without_deliveries_of_dead_letters,
+    "get-count": without_count_of_get_before_expiry,
 }
 DIVERGING_RULES = {
     "quorum-requeue-order": is_order_of_requeued,
