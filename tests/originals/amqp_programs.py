@@ -55,6 +55,7 @@ class Case:
         # The queues that have got several messages in one step.
         self.filled_at_once = set()
         self.has_exclusive = False
+        self.has_requeued = False
         for earlier_step, answer in earlier:
             self.note(earlier_step, answer)
             self.ready |= answer.get("ready", {})
@@ -67,6 +68,7 @@ class Case:
         if method == "Basic.Consume" and "reply" in answer:
             self.queues[fields["consumer_tag"]] = fields["queue"]
             self.has_exclusive |= "exclusive" in fields
+        self.has_requeued |= fields.get("requeue", False)
         added = collections.Counter()
         for queue, count in answer.get("ready", {}).items():
             added[queue] += (count or 0) - (self.ready.get(queue) or 0)
@@ -144,7 +146,17 @@ def without_count_of_get_before_expiry(case, answer):
 
 def is_order_of_requeued(case):
     queue, messages = case.first_swap()
-    return case.is_quorum(queue) and all("redelivered" in message for message in messages)
+    if case.is_quorum(queue) and all("redelivered" in message for message in messages):
+        return True
+    # The order also decides which messages a length limit drops, and so how many fit into a limit in bytes.
+    deaths = [message["headers"]["x-death"][0] for message in messages if "x-death" in message.get("headers", {})]
+    is_other_dropped = len(deaths) == 2 and all(it["reason"] == "maxlen" and case.is_quorum(it["queue"]) for it in deaths)
+    is_other_count = any(
+        case.is_quorum(queue) and "x-max-length-bytes" in case.arguments[queue] and case.mq["ready"][queue] != count
+        for queue, count in case.original.get("ready", {}).items()
+        if queue in case.mq.get("ready", {})
+    )
+    return case.has_requeued and (is_other_dropped or is_other_count)
 
 
 def is_order_of_dead_letters(case):
@@ -164,7 +176,8 @@ def is_length_of_classic_queue(case):
 
 def is_requeue_beyond_length(case):
     of_original = {message["body"] for messages in received(case.original).values() for message in messages}
-    return case.method not in ("Basic.Get", "Basic.Consume", "Basic.Ack", "Basic.Qos") and any(
+    may_requeue = case.fields.get("requeue") or case.method in ("Tx.Commit", "Channel.Close") or "closed" in case.original
+    return may_requeue and any(
         "redelivered" in message and message["body"] not in of_original
         for consumer, messages in case.mq.get("delivered", {}).items()
         if case.arguments[case.queues[consumer]].keys() & {"x-max-length", "x-max-length-bytes"}

@@ -399,6 +399,9 @@ class Program:
             other.priority for each in self.channels.values() for other in each.consumers.values() if other.queue == queue
         }
         if taken and "x-single-active-consumer" not in self.arguments(queue):
+            # Race: a requeued message may be handed on before or after its place in a shared prefetch is free.
+            if any(each.has_shared_prefetch for each in self.channels.values()):
+                return None
             fields["arguments"] = {"x-priority": self.pick([min(taken) - 1, max(taken) + 1])}
         return "Basic.Consume", fields
 
@@ -429,7 +432,9 @@ class Program:
         fields = {"prefetch_count": self.pick([0, 1, 1, 2, 3])}
         # The conditions keep clear of the differences in prefetch that the docs list.
         counts_alike = channel.has_shared_prefetch or not (channel.held or channel.has_uncommitted)
-        if self.quorum_share == 0 and len(channel.consumers) <= 1 and counts_alike and self.chance(0.35):
+        queues = [consumer.queue for each in self.channels.values() for consumer in each.consumers.values()]
+        has_rivals = len(channel.consumers) > 1 or len(set(queues)) < len(queues)
+        if self.quorum_share == 0 and not has_rivals and counts_alike and self.chance(0.35):
             return "Basic.Qos", fields | {"global_qos": True}
         return None if channel.consumers else ("Basic.Qos", fields)
 
