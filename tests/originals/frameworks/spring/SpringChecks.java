@@ -97,7 +97,7 @@ public final class SpringChecks implements AutoCloseable {
         });
     expect(template.receiveAndConvert(queue), "first");
     expect(template.receiveAndConvert(queue), "second");
-    expect(template.receive(queue, 0), null);
+    expectEmpty(queue);
   }
 
   /** What the listener has sent before it fails is never seen, and its message comes again. */
@@ -118,8 +118,8 @@ public final class SpringChecks implements AutoCloseable {
     template.convertAndSend(input, "order");
     expect(template.receiveAndConvert(output), "second attempt");
     containers.forEach(SimpleMessageListenerContainer::stop);
-    expect(template.receive(input, 0), null);
-    expect(template.receive(output, 0), null);
+    expectEmpty(input);
+    expectEmpty(output);
   }
 
   private void directReplyTo() {
@@ -209,6 +209,10 @@ public final class SpringChecks implements AutoCloseable {
     SimpleMessageListenerContainer container = container(queue, listener);
     container.setChannelTransacted(isTransacted);
     container.start();
+  }
+
+  private void expectEmpty(String queue) {
+    expect(template.execute(channel -> channel.basicGet(queue, true)), null);
   }
 
   private static String text(Message message) {
