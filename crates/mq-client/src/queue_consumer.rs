@@ -96,7 +96,7 @@ impl Client {
             max_outstanding_records: i32::try_from(options.records_max.max(1)).unwrap_or(i32::MAX),
             max_outstanding_bytes: i64::try_from(options.bytes_max.max(1)).unwrap_or(i64::MAX),
             lock_ms: milliseconds(options.lock),
-            first_limit: Some(1),
+            first_limit: None,
         };
         let stream = Stream::new(self.clone(), start, options.reconnect_timeout);
         let task = Task::spawn(stream, State::new(options));

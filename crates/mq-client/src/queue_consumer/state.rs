@@ -48,6 +48,8 @@ struct Call {
     has_stopped: bool,
     /// Records were given back. Until they are ready again, all that arrive follow them, so that none overtakes them.
     is_paused: bool,
+    /// Acks of an earlier call are not answered yet. They would fail if this call locked their records first.
+    is_resending: bool,
     prefetched: VecDeque<Prefetched>,
     taken: TakenRecords,
     shortest_lock: Option<Duration>,
@@ -155,6 +157,7 @@ impl State {
             Event::Acked(result) => {
                 self.forget_lost(&result);
                 self.acks.answer(result);
+                self.call.is_resending &= !self.acks.is_flushed();
             }
         }
     }
@@ -185,6 +188,12 @@ impl State {
             prefetched.deliveries.retain(|delivery| !lost.contains(&delivery.lock_token));
             !prefetched.deliveries.is_empty()
         });
+    }
+
+    /// The limit for a call that is about to be opened.
+    pub(super) fn first_limit(&mut self) -> i32 {
+        self.call.is_resending = !self.acks.is_flushed();
+        if self.call.is_resending { 0 } else { 1 }
     }
 
     pub(super) fn call_ended(&mut self) {
@@ -231,7 +240,8 @@ impl State {
     /// How many records the broker may have locked for the consumer.
     fn limit(&self) -> usize {
         let wanted_count = self.call.taken.count().saturating_add(self.pace.wanted_count());
-        if self.call.is_paused { 0 } else { wanted_count.min(self.options.records_max.max(1) as usize) }
+        let wants_none = self.call.is_paused || self.call.is_resending;
+        if wants_none { 0 } else { wanted_count.min(self.options.records_max.max(1) as usize) }
     }
 
     /// Hands `send` what the present call has not got yet, until it returns false. The stop and the limit go first,

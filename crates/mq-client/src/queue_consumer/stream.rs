@@ -56,6 +56,11 @@ impl Stream {
         self.call.is_some()
     }
 
+    /// Sets how many records the next call may lock before it has sent a limit.
+    pub(super) fn set_first_limit(&mut self, records_max: i32) {
+        self.start.first_limit = Some(records_max);
+    }
+
     /// Sends an action. False if there is no call, or too many actions wait.
     pub(super) fn send(&self, action: Action) -> bool {
         let slot = self.call.as_ref().and_then(|call| call.actions.try_reserve().ok());

@@ -104,6 +104,9 @@ async fn run(mut stream: Stream, shared: Arc<Shared>) {
             if inner.must_end {
                 break;
             }
+            if !is_open {
+                stream.set_first_limit(inner.state.first_limit());
+            }
             let now = Instant::now();
             if now >= ticked_at + inner.state.tick_interval() {
                 inner.state.tick(now);

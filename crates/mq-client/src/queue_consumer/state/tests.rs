@@ -216,3 +216,20 @@ fn the_application_hears_only_of_its_own_acks_and_gets_no_record_whose_lock_is_l
     assert_eq!(run.state.acks.take_result(), Some(AckResult { correlation_id: 1, failures }));
     assert_eq!(run.take(), ["3"]);
 }
+
+#[test]
+fn a_new_call_gets_no_records_until_the_acks_of_the_last_one_are_answered() {
+    let mut run = Run::start(true);
+    run.deliver(1);
+    let held = run.take();
+    run.state.call_ended();
+    assert_eq!(run.state.first_limit(), 1);
+    run.state.acknowledge(ack(AckAction::Accept, held), run.now);
+    assert_eq!(run.state.first_limit(), 0);
+    run.state.receive(Event::Started(StreamingPullStarted { takes_limits: true }), run.now);
+    assert!(run.take().is_empty());
+    assert_eq!(run.limit, Some(0));
+    run.answer(&[]);
+    assert!(run.take().is_empty());
+    assert!(run.limit > Some(0));
+}
