@@ -160,7 +160,10 @@ pub(super) struct ParsedRecord<F> {
 
 /// Reads the next record. Inlined with all its parts: for small records, the calls take longer than the work.
 #[inline(always)]
-pub(super) fn read_record<R: RecordReader>(reader: &mut R) -> Result<ParsedRecord<R::Field>, R::Error> {
+pub(super) fn read_record<R: RecordReader>(
+    reader: &mut R,
+    headers_max_count: u32,
+) -> Result<ParsedRecord<R::Field>, R::Error> {
     let length = varint::read_i32(|| reader.read_byte())?;
     reader.begin_record(u32::try_from(length).map_err(|_| RecordError::Length { length })?)?;
     let bits = reader.read_byte()?;
@@ -178,6 +181,9 @@ pub(super) fn read_record<R: RecordReader>(reader: &mut R) -> Result<ParsedRecor
         return Err(RecordError::HeaderCount { count, left_bytes }.into());
     }
     let (headers_count, headers_bytes) = (count.cast_unsigned(), left_bytes);
+    if headers_count > headers_max_count {
+        return Err(RecordError::TooManyHeaders { max_count: headers_max_count }.into());
+    }
     for _ in 0..headers_count {
         let length = varint::read_i32(|| reader.read_byte())?;
         let key_length = checked_length(reader, RecordField::HeaderKey, length)?;

@@ -166,7 +166,7 @@ impl Records {
 
     #[inline(always)]
     fn read(&mut self) -> Result<LocatedRecord, RecordError> {
-        let parsed = record::read_record(&mut self.reader)?;
+        let parsed = record::read_record(&mut self.reader, u32::MAX)?;
         let (found, expected) = (parsed.offset_delta, self.next_offset_delta);
         let offset_delta = u32::try_from(found)
             .ok()

@@ -187,11 +187,7 @@ impl RecordChecker {
     ///
     /// Some rules hold only for batches of producers, not for stored ones: e.g. compaction leaves gaps between offsets.
     fn check<R: RecordReader>(&mut self, reader: &mut R, number: u32) -> Result<(), R::Error> {
-        let parsed = record::read_record(reader)?;
-        // Reading the headers has taken no memory, so their number can be checked afterwards.
-        if parsed.headers_count > self.headers_max_count {
-            return Err(RecordError::TooManyHeaders { max_count: self.headers_max_count }.into());
-        }
+        let parsed = record::read_record(reader, self.headers_max_count)?;
         if u32::try_from(parsed.offset_delta) != Ok(number) {
             return Err(RecordError::OffsetDelta { found: parsed.offset_delta, expected: number }.into());
         }
