@@ -14,8 +14,8 @@ use tonic::transport::Channel;
 const SIZE_BYTES: u64 = 96 << 20;
 /// The most that the ballast takes, and the most that the reserve takes: a twentieth of the file system each.
 const PART_BYTES_MAX: u64 = SIZE_BYTES / 20;
-/// Ends a test that hangs. A broker that works takes a second or two.
-const LIMIT: Duration = Duration::from_secs(20);
+/// Ends a test that hangs. Filling the disk takes thousands of syncs, which are slow beside other tests.
+const LIMIT: Duration = Duration::from_secs(120);
 /// More records than the file system can hold.
 const RECORDS_MAX: usize = 1_000;
 /// A few blocks, which may be freed while the test looks.
