@@ -150,7 +150,7 @@ impl Inner {
                 }
                 Verdict::Stays if copies.stored_in.is_empty() => {}
                 Verdict::Stays => {
-                    drop(lock(&self.queues.partly_passed.0).insert(record_id(of, offset), copies))
+                    drop(lock(&self.queues.partly_passed.0).insert(record_id(of, offset), copies));
                 }
             }
         }

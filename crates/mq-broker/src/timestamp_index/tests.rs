@@ -55,8 +55,8 @@ fn no_record_is_above_the_bound_of_its_range_whatever_is_written_cut_and_read() 
 #[test]
 fn what_was_written_or_read_once_is_known_in_bounded_memory() {
     let (log, mut index) = (Vec::from_iter(0..10_000_i64), TimestampIndex::default());
-    for at in 5_000..10_000 {
-        index.append(offsets(at..at + 1), log[at], RUN_BYTES_MIN);
+    for (at, timestamp_ms) in log.iter().enumerate().skip(5_000) {
+        index.append(offsets(at..at + 1), *timestamp_ms, RUN_BYTES_MIN);
     }
     while let Some(unknown) = ranges(&index, &log).into_iter().find(|range| range.highest_ms == UNKNOWN_MS) {
         let offsets = unknown.offsets.start..unknown.offsets.end.min(Offset(unknown.offsets.start.0 + 20));

@@ -38,6 +38,7 @@ async fn take(worker: &mut QueueConsumer, count: usize) -> Vec<Delivery> {
 }
 
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the test is about a worker that blocks its runtime")]
 async fn a_held_record_stays_locked_while_the_runtime_is_blocked_and_a_dropped_one_comes_again() {
     const LOCK: Duration = Duration::from_secs(4);
     let running = start_with(2).await;

@@ -152,7 +152,7 @@ const COORDINATORS: &str = "the number of coordinators";
 
 /// Sorted by name.
 pub const SHOWN: &[Shown] = &[
-    show("advertised.listeners", LIST, "kafka.advertise", |of| of.listeners()),
+    show("advertised.listeners", LIST, "kafka.advertise", listeners),
     show("auto.create.topics.enable", BOOLEAN, "kafka.auto_create_topics", |of| {
         of.call.options().auto_create_topics.to_string()
     }),
@@ -234,12 +234,12 @@ impl Subject<'_> {
         let created = self.image.coordinators_topic.as_ref().map(|topic| topic.partitions.len());
         created.unwrap_or(self.settings().controller.coordinators_count as usize)
     }
+}
 
-    fn listeners(&self) -> String {
-        let endpoints = match self.image.brokers.get(&self.broker) {
-            Some(info) if self.broker != self.call.broker.broker_id() => &info.kafka_endpoints,
-            _ => self.call.broker.kafka_endpoints(),
-        };
-        Vec::from_iter((1..).zip(endpoints).map(|(number, at)| format!("LISTENER{number}://{at}"))).join(",")
-    }
+fn listeners(of: &Subject<'_>) -> String {
+    let endpoints = match of.image.brokers.get(&of.broker) {
+        Some(info) if of.broker != of.call.broker.broker_id() => &info.kafka_endpoints,
+        _ => of.call.broker.kafka_endpoints(),
+    };
+    Vec::from_iter((1..).zip(endpoints).map(|(number, at)| format!("LISTENER{number}://{at}"))).join(",")
 }

@@ -88,7 +88,7 @@ pub(super) async fn alter(
         match value_after(operation, &present)? {
             Some(value) => drop(changes.set.insert(key.clone(), to_store(key, &value)?)),
             None if present.iter().any(|it| it.name == *key && !it.read_only) => {
-                changes.unset.push(key.clone())
+                changes.unset.push(key.clone());
             }
             None => {} // Kafka deletes any name
         }

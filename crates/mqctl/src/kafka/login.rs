@@ -64,10 +64,10 @@ impl Login {
         match self {
             Login::Password { mechanism, user, password } => match mechanism {
                 Mechanism::ScramSha512 => {
-                    exchange.scram("SCRAM-SHA-512", Hash::sha512(), user, password).await?
+                    exchange.scram("SCRAM-SHA-512", Hash::sha512(), user, password).await?;
                 }
                 Mechanism::ScramSha256 => {
-                    exchange.scram("SCRAM-SHA-256", Hash::sha256(), user, password).await?
+                    exchange.scram("SCRAM-SHA-256", Hash::sha256(), user, password).await?;
                 }
                 Mechanism::Plain => {
                     exchange.choose("PLAIN").await?;

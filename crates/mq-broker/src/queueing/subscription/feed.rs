@@ -191,7 +191,7 @@ impl Feed {
             let (session, change) =
                 (shared.session.clone(), PrefetchChange { consumer: shared.id, prefetch });
             shared.runtime.spawn(async move {
-                drop(session.call_queue(&self.of, Operation::SetPrefetch(change)).await)
+                drop(session.call_queue(&self.of, Operation::SetPrefetch(change)).await);
             });
         }
     }
