@@ -3,6 +3,7 @@
 import contextlib
 
 from kafka.protocol.metadata import ApiVersionsRequest
+
 from kafka_connection import Cluster
 from kafka_differences import DIVERGING, intended
 from kafka_session import Session

@@ -10,6 +10,7 @@ from kafka.protocol.consumer import FetchRequest, group
 from kafka.protocol.consumer.metadata import ConsumerProtocolSubscription
 from kafka.protocol.producer import ProduceRequest
 from kafka.record import MemoryRecords, MemoryRecordsBuilder
+
 from kafka_connection import Cluster
 
 TOPIC_RESOURCE = 2
