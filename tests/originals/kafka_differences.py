@@ -6,7 +6,7 @@ HOUR_MS = 3_600_000
 AHEAD_LIMIT = "message.timestamp.after.max.ms"
 DEFAULTS = {"max.compaction.lag.ms": "604800000", AHEAD_LIMIT: str(2**63 - 1)}
 TOO_LARGE = "OFFSET_METADATA_TOO_LARGE"
-DIVERGING = {"records-ahead"}
+DIVERGING = {"records-ahead", "subtract-blanks"}
 
 
 def other_default(earlier, step, original, mq):
@@ -64,7 +64,28 @@ def refused_commit(earlier, step, original, mq):
     return step[0] in ("describe_group", "forget", "delete_group") and step[2] in groups and is_unknown
 
 
-RULES = [other_default, records_ahead, created_spelling, two_faults, refused_commit]
+def trimmed_maximum(earlier, step, original, mq):
+    if step[0] != "offset" or step[4] != "max_timestamp" or isinstance(original, str) or isinstance(mq, str):
+        return False
+    starts = [answer[0] for it, answer in earlier if it[0] == "trim" and it[2:4] == step[2:4] and isinstance(answer, list)]
+    return bool(starts) and 0 <= original[0] < starts[-1] and (mq[0] == -1 or mq[0] >= starts[-1])
+
+
+def subtract_blanks(earlier, step, original, mq):
+    """Whether the topic's policy has differed since `compact` was subtracted from a list in which it had blanks."""
+    has_blanks = False
+    for it, answer in earlier:
+        is_change = it[0] in ("create", "alter", "replace") and it[2] == step[2] and not it[-1]
+        if not is_change or (isinstance(answer, str) and answer != "ok"):
+            continue
+        if has_blanks and ["subtract", "cleanup.policy", "compact"] in it[-2]:
+            return step[0] in ("overrides", "config", "produce", "trim")
+        values = [config[-1] for config in it[-2] if config[:-1] in (["cleanup.policy"], ["set", "cleanup.policy"])]
+        has_blanks = " compact" in values[0] if values else has_blanks
+    return False
+
+
+RULES = [other_default, records_ahead, created_spelling, two_faults, refused_commit, trimmed_maximum, subtract_blanks]
 
 
 def intended(earlier, step, original, mq):
