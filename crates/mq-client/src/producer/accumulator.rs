@@ -156,6 +156,10 @@ impl Accumulator {
         self.batch_bytes_max = batch_bytes_max;
     }
 
+    pub(super) fn batch_bytes_max(&self) -> usize {
+        self.batch_bytes_max
+    }
+
     /// Adds a record to its partition's open batch.
     pub(super) fn push(
         &mut self,

@@ -105,7 +105,6 @@ pub struct Producer {
     client: Client,
     name: String,
     topic: TopicWatch,
-    options: ProducerOptions,
     endpoint: Arc<str>,
 }
 
@@ -169,7 +168,6 @@ impl Client {
             client: self.clone(),
             name: described.name.clone(),
             topic: topic.clone(),
-            options: options.clone(),
             endpoint: Arc::from(self.endpoint()),
         };
         tokio::spawn(sender::Sender::new(self.clone(), described, options, shared, topic, sequences).run());
@@ -200,7 +198,7 @@ impl Producer {
     /// The largest batch for [`Producer::send_batch`], in bytes: `batch_bytes_max` of the options, or the topic's
     /// `max.message.bytes` if that is less.
     pub fn batch_bytes_max(&self) -> usize {
-        self.options.batch_bytes_max(self.topic.latest())
+        self.shared.accumulator().batch_bytes_max()
     }
 
     /// Hands over one record. Waits only while the buffer is full. Await the [`Delivery`] for the outcome.
