@@ -7,7 +7,9 @@ use crate::address::network_of;
 use mq_engine::access::{PasswordKeys, ScramKeys};
 use mq_engine::api::Error;
 use ring::{digest, hmac, pbkdf2};
+use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
+use std::io::Read;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -23,6 +25,8 @@ const SALT_BYTES: usize = 16;
 const SALT_BYTES_MAX: usize = 256;
 const PASSWORD_BYTES_MIN: usize = 8;
 const PASSWORD_BYTES_MAX: usize = 1_024;
+/// More than this is not read of a file. The longest password fits, in UTF-16 too.
+const FILE_BYTES_MAX: u64 = 4 * PASSWORD_BYTES_MAX as u64;
 /// Further callers wait for their turn, and leave nothing behind if they give up.
 const QUEUED_JOBS_MAX: usize = 16;
 /// Logins wait in one of so many lanes, by their address. Each lane has one job in the queue.
@@ -58,14 +62,14 @@ impl Password {
         Err(Error::InvalidRequest { field: "password", problem })
     }
 
-    /// The password in a file, without the end of its line.
+    /// The password in a text file of one line.
     ///
     /// # Errors
     /// The file cannot be read, or has no valid password.
     pub fn read(path: &Path) -> io::Result<Password> {
-        let text =
-            io::read_to_string(io::Read::take(std::fs::File::open(path)?, 2 * PASSWORD_BYTES_MAX as u64))?;
-        Password::new(text.trim_end_matches(['\r', '\n']).to_owned()).map_err(io::Error::other)
+        let mut bytes = Vec::new();
+        File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+        Password::new(mq_types::text::decode_line(&bytes)?).map_err(io::Error::other)
     }
 
     /// The keys to store, with new salts. Takes milliseconds.

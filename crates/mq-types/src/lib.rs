@@ -21,7 +21,9 @@ pub mod outcomes;
 pub mod partitioner;
 pub mod persist;
 pub mod planted;
+pub mod printable;
 pub mod term_history;
+pub mod text;
 pub mod timestamp;
 
 pub use append_times::AppendTimes;

@@ -211,9 +211,9 @@ fn a_file_that_cannot_be_read_is_refused_with_the_reason() {
     assert!(said.contains("mqd.toml:3: this is not TOML: duplicate key"), "{said}");
     let run = ConfigRun::check().file("");
     let path: PathBuf = run.directory.path().join("mqd.toml");
-    std::fs::write(path, [0xff, 0xfe, 0x00]).unwrap();
+    std::fs::write(path, b"[broker]\r\n# gr\xfcn\r\n").unwrap();
     let said = run.refused();
-    assert!(said.contains("it is not UTF-8 text"), "{said}");
+    assert!(said.contains("it is not UTF-8 text: line 2"), "{said}");
 }
 
 #[test]

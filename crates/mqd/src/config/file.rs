@@ -48,7 +48,7 @@ fn read_text(path: &Path) -> io::Result<String> {
         let message = format!("it is larger than {FILE_BYTES_MAX} bytes, so it is no configuration");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
     }
-    String::from_utf8(bytes).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 text"))
+    Ok(mq_types::text::decode(&bytes)?)
 }
 
 /// Passes each key to `found` with its full name, its position in the text and its value. An unknown section is passed
