@@ -67,6 +67,9 @@ codes! {
     DiskFull = "DISK_FULL";
     /// Some members of the group have no partition. Check what they subscribe to, or add partitions.
     IdleMembers = "IDLE_MEMBERS";
+    /// Records have a header `mq-deliver-at`, `mq-ttl-ms` or `mq-priority` that is not a whole number, or a time in seconds
+    /// instead of milliseconds. The header has no effect. Correct the producer.
+    InvalidHeaders = "INVALID_HEADERS";
     /// A member commits, but is behind. If the lag does not shrink, add members or speed it up.
     Lagging = "LAGGING";
     /// The controller has no leader, so topics cannot be created, altered, moved or deleted. The message names the brokers

@@ -22,6 +22,7 @@ pub mod partitioner;
 pub mod persist;
 pub mod planted;
 pub mod printable;
+pub mod queue_header;
 pub mod term_history;
 pub mod text;
 pub mod timestamp;

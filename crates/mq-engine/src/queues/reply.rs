@@ -200,9 +200,23 @@ pub struct Totals {
     /// `discarded` by the number of the cause; empty if it is 0, or if the leader's version does not tell causes apart.
     #[prost(uint64, repeated, tag = "6")]
     pub discarded_by_cause: Vec<u64>,
+    /// Scanned records with [`Facts::has_invalid_header`](super::Facts::has_invalid_header).
+    #[prost(uint64, tag = "7")]
+    pub invalid_headers: u64,
+    /// The offset of the newest such record.
+    #[prost(uint64, optional, tag = "8")]
+    pub last_invalid_header_offset: Option<u64>,
 }
 
 impl Totals {
+    /// A record may be scanned several times, so only an offset above all counted ones counts.
+    pub(super) fn count_invalid_header(&mut self, offset: u64) {
+        if self.last_invalid_header_offset.is_none_or(|last| last < offset) {
+            self.invalid_headers += 1;
+            self.last_invalid_header_offset = Some(offset);
+        }
+    }
+
     pub(super) fn count_ack(&mut self, age_ms: u64) {
         self.ack_ages.resize(ACK_AGE_BOUNDS_MS.len() + 1, 0);
         self.ack_ages[ACK_AGE_BOUNDS_MS.partition_point(|bound| *bound < age_ms)] += 1;

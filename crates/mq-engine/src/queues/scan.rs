@@ -2,15 +2,11 @@
 //! of records never enter the engine.
 
 use mq_types::batch::Record;
-use mq_types::{QuorumId, partitioner};
+use mq_types::{QuorumId, partitioner, queue_header};
 use std::ops::Range;
 
-/// The header that says when a record may be delivered at the earliest: ms since the Unix epoch, in decimal digits.
-pub const DELIVER_AT_HEADER: &str = "mq-deliver-at";
-/// The header that says for how long a record may wait for a consumer: ms, in decimal digits.
-pub const TTL_HEADER: &str = "mq-ttl-ms";
-/// The header with a record's priority, in decimal digits. Higher ones are delivered first.
-pub const PRIORITY_HEADER: &str = "mq-priority";
+pub use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
+
 /// The header of a record that was appended again, with the offset of its original.
 pub const COPY_OF_HEADER: &str = "mq-copy-of";
 /// The header of such a copy that says when its original was appended: ms since the Unix epoch, in decimal digits.
@@ -59,6 +55,8 @@ pub struct Facts {
     pub ttl_ms: Option<i64>,
     /// See [`PRIORITY_HEADER`].
     pub priority: u8,
+    /// Whether one of the last three headers cannot have the effect that its producer has meant.
+    pub has_invalid_header: bool,
 }
 
 impl Facts {
@@ -67,6 +65,7 @@ impl Facts {
         let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
         let mut size_bytes = length(&record.key) + length(&record.value);
         let (mut due_ms, mut ttl_ms, mut priority, mut original_appended_at_ms) = (None, None, None, None);
+        let mut has_invalid_header = false;
         for header in &record.headers {
             size_bytes += header.key.len() + length(&header.value) + size_of_val(header);
             let field = match header.key.as_str() {
@@ -76,8 +75,8 @@ impl Facts {
                 APPENDED_AT_HEADER => &mut original_appended_at_ms,
                 _ => continue,
             };
-            let text = header.value.as_deref().and_then(|value| str::from_utf8(value).ok());
-            *field = text.and_then(|text| text.parse::<i64>().ok()).filter(|number| *number >= 0);
+            *field = header.value.as_deref().and_then(queue_header::number);
+            has_invalid_header |= field.is_none() && header.key != APPENDED_AT_HEADER;
         }
         let hash =
             |key: &[u8]| u64::from(partitioner::murmur2(key).cast_unsigned()) | (key.len() as u64 + 1) << 32;
@@ -91,6 +90,7 @@ impl Facts {
             due_ms,
             ttl_ms,
             priority: priority.map_or(0, |priority| u8::try_from(priority).unwrap_or(u8::MAX)),
+            has_invalid_header: has_invalid_header || due_ms.is_some_and(queue_header::is_time_in_seconds),
         }
     }
 

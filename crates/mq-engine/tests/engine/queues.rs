@@ -4,6 +4,7 @@
 mod copies;
 mod credit;
 mod discards;
+mod headers;
 mod limits;
 mod returns;
 mod stored;

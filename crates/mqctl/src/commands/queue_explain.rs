@@ -82,7 +82,15 @@ fn findings(topic: &str, of: &Partition) -> impl Iterator<Item = Finding> {
     });
     let discarded = (of.discarded_count > 0)
         .then(|| finding("warning", FindingCode::DiscardedRecords, discards_text(of), None));
-    [unavailable, waiting, dead, trimmed, discarded].into_iter().flatten()
+    let invalid = of.last_invalid_header_offset.map(|offset| {
+        let (count, partition) = (counted(of.invalid_header_count, "record"), of.partition);
+        let message = format!(
+            "{count} with a header that has no effect: mq-deliver-at takes ms since 1970, mq-ttl-ms and mq-priority \
+             a whole number; the newest: mqctl consume {topic} -p {partition} -o {offset} -n 1 -f json"
+        );
+        finding("warning", FindingCode::InvalidHeaders, message, None)
+    });
+    [unavailable, waiting, dead, trimmed, discarded, invalid].into_iter().flatten()
 }
 
 fn discards_text(of: &Partition) -> String {

@@ -57,6 +57,8 @@ pub struct Partition {
     pub redelivered_count: i64,
     pub discarded_count: i64,
     pub discarded_by_cause: BTreeMap<String, i64>,
+    pub invalid_header_count: i64,
+    pub last_invalid_header_offset: Option<i64>,
     pub obstacle: Option<String>,
     pub consumers: Vec<Consumer>,
 }
@@ -180,6 +182,9 @@ impl From<v1::QueuePartition> for Partition {
             redelivered_count: described.redelivered_count,
             discarded_count: described.discarded_count,
             discarded_by_cause: described.discarded_by_cause,
+            invalid_header_count: described.invalid_header_count,
+            last_invalid_header_offset: (described.invalid_header_count > 0)
+                .then_some(described.last_invalid_header_offset),
             obstacle: Some(described.obstacle).filter(|obstacle| !obstacle.is_empty()),
             consumers: described.consumers.into_iter().map(consumer).collect(),
         }

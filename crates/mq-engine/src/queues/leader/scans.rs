@@ -162,6 +162,9 @@ impl Queue {
         may_be_taken: bool,
         around: &mut Surroundings<'_>,
     ) -> Result<Option<Known>, String> {
+        if facts.has_invalid_header {
+            self.totals.count_invalid_header(offset);
+        }
         let known = self.known(offset, facts, status);
         if may_be_taken && self.taken.get(offset).is_some() {
             self.note_taken(offset, known);

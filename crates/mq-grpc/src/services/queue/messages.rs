@@ -142,6 +142,8 @@ pub(super) fn partition(number: u32, described: Result<Summary, Error>) -> v1::Q
         redelivered_count: summary.totals.redelivered.cast_signed(),
         discarded_count: summary.totals.discarded.cast_signed(),
         discarded_by_cause: discards.map(|(cause, count)| (cause.to_owned(), count)).collect(),
+        invalid_header_count: summary.totals.invalid_headers.cast_signed(),
+        last_invalid_header_offset: summary.totals.last_invalid_header_offset.unwrap_or(0).cast_signed(),
     }
 }
 
