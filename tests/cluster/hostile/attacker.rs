@@ -64,6 +64,11 @@ impl Attacker {
         }
     }
 
+    /// Waits for the broker's first byte. False if it closes the connection instead.
+    pub(crate) async fn is_answered(&mut self) -> bool {
+        self.stream.read_u8().await.is_ok()
+    }
+
     /// Reads until the broker closes the connection. False if that takes longer than `wait`.
     pub(crate) async fn closed_within(&mut self, wait: Duration) -> bool {
         let mut buffer = vec![0; 64 << 10];

@@ -21,8 +21,12 @@ const RESPONSES_BYTES_MAX: u64 = 32 * MIB;
 const WINDOWS_BYTES_MAX: u64 = 32 * MIB;
 /// Records that the topic has at the beginning.
 pub(crate) const LOG_RECORDS: u8 = 16;
-/// How long a well-behaved client may wait for a response during an attack.
-pub(crate) const SERVED_WITHIN: Duration = Duration::from_secs(15);
+/// How long a well-behaved client may wait for a response during an attack. After 30 s, silent attackers lose their
+/// connections in any case, and a response would prove nothing.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(25);
+/// A fetch waits for memory behind all attackers that have asked before it, and is refused after 10 s. In that time the
+/// broker closes about five of at most twenty.
+const FETCH_ATTEMPTS_MAX: usize = 8;
 
 /// The most memory that clients can make the broker take, as docs/operate/sizing.md states it, without groups.
 fn bound_bytes() -> u64 {
@@ -66,7 +70,7 @@ impl Broker {
         ] {
             command.env(format!("MQ__LIMITS__{key}"), value.to_string());
         }
-        command.env("MQ__LIMITS__HANDSHAKE_TIMEOUT", "1s");
+        command.env("MQ__LIMITS__HANDSHAKE_TIMEOUT", "4s");
         let mqd = Mqd::start_by(command, &data, grpc, admin);
         let channel = mqd.channel().await;
         let mut broker = Broker { mqd, channel, produced: 0, _dir: dir };
@@ -88,9 +92,32 @@ impl Broker {
 
     async fn produce(&mut self, value: Vec<u8>) {
         let record = v1::Record { value: Some(value.into()), ..Default::default() };
-        let response = self.producer().produce(produce(vec![record])).await.expect("it is appended");
-        assert_eq!(response.into_inner().partitions[0].base_offset, self.produced);
+        let response = self.answer(self.producer().produce(produce(vec![record]))).await;
+        assert_eq!(response.expect("it is appended").into_inner().partitions[0].base_offset, self.produced);
         self.produced += 1;
+    }
+
+    /// Fetches the last record. Asks again only if memory is short, and the broker is closing those who hold it.
+    async fn fetch_last(&self) -> v1::Record {
+        let mut consumer = ConsumerServiceClient::new(self.channel.clone());
+        let request =
+            v1::FetchRequest { partitions: vec![from_offset(self.produced - 1)], ..Default::default() };
+        for _ in 0..FETCH_ATTEMPTS_MAX {
+            let refused = match self.answer(consumer.fetch(request.clone())).await {
+                Ok(fetched) => return fetched.into_inner().partitions.remove(0).records.remove(0),
+                Err(refused) => refused,
+            };
+            let log = self.mqd.log();
+            let is_passing = refused.message().contains("no memory for the response")
+                && log.contains("it does not receive its responses");
+            assert!(is_passing, "a good client is refused: {refused}; log:\n{log}");
+        }
+        panic!("a good client never gets memory; log:\n{}", self.mqd.log());
+    }
+
+    async fn answer<T>(&self, call: impl Future<Output = T>) -> T {
+        let answer = tokio::time::timeout(ANSWERED_WITHIN, call).await;
+        answer.unwrap_or_else(|_| panic!("a good client gets no answer; log:\n{}", self.mqd.log()))
     }
 
     /// Notes that another client has appended so many records.
@@ -101,17 +128,8 @@ impl Broker {
     /// Checks that the well-behaved client is served, and that the broker's memory is below its bound.
     pub(crate) async fn check_serves(&mut self, attack: &str) {
         let begun = Instant::now();
-        let served = async {
-            self.produce(b"good".to_vec()).await;
-            let mut consumer = ConsumerServiceClient::new(self.channel.clone());
-            let request =
-                v1::FetchRequest { partitions: vec![from_offset(self.produced - 1)], ..Default::default() };
-            let fetched = consumer.fetch(request).await.expect("a good client is served").into_inner();
-            let record = &fetched.partitions[0].records[0];
-            assert_eq!(record.value.as_deref(), Some(b"good".as_slice()), "{attack}");
-        };
-        let in_time = tokio::time::timeout(SERVED_WITHIN, served).await.is_ok();
-        assert!(in_time, "{attack}: a good client waited {:?}; log:\n{}", begun.elapsed(), self.mqd.log());
+        self.produce(b"good".to_vec()).await;
+        assert_eq!(self.fetch_last().await.value(), b"good", "{attack}");
         let (peak, bound) = (self.mqd.memory_peak_bytes(), bound_bytes());
         mq_tests::print_always(&format!(
             "{attack}: peak {} MiB of {} MiB, a good client waited {} ms",

@@ -15,6 +15,7 @@ use broker::{
 };
 use mq_proto::v1;
 use mq_proto::v1::consumer_service_client::ConsumerServiceClient;
+use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_types::Compression;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use std::io::{Read, Write};
@@ -26,8 +27,8 @@ const PRODUCE_STREAM: &str = "/mq.v1.ProducerService/ProduceStream";
 const FETCH: &str = "/mq.v1.ConsumerService/Fetch";
 const FETCH_STREAM: &str = "/mq.v1.ConsumerService/FetchStream";
 const READ: &str = "/mq.v1.ConsumerService/Read";
-/// Longer than the broker takes to close a connection.
-const LONG: Duration = Duration::from_secs(10);
+/// Longer than the broker takes to close a connection, and shorter than the 30 s after which it closes any silent one.
+const LONG: Duration = Duration::from_secs(20);
 
 /// Sends the frames that `make` returns until the broker accepts no more, at most `count` times. Returns how often they
 /// were accepted.
@@ -141,21 +142,31 @@ async fn silent_connections_are_closed_and_the_number_of_connections_is_limited(
     }
     // The well-behaved client has one of the connections.
     let mut open = Vec::new();
-    for _ in 0..CONNECTIONS_MAX + 50 {
-        open.push(Attacker::connect_http2(address, 0).await);
+    for _ in 1..CONNECTIONS_MAX {
+        open.push(take_a_place(address).await);
     }
-    let mut living = 0;
-    for attacker in &mut open {
-        living += u64::from(!attacker.closed_within(Duration::from_millis(20)).await);
+    for _ in 0..50 {
+        let mut further = Attacker::connect_http2(address, 0).await;
+        let answered = tokio::time::timeout(LONG, further.is_answered()).await;
+        assert_eq!(answered, Ok(false), "no more than there are places");
     }
-    assert_eq!(living, CONNECTIONS_MAX - 1, "as many as there are places");
     broker.check_serves("connections").await;
     drop(open);
-    let again = async {
-        while Attacker::connect_http2(address, 0).await.closed_within(Duration::from_millis(50)).await {}
-    };
-    tokio::time::timeout(LONG, again).await.expect("there is room again");
+    take_a_place(address).await;
     broker.check_serves("connections that went").await;
+}
+
+/// Connects until the broker answers. The place of a connection is free only a moment after its socket is closed.
+async fn take_a_place(address: SocketAddr) -> Attacker {
+    let taking = async {
+        loop {
+            let mut attacker = Attacker::connect_http2(address, 0).await;
+            if attacker.is_answered().await {
+                return attacker;
+            }
+        }
+    };
+    tokio::time::timeout(LONG, taking).await.expect("there is room")
 }
 
 /// Begins calls of every kind that reads, and receives nothing.
@@ -359,8 +370,10 @@ async fn all_attacks_together_stay_below_the_bound_and_a_good_client_is_served()
         attackers.push(open);
     }
     let mut bombs = tokio::task::JoinSet::new();
+    // On the well-behaved client's connection, the bombs would take the calls that are reserved for it.
+    let bomber = ProducerServiceClient::new(broker.mqd.channel().await);
     for (_, request, _) in payloads::bombs().into_iter().cycle().take(32) {
-        let mut producer = broker.producer();
+        let mut producer = bomber.clone();
         bombs.spawn(async move { producer.produce(request).await.map(drop) });
     }
     for _ in 0..3 {
