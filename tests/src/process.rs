@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 
 /// How long a broker may take until it serves. It takes far less; this only ends a hung test.
-const START_LIMIT: Duration = Duration::from_secs(30);
+const START_LIMIT: Duration = Duration::from_secs(60);
 
 /// The first port for brokers under test. It is far below those that the system gives to outgoing connections.
 const FIRST_PORT: u16 = 20_000;
@@ -92,12 +92,17 @@ pub fn command_of(mqd: &Path, data_dir: &Path, grpc: SocketAddr, admin: SocketAd
 }
 
 impl Mqd {
-    /// Starts a broker on this directory, and returns when its gRPC port is open.
+    /// Starts a broker on this directory, and returns when it serves. The ports are open during recovery already,
+    /// which can take longer than a client waits for its first answer.
     pub fn start(data_dir: &Path) -> Mqd {
-        Mqd::start_at(data_dir, free_address(), free_address())
+        let mut mqd = Mqd::start_at(data_dir, free_address(), free_address());
+        mqd.wait_during_start(|mqd| {
+            TcpStream::connect(mqd.admin).is_ok() && mqd.admin_get("/log-level").0.contains("200")
+        });
+        mqd
     }
 
-    /// The same as [`Mqd::start`], but at these addresses.
+    /// Starts a broker on this directory and at these addresses, and returns when its gRPC port is open.
     pub fn start_at(data_dir: &Path, grpc: SocketAddr, admin: SocketAddr) -> Mqd {
         Mqd::start_by(command(data_dir, grpc, admin), data_dir, grpc, admin)
     }
@@ -105,15 +110,19 @@ impl Mqd {
     /// The same as [`Mqd::start_at`], but with another command. Its process must become the broker.
     pub fn start_by(command: Command, data_dir: &Path, grpc: SocketAddr, admin: SocketAddr) -> Mqd {
         let mut mqd = Mqd::spawn(command, data_dir, grpc, admin);
+        mqd.wait_during_start(|_| TcpStream::connect(grpc).is_ok());
+        mqd
+    }
+
+    fn wait_during_start(&mut self, is_reached: impl Fn(&Mqd) -> bool) {
         let begun = Instant::now();
-        while TcpStream::connect(grpc).is_err() {
-            if let Some(status) = mqd.child.try_wait().expect("a child can be asked") {
-                panic!("mqd ended with {status} before it served; its log:\n{}", mqd.log());
+        while !is_reached(self) {
+            if let Some(status) = self.child.try_wait().expect("a child can be asked") {
+                panic!("mqd ended with {status} before it served; its log:\n{}", self.log());
             }
-            assert!(begun.elapsed() < START_LIMIT, "mqd does not serve; its log:\n{}", mqd.log());
+            assert!(begun.elapsed() < START_LIMIT, "mqd does not serve; its log:\n{}", self.log());
             pause();
         }
-        mqd
     }
 
     /// The same as [`Mqd::start_by`], but returns at once.
