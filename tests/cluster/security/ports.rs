@@ -105,7 +105,8 @@ fn the_peer_port_answers_only_a_broker_with_its_own_certificate() {
 #[test]
 fn handshakes_that_are_oversized_or_stop_halfway_are_ended() {
     let dir = scratch();
-    let broker = Secured::start(dir.path(), &[("MQ__LIMITS__HANDSHAKE_TIMEOUT", "1s")]);
+    // As long as on the admin port. The administrator's own handshakes must fit in, on a thread of low priority.
+    let broker = Secured::start(dir.path(), &[("MQ__LIMITS__HANDSHAKE_TIMEOUT", "5s")]);
     let peak_bytes = broker.mqd.memory_peak_bytes();
     let huge_record = [&[0x16, 3, 1, 0xff, 0xff][..], &[7; 0xffff]].concat();
     let endless_hello = [&[0x16, 3, 1, 0x40, 0, 1, 0xff, 0xff, 0xff][..], &[7; 0x3ffc]].concat().repeat(64);

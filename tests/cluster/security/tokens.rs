@@ -10,7 +10,8 @@ use mq_tests::secured::{Secured, stderr, stdout};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 fn start(dir: &Path, key: &SigningKey, log_level: &str) -> Secured {
     let keys = dir.join("keys.json");
@@ -29,23 +30,32 @@ fn start(dir: &Path, key: &SigningKey, log_level: &str) -> Secured {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_end_with_their_token_and_go_on_with_the_next_one() {
-    let (dir, key) = (scratch(), SigningKey::new("today"));
+    let (dir, key) = (scratch(), Arc::new(SigningKey::new("today")));
     let broker = start(dir.path(), &key, "info");
-    let stale = client(broker.mqd.grpc, &broker.certs, Credentials::token(key.sign(&claims(4)))).await;
-    let mut stale = stale.consumer("stale", ["orders"], ConsumerOptions::default()).await.unwrap();
-    let renewing = Credentials::token_from(move || key.sign(&claims(3)));
-    let renewing = client(broker.mqd.grpc, &broker.certs, renewing).await;
+    let (grpc, certs) = (broker.mqd.grpc, &broker.certs);
+    let signing = Arc::clone(&key);
+    let renewing = client(grpc, certs, Credentials::token_from(move || signing.sign(&claims(5)))).await;
     let producer = renewing.producer("orders", ProducerOptions::default()).await.unwrap();
     let mut consumer = renewing.consumer("billing", ["orders"], ConsumerOptions::default()).await.unwrap();
+    // The first group has waited for the coordinators to be created, which must not use up the life of this token.
+    let stale = client(grpc, certs, Credentials::token(key.sign(&claims(6)))).await;
+    let long_expired_at = Instant::now() + Duration::from_secs(8);
+    let mut stale = stale.consumer("stale", ["orders"], ConsumerOptions::default()).await.unwrap();
 
-    for offset in 0..30 {
+    let mut offset = 0;
+    loop {
+        let is_late = Instant::now() > long_expired_at;
         assert_eq!(producer.send(ProducerRecord::value("order")).await.await.unwrap().offset, offset);
         while consumer.next().await.unwrap().records.last().is_none_or(|record| record.offset < offset) {}
+        if is_late {
+            break;
+        }
+        offset += 1;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let error = loop {
         match stale.next().await {
-            Ok(fetched) => assert!(fetched.records.iter().all(|record| record.offset < 25)),
+            Ok(fetched) => assert!(fetched.records.iter().all(|record| record.offset < offset)),
             Err(error) => break error,
         }
     };
