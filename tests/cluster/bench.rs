@@ -70,10 +70,12 @@ fn the_records_of_a_bench_are_consumed_and_verified() {
 fn errors_of_a_dying_broker_are_counted_and_fail_the_bench() {
     let dir = scratch();
     let mut mqd = Mqd::start(&dir.path().join("data"));
-    let mut command = command(&mqd, &["produce", "b", "--create", "--rate=200", "--for=6s", "-o", "json"]);
+    let mut command = command(&mqd, &["produce", "b", "--create", "--rate=200", "--for=10s", "-o", "json"]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("mqctl starts");
     let mut told = BufReader::new(child.stderr.take().expect("it is piped")).lines();
-    told.next().expect("it tells of its progress").expect("in text");
+    // The progress is told after 1 s and after 6 s.
+    let has_acks = |line: &str| line.contains("p50");
+    assert!(told.any(|line| has_acks(&line.expect("it is text"))), "nothing was acknowledged");
     mqd.kill();
     let ran = child.wait_with_output().expect("it ends by itself");
     let summary: Value = serde_json::from_slice(&ran.stdout).expect("the summary is JSON");

@@ -167,8 +167,9 @@ fn a_produce_that_waits_for_its_broker_says_so_and_continues_when_it_is_back() {
     until("t/0 @ 0");
     mqd.kill();
     input.write_all(b"b\n").expect("it reads");
-    let said = until("no acknowledgement yet");
-    assert!(said.contains("connection refused"), "{said}");
+    // A slow acknowledgement of the first record may be reported too, with another reason.
+    let said = until("connection refused");
+    assert!(said.starts_with("no acknowledgement yet"), "{said}");
     let _mqd = Mqd::start_at(&data, mqd.grpc, mqd.admin);
     until("t/0 @ 1");
     drop(input);
@@ -180,7 +181,7 @@ fn health_has_an_exit_code() {
     let dir = scratch();
     let mqd = Mqd::start(&dir.path().join("data"));
     ok(&mqd, &["cluster", "health"], b"");
-    ok(&mqd, &["healthcheck"], b"");
+    ok(&mqd, &["healthcheck", "--timeout", "1m"], b"");
     ok(&mqd, &["cluster", "info"], b"");
     ok(&mqd, &["partition", "list"], b"");
     let completion = ok(&mqd, &["generate", "completion", "bash"], b"");

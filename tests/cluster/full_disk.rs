@@ -118,6 +118,7 @@ async fn on_a_disk_filled_by_others_the_broker_works_and_restarts_with_its_balla
     send_until_refused(&mut kept, &channel, SMALL_BYTES).await;
     assert!(disk.available_bytes() < HARDLY_ANY_BYTES, "nothing was given up for records");
     assert_eq!(ballast_bytes(&mqd), whole_bytes, "the log:\n{}", mqd.log());
+    wait_for_all_shards(&mqd);
     assert!(mqd.admin_get("/metrics").1.contains("mq_disk_full{shard=\"0\"} 1"), "the metrics tell");
     kept.check(&channel).await;
     let refused = RecordedTopic::try_create(&channel, "more").await.expect_err("topics take room");

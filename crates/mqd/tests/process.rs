@@ -85,8 +85,11 @@ fn a_second_signal_ends_it_at_once() {
     // An unfinished call delays the stop, so that the second signal arrives before the end.
     let mut half = TcpStream::connect(mqd.grpc).unwrap();
     let head = "POST /mq.v1.ProducerService/Produce HTTP/1.1\r\nHost: mq\r\ncontent-type: application/grpc-web\r\n\
-                content-length: 100\r\n\r\nhalf";
+                content-length: 100\r\nexpect: 100-continue\r\n\r\n";
     half.write_all(head.as_bytes()).unwrap();
+    let mut begun = [0; 12];
+    half.read_exact(&mut begun).unwrap();
+    assert_eq!(&begun, b"HTTP/1.1 100", "the call waits for its body");
     // Both signals are pending when the process continues, so the test does not depend on timing.
     mqd.signal(Signal::STOP);
     mqd.signal(Signal::TERM);
@@ -169,7 +172,8 @@ fn the_level_of_the_log_is_changed_while_it_runs() {
     assert_eq!(mqd.http("GET", "/log-level", "").1, "error\n", "what was refused changes nothing");
     assert_eq!(mqd.http("PUT", "/log-level", "warn,mqd=info\n"), (200, "warn,mqd=info\n".to_owned()));
     assert_eq!(mqd.http("GET", "/log-level", "").1, "warn,mqd=info\n");
-    assert_eq!(mqd.http("PUT", "/log-level", &"x".repeat(100_000)).0, 413);
+    // Just beyond the limit: the broker would close the connection while a much larger body is being written.
+    assert_eq!(mqd.http("PUT", "/log-level", &"x".repeat(5_000)).0, 413);
     mqd.signal(Signal::TERM);
     assert_eq!(mqd.wait(), Some(0));
     let log = mqd.log();

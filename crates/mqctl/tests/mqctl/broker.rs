@@ -41,7 +41,8 @@ pub(crate) fn options(directory: &Path) -> mq_broker::Options {
     mq_broker::Options { preallocate_step_bytes: 64 << 10, ..mq_testkit::options(directory) }
 }
 
-/// Refuses connections to this address, and keeps other tests from getting its port until the socket is dropped.
+/// Refuses connections to this address until a broker listens there. Keeps other tests from getting its port until the
+/// socket is dropped.
 pub(crate) fn refusing(endpoint: &str) -> TcpSocket {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.set_reuseaddr(true).expect("every socket has this option");

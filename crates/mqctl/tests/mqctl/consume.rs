@@ -88,11 +88,10 @@ async fn a_consume_reports_an_outage_and_goes_on_where_it_was() {
     let mut consume = mqctl.start("consume t -n 2");
     assert_eq!(consume.printed_until("\n").await, "before\n");
     broker.stop().await;
-    let port = refusing(&mqctl.endpoint);
-    let said = consume.said_until("\n").await;
+    let _port = refusing(&mqctl.endpoint);
+    let said = consume.said_until(" Trying again.\n").await;
     assert!(said.ends_with("connection refused; is mqd running? Trying again.\n"), "{said}");
 
-    drop(port);
     let _restarted = Broker::start(data.path(), &mqctl.endpoint).await;
     assert_eq!(consume.said_until("\n").await, format!("{} answers again\n", mqctl.endpoint));
     mqctl.ok("produce t after").await;
@@ -106,8 +105,12 @@ async fn a_member_commits_exactly_what_it_has_printed() {
     assert_eq!((outcome(&counted).0, outcome(&counted).1), (0, "a\nb\n"));
     assert!(outcome(&counted).2.ends_with("group g: reading t/0\n"), "{counted:?}");
 
-    let mut unread = mqctl.start("consume t -g g");
+    // The command begins with a line of input, when its stdout has no reader any more.
+    let mut gated = tokio::process::Command::new("sh");
+    gated.args(["-c", "read line && exec \"$0\" consume t -g g", env!("CARGO_BIN_EXE_mqctl")]);
+    let mut unread = mqctl.spawn(&mut gated);
     unread.child.stdout = None;
+    unread.write("\n").await;
     assert!(unread.finish().await.status.success());
     let mut full = tokio::process::Command::new("sh");
     full.args(["-c", "exec \"$0\" consume t -g g >/dev/full", env!("CARGO_BIN_EXE_mqctl")]);

@@ -7,7 +7,7 @@ use mq_client::{
 use serde_json::json;
 
 use crate::{
-    broker::{Broker, broker_after, scratch},
+    broker::{Broker, broker_after, refusing, scratch},
     program::{Mqctl, assert_fields, in_time, outcome, rows},
 };
 
@@ -105,6 +105,7 @@ async fn a_consumer_sends_its_acks_again_when_its_broker_is_back() {
     let mut worker = client(&mqctl).await.queue_consumer("g", ["t"], Default::default()).await.unwrap();
     let held = in_time(worker.next()).await.unwrap().deliveries.remove(0);
     broker.stop().await;
+    let _port = refusing(&mqctl.endpoint);
     worker.accept([held.lock_token]);
     let (_broker, mqctl) = Broker::start(directory.path(), &mqctl.endpoint).await;
     mqctl.ok("produce t b").await;

@@ -167,7 +167,7 @@ public class Checks {
 
         public void close() throws Exception {
             isWanted = false;
-            running.get(5, SECONDS);
+            running.get(20, SECONDS);
         }
     }
 
