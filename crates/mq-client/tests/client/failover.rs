@@ -104,10 +104,20 @@ impl Cluster {
         Cluster { endpoints: brokers.map(|broker| broker.grpc_endpoint), leader_id, threads }
     }
 
-    /// A client that is given broker 1 alone, under another name than the advertised one.
+    /// A client that takes no slow broker for a silent one.
     async fn client(&self) -> Client {
+        self.client_with(Duration::from_secs(3600)).await
+    }
+
+    async fn client_that_notices_silence(&self) -> Client {
+        self.client_with(Options::default().silence_timeout).await
+    }
+
+    /// A client that is given broker 1 alone, under another name than the advertised one.
+    async fn client_with(&self, silence_timeout: Duration) -> Client {
         let given = self.endpoints[0].replace("127.0.0.1", "localhost");
-        let options = Options { request_timeout: Duration::from_secs(3600), ..Options::default() };
+        let options =
+            Options { request_timeout: Duration::from_secs(3600), silence_timeout, ..Options::default() };
         Client::connect([given], options).await.unwrap()
     }
 
@@ -199,10 +209,15 @@ fn producers_readers_and_calls_leave_a_silent_broker_and_repeat_only_what_is_saf
     run(async {
         let cluster = Cluster::start(1);
         // Each has its own client, so that each must notice the silence by itself.
-        let producer = producer(&cluster.client().await).await;
-        let mut reader =
-            cluster.client().await.reader(vec![at(0, 10)], ReaderOptions::default()).await.unwrap();
-        let (describing, creating) = (cluster.client().await, cluster.client().await);
+        let producer = producer(&cluster.client_that_notices_silence().await).await;
+        let mut reader = cluster
+            .client_that_notices_silence()
+            .await
+            .reader(vec![at(0, 10)], ReaderOptions::default())
+            .await
+            .unwrap();
+        let (describing, creating) =
+            (cluster.client_that_notices_silence().await, cluster.client_that_notices_silence().await);
         assert_eq!(send(&producer).await, Ok(1));
         assert_eq!(reader.next().await.unwrap().next_offset, 11);
         cluster.pause_first().await;
@@ -223,7 +238,7 @@ fn producers_readers_and_calls_leave_a_silent_broker_and_repeat_only_what_is_saf
 fn records_for_a_stream_that_a_silent_broker_never_accepted_go_to_another_one() {
     run(async {
         let cluster = Cluster::start(1);
-        let producer = producer(&cluster.client().await).await;
+        let producer = producer(&cluster.client_that_notices_silence().await).await;
         cluster.pause_first().await;
         assert_eq!(send(&producer).await, Ok(2));
     });

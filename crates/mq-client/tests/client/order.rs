@@ -118,11 +118,11 @@ fn records_after_a_rejected_one_wait_until_it_is_appended() {
         let a = send(&producer, 0, "a").await;
         let mut call = calls.recv().await.expect("a stream");
         let number = expect(&mut call, "a").await;
-        refuse(&call, number, 300).await;
-        // When this record is acknowledged, the producer has received the earlier rejection too.
         let other = send(&producer, 1, "other").await;
-        let number = expect(&mut call, "other").await;
-        append(&call, number).await;
+        let of_other = expect(&mut call, "other").await;
+        refuse(&call, number, 300).await;
+        // When the other record is acknowledged, the producer has received the earlier rejection too.
+        append(&call, of_other).await;
         other.await.expect("it was appended");
 
         let b = send(&producer, 0, "b").await;

@@ -426,7 +426,10 @@ fn each_error_that_suggests_a_changed_topic_refreshes_the_metadata() {
                     (0..4).map(|id| Partition { id, leader_id: 1, ..Default::default() }).collect();
                 Ok(Topic { partition_count: counts.next().unwrap(), partitions, ..Default::default() })
             });
-        let options = Options { metadata_refresh_interval: Duration::from_secs(3600), ..Options::default() };
+        // A late response would cause one more refresh too.
+        let hour = Duration::from_secs(3600);
+        let options =
+            Options { metadata_refresh_interval: hour, silence_timeout: hour, ..Options::default() };
         let client = peer.connect_with(options).await;
         let producer = client.producer("t", ProducerOptions::default()).await.expect("the topic is there");
         for partition_count in 2..=4 {
@@ -450,12 +453,14 @@ fn a_real_broker_that_stops_under_load_leaves_no_outcome_unknown() {
         for _ in 0..120 {
             deliveries.push(producer.send(ProducerRecord::value(vec![0; 256 << 10])).await);
         }
-        for (delivery, offset) in deliveries.into_iter().zip(0..) {
+        // On a slow disk, a record can time out while the broker runs, and the next one takes its offset.
+        let mut offsets = 0..;
+        for (index, delivery) in deliveries.into_iter().enumerate() {
             match delivery.await {
-                Ok(ack) => assert_eq!(ack.offset, offset),
+                Ok(ack) => assert_eq!(Some(ack.offset), offsets.next()),
                 Err(error) => assert_eq!(error.name(), "DELIVERY_TIMED_OUT", "{error}"),
             }
-            if offset == 3 {
+            if index == 3 {
                 running.broker.stop(Duration::from_secs(30)).await.expect("it stops");
             }
         }
