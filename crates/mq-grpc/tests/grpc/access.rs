@@ -1,8 +1,8 @@
 //! What users see, what happens to open streams when their rights change, quotas, and strangers at the port.
 
 use crate::running::{
-    Running, at_anchor, at_offset, connect, from, partition_of, start, start_three, start_with, to_partition,
-    within,
+    Running, at_anchor, at_offset, connect, from, item_reason, partition_of, start, start_three, start_with,
+    to_partition, within,
 };
 use crate::users::{next, of};
 use futures::{StreamExt, stream};
@@ -131,7 +131,13 @@ async fn idle_streams_end_with_their_user() {
     let mut streams = Streams::open(&running).await;
     running.change_access(Change::DeleteUser("u".to_owned())).await;
     assert_eq!(next(&mut streams.read).await, Err("SESSION_EXPIRED".to_owned()));
-    assert_eq!(next(&mut streams.fetch).await, Err("SESSION_EXPIRED".to_owned()));
+    // The reader of the partition may notice a moment before the stream does.
+    let mut ended = next(&mut streams.fetch).await;
+    if let Ok(v1::FetchStreamResponse { fetched: Some(fetched) }) = &ended {
+        assert_eq!(item_reason(fetched.error.as_ref()), v1::ErrorReason::SessionExpired);
+        ended = next(&mut streams.fetch).await;
+    }
+    assert_eq!(ended, Err("SESSION_EXPIRED".to_owned()));
     assert_eq!(next(&mut streams.produce).await, Err("SESSION_EXPIRED".to_owned()));
     assert_eq!(streams.consume_ends().await, "SESSION_EXPIRED");
     drop(streams);
@@ -309,7 +315,9 @@ async fn a_stream_of_records_waits_for_its_quota() {
 
 #[tokio::test]
 async fn strangers_who_take_all_connections_keep_no_user_out_and_throw_none_out() {
-    let running = start_with(mq_grpc::Options { connections_max_count: 4, ..Default::default() }).await;
+    // A new connection waits only briefly for the place of a stranger, so no other thread must be needed to free it.
+    let options = mq_grpc::Options { connections_max_count: 4, threads_count: 0, ..Default::default() };
+    let running = start_with(options).await;
     with_user(&running, &["read topic:t"]).await;
     let mut fetch: Streaming<v1::FetchStreamResponse> =
         open(&running, "ConsumerService/FetchStream", fetch_start("t")).await;

@@ -3,7 +3,7 @@
 use crate::running::{
     Running, at_offset, from, item_reason, reason, start_three, to_partition, values, within,
 };
-use mq_broker::{ResolvedPartition, TopicPartition};
+use mq_broker::{PartitionView, ResolvedPartition, TopicPartition};
 use mq_proto::v1;
 use mq_proto::v1::fetch_stream_request::Action;
 use mq_types::BrokerId;
@@ -15,7 +15,7 @@ fn no_forward<T>(message: T) -> Request<T> {
     request
 }
 
-/// Creates a topic with the record "a". Returns its partition, and the position of its leader in `brokers`.
+/// Creates a topic with the record "a". Returns its partition, and the position of its pinned leader in `brokers`.
 pub(crate) async fn create(
     brokers: &[Running],
     topic: &str,
@@ -35,13 +35,29 @@ pub(crate) async fn create(
     brokers[1].append(topic, 0, &["a"]).await;
     let to = TopicPartition { topic: topic.to_owned(), partition: 0, topic_id: None };
     let partition = brokers[0].local().resolve(&to).expect("all brokers know it");
-    for broker in brokers {
-        wait_until(|| broker.local().view(partition.quorum).is_none_or(|view| view.high_watermark.0 == 1))
+    let holders = partition.topic.partitions[0].assignment.brokers();
+    let position = |broker: BrokerId| broker.0 as usize - 1;
+    move_leader(&brokers[0], &partition, position(holders[0])).await;
+    let is_current = |view: PartitionView| {
+        view.high_watermark.0 == 1 && view.leader.is_some_and(|leader| leader.broker() == holders[0])
+    };
+    for holder in &holders {
+        wait_until(|| brokers[position(*holder)].local().view(partition.quorum).is_some_and(is_current))
             .await;
     }
-    let leads = |broker: &Running| broker.local().view(partition.quorum).is_some_and(|view| view.serving);
-    let leader = brokers.iter().position(leads).expect("one of them leads");
-    (partition, leader)
+    (partition, position(holders[0]))
+}
+
+/// Makes the broker at this position the leader. One that is slow or catches up cannot take over at once.
+pub(crate) async fn move_leader(through: &Running, partition: &ResolvedPartition, to: usize) {
+    let to = Some(BrokerId(to as u32 + 1));
+    within(async {
+        while let Err(error) = through.local().transfer_leader(partition, to, false).await {
+            assert!(error.reason().retriable(), "{error}");
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    })
+    .await;
 }
 
 async fn wait_until(is_so: impl Fn() -> bool) {
@@ -87,10 +103,7 @@ async fn readers_wait_on_any_broker_and_go_on_when_leadership_moves() {
         for (offset, value, to) in [(1, "b", other), (2, "c", (other + 1) % 3), (3, "d", leader)] {
             let write = async {
                 if replicas == 3 {
-                    here.local()
-                        .transfer_leader(&partition, Some(BrokerId(to as u32 + 1)), false)
-                        .await
-                        .unwrap();
+                    move_leader(here, &partition, to).await;
                 }
                 here.append(topic, 0, &[value]).await
             };
@@ -121,7 +134,7 @@ async fn clients_that_find_leaders_themselves_are_told_where_to_go() {
             let mut stream =
                 brokers[leader].consumer().fetch_stream(no_forward(start(topic))).await.unwrap().into_inner();
             within(stream.message()).await.unwrap();
-            here.local().transfer_leader(&partition, Some(BrokerId(other as u32 + 1)), false).await.unwrap();
+            move_leader(here, &partition, other).await;
             let moved = within(stream.message()).await.unwrap().unwrap().fetched.unwrap();
             assert_eq!(moved.error.unwrap().metadata["leader_id"], (other + 1).to_string());
         }

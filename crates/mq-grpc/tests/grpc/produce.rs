@@ -1,15 +1,12 @@
 //! Produce: the records that a request appends, and its response.
 
-use crate::running::{
-    assert_refused, at_offset, from, item_reason, record, start, start_on, start_with, to_partition, within,
-};
+use crate::running::{assert_refused, at_offset, from, item_reason, record, start, start_with, to_partition};
 use mq_proto::v1;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::{Compression, partitioner};
 use prost::Message;
 use std::collections::BTreeMap;
-use std::time::Duration;
-use tonic::{Code, Request};
+use tonic::Code;
 use tonic_types::pb;
 
 fn unpartitioned(topic: &str, records: Vec<v1::Record>) -> v1::ProduceRequest {
@@ -115,11 +112,14 @@ async fn a_produce_waits_no_longer_than_the_broker_allows() {
 
 #[tokio::test]
 async fn a_request_that_is_appended_in_part_says_which_batches_were() {
-    // The shard accepts one request at a time. So of a request for eight partitions, only the first batch is accepted.
-    let limits = mq_broker::Limits { shard_requests_max: 1, ..mq_broker::Limits::default() };
-    let running = start_on(mq_grpc::Options::default(), 1, limits).await;
-    running.create("orders", 8).await;
-    let records = (0..40).map(|n| record(Some(&format!("key-{n}")), "v")).collect();
+    let running = start().await;
+    running.create_with("orders", 8, &[("message.timestamp.before.max.ms", "86400000")]).await;
+    // The odd partitions refuse their batches, whose records are from 1970.
+    let keyed = |key: String| {
+        let is_old = partitioner::partition_for_key(key.as_bytes(), 8).0 % 2 == 1;
+        v1::Record { timestamp: is_old.then(Default::default), ..record(Some(&key), "v") }
+    };
+    let records = (0..40).map(|n| keyed(format!("key-{n}"))).collect();
     let refused = running.producer().produce(unpartitioned("orders", records)).await;
     let refused = refused.expect_err("not all of it is appended");
     assert_refused(&refused, Code::Aborted, "PARTLY_APPENDED");
@@ -134,13 +134,13 @@ async fn a_request_that_is_appended_in_part_says_which_batches_were() {
     assert_eq!(refused.message(), counts.to_string());
     assert_eq!(
         running.errors(),
-        [("OVERLOADED".to_owned(), failed.len() as u64)].into(),
+        [("INVALID_REQUEST".to_owned(), failed.len() as u64)].into(),
         "one for each batch"
     );
     for part in failed {
         assert_eq!(part.topic_partition.as_ref().expect("it is named").topic, "orders");
         assert_eq!((part.record_count as usize, part.log_start_offset), (part.record_indexes.len(), -1));
-        assert_eq!(item_reason(part.error.as_ref()), v1::ErrorReason::Overloaded);
+        assert_eq!(item_reason(part.error.as_ref()), v1::ErrorReason::InvalidRequest);
         assert_eq!((part.base_offset, part.high_watermark), (-1, -1), "an offset that is not known is -1");
     }
     for part in appended {
@@ -324,21 +324,6 @@ async fn the_reason_reaches_the_client_however_long_a_name_is() {
         .await
         .expect_err("there is no such topic");
     assert_refused(&refused, Code::NotFound, "UNKNOWN_TOPIC");
-    running.stop().await;
-}
-
-#[tokio::test]
-async fn a_fetch_waits_no_longer_than_the_calls_deadline() {
-    let running = start().await;
-    running.create("orders", 1).await;
-    let mut request = Request::new(v1::FetchRequest {
-        partitions: vec![crate::running::from("orders", 0, crate::running::at_offset(0))],
-        max_wait_ms: Some(60_000),
-        ..Default::default()
-    });
-    request.set_timeout(Duration::from_secs(1));
-    let response = within(running.consumer().fetch(request)).await.expect("it answers before the deadline");
-    assert!(response.into_inner().partitions.is_empty());
     running.stop().await;
 }
 

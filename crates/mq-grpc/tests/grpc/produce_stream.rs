@@ -101,9 +101,7 @@ async fn a_full_window_delays_requests_and_refuses_none() {
 
 #[tokio::test]
 async fn a_produce_stream_whose_client_does_not_receive_ends_with_a_reason() {
-    // Served on this test's own runtime, whose tasks can be counted.
-    let options =
-        mq_grpc::Options { responses_unread_ms_max: 1, threads_count: 0, ..mq_grpc::Options::default() };
+    let options = mq_grpc::Options { responses_unread_ms_max: 1, ..mq_grpc::Options::default() };
     let running = start_with(options).await;
     let (requests, mut responses) = open(&running).await;
     let sender = tokio::spawn(async move {
@@ -116,11 +114,9 @@ async fn a_produce_stream_whose_client_does_not_receive_ends_with_a_reason() {
         }
     });
     // The client does not receive. The flow-control window and the queue fill up, and then the stream's task ends.
-    let metrics = tokio::runtime::Handle::current().metrics();
-    let open_tasks = metrics.num_alive_tasks();
     within(async {
-        while metrics.num_alive_tasks() >= open_tasks {
-            tokio::task::yield_now().await;
+        while !running.errors().contains_key("RESPONSES_NOT_READ") {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
     })
     .await;

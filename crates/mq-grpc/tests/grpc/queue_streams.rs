@@ -1,6 +1,6 @@
 //! StreamingPull: room for records, acks, the ways in which a stream ends, and brokers that do not lead.
 
-use crate::forward::create;
+use crate::forward::{create, move_leader};
 use crate::queues::{ack, configure, shown};
 use crate::running::{Running, connect, start, start_three, within};
 use crate::users::next;
@@ -8,7 +8,6 @@ use mq_proto::v1::queue_service_client::QueueServiceClient;
 use mq_proto::v1::streaming_pull_request::Action;
 use mq_proto::v1::streaming_pull_response::Event;
 use mq_proto::v1::{self, AckAction};
-use mq_types::BrokerId;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -27,6 +26,10 @@ struct Worker {
 
 impl Worker {
     async fn start(channel: Channel, max_outstanding_records: i32) -> Worker {
+        Worker::start_with(channel, max_outstanding_records, None).await
+    }
+
+    async fn start_with(channel: Channel, max_outstanding_records: i32, first_limit: Option<i32>) -> Worker {
         let (requests, queue) = mpsc::channel(16);
         let responses = QueueServiceClient::new(channel).streaming_pull(ReceiverStream::new(queue)).await;
         let mut worker = Worker { requests, responses: responses.expect("it is served").into_inner() };
@@ -36,6 +39,7 @@ impl Worker {
             topics,
             max_outstanding_records,
             lock_ms: LOCK_MS,
+            first_limit,
             ..Default::default()
         };
         worker.send(Action::Start(start)).await;
@@ -217,11 +221,12 @@ async fn any_broker_serves_workers_and_their_locks_outlast_the_leader() {
     assert_eq!(here.acknowledge(vec![ack(AckAction::Accept, &pulled)]).await, []);
     let mut holder = Worker::start(here.channel(), 2).await;
     let held = holder.receive(2, 0).await;
-    let mut idle = Worker::start(there.channel(), 10).await;
+    // Paused, because a new leader waits only half a second for the holder, whose broker may be slower than that.
+    let mut idle = Worker::start_with(there.channel(), 10, Some(0)).await;
 
-    let successor = BrokerId(u32::try_from((leader + 2) % 3 + 1).unwrap());
-    here.local().transfer_leader(&partition, Some(successor), false).await.unwrap();
+    move_leader(here, &partition, (leader + 2) % 3).await;
     wait_for(there, |queue| queue.consumers.len() == 2 && queue.locked_count == 2).await;
+    idle.send(Action::Limit(v1::StreamingPullLimit { max_outstanding_records: 10 })).await;
     here.append("t", 0, &["d"]).await;
     let later = idle.receive(1, 0).await;
     assert_eq!(shown(&later), [(3, 1, false)], "the records before it are still held");

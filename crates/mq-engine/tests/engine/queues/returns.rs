@@ -49,6 +49,22 @@ fn a_consumer_that_leaves_before_a_new_leader_knows_it_counts_no_attempt() {
 }
 
 #[test]
+fn a_new_leader_gives_consumers_time_to_name_their_locks() {
+    let mut queue = Queue::with(&[]);
+    let mut holder = queue.subscribe(1, prefetch(1), 0);
+    queue.send(&[PLAIN; 2]);
+    queue.take(&mut holder, 1);
+    queue.broker = queue.broker.crash();
+    queue.broker.settle();
+    let mut other = queue.subscribe(2, prefetch(9), 0);
+    let waiting = queue.wait(&mut other, Role::Subscriber);
+    assert_eq!(queue.got(&mut other, waiting), None);
+    (0..2).for_each(|_| drop(queue.take(&mut holder, 0)));
+    queue.broker.pass(700);
+    assert_eq!(queue.got(&mut other, waiting), Some(vec![1]));
+}
+
+#[test]
 fn the_successor_of_a_single_consumer_waits_while_that_finishes() {
     let mut queue = Queue::with(&[("single.consumer", "true")]);
     let [mut active, mut successor] = [1, 2].map(|number| queue.subscribe(number, prefetch(9), 0));

@@ -1,10 +1,13 @@
-//! The memory that a long poll takes.
+//! The memory and the time that a long poll takes.
 
 use super::Consumer;
-use crate::tests::{Local, from, with_value};
+use crate::Options;
+use crate::tests::{LONG, Local, from, with_value};
 use mq_proto::v1;
+use mq_proto::v1::consumer_service_server::ConsumerService;
 use mq_types::Compression;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 #[tokio::test]
@@ -22,5 +25,21 @@ async fn a_fetch_takes_memory_for_its_largest_possible_response_only_if_there_ar
         let _response = consumer.long_poll(request, None, &call).await.expect("the call is good");
         assert_eq!(1_000_000 - connection.response_share.available_permits(), expected, "{offsets:?}");
     }
+    local.stop().await;
+}
+
+/// Without a client, which would give up at the deadline itself, and so race with the response.
+#[tokio::test]
+async fn a_fetch_waits_no_longer_than_the_calls_deadline() {
+    let local = Local::start().await;
+    let options = Arc::new(Options { fetch_wait_ms_max: u64::MAX, ..Options::default() });
+    let consumer = Consumer { options, stopping: CancellationToken::new() };
+    let fetch =
+        v1::FetchRequest { partitions: vec![from(0)], max_wait_ms: Some(i32::MAX), ..Default::default() };
+    let mut request = tonic::Request::new(fetch);
+    request.set_timeout(Duration::from_millis(100));
+    request.extensions_mut().insert(local.call().0);
+    let response = tokio::time::timeout(LONG, consumer.fetch(request)).await.expect("it asked for weeks");
+    assert_eq!(response.expect("the call is good").into_inner().partitions, []);
     local.stop().await;
 }
