@@ -284,6 +284,8 @@ async fn configs_reach_a_group_that_runs_and_a_lock_that_is_not_renewed_expires(
     assert_eq!(Vec::from_iter(configs.iter().flat_map(|it| it.value.as_deref())), ["latest", "2", "300"]);
 
     assert_eq!(slow.take(1).await, [(0, 1)]);
+    let longer = configure(&mut slow.client, "share.record.lock.duration.ms", Some("60000")).await;
+    assert_eq!(longer, ErrorCode::NONE, "the next lock must not expire");
     assert_eq!(other.take(1).await, [(0, 2)]);
     assert_eq!(slow.acknowledge(0, &[RENEW]).await, ErrorCode::INVALID_RECORD_STATE);
     assert_eq!(other.acknowledge(0, &[RELEASE]).await, ErrorCode::NONE);

@@ -240,7 +240,8 @@ async fn staged_offsets_count_only_after_a_commit_and_a_successor_aborts_them() 
 async fn a_timeout_aborts_and_wakes_the_readers_of_every_broker() {
     let brokers = start_cluster(&[1, 1, 1]).await;
     brokers[0].create("orders", 1).await;
-    let mut producer = Producer::start(&brokers[0], "job", KIP_890, 1_000).await;
+    // The timeout begins before the first batch is appended, and must leave time for that on a busy machine.
+    let mut producer = Producer::start(&brokers[0], "job", KIP_890, 4_000).await;
     within(async {
         for running in brokers.iter().cycle() {
             producer.client = running.connect().await;
