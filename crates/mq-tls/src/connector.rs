@@ -1,7 +1,9 @@
 //! TLS towards a server that is no broker of the own cluster. It is known by its host name.
 
+use crate::advice::explain_handshake;
 use crate::directory::{Directory, LoadError, provider};
 use crate::tls::Stream;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -21,7 +23,7 @@ impl Connector {
     /// # Errors
     /// A file cannot be read, or has something else.
     pub fn new(ca: Option<&Path>, dir: Option<&Path>) -> Result<Connector, LoadError> {
-        let builder = ClientConfig::builder_with_provider(provider())
+        let builder = ClientConfig::builder_with_provider(provider_for_foreign_servers())
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")
             .with_root_certificates(roots(ca)?);
@@ -41,22 +43,40 @@ impl Connector {
     pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        let stream = TlsConnector::from(Arc::clone(&self.0)).connect(name, socket).await?;
+        let stream =
+            TlsConnector::from(Arc::clone(&self.0)).connect(name, socket).await.map_err(explain_handshake)?;
         Ok(Stream::Right(Box::new(stream.into())))
+    }
+}
+
+/// The cryptography of connections to servers that are no brokers. On TLS 1.2, a server can show a certificate with a
+/// P-384 key only to a client that offers that curve for the exchange of keys too.
+pub fn provider_for_foreign_servers() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups.push(rustls::crypto::ring::kx_group::SECP384R1);
+    Arc::new(provider)
+}
+
+/// The certificates of authorities in a PEM file.
+///
+/// # Errors
+/// The file cannot be read, or has no certificate that can be used.
+pub fn read_authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, LoadError> {
+    let failed = |problem: String| LoadError { path: path.to_owned(), problem };
+    let read: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
+    let mut certificates = read.map_err(|error| failed(error.to_string()))?;
+    certificates.retain(|certificate| RootCertStore::empty().add(certificate.clone()).is_ok());
+    match certificates.is_empty() {
+        true => Err(failed("expected certificates in PEM".to_owned())),
+        false => Ok(certificates),
     }
 }
 
 fn roots(ca: Option<&Path>) -> Result<RootCertStore, LoadError> {
     let mut roots = RootCertStore::empty();
-    let Some(path) = ca else {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        return Ok(roots);
-    };
-    let failed = |problem: String| LoadError { path: path.to_owned(), problem };
-    let read: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    roots.add_parsable_certificates(read.map_err(|error| failed(error.to_string()))?);
-    match roots.is_empty() {
-        true => Err(failed("expected certificates in PEM".to_owned())),
-        false => Ok(roots),
-    }
+    roots.add_parsable_certificates(match ca {
+        Some(path) => read_authorities(path)?,
+        None => rustls_native_certs::load_native_certs().certs,
+    });
+    Ok(roots)
 }

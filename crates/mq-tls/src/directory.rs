@@ -2,6 +2,7 @@
 //!
 //! The files have the names that they have in a TLS secret of Kubernetes.
 
+use crate::advice::explain;
 use crate::certificate::{BrokerName, Certificate};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -101,7 +102,8 @@ impl Directory {
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider()).build();
         let verifier = verifier.map_err(|error| self.error(CA_FILE, error))?;
         verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).map_err(|error| {
-            self.error(CERTIFICATE_FILE, format!("a broker with this {CA_FILE} would refuse it: {error}"))
+            let why = explain(&error);
+            self.error(CERTIFICATE_FILE, format!("a broker with this {CA_FILE} would refuse it: {why}"))
         })?;
         let algorithms = provider().signature_verification_algorithms;
         let mut client = ClientConfig::builder_with_provider(provider())
@@ -179,7 +181,7 @@ impl Directory {
     }
 
     pub(crate) fn key_error(&self, error: &rustls::Error) -> LoadError {
-        self.error(KEY_FILE, format!("it cannot be used with {CERTIFICATE_FILE}: {error}"))
+        self.error(KEY_FILE, format!("it cannot be used with {CERTIFICATE_FILE}: {}", explain(error)))
     }
 
     fn error(&self, name: &str, problem: impl Display) -> LoadError {
@@ -192,7 +194,7 @@ pub fn broker_in(dir: &Path) -> Option<BrokerName> {
     Certificate::parse(&CertificateDer::from_pem_file(dir.join(CERTIFICATE_FILE)).ok()?)?.broker()
 }
 
-/// The cryptography of all TLS connections.
+/// The cryptography of a broker's ports, and of its connections to peers.
 #[expect(
     deprecated,
     reason = "ring has no post-quantum key exchange, but the alternative takes minutes to compile"

@@ -2,8 +2,9 @@
 //!
 //! Reading order: `tls` (handshakes with clients and peers), `directory` (the files, and what is made of them),
 //! `certificate` (what a certificate says), `trust` (how long a peer stays accepted), `issuer` (makes certificates),
-//! `connector` (handshakes with foreign servers).
+//! `connector` (handshakes with foreign servers), `advice` (why a handshake is refused).
 
+mod advice;
 mod certificate;
 mod connector;
 mod directory;
@@ -11,8 +12,9 @@ mod issuer;
 mod tls;
 mod trust;
 
+pub use advice::{advice_for, explain};
 pub use certificate::{BrokerName, Certificate};
-pub use connector::Connector;
+pub use connector::{Connector, provider_for_foreign_servers, read_authorities};
 pub use directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, LoadError, broker_in, provider};
 pub use issuer::{Holder, IssueError, Issuer, KeyPair};
 pub use tls::{

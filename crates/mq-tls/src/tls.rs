@@ -1,5 +1,6 @@
 //! The TLS of one broker: handshakes on its ports and with its peers, by certificates that can be replaced at any time.
 
+use crate::advice::explain_handshake;
 use crate::certificate::{BrokerName, Certificate};
 use crate::directory::{Directory, LoadError};
 use crate::trust::Trust;
@@ -173,7 +174,7 @@ impl Tls {
             Port::Admin => &loaded.admin,
             Port::Peer => &loaded.peer_port,
         };
-        let stream = TlsAcceptor::from(Arc::clone(config)).accept(stream).await?;
+        let stream = TlsAcceptor::from(Arc::clone(config)).accept(stream).await.map_err(explain_handshake)?;
         Ok(Accepted::Allowed(Either::Right(Box::new(stream.into()))))
     }
 
@@ -183,7 +184,8 @@ impl Tls {
     /// As for [`Tls::accept`].
     pub async fn connect_to_peer(&self, stream: TcpStream) -> io::Result<Stream> {
         let connector = TlsConnector::from(Arc::clone(&self.loaded.load().to_peers));
-        let stream = connector.connect(stream.peer_addr()?.ip().into(), stream).await?;
+        let stream =
+            connector.connect(stream.peer_addr()?.ip().into(), stream).await.map_err(explain_handshake)?;
         Ok(Either::Right(Box::new(stream.into())))
     }
 

@@ -5,7 +5,10 @@
 use mq_tls::{
     Accepted, BrokerName, CA_FILE, CERTIFICATE_FILE, Holder, Issuer, KEY_FILE, Options, Port, Stream, Tls,
 };
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -159,4 +162,34 @@ fn handshakes_use_the_curves_that_are_fast() {
     for pair in [issuer.key_pair(), &issued] {
         assert_eq!(rcgen::KeyPair::from_pem(&pair.key).unwrap().algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
     }
+}
+
+#[tokio::test]
+async fn a_certificate_of_version_1_is_refused_with_the_cause() {
+    const VERSION_1: &[u8] = include_bytes!("version_1.crt");
+
+    let (dir, issuer) = (tempfile::tempdir().unwrap(), Issuer::generate().unwrap());
+    let options = write(&issuer, dir.path(), 1, SystemTime::now() + DAY);
+    let tls = Tls::open(options.clone()).unwrap();
+    // Any key will do, since the version is checked first. `with_client_auth_cert` would refuse the certificate itself.
+    let key = PrivateKeyDer::from_pem_file(dir.path().join(KEY_FILE)).unwrap();
+    let key = mq_tls::provider().key_provider.load_private_key(key).unwrap();
+    let shown = CertifiedKey::new(vec![CertificateDer::from_pem_slice(VERSION_1).unwrap()], key);
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(mq_tls::read_authorities(&dir.path().join(CA_FILE)).unwrap());
+    let config = rustls::ClientConfig::builder_with_provider(mq_tls::provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
+    let (near, far) = sockets().await;
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+    let connecting = connector.connect("localhost".try_into().unwrap(), near);
+    let (_near, accepted) = tokio::join!(connecting, tls.accept(Port::Grpc, far));
+    let refused = accepted.err().unwrap();
+    assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
+    assert!(refused.to_string().contains("of X.509 version 1"), "{refused}");
+
+    fs::write(dir.path().join(CERTIFICATE_FILE), VERSION_1).unwrap();
+    assert!(refusal(options).contains("of X.509 version 1"));
 }

@@ -103,6 +103,7 @@ fn hint(error: &anyhow::Error, globals: &cli::Globals) -> Option<String> {
         ClientError::Transport { .. } if globals.connection.cert_dir.is_some() => Some(
             "the broker may have refused the certificate: has it expired, or is it of another CA?".to_owned(),
         ),
+        ClientError::BadTls { cause } => mq_tls::advice_for(cause).map(str::to_owned),
         ClientError::Unreachable { .. } if globals.local.is_some() => Some(
             "--local takes the data directory of a broker that runs, and the rights of its user".to_owned(),
         ),

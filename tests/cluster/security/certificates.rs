@@ -29,6 +29,9 @@ fn a_certificate_logs_in_while_it_is_valid_and_its_user_exists() {
     stderr(&status(ours.join("expired")));
     wait_for("certificate expired", || broker.mqd.log());
     stderr(&status(theirs.join("billing")));
+    let version_1 = include_str!("../../../crates/mq-tls/tests/version_1.crt");
+    fs::write(ours.join("expired/tls.crt"), version_1).unwrap();
+    assert_has(&stderr(&status(ours.join("expired"))), "of X.509 version 1");
     let deleted = broker.admin_output("user delete billing --yes");
     let said = stdout(&deleted) + &String::from_utf8_lossy(&deleted.stderr);
     assert_has(&said, "certificates with this name work again");
