@@ -25,6 +25,7 @@ x-broker: &broker
     # For tokens, set these in your shell. Files go into each broker's directory, which is /certs here.
     MQ__OIDC__ISSUER:
     MQ__OIDC__AUDIENCE:
+    MQ__OIDC__AUDIENCE_CLAIM:
     MQ__OIDC__KEYS:
     MQ__OIDC__CA_FILE:
     MQ__OIDC__ROLES_CLAIM:

@@ -1,19 +1,15 @@
 //! The public keys with which an OpenID Connect provider signs its tokens: a JWK set, from a file or a URL.
 
+use crate::download::{DOCUMENT_BYTES_MAX, download};
 use crate::token::OidcOptions;
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, signature};
 use ring::signature as algorithms;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde::Deserialize;
 use std::io::Read;
-use std::time::Duration;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
-const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// A token that names no key is tried with each.
 const KEYS_MAX: usize = 64;
 
@@ -46,15 +42,16 @@ struct Discovery {
 /// Reads the keys. Blocks for up to ten seconds.
 pub(crate) fn load(options: &OidcOptions) -> Result<Vec<Key>, String> {
     let _ = RING.install_default();
+    let ca_file = options.ca_file.as_deref();
     let place = match options.keys.as_str() {
         "" => {
             let url = format!("{}/.well-known/openid-configuration", options.issuer.trim_end_matches('/'));
-            parse::<Discovery>(&url, fetch(&url, options))?.jwks_uri
+            parse::<Discovery>(&url, "a discovery document", download(&url, ca_file))?.jwks_uri
         }
         place => place.to_owned(),
     };
-    let document = if options.has_keys_file() { read(&place) } else { fetch(&place, options) };
-    let usable = parse::<KeySet>(&place, document)?.keys.into_iter().filter_map(|key| {
+    let document = if options.has_keys_file() { read(&place) } else { download(&place, ca_file) };
+    let usable = parse::<KeySet>(&place, "a JWK set", document)?.keys.into_iter().filter_map(|key| {
         let jwk: Jwk = serde_json::from_value(key).ok()?;
         let decoding =
             DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
@@ -64,8 +61,13 @@ pub(crate) fn load(options: &OidcOptions) -> Result<Vec<Key>, String> {
     Ok(usable.take(KEYS_MAX).collect())
 }
 
-fn parse<T: for<'de> Deserialize<'de>>(place: &str, document: Result<Vec<u8>, String>) -> Result<T, String> {
-    let parsed = document.and_then(|bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string()));
+fn parse<T: for<'de> Deserialize<'de>>(
+    place: &str,
+    expected: &str,
+    document: Result<Vec<u8>, String>,
+) -> Result<T, String> {
+    let malformed = |error: serde_json::Error| format!("it is not {expected} in JSON: {error}");
+    let parsed = document.and_then(|bytes| serde_json::from_slice(&bytes).map_err(malformed));
     parsed.map_err(|problem| format!("{place}: {problem}"))
 }
 
@@ -74,28 +76,6 @@ fn read(path: &str) -> Result<Vec<u8>, String> {
     let read =
         std::fs::File::open(path).and_then(|file| file.take(DOCUMENT_BYTES_MAX).read_to_end(&mut bytes));
     read.map(|_| bytes).map_err(|error| error.to_string())
-}
-
-fn fetch(url: &str, options: &OidcOptions) -> Result<Vec<u8>, String> {
-    OidcOptions::check_url(url)?;
-    let roots: Vec<CertificateDer<'_>> = match &options.ca_file {
-        None => rustls_native_certs::load_native_certs().certs,
-        Some(path) => CertificateDer::pem_file_iter(path)
-            .and_then(Iterator::collect)
-            .map_err(|error| format!("{}: {error}", path.display()))?,
-    };
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::from(roots.iter().map(|root| Certificate::from_der(root).to_owned())))
-        .unversioned_rustls_crypto_provider(mq_tls::provider());
-    // A redirect could lead to a URL without TLS, and so could a proxy for loopback.
-    let mut config = ureq::config::Config::builder().tls_config(tls.build()).max_redirects(0);
-    if !url.starts_with("https://") {
-        config = config.proxy(None);
-    }
-    let response = config.timeout_global(Some(FETCH_TIMEOUT)).build().new_agent().get(url).call();
-    let body = response
-        .and_then(|response| response.into_body().into_with_config().limit(DOCUMENT_BYTES_MAX).read_to_vec());
-    body.map_err(|error| error.to_string())
 }
 
 struct Verifier(Algorithm, DecodingKey);

@@ -1,15 +1,16 @@
 //! Finds out who a client is, and decides what it may do; the same for all protocols.
 //!
 //! Reading order: `session` (who is calling), `authority` (the one object that a broker has), `policy` (the compiled
-//! rules), `login` (the three ways to log in, with `password`, `lockout`, `token`, `key_set` and `certificate_rules`),
-//! `sasl` (the same for Kafka and AMQP), `connection` (remembers logins), `audit`, `quota`. The users and rules
-//! themselves are part of the cluster's metadata, in `mq-engine`.
+//! rules), `login` (the three ways to log in, with `password`, `lockout`, `token`, `key_set`, `download` and
+//! `certificate_rules`), `sasl` (the same for Kafka and AMQP), `connection` (remembers logins), `audit`, `quota`. The
+//! users and rules themselves are part of the cluster's metadata, in `mq-engine`.
 
 mod address;
 mod audit;
 mod authority;
 mod certificate_rules;
 mod connection;
+mod download;
 mod key_set;
 mod lockout;
 mod login;

@@ -9,7 +9,6 @@ use jsonwebtoken::errors::{Error as TokenError, ErrorKind};
 use jsonwebtoken::{Header, Validation};
 use mq_engine::access::{check_role_name, check_user_name};
 use serde_json::Value;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -35,8 +34,10 @@ const TOKEN_ROLES_MAX: usize = 256;
 pub struct OidcOptions {
     /// What a token's `iss` must be.
     pub issuer: String,
-    /// What a token's `aud` must contain.
+    /// What a token's `audience_claim` must be, or contain.
     pub audience: String,
+    /// The claim that says for whom a token is: `aud`, unless the provider's tokens lack that.
+    pub audience_claim: String,
     /// The file or the URL of the provider's keys; empty: the URL that the issuer's discovery document names.
     pub keys: String,
     /// The authorities for the provider's HTTPS; `None`: those of the system.
@@ -60,17 +61,7 @@ impl OidcOptions {
     /// # Errors
     /// What is expected.
     pub fn check_url(url: &str) -> Result<(), String> {
-        let url: ureq::http::Uri = url.parse().map_err(|_| "it is no URL")?;
-        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-        let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        match url.scheme_str() {
-            _ if url.authority().is_some_and(|authority| authority.as_str().contains('@')) => {
-                Err("a URL must not contain a user or a password".to_owned())
-            }
-            Some("https") => Ok(()),
-            Some("http") if is_loopback => Ok(()),
-            _ => Err("expected a URL with https://, or with http:// on this machine".to_owned()),
-        }
+        crate::download::check_url(url).map(drop)
     }
 }
 
@@ -112,9 +103,9 @@ impl Tokens {
             }
         }
         let mut validation = Validation::new(header.alg);
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        validation.set_required_spec_claims(&["exp", "iss"]);
         validation.set_issuer(&[&self.options.issuer]);
-        validation.set_audience(&[&self.options.audience]);
+        validation.validate_aud = false; // `login` checks the audience, in whichever claim it is
         (validation.validate_nbf, validation.leeway) = (true, NOT_BEFORE_LEEWAY_SECONDS);
         for key in self.keys_for(&header) {
             match jsonwebtoken::decode(token, &key.decoding, &validation).map_err(TokenError::into_kind) {
@@ -122,10 +113,12 @@ impl Tokens {
                 Err(ErrorKind::InvalidSignature) => {}
                 Err(ErrorKind::ExpiredSignature) => return Err("the token has expired"),
                 Err(ErrorKind::ImmatureSignature) => return Err("the token is not valid yet"),
-                Err(ErrorKind::InvalidAudience) => return Err("the token is for another audience"),
                 Err(ErrorKind::InvalidIssuer) => return Err("the token is from another issuer"),
-                Err(_) => return Err("the token is malformed, or lacks one of exp, iss and aud"),
+                Err(_) => return Err("the token is malformed, or lacks one of exp and iss"),
             }
+        }
+        if self.keys.load().is_empty() && lock(&self.problem).is_some() {
+            return Err("this broker cannot read the provider's keys; its log says why");
         }
         Err("the token is not signed with one of the provider's present keys")
     }
@@ -138,7 +131,24 @@ impl Tokens {
         self.keys.load().iter().filter(fits).cloned().collect()
     }
 
+    fn check_audience(&self, claims: &Value) -> Result<(), &'static str> {
+        let audiences = match claim(claims, &self.options.audience_claim) {
+            Value::Null => {
+                return Err(
+                    "the token names no audience; if it does so in another claim, such as client_id, set \
+                            oidc.audience_claim",
+                );
+            }
+            Value::Array(audiences) => audiences.as_slice(),
+            audience => std::slice::from_ref(audience),
+        };
+        let is_for_us =
+            audiences.iter().any(|audience| audience.as_str() == Some(self.options.audience.as_str()));
+        is_for_us.then_some(()).ok_or("the token is for another audience")
+    }
+
     fn login(&self, key: &Arc<Key>, claims: &Value) -> Result<Login, &'static str> {
+        self.check_audience(claims)?;
         let OidcOptions { user_claim, user_prefix, roles_claim, .. } = &self.options;
         let expires_at_ms = claims["exp"].as_f64().map_or(0, |seconds| (seconds * 1e3) as i64);
         if expires_at_ms <= crate::now_ms() {

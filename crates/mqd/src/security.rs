@@ -63,9 +63,14 @@ fn oidc(config: &Config) -> anyhow::Result<Option<OidcOptions>> {
         return Ok(None);
     }
     ensure!(!config.oidc.user_claim.is_empty(), "oidc.user_claim is empty; name a claim, such as \"sub\"");
+    ensure!(
+        !config.oidc.audience_claim.is_empty(),
+        "oidc.audience_claim is empty; name a claim, such as \"aud\""
+    );
     let options = OidcOptions {
         issuer: config.oidc.issuer.clone(),
         audience: config.oidc.audience.clone(),
+        audience_claim: config.oidc.audience_claim.clone(),
         keys: config.oidc.keys.clone(),
         ca_file: path(&config.oidc.ca_file),
         user_claim: config.oidc.user_claim.clone(),

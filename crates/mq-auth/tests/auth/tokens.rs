@@ -15,6 +15,7 @@ fn options(issuer: &str, keys: &str) -> Options {
     let oidc = OidcOptions {
         issuer: issuer.to_owned(),
         audience: AUDIENCE.to_owned(),
+        audience_claim: "aud".to_owned(),
         keys: keys.to_owned(),
         ca_file: None,
         user_claim: "sub".to_owned(),
@@ -101,7 +102,7 @@ async fn forged_old_and_foreign_tokens_are_refused() {
         (key.sign(&with("aud", json!("another"))), "another audience"),
         (key.sign(&with("iss", json!("https://evil.example"))), "another issuer"),
         (key.sign(&with("nbf", json!(7_000_000_000_u64))), "not valid yet"),
-        (key.sign(&with("aud", Value::Null)), "lacks one of"),
+        (key.sign(&with("aud", Value::Null)), "set oidc.audience_claim"),
         (key.sign(&with("iss", Value::Null)), "lacks one of"),
         (key.sign(&with("exp", Value::Null)), "lacks one of"),
         (key.sign(&with("exp", json!("never"))), "lacks one of"),
@@ -214,4 +215,26 @@ fn keys_are_fetched_only_where_nobody_can_change_them() {
     ] {
         assert!(OidcOptions::check_url(url).is_err(), "{url}");
     }
+}
+
+#[tokio::test]
+async fn the_audience_may_be_in_another_claim() {
+    let (key, file) = (SigningKey::new("1"), NamedTempFile::new().unwrap());
+    let mut options = options(ISSUER, file.path().to_str().unwrap());
+    options.oidc.as_mut().unwrap().audience_claim = "client_id".to_owned();
+    let fixture = Fixture::with(options).await;
+    replace_keys(&fixture, &file, &json!([key.jwk()])).await;
+    for (client_id, is_accepted) in [
+        (json!(AUDIENCE), true),
+        (json!(["another", AUDIENCE]), true),
+        (json!(format!("{AUDIENCE}2")), false),
+        (json!([]), false),
+        (json!(true), false),
+    ] {
+        let mut claims = with("aud", Value::Null);
+        claims["client_id"] = client_id;
+        assert_eq!(log_in(&fixture, &key.sign(&claims)).await.method().is_some(), is_accepted, "{claims}");
+    }
+    let only_aud = log_in(&fixture, &key.sign(&claims(600))).await;
+    assert!(only_aud.login_error().unwrap().contains("names no audience"));
 }

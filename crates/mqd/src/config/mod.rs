@@ -142,15 +142,31 @@ pub(crate) struct Scrub {
 }
 
 /// The keys under `oidc`.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Oidc {
     pub(crate) issuer: String,
     pub(crate) audience: String,
+    pub(crate) audience_claim: String,
     pub(crate) keys: String,
     pub(crate) ca_file: String,
     pub(crate) user_claim: String,
     pub(crate) user_prefix: String,
     pub(crate) roles_claim: String,
+}
+
+impl Default for Oidc {
+    fn default() -> Oidc {
+        Oidc {
+            issuer: String::new(),
+            audience: String::new(),
+            audience_claim: "aud".to_owned(),
+            keys: String::new(),
+            ca_file: String::new(),
+            user_claim: "sub".to_owned(),
+            user_prefix: "oidc:".to_owned(),
+            roles_claim: String::new(),
+        }
+    }
 }
 
 /// The format of the log.
@@ -232,7 +248,7 @@ impl Default for Config {
             tls_dir: String::new(),
             tls_peer_dir: String::new(),
             tls_user_rules: String::new(),
-            oidc: Oidc { user_claim: "sub".to_owned(), user_prefix: "oidc:".to_owned(), ..Oidc::default() },
+            oidc: Oidc::default(),
             admin_password_file: String::new(),
             audit_file: String::new(),
         }

@@ -441,6 +441,11 @@ pub(crate) const KEYS: &[Key] = &[
         field: Field::Text(|config| &mut config.oidc.audience),
     },
     Key {
+        name: "oidc.audience_claim",
+        meaning: "The claim in which oidc.audience is looked for. Cognito's access tokens have no aud, but client_id.",
+        field: Field::Text(|config| &mut config.oidc.audience_claim),
+    },
+    Key {
         name: "oidc.keys",
         meaning: "The file or https URL of the provider's keys, a JWK set; read again every second or five minutes.\n\
                   Empty: the URL that the provider's discovery document names.",

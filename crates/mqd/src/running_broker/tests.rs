@@ -67,6 +67,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("security.public_health_checks", "true"),
     ("oidc.issuer", "https://other.example"),
     ("oidc.audience", "other"),
+    ("oidc.audience_claim", "client_id"),
     ("oidc.keys", "keys.json"),
     ("oidc.ca_file", "ca.crt"),
     ("oidc.user_claim", "email"),
