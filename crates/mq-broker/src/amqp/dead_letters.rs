@@ -12,6 +12,7 @@ use mq_engine::controller::{DeclaredQueue, Image, Topic};
 use mq_engine::queues::{Death, DiscardCause};
 use mq_types::QuorumId;
 use mq_types::batch::Record;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What an AMQP queue does with its dead letters.
@@ -56,7 +57,7 @@ impl DeadLetterExchange {
 
 impl Inner {
     /// The dead letter of a record, or why no queue gets it. The image must have caught up with the controller.
-    pub(crate) fn route_dead_letter<'a>(
+    pub(crate) async fn route_dead_letter<'a>(
         &self,
         image: &'a Image,
         by: &DeadLetterExchange,
@@ -84,8 +85,8 @@ impl Inner {
         } else if let Some(Value::Array(blind)) = &notes.blind_copies {
             keys.extend(blind.iter().take(KEYS_MAX_COUNT - keys.len()).cloned());
         }
-        let route = routing::route_by(host, &message, &keys.iter().filter_map(Value::as_str));
-        let onward = route.queues.iter().filter(|queue| visited.iter().all(|visited| visited != **queue));
+        let route = routing::route_by(host, &message, &keys).await;
+        let onward = route.queues.iter().filter(|queue| !visited.contains(**queue));
         let targets = Vec::from_iter(onward.clone().filter_map(|queue| self.target(image, &by.host, queue)));
         if targets.is_empty() {
             let is_cycle = onward.count() < route.queues.len();
@@ -101,7 +102,7 @@ impl Inner {
         letter: &DeadLetter<'_>,
         except: &[QuorumId],
     ) -> Vec<Receipt> {
-        let mut receipts = Vec::new();
+        let (except, mut receipts) = (BTreeSet::from_iter(except.iter().copied()), Vec::new());
         for target in &letter.targets {
             if !target.topic.partitions.iter().any(|partition| except.contains(&partition.quorum)) {
                 self.prepare_to_store(target, &letter.message).await;

@@ -4,6 +4,7 @@ use super::Message;
 use super::message::PROPERTIES_BYTES_MAX;
 use mq_amqp_wire::{Table, Value};
 use mq_engine::queues::{Cause, Death};
+use std::collections::BTreeSet;
 
 pub(super) const HISTORY: &str = "x-death";
 /// How many deaths are left of a history that is larger than a frame. Without their routing keys, so many fit into one.
@@ -18,7 +19,7 @@ pub(super) fn is_summary(name: &str) -> bool {
 ///
 /// Returns the queues in which it has died since it was last rejected. It must not go to those again: without a
 /// consumer's doing, it would go round for ever.
-pub(super) fn add(message: &mut Message, queue: &str, keys: Vec<Value>, death: &Death) -> Vec<String> {
+pub(super) fn add(message: &mut Message, queue: &str, keys: Vec<Value>, death: &Death) -> BTreeSet<String> {
     let (reason, headers) = (death.cause().name(), message.properties.headers.get_or_insert_default());
     let earlier =
         if let Some(Value::Array(earlier)) = headers.remove(HISTORY) { earlier } else { Vec::new() };

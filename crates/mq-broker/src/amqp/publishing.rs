@@ -2,7 +2,7 @@
 
 use super::message::DELAY;
 use super::replies::{self, REPLY_ADDRESS_PREFIX};
-use super::routing::{self, Route};
+use super::routing::{self, KEY_STEPS_MAX_COUNT, OverBudget, Route};
 use super::{Message, Refusal, VirtualHost};
 use crate::api::Error;
 use crate::queueing::{Receipt, lock};
@@ -11,7 +11,7 @@ use mq_engine::controller::{Exchange, Image};
 use mq_types::ErrorReason;
 use std::time::Instant;
 
-/// How many routing keys a message may have. Each is matched against all bindings of a topic exchange.
+/// How many routing keys a message may have. Each is looked up in each exchange that the message passes.
 pub(super) const KEYS_MAX_COUNT: usize = 256;
 
 /// A message on its way into its queues.
@@ -70,6 +70,15 @@ impl Routed {
     }
 }
 
+impl From<OverBudget> for Refusal {
+    fn from(_: OverBudget) -> Refusal {
+        Refusal::precondition_failed(format_args!(
+            "matching the routing keys of a message against the bindings may take {KEY_STEPS_MAX_COUNT} steps; \
+             use fewer keys in CC and BCC"
+        ))
+    }
+}
+
 impl VirtualHost {
     /// Queues a message for all its queues, behind those that were published before. `received_at`: when it was read from
     /// the socket. The caller bounds how many messages wait for their outcome.
@@ -82,7 +91,7 @@ impl VirtualHost {
         }
         loop {
             let image = self.image();
-            match self.find_route(&image, message, received_at)? {
+            match self.find_route(&image, message, received_at).await? {
                 Some(route) => return self.publish_to(&image, &route, message).await,
                 None => Box::pin(self.catch_up_since(received_at)).await?,
             }
@@ -99,7 +108,7 @@ impl VirtualHost {
         }
         loop {
             let image = self.image();
-            let Some(route) = self.find_route(&image, message, received_at)? else {
+            let Some(route) = self.find_route(&image, message, received_at).await? else {
                 self.catch_up_since(received_at).await?;
                 continue;
             };
@@ -119,7 +128,7 @@ impl VirtualHost {
     }
 
     /// `None`: this broker must catch up with the controller first.
-    fn find_route<'a>(
+    async fn find_route<'a>(
         &self,
         image: &'a Image,
         message: &Message,
@@ -128,7 +137,10 @@ impl VirtualHost {
         let host = image.topology.hosts.get(&self.name);
         let exchange = routing::exchange(host, &message.exchange);
         exchange.map_or(Ok(()), |exchange| self.check_not_internal(&message.exchange, exchange))?;
-        let route = host.map(|host| routing::route(host, message)).unwrap_or_default();
+        let route = match host {
+            Some(host) => routing::route(host, message).await?,
+            None => Route::default(),
+        };
         // The queue may have been declared a moment ago, through another broker, and wait for this very reply.
         if route.queues.is_empty()
             && replies::addresses(image, message).is_empty()

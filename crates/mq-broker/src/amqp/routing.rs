@@ -1,11 +1,20 @@
 //! Finds the queues that a message goes to.
 
+mod budget;
+#[cfg(test)]
+mod tests;
+mod topic;
+
+pub(super) use budget::{KEY_STEPS_MAX_COUNT, OverBudget};
+
 use super::arguments::is_same;
 use super::{Message, stored};
+use budget::Budget;
 use mq_amqp_wire::{Table, Value};
 use mq_engine::controller::{Binding, Exchange, Host};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
+use topic::KEY_BYTES_MAX;
 
 pub(super) const KINDS: [&str; 4] = ["direct", "fanout", "topic", "headers"];
 pub(super) const MATCH_MODES: [&str; 4] = ["all", "any", "all-with-x", "any-with-x"];
@@ -36,143 +45,141 @@ pub(super) struct Route<'a> {
 }
 
 /// The routing keys of a message: its own, and those in its headers `CC` and `BCC`.
-pub(super) fn keys(message: &Message) -> impl Iterator<Item = &str> + Clone {
+pub(super) fn keys(message: &Message) -> impl Iterator<Item = &str> {
     let lists = ["CC", "BCC"].into_iter().filter_map(|name| {
         match message.properties.headers.as_ref()?.get(name)? {
             Value::Array(keys) => Some(keys),
             _ => None,
         }
     });
-    let further = lists.flatten().filter_map(Value::as_str).filter(|key| key.len() <= 255);
+    let further = lists.flatten().filter_map(Value::as_str).filter(|key| key.len() <= KEY_BYTES_MAX);
     std::iter::once(message.routing_key.as_str()).chain(further)
 }
 
 /// Follows the bindings from the message's exchange, through each exchange once.
-pub(super) fn route<'a>(host: &'a Host, message: &Message) -> Route<'a> {
-    route_by(host, message, &keys(message))
+pub(super) async fn route<'a>(host: &'a Host, message: &Message) -> Result<Route<'a>, OverBudget> {
+    let keys = distinct(keys(message));
+    let key_steps_max = if keys.len() > 1 { KEY_STEPS_MAX_COUNT } else { usize::MAX };
+    Search::new(host, message, &keys, key_steps_max).run().await
 }
 
-/// The same as [`route`], with other routing keys than the message's own.
-pub(super) fn route_by<'a, 'k>(
+/// The same as [`route`] for a dead letter, which has other routing keys than its message. It takes as many steps as it
+/// needs, because there is no publisher to refuse it to.
+pub(super) async fn route_by<'a>(host: &'a Host, message: &Message, keys: &[Value]) -> Route<'a> {
+    let keys = distinct(keys.iter().filter_map(Value::as_str).filter(|key| key.len() <= KEY_BYTES_MAX));
+    Search::new(host, message, &keys, usize::MAX).run().await.expect("the budget has no end")
+}
+
+fn distinct<'k>(keys: impl Iterator<Item = &'k str>) -> Vec<&'k str> {
+    let mut keys = Vec::from_iter(keys);
+    keys.sort_unstable();
+    keys.dedup();
+    keys
+}
+
+/// The search for the route of one message.
+struct Search<'a, 'm> {
     host: &'a Host,
-    message: &Message,
-    keys: &(impl Iterator<Item = &'k str> + Clone),
-) -> Route<'a> {
-    let (mut route, mut pending, mut seen) = (Route::default(), Vec::new(), BTreeSet::new());
-    visit(host, &message.exchange, message, keys, &mut route, &mut pending);
-    while let Some(name) = pending.pop() {
-        if name != message.exchange && seen.insert(name.clone()) {
-            visit(host, &name, message, keys, &mut route, &mut pending);
-        }
-    }
-    route.queues.sort_unstable();
-    route.queues.dedup();
-    route
+    message: &'m Message,
+    keys: &'m [&'m str],
+    /// The message's headers by name, from the first headers exchange on.
+    headers: Option<BTreeMap<&'m str, &'m Value>>,
+    budget: Budget,
+    route: Route<'a>,
+    /// The exchanges that the message has reached, and that are yet to be visited.
+    pending: Vec<String>,
 }
 
-fn visit<'a, 'k>(
-    host: &'a Host,
-    name: &str,
-    message: &Message,
-    keys: &(impl Iterator<Item = &'k str> + Clone),
-    route: &mut Route<'a>,
-    pending: &mut Vec<String>,
-) {
-    if name.is_empty() {
-        return route
-            .queues
-            .extend(keys.clone().filter_map(|key| Some(host.queues.get_key_value(key)?.0.as_str())));
+impl<'a, 'm> Search<'a, 'm> {
+    fn new(host: &'a Host, message: &'m Message, keys: &'m [&'m str], key_steps_max: usize) -> Self {
+        let budget = Budget::new(key_steps_max);
+        Search { host, message, keys, headers: None, budget, route: Route::default(), pending: Vec::new() }
     }
-    let Some(exchange) = exchange(Some(host), name) else { return };
-    let argument = |name| stored(&exchange.arguments).get(name).and_then(Value::as_str).map(str::to_owned);
-    let routes_as = (exchange.kind == DELAYED).then(|| argument(DELAYED_TYPE)).flatten();
-    route.is_delayed |= routes_as.is_some();
-    let found_before = route.queues.len() + pending.len();
-    let mut follow = |binding: &'a Binding| match binding.is_to_exchange {
-        true => pending.push(binding.destination.clone()),
-        false => route.queues.push(&binding.destination),
-    };
-    let all = || host.bindings(name, None).iter();
-    match routes_as.as_deref().unwrap_or(&exchange.kind) {
-        "direct" => keys.clone().flat_map(|key| host.bindings(name, Some(key))).for_each(&mut follow),
-        "topic" => {
-            all().filter(|it| keys.clone().any(|key| matches_topic(&it.key, key))).for_each(&mut follow);
-        }
-        "headers" => all()
-            .filter(|it| matches_headers(&stored(&it.arguments), message.properties.headers.as_ref()))
-            .for_each(&mut follow),
-        _ => all().for_each(&mut follow),
-    }
-    if route.queues.len() + pending.len() == found_before {
-        pending.extend(argument(ALTERNATE_EXCHANGE));
-    }
-}
 
-/// Whether a key matches a pattern in which `*` is one word and `#` any number of them. Only the last `#` is ever tried
-/// again, so no pattern takes longer than its words times those of the key.
-fn matches_topic(pattern: &str, key: &str) -> bool {
-    fn words(text: &str) -> impl Iterator<Item = &str> + Clone {
-        text.split('.').skip(text.is_empty().into())
-    }
-    let (mut pattern, mut key, mut retry) = (words(pattern), words(key), None);
-    loop {
-        let wanted = pattern.next();
-        if wanted == Some("#") {
-            retry = Some((pattern.clone(), key.clone()));
-            continue;
-        }
-        match (wanted, key.next(), &mut retry) {
-            (None, None, _) => return true,
-            (Some(wanted), Some(word), _) if wanted == "*" || wanted == word => {}
-            (_, Some(_), Some((after, rest))) => {
-                rest.next();
-                (pattern, key) = (after.clone(), rest.clone());
-            }
-            _ => return false,
-        }
-    }
-}
-
-fn matches_headers(arguments: &Table, headers: Option<&Table>) -> bool {
-    let mode = arguments.get("x-match").and_then(Value::as_str).unwrap_or("all");
-    let counts = |name: &str| name != "x-match" && (mode.ends_with("-with-x") || !name.starts_with("x-"));
-    let mut matches = arguments.0.iter().filter(|(name, _)| counts(name)).map(|(name, wanted)| {
-        headers
-            .and_then(|headers| headers.get(name))
-            .is_some_and(|value| *wanted == Value::Void || is_same(wanted, value))
-    });
-    if mode.starts_with("any") { matches.any(|it| it) } else { matches.all(|it| it) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::matches_topic;
-
-    #[test]
-    fn topic_patterns_match_whole_words() {
-        let matching = [
-            ("#", ""),
-            ("", ""),
-            ("a.#", "a"),
-            ("#.b", "a.a.b"),
-            ("a.*.c", "a..c"),
-            ("#.a.b.#.c", "a.a.b.c.c"),
-            ("*.#", "a"),
-        ];
-        let others = [
-            ("*", ""),
-            ("a.*", "a"),
-            ("a", "a.b"),
-            ("#.b", "a.b.c"),
-            ("a.#.b", "a"),
-            ("a*", "ab"),
-            ("", "a"),
-        ];
-        for (cases, expected) in [(matching, true), (others, false)] {
-            for (pattern, key) in cases {
-                assert_eq!(matches_topic(pattern, key), expected, "{pattern:?} and {key:?}");
+    async fn run(mut self) -> Result<Route<'a>, OverBudget> {
+        let (message, mut seen) = (self.message, BTreeSet::new());
+        self.visit(&message.exchange).await?;
+        while let Some(name) = self.pending.pop() {
+            if name != message.exchange && seen.insert(name.clone()) {
+                self.visit(&name).await?;
             }
         }
-        assert!(!matches_topic(&("#.".repeat(127) + "b"), &["a"; 128].join(".")));
+        self.route.queues.sort_unstable();
+        self.route.queues.dedup();
+        Ok(self.route)
     }
+
+    async fn visit(&mut self, name: &str) -> Result<(), OverBudget> {
+        let (host, keys) = (self.host, self.keys);
+        if name.is_empty() {
+            let queues = keys.iter().filter_map(|key| host.queues.get_key_value(*key));
+            self.route.queues.extend(queues.map(|(queue, _)| queue.as_str()));
+            return Ok(());
+        }
+        let Some(exchange) = exchange(Some(host), name) else { return Ok(()) };
+        self.budget.spend_on_arguments(&exchange.arguments).await;
+        let routes_as = (exchange.kind == DELAYED).then(|| argument(exchange, DELAYED_TYPE)).flatten();
+        self.route.is_delayed |= routes_as.is_some();
+        let found_before = self.found_count();
+        match routes_as.as_deref().unwrap_or(&exchange.kind) {
+            "direct" => {
+                self.budget.spend_on_key(keys.len()).await?;
+                keys.iter().for_each(|key| self.follow(host.bindings(name, Some(*key))));
+            }
+            "topic" => {
+                let matched = topic::matching(host.bindings(name, None), keys, &mut self.budget).await?;
+                matched.into_values().for_each(|bindings| self.follow(bindings));
+            }
+            "headers" => {
+                for binding in host.bindings(name, None) {
+                    self.budget.spend_on_arguments(&binding.arguments).await;
+                    if self.matches_headers(&stored(&binding.arguments)) {
+                        self.follow(std::slice::from_ref(binding));
+                    }
+                }
+            }
+            _ => self.follow(host.bindings(name, None)),
+        }
+        if self.found_count() == found_before {
+            self.pending.extend(argument(exchange, ALTERNATE_EXCHANGE));
+        }
+        Ok(())
+    }
+
+    fn found_count(&self) -> usize {
+        self.route.queues.len() + self.pending.len()
+    }
+
+    fn follow(&mut self, bindings: &'a [Binding]) {
+        for binding in bindings {
+            match binding.is_to_exchange {
+                true => self.pending.push(binding.destination.clone()),
+                false => self.route.queues.push(&binding.destination),
+            }
+        }
+    }
+
+    fn matches_headers(&mut self, arguments: &Table) -> bool {
+        let message = self.message;
+        let headers = &*self.headers.get_or_insert_with(|| headers_by_name(message));
+        let mode = arguments.get("x-match").and_then(Value::as_str).unwrap_or("all");
+        let counts = |name: &str| name != "x-match" && (mode.ends_with("-with-x") || !name.starts_with("x-"));
+        let mut matches = arguments.0.iter().filter(|(name, _)| counts(name)).map(|(name, wanted)| {
+            headers.get(name.as_str()).is_some_and(|value| *wanted == Value::Void || is_same(wanted, value))
+        });
+        if mode.starts_with("any") { matches.any(|it| it) } else { matches.all(|it| it) }
+    }
+}
+
+fn argument(exchange: &Exchange, name: &str) -> Option<String> {
+    stored(&exchange.arguments).get(name).and_then(Value::as_str).map(str::to_owned)
+}
+
+/// Of headers with the same name, the first counts.
+fn headers_by_name(message: &Message) -> BTreeMap<&str, &Value> {
+    let mut by_name = BTreeMap::new();
+    for (name, value) in message.properties.headers.iter().flat_map(|headers| &headers.0) {
+        by_name.entry(name.as_str()).or_insert(value);
+    }
+    by_name
 }

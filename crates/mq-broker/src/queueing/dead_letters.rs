@@ -132,7 +132,7 @@ impl Inner {
                     Ok(vec![self.publish_to_dead_letter_topic(of, item.offset, &death, record, topic)])
                 }
                 (Some(record), Destination::Exchange(exchange)) => {
-                    match self.route_dead_letter(image, exchange, &death, record) {
+                    match self.route_dead_letter(image, exchange, &death, record).await {
                         Ok(letter) => Ok(self.publish_dead_letter(&letter, &copies.stored_in).await),
                         Err(cause) => Err(cause),
                     }
@@ -221,10 +221,11 @@ impl Inner {
         let image = self.confirmed_image(caller).await.unwrap_or(image);
         let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: clock::wall_ms() };
         let mut receipts = Vec::new();
-        for record in
-            batch.records(usize::MAX).into_iter().flatten().flatten().skip(shortfall.stored_count as usize)
-        {
-            match self.route_dead_letter(&image, &exchange, &death, &record) {
+        let refused = Vec::from_iter(
+            batch.records(usize::MAX).into_iter().flatten().flatten().skip(shortfall.stored_count as usize),
+        );
+        for record in refused {
+            match self.route_dead_letter(&image, &exchange, &death, &record).await {
                 Ok(letter) => receipts.extend(self.publish_dead_letter_at_once(&letter)),
                 Err(cause) => self.queues.discards.add(quorum, queue, cause),
             }
