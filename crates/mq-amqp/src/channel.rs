@@ -22,6 +22,8 @@ pub(crate) struct Channel {
     pub(crate) ledger: Arc<Ledger>,
     /// By their tags.
     pub(crate) consumers: BTreeMap<String, Consumer>,
+    /// The tag of the latest consumer of direct replies, which may have ended.
+    pub(crate) reply_tag: Option<String>,
     /// What holds the locks of `basic.get`, by the ids of the topic and the queue.
     pub(crate) holders: BTreeMap<(TopicId, u64), Arc<Source>>,
     /// What an empty name of a queue stands for.
@@ -43,6 +45,7 @@ impl Channel {
         Channel {
             ledger: Arc::new(Ledger::new(number, client)),
             consumers: BTreeMap::new(),
+            reply_tag: None,
             holders: BTreeMap::new(),
             last_queue: None,
             published_count: None,
@@ -59,8 +62,9 @@ impl Channel {
         Ok(match *request {
             Method::ChannelOpen => return Err(CHANNEL_ERROR.because("second 'channel.open' seen")),
             Method::ChannelFlow { active } => {
-                self.is_flowing = active;
-                self.update_credit();
+                if std::mem::replace(&mut self.is_flowing, active) != active {
+                    self.update_credit();
+                }
                 Some(Method::ChannelFlowOk { active })
             }
             Method::BasicQos { prefetch_size: size @ 1.., .. } => {
@@ -68,8 +72,11 @@ impl Channel {
             }
             Method::BasicQos { prefetch_count, global, .. } => {
                 if !global {
+                    let before = self.prefetch.of_all();
                     self.prefetch.set(prefetch_count, !self.consumers.is_empty(), Instant::now());
-                    self.update_credit();
+                    if self.prefetch.of_all() != before {
+                        self.update_credit();
+                    }
                 }
                 // As in RabbitMQ, a prefetch for each consumer ends the shared one, but not the other way round.
                 self.shared_prefetch = if global { prefetch_count } else { 0 };
@@ -118,7 +125,8 @@ impl Channel {
         }
     }
 
-    /// Tells each consumer how many records it may hold.
+    /// Tells each consumer how many records it may hold. Only for a change that concerns all of them: otherwise starting
+    /// consumers would cost the square of their number.
     pub(crate) fn update_credit(&self) {
         for consumer in self.consumers.values() {
             consumer.allow(self.is_flowing, self.prefetch.of_running(consumer.wishes.prefetch));

@@ -59,14 +59,27 @@ impl Channel {
             wishes.prefetch = wishes.held_max().min(held_max(self.shared_prefetch));
         }
         if !no_wait {
-            client.outbox.send(self.ledger.channel, &Method::BasicConsumeOk { consumer_tag: tag.clone() });
+            client.outbox.send(self.ledger.channel, &Method::BasicConsumeOk { consumer_tag: tag });
         }
-        if let Some(prefetch) = self.prefetch.consumer_begins() {
-            self.consumers.values_mut().for_each(|running| running.wishes.prefetch = prefetch);
-        }
-        self.consumers.insert(tag, Consumer::start(Arc::clone(&self.ledger), feed, wishes, tasks));
-        self.update_credit();
+        self.add_consumer(Consumer::start(Arc::clone(&self.ledger), feed, wishes, tasks));
         Ok(())
+    }
+
+    fn add_consumer(&mut self, consumer: Consumer) {
+        let had_common_prefetch = self.prefetch.of_all().is_some();
+        match self.prefetch.consumer_begins() {
+            Some(prefetch) => {
+                self.consumers.values_mut().for_each(|running| running.wishes.prefetch = prefetch)
+            }
+            None if had_common_prefetch => self.update_credit(),
+            None => {}
+        }
+        consumer.allow(self.is_flowing, consumer.wishes.prefetch);
+        let tag = consumer.wishes.tag.clone();
+        if consumer.wishes.is_for_replies {
+            self.reply_tag = Some(tag.clone());
+        }
+        self.consumers.insert(tag, consumer);
     }
 
     async fn open_feed(

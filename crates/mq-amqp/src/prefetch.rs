@@ -48,12 +48,14 @@ impl Prefetch {
         self.count
     }
 
+    /// The prefetch of all running consumers; `None`: each has its own.
+    pub(crate) fn of_all(&self) -> Option<u16> {
+        matches!(self.reach, Reach::Tentative | Reach::Running).then_some(self.count)
+    }
+
     /// The prefetch of a running consumer that has begun with `own`.
     pub(crate) fn of_running(&self, own: u16) -> u16 {
-        match self.reach {
-            Reach::Later | Reach::Due(_) => own,
-            Reach::Tentative | Reach::Running => self.count,
-        }
+        self.of_all().unwrap_or(own)
     }
 
     /// A consumer begins. Returns the prefetch that the running ones have as their own from now on, if that changes.

@@ -19,7 +19,8 @@ const SEND_BYTES: usize = 64 << 10;
 impl Channel {
     /// The address behind [`DIRECT_REPLY_TO`].
     pub(crate) fn reply_address(&self) -> Option<&str> {
-        self.consumers.values().map(|it| &it.wishes).find(|it| it.is_for_replies).map(|it| it.queue.as_str())
+        let wishes = &self.consumers.get(self.reply_tag.as_ref()?)?.wishes;
+        wishes.is_for_replies.then_some(wishes.queue.as_str())
     }
 
     /// Checks that the channel may begin to consume replies.

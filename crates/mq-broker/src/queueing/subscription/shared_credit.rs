@@ -40,7 +40,11 @@ impl SharedCredit {
 
     pub(super) fn join(&self, member: &Arc<Shared>) {
         let members = &mut lock(&self.0.state).members;
-        members.retain(|other| other.strong_count() > 0);
+        // Ended members are removed only when the list is full, or each join would look at all members.
+        if members.len() == members.capacity() {
+            members.retain(|other| other.strong_count() > 0);
+            members.reserve(members.len());
+        }
         members.push(Arc::downgrade(member));
     }
 
