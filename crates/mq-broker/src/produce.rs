@@ -26,9 +26,6 @@ use tokio::time::{Instant, timeout_at};
 /// The longest time until a batch must be acknowledged.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What Kafka's clients send for a record without a timestamp.
-const NO_TIMESTAMP: i64 = -1;
-
 /// The deadline of a batch with this timeout.
 pub(crate) fn deadline_after(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(TIMEOUT_MAX)
@@ -249,7 +246,7 @@ impl Inner {
             decompressed_bytes_max: self.limits.decompressed_bytes_max,
         };
         let checked = validate_in(transaction, batch, &options).map_err(batch_error)?;
-        check_timestamps(batch, topic, options.decompressed_bytes_max)?;
+        check_timestamps(&checked, topic)?;
         let Some(compression) = topic.compression else { return Ok(checked) };
         if batch.compression().map_err(batch_error)? == compression {
             return Ok(checked);
@@ -260,16 +257,16 @@ impl Inner {
 }
 
 /// Checks the topic's limits on how far timestamps may be from the broker's clock.
-fn check_timestamps(batch: &Batch, topic: &TopicConfig, decompressed_bytes_max: usize) -> Result<(), Error> {
+fn check_timestamps(batch: &ValidatedBatch, topic: &TopicConfig) -> Result<(), Error> {
     if topic.timestamp_behind_ms_max.is_none() && topic.timestamp_ahead_ms_max.is_none() {
         return Ok(());
     }
+    let Some(timestamps_ms) = batch.timestamps_ms() else { return Ok(()) };
     let now_ms = crate::clock::wall_ms();
     let earliest_ms = topic.timestamp_behind_ms_max.map_or(i64::MIN, |ms| now_ms.saturating_sub(ms));
     let latest_ms = topic.timestamp_ahead_ms_max.map_or(i64::MAX, |ms| now_ms.saturating_add(ms));
-    for record in batch.records(decompressed_bytes_max).map_err(batch_error)? {
-        let timestamp_ms = record.map_err(batch_error)?.timestamp_ms;
-        if timestamp_ms != NO_TIMESTAMP && !(earliest_ms..=latest_ms).contains(&timestamp_ms) {
+    for timestamp_ms in [*timestamps_ms.start(), *timestamps_ms.end()] {
+        if !(earliest_ms..=latest_ms).contains(&timestamp_ms) {
             let side = if timestamp_ms < earliest_ms { "before" } else { "after" };
             let problem = format!(
                 "{timestamp_ms} is {} ms {side} the broker's time, more than the topic's \

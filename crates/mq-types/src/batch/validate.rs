@@ -8,9 +8,10 @@ mod slice;
 use super::record::{self, RecordReader};
 use super::records::decompression_error;
 use super::{Batch, BatchError, Provenance, RecordError};
-use crate::timestamp::is_timestamp_ms;
+use crate::timestamp::{NO_TIMESTAMP, is_timestamp_ms};
 use crate::{Compression, crc32c::crc32c};
 use std::io::{self, BufRead, BufReader};
+use std::ops::RangeInclusive;
 
 /// The size of the buffer for decompressed data.
 const WINDOW_BYTES: usize = 16 * 1024;
@@ -53,6 +54,9 @@ struct CheckedRecords {
     size_bytes: u64,
     lacks_key: bool,
     exceeds_first_level: bool,
+    /// Above `latest_ms` while no record has had a timestamp.
+    earliest_ms: i64,
+    latest_ms: i64,
 }
 
 impl ValidatedBatch {
@@ -79,6 +83,11 @@ impl ValidatedBatch {
     /// Whether every record has a key, as compacted topics demand.
     pub fn has_all_keys(&self) -> bool {
         !self.records.lacks_key
+    }
+
+    /// From the earliest timestamp of a record to the latest; `None`: no record has one.
+    pub fn timestamps_ms(&self) -> Option<RangeInclusive<i64>> {
+        Some(self.records.earliest_ms..=self.records.latest_ms).filter(|range| !range.is_empty())
     }
 
     /// Whether the batch has larger headers, or a larger window of zstd, than brokers of level 1 can handle.
@@ -179,7 +188,11 @@ impl RecordChecker {
             record_count: batch.record_count(),
             base_timestamp_ms: batch.base_timestamp_ms(),
             headers_max_count: options.headers_max_count(),
-            checked: CheckedRecords::default(),
+            checked: CheckedRecords {
+                earliest_ms: i64::MAX,
+                latest_ms: i64::MIN,
+                ..CheckedRecords::default()
+            },
         }
     }
 
@@ -194,6 +207,10 @@ impl RecordChecker {
         let timestamp_ms = self.base_timestamp_ms.saturating_add(parsed.timestamp_delta_ms);
         if !is_timestamp_ms(timestamp_ms) {
             return Err(RecordError::Timestamp { timestamp_ms }.into());
+        }
+        if timestamp_ms != NO_TIMESTAMP {
+            self.checked.earliest_ms = self.checked.earliest_ms.min(timestamp_ms);
+            self.checked.latest_ms = self.checked.latest_ms.max(timestamp_ms);
         }
         self.checked.lacks_key |= parsed.key.is_none();
         self.checked.exceeds_first_level |= parsed.headers_count > FIRST_LEVEL_HEADERS_MAX_COUNT
