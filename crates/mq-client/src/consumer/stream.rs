@@ -149,7 +149,8 @@ impl Stream {
         };
         let check_at = Instant::now() + PROBE_DELAY;
         self.call = Some(Call { broker, actions, responses, has_joined: false, check_at });
-        // Sent only now: a broker that wakes up to a call that was given up would fence the present one with it.
+        self.subscribe.stream_number += 1;
+        // Sent only now: a broker that wakes up to a call that was given up would join with it.
         self.send(Some(Action::Subscribe(self.subscribe.clone())));
         Ok(Received::Nothing)
     }
@@ -167,7 +168,7 @@ impl Stream {
         self.retry_at = Instant::now() + pause;
         let may_retry = match error.reason() {
             ErrorReason::UnknownMember | ErrorReason::ResponsesNotRead | ErrorReason::InstanceInUse => true,
-            // Only this consumer uses its member id, so a call that it has given up has joined late.
+            // Only this consumer uses its member id, so a call that it has given up has joined late, as level 1 allows.
             ErrorReason::FencedEpoch => true,
             _ => error.may_pass(),
         };

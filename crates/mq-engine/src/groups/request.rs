@@ -238,6 +238,9 @@ pub struct Profile {
     /// The user who is logged in, which the broker fills in; empty: none. No other user can act as this member.
     #[prost(string, tag = "7")]
     pub user: String,
+    /// The client's number for this session; 0: none. A session with a lower number cannot take the member's place.
+    #[prost(uint64, tag = "8")]
+    pub session_number: u64,
 }
 
 impl Profile {

@@ -396,3 +396,15 @@ async fn a_member_begins_only_when_no_transaction_has_staged_its_offset() {
     assert_eq!(member.assigned(1).await, [(0, 2)]);
     assert_eq!(member.values().await, ["c"]);
 }
+
+#[tokio::test]
+async fn a_stream_with_a_lower_number_leaves_its_successor_alone() {
+    let running = with_topic(1).await;
+    let numbered = |stream_number| Subscribe { member_id: "m".into(), stream_number, ..subscribe() };
+    let mut successor = join(&running, numbered(2)).await;
+    successor.assigned(1).await;
+    let late = join(&running, numbered(1)).await;
+    assert_eq!(late.failure().await, "FENCED_EPOCH");
+    running.append("t", 0, &["a"]).await;
+    assert_eq!(successor.values().await, ["a"]);
+}

@@ -1,14 +1,16 @@
 //! Members join, change their subscription, leave and are removed.
 
-use super::Leader;
 use super::classic::mismatch;
+use super::{Leader, fenced};
 use crate::api::Error;
+use crate::controller::Feature;
 use crate::groups::command::{Fact, FirstSubscribed, Member, Removal};
 use crate::groups::group::{Group, NAME_BYTES};
 use crate::groups::subscription::compile;
 use crate::groups::validate::invalid;
 use crate::groups::{GroupDescription, Heartbeat, Leave, Profile, RemoveMember, Subscription};
 use crate::turn::NO_LEADER_RETRY_MS;
+use mq_types::Level;
 use std::collections::BTreeSet;
 
 /// How many different subscriptions the members of a group may have. A rebalance resolves each.
@@ -17,6 +19,8 @@ pub(super) const SUBSCRIPTIONS_MAX: usize = 256;
 const PATTERNS_MAX: usize = 16;
 /// After so many epochs nobody can join a group. The remaining epochs are for the members that it has.
 const EPOCHS_MAX: i32 = i32::MAX - (1 << 24);
+/// [`Profile::session_number`]. An older replica would not store it.
+const SESSION_NUMBERS: Feature = Feature { name: "the number of a member's stream", level: Level::SECOND };
 
 impl Leader {
     pub(super) fn join(&mut self, heartbeat: &Heartbeat) -> Result<(), Error> {
@@ -30,6 +34,14 @@ impl Leader {
         }
         if profile.rebalance_timeout_ms == 0 {
             profile.rebalance_timeout_ms = self.options.rebalance_timeout_ms;
+        }
+        if !self.image.has(SESSION_NUMBERS) {
+            profile.session_number = 0;
+        }
+        if let Ok(state) = self.member(group, id)
+            && (1..state.member.profile.session_number).contains(&profile.session_number)
+        {
+            return Err(fenced(state, "has joined on a stream with a higher stream_number"));
         }
         let predecessor = self.predecessor(group, id, &profile)?;
         let known = self.member(group, id).ok().map(|state| &*state.member);

@@ -113,6 +113,25 @@ fn a_new_session_keeps_the_partitions_and_fences_the_old_one() {
 }
 
 #[test]
+fn a_late_join_with_a_lower_number_fences_nobody() {
+    let numbered = |session, session_number| Heartbeat {
+        session,
+        profile: Profile { session_number, ..Profile::default() },
+        ..join("x")
+    };
+    let mut groups = Groups::single().with_x();
+    assert_eq!(groups.send(numbered(8, 2)), "3: a0 a1");
+    groups.restart(0);
+    groups.pass(1_000);
+    assert_eq!(groups.send(numbered(7, 1)), "FENCED_EPOCH");
+    assert_eq!(groups.send(Heartbeat { session: 8, ..beat("x", 3, &[0, 1]) }), "3");
+    assert_eq!([groups.send(numbered(9, 3)), groups.send(numbered(10, 0))], ["4: a0 a1", "5: a0 a1"]);
+
+    let mut groups = Groups::start_at(Level::FIRST, 1, Options::default()).with_x();
+    assert_eq!([groups.send(numbered(8, 2)), groups.send(numbered(7, 1))], ["3: a0 a1", "4: a0 a1"]);
+}
+
+#[test]
 fn a_static_member_is_succeeded_without_a_rebalance_once_it_has_left_or_its_lease_is_over() {
     let mut groups = Groups::single();
     groups.send(join_static("x"));

@@ -107,6 +107,7 @@ impl Membership {
             rack: subscribe.rack,
             session_timeout_ms: not_negative("session_timeout_ms", subscribe.session_timeout_ms)?,
             rebalance_timeout_ms: not_negative("rebalance_timeout_ms", subscribe.rebalance_timeout_ms)?,
+            session_number: not_negative("stream_number", subscribe.stream_number)?,
             ..Profile::default()
         };
         let id =
