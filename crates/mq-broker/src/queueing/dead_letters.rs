@@ -94,7 +94,7 @@ impl Inner {
             let mut dead = self.read_selected(caller, of, Selection::Dead, from).await?;
             let Some(until) = dead.last().map(|(item, _)| item.offset + 1) else { return Ok(()) };
             // Consumers give up records in any order. The others die by offset, which no clock can upset.
-            let has_failed = |death: &Death| matches!(death.cause(), Cause::Rejected | Cause::Exhausted);
+            let has_failed = |death: &Death| death.cause().is_failure();
             if dead.iter().any(|(item, _)| item.death.as_ref().is_some_and(has_failed)) {
                 dead.sort_by_key(|(item, _)| item.death.as_ref().map(|death| death.at_ms));
             }

@@ -72,6 +72,11 @@ pub enum Cause {
 }
 
 impl Cause {
+    /// Whether the record has died of a delivery that has failed.
+    pub fn is_failure(self) -> bool {
+        matches!(self, Cause::Rejected | Cause::Exhausted)
+    }
+
     /// The cause as RabbitMQ calls it in `x-death`.
     pub fn name(self) -> &'static str {
         match self {
@@ -124,7 +129,7 @@ impl Status {
             Change::Wake(_) if mq_types::planted!("attempts_reset") => Status { attempts: 0, ..ready },
             Change::Wake(_) => ready,
             Change::Bury(death) => {
-                let has_failed = matches!(death.cause(), Cause::Rejected | Cause::Exhausted);
+                let has_failed = death.cause().is_failure();
                 Status { death: Some(Box::new(death.clone())), ..delivered(has_failed, has_failed) }
             }
             Change::Redrive(()) => Status { attempts: 0, was_redriven: true, ..ready },

@@ -1,13 +1,14 @@
 //! Acks, and the changes that operators make: what becomes of records that were delivered, or never will be.
 //!
 //! An ack that comes after its lock has ended still counts, unless another consumer holds the record by then. So an ack
-//! may be repeated, also at the next leader.
+//! may be repeated, also at the next leader. The token of such an ack cannot be checked, so it counts only for a record
+//! that may have been delivered.
 
 use super::Surroundings;
 use super::queue::Queue;
 use super::taken::{Hold, Lock};
 use crate::api::Error;
-use crate::queues::backlog::END;
+use crate::queues::backlog::{END, Status};
 use crate::queues::order::{Change, Deferral};
 use crate::queues::{Ack, Acknowledge, Cause, RETURNS_COUNT, Token, Tokens, Verdict};
 use mq_types::Offset;
@@ -55,6 +56,11 @@ impl Queue {
         };
         let status = lock.is_none().then(|| backlog.status(offset)).flatten();
         match (verdict, lock) {
+            (Verdict::Accept | Verdict::Reject, None)
+                if status.is_some_and(|status| !self.takes_late_acks(offset, status)) =>
+            {
+                return false;
+            }
             (Verdict::Accept, _) => {
                 if let Some(known) = taken.and_then(|taken| taken.known).filter(|_| lock.is_some()) {
                     let age_ms = around.turn.now.wall_ms.saturating_sub(known.appended_at_ms);
@@ -86,6 +92,14 @@ impl Queue {
             (Verdict::Release | Verdict::Return | Verdict::Unsent, None) => {}
         }
         true
+    }
+
+    /// Whether a worker may have a token for this record, which is not locked.
+    fn takes_late_acks(&self, offset: u64, status: &Status) -> bool {
+        let hold = self.taken.get(offset).map(|taken| taken.hold);
+        status.was_delivered
+            || matches!(hold, Some(Hold::Changing { takes_acks: true, .. }))
+            || (offset < self.inherited_mark && status.due_ms.is_none())
     }
 
     pub(super) fn lock_of(&self, token: Token) -> Option<&Lock> {

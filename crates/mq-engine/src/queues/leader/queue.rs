@@ -230,7 +230,12 @@ impl Queue {
     /// Orders a change of a record that is not settled, and takes the record until the order is applied.
     pub(super) fn change(&mut self, offset: u64, change: Change, around: &mut Surroundings<'_>) {
         let returns = matches!(change, Change::Sort(_) | Change::Defer(Deferral { due_ms: None, .. }));
-        self.hold(offset, Hold::Changing { entry: around.entry, returns }, around);
+        let takes_acks = match &change {
+            Change::Defer(deferral) => deferral.was_delivered,
+            Change::Bury(death) => death.cause().is_failure(),
+            other => *other == Change::Settle(()),
+        };
+        self.hold(offset, Hold::Changing { entry: around.entry, returns, takes_acks }, around);
         if matches!(change, Change::Defer(Deferral { due_ms: None, .. })) {
             self.last_return = around.entry;
         }

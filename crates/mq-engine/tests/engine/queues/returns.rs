@@ -3,7 +3,9 @@
 use super::credit::{offsets, prefetch};
 use super::{PLAIN, Queue};
 use mq_engine::Input;
-use mq_engine::queues::{Ack, Acknowledge, LEASE_MS, Operation, Presence, Pull, Role, Token, Verdict};
+use mq_engine::queues::{
+    Ack, Acknowledge, DELIVER_AT_HEADER, LEASE_MS, Operation, Presence, Pull, Role, Token, Verdict,
+};
 use mq_types::BrokerId;
 
 impl Queue {
@@ -125,6 +127,23 @@ fn a_locked_record_is_not_settled_without_its_secret() {
     let token = queue.pulled(id).unwrap().deliveries[0].token;
     assert_eq!(queue.ack(Verdict::Accept, &[Token { secret: 0, ..token }]), 1);
     assert_eq!((queue.ack(Verdict::Accept, &[token]), queue.counts()), (0, [0; 4]));
+}
+
+#[test]
+fn a_late_ack_counts_only_for_a_record_that_may_have_been_delivered() {
+    let mut queue = Queue::with(&[("lock.ms", "100")]);
+    queue.send(&[PLAIN; 3]);
+    queue.send_with(DELIVER_AT_HEADER, i64::MAX);
+    let tokens = queue.pull(2);
+    queue.broker.pass(200);
+    let made_up = [2, 3].map(|offset| Token { offset, ..tokens[0] });
+    assert_eq!([queue.ack(Verdict::Accept, &made_up), queue.ack(Verdict::Reject, &made_up)], [2, 2]);
+    assert_eq!((queue.ack(Verdict::Accept, &tokens[..1]), queue.counts()), (0, [1, 0, 2, 0]));
+
+    queue.broker = queue.broker.crash();
+    queue.broker.settle();
+    assert_eq!(queue.ack(Verdict::Accept, &[tokens[1], made_up[1]]), 1);
+    assert_eq!(queue.counts(), [1, 0, 1, 0], "the delayed record stays");
 }
 
 #[test]
