@@ -185,11 +185,7 @@ impl Partition {
         if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
         }
-        if let Some((room, group)) = self.queues.room(builder.next_offset())
-            && room < u64::from(batch.record_count())
-        {
-            return Err(Error::QueueFull { group: group.to_owned(), room });
-        }
+        self.queues.check_room(batch.record_count(), builder.next_offset(), now_ms)?;
         check_in_flight(in_flight_bytes, size_bytes, turn)?;
         check_condition(produce, builder)?;
         Ok(Verdict::Append)

@@ -164,6 +164,12 @@ impl Leader {
         open.chain(unopened).min()
     }
 
+    /// Until when the room of a queue may grow, because the consumers of the last leader are yet to tell their credit.
+    pub(super) fn room_unknown_until_ms(&self) -> Option<u64> {
+        let refusing = self.queues.values().filter(|queue| queue.config.refuses_overflow);
+        refusing.filter_map(|queue| queue.sheds_from_ms).max()
+    }
+
     /// An entry of this term was applied to the state.
     pub(super) fn applied(
         &mut self,

@@ -23,6 +23,8 @@ use std::ops::Range;
 const FIRST_CONTEXT: u64 = 1 << 62;
 /// Records are appended again if their queue needs no more than one in so many of the log.
 const PINNING_ONE_IN: u64 = 4;
+/// How soon a producer should try again while a new leader does not know the room of a queue, in ms.
+const UNKNOWN_ROOM_RETRY_MS: u32 = 100;
 
 /// The queues of one replica.
 #[derive(Default)]
@@ -230,10 +232,26 @@ impl Queues {
         }
     }
 
-    /// How many more records the fullest of the queues takes that refuse what exceeds their length, and that queue's
-    /// name. `next_offset`: that of the next record, counting those that are not committed.
-    pub(crate) fn room(&self, next_offset: Offset) -> Option<(u64, &str)> {
-        self.leader.as_ref()?.room(&self.state, next_offset.0)
+    /// Checks that the queues which refuse what exceeds their length have room for so many records. `next_offset`: that
+    /// of the next record, counting those that are not committed.
+    pub(crate) fn check_room(
+        &self,
+        record_count: u32,
+        next_offset: Offset,
+        now_ms: u64,
+    ) -> Result<(), Error> {
+        let Some(leader) = &self.leader else { return Ok(()) };
+        let fullest = leader.room(&self.state, next_offset.0);
+        let Some((room, group)) = fullest.filter(|(room, _)| *room < u64::from(record_count)) else {
+            return Ok(());
+        };
+        // A refusal is final for AMQP's publishers, and a consumer may be free.
+        if leader.room_unknown_until_ms().is_some_and(|until_ms| now_ms < until_ms) {
+            let problem =
+                format!("queue {group:?} may be full; its new leader waits to hear of its consumers");
+            return Err(Error::Overloaded { problem, retry_after_ms: UNKNOWN_ROOM_RETRY_MS });
+        }
+        Err(Error::QueueFull { group: group.to_owned(), room })
     }
 
     /// The control entry that announces a batch with copies of these records, by ascending offset.

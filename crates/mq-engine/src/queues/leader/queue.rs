@@ -18,7 +18,8 @@ use std::collections::{BTreeSet, VecDeque};
 
 /// For how long a new leader delivers nothing if its predecessor may have, in ms. Consumers name their locks meanwhile.
 const GRACE_MS: u64 = 500;
-/// For how long a new leader drops nothing if its predecessor had consumers, in ms. They tell their credit meanwhile.
+/// For how long a new leader drops and refuses nothing if its predecessor had consumers, in ms. They tell their credit
+/// meanwhile.
 const SHEDDING_GRACE_MS: u64 = 1_000;
 /// How many runs of parked records one turn wakes at most.
 const WAKES_PER_TURN_MAX_COUNT: usize = 16_384;

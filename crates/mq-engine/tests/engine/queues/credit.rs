@@ -171,6 +171,26 @@ fn a_consumer_has_its_credit_at_the_next_leader() {
 }
 
 #[test]
+fn a_new_leader_calls_its_queue_full_only_after_its_consumers_could_tell_their_credit() {
+    let mut queue = Queue::with(&[("length.max", "1"), ("overflow", "refuse")]);
+    let mut holder = queue.subscribe(1, prefetch(2), 0);
+    queue.send(&[PLAIN]);
+    queue.take(&mut holder, 1);
+    queue.broker = queue.broker.crash();
+    queue.broker.settle();
+    assert!(matches!(queue.append(batch(&[PLAIN])), Err(Error::Overloaded { .. })));
+    for _ in 0..2 {
+        let presence = Some(holder.presence(Role::Subscriber));
+        let id =
+            queue.ask(Operation::Pull(Pull { presence, prefetch: Some(prefetch(2)), ..Pull::default() }));
+        queue.got(&mut holder, id);
+    }
+    queue.send(&[PLAIN; 2]);
+    queue.broker.pass(1_000);
+    assert!(matches!(queue.append(batch(&[PLAIN])), Err(Error::QueueFull { room: 0, .. })));
+}
+
+#[test]
 fn a_new_prefetch_ends_the_waiting_pull_and_outdates_a_late_one() {
     let mut queue = Queue::with(&[]);
     let mut holder = queue.subscribe(1, prefetch(100), 0);
