@@ -98,8 +98,11 @@ impl Inner {
             if dead.iter().any(|(item, _)| item.death.as_ref().is_some_and(has_failed)) {
                 dead.sort_by_key(|(item, _)| item.death.as_ref().map(|death| death.at_ms));
             }
-            // A dead letter without a route is discarded, and its queue may have been declared a moment ago.
-            let image = self.confirmed_image(caller).await?;
+            // An exchange discards a dead letter without a route, and its queue may have been declared a moment ago.
+            let image = match QueueConfig::dead_letter_topic(of.queue.configs()) {
+                Some(_) => self.images.current(),
+                None => self.confirmed_image(caller).await?,
+            };
             let Some(destination) = Destination::of(&image, &of.queue).transpose()? else { return Ok(()) };
             let ids = record_id(of, from)..record_id(of, until);
             let earlier = lock(&self.queues.partly_passed.0).extract_if(ids, |_, _| true).collect();
@@ -218,14 +221,15 @@ impl Inner {
             Some((exchange, topic.partitions.get(partition as usize)?.quorum, queue))
         });
         let Some((exchange, quorum, queue)) = found else { return answer(shortfall) };
+        // Records that cannot be read are refused and counted, as by a queue that makes no dead letters of them.
+        let Ok(Ok(records)) = batch.records(usize::MAX).map(Iterator::collect::<Result<Vec<_>, _>>) else {
+            return answer(shortfall);
+        };
         let image = self.confirmed_image(caller).await.unwrap_or(image);
         let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: clock::wall_ms() };
         let mut receipts = Vec::new();
-        let refused = Vec::from_iter(
-            batch.records(usize::MAX).into_iter().flatten().flatten().skip(shortfall.stored_count as usize),
-        );
-        for record in refused {
-            match self.route_dead_letter(&image, &exchange, &death, &record).await {
+        for record in records.iter().skip(shortfall.stored_count as usize) {
+            match self.route_dead_letter(&image, &exchange, &death, record).await {
                 Ok(letter) => receipts.extend(self.publish_dead_letter_at_once(&letter)),
                 Err(cause) => self.queues.discards.add(quorum, queue, cause),
             }
