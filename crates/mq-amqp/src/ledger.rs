@@ -116,7 +116,7 @@ impl Ledger {
         let expires_at = Instant::now() + Duration::from_millis(lock_ms.into());
         let origin = Arc::new(Origin { source: Arc::clone(source), from: from.clone(), lock_ms, expires_at });
         let outgoing = records.iter().map(|(delivery, record)| {
-            let mut message = Message::of_record(record, &source.queue.name);
+            let mut message = Message::of_record(record, &source.queue.name, source.queue.stamp);
             if source.queue.is_quorum && delivery.is_redelivered {
                 set_counts(message.properties.headers.get_or_insert_default(), delivery);
             }

@@ -37,6 +37,7 @@ pub(crate) struct Cursor {
     partition: ResolvedPartition,
     next: Offset,
     filter: Option<Filter>,
+    stamp: Option<i64>,
     _followed: FollowedPartitions,
 }
 
@@ -94,7 +95,14 @@ impl Cursor {
                 Start::At(offset) => offset.min(found.offset),
             };
             let filter = Filter::of(arguments);
-            Ok(Cursor { broker, partition, next: next.max(found.log_start), filter, _followed: followed })
+            Ok(Cursor {
+                broker,
+                partition,
+                next: next.max(found.log_start),
+                filter,
+                stamp: queue.stamp,
+                _followed: followed,
+            })
         };
         opening.await.map_err(|error| of_consumer(&error, &described))
     }
@@ -128,8 +136,10 @@ impl Cursor {
             && let Ok(place) = Arc::clone(places).try_acquire_owned()
             && let Some((record, _)) = fetched.next_record()?
         {
-            let (next, next_bytes) =
-                (outgoing_of(&record, task, place), size_of_record(&record) + DELIVERY_OVERHEAD_BYTES);
+            let (next, next_bytes) = (
+                outgoing_of(&record, task, self.stamp, place),
+                size_of_record(&record) + DELIVERY_OVERHEAD_BYTES,
+            );
             read_bytes += next_bytes;
             if self.filter.as_ref().is_none_or(|filter| filter.takes(&next.message)) {
                 size_bytes += next_bytes;
@@ -161,8 +171,8 @@ fn size_of_record(record: &Record) -> usize {
     headers.chain(&record.key).chain(&record.value).map(Bytes::len).sum()
 }
 
-fn outgoing_of(record: &Record, task: &Task, place: OwnedSemaphorePermit) -> Outgoing {
-    let mut message = Message::of_record(record, &task.wishes.queue);
+fn outgoing_of(record: &Record, task: &Task, stamp: Option<i64>, place: OwnedSemaphorePermit) -> Outgoing {
+    let mut message = Message::of_record(record, &task.wishes.queue, stamp);
     message.properties.headers.get_or_insert_default().set(OFFSET_NAME, Value::I64(record.offset.0 as i64));
     let held = (!task.wishes.no_ack).then_some(Held::Place { _permit: place });
     Outgoing { message, is_redelivered: false, held }

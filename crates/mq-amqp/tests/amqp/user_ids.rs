@@ -1,8 +1,8 @@
 //! No way into a queue forges the property `user_id`.
 
-use crate::client::{Client, consume, declare};
+use crate::client::{Client, consume, declare, publish};
 use crate::logins::start_secured;
-use mq_amqp_wire::Properties;
+use mq_amqp_wire::{Properties, Value};
 use mq_broker::access::{Change, Operation, Resource, ResourceType, Rule, Rules};
 use mq_broker::api::{Acks, Error};
 use mq_broker::auth::Credentials;
@@ -38,6 +38,18 @@ pub(crate) async fn produce(
     producer.produce(produce, WhenFull::Wait).await?.outcome().await.map(drop)
 }
 
+pub(crate) async fn create_topic(session: &BrokerSession, name: &str, partition_count: u32) {
+    let create = Request::CreateTopic {
+        name: name.to_owned(),
+        topic_id: session.new_topic_id(),
+        partition_count: Some(partition_count),
+        replication_factor: None,
+        configs: Default::default(),
+        validate_only: false,
+    };
+    session.change_metadata(create).await.unwrap();
+}
+
 #[tokio::test]
 async fn only_an_administrator_produces_another_users_id() {
     let running = start_secured(None).await;
@@ -69,15 +81,7 @@ async fn only_an_administrator_produces_another_users_id() {
     }
 
     // A topic without an AMQP queue takes any header. Its dead letters lose the claim.
-    let create = Request::CreateTopic {
-        name: "q2".to_owned(),
-        topic_id: local.new_topic_id(),
-        partition_count: Some(1),
-        replication_factor: None,
-        configs: Default::default(),
-        validate_only: false,
-    };
-    local.change_metadata(create).await.unwrap();
+    create_topic(&local, "q2", 1).await;
     let set = [("dead.letter.topic", "q"), ("length.max", "0")]
         .map(|(key, value)| (key.to_owned(), value.to_owned()));
     local.configure_queue("q2", "workers", set.into(), Vec::new()).await.unwrap();
@@ -85,4 +89,35 @@ async fn only_an_administrator_produces_another_users_id() {
     consumer.ok(&consume("q", true, &[])).await;
     let properties = consumer.delivery().await.properties;
     assert_eq!((properties.user_id, properties.app_id), (None, Some("app".into())));
+}
+
+#[tokio::test]
+async fn a_record_from_before_the_declaration_loses_its_user_id() {
+    let running = start_secured(None).await;
+    let local = running.local();
+    let to_dead: [(&str, Value); 3] = [
+        ("x-max-length", Value::U8(0)),
+        ("x-dead-letter-exchange", "".into()),
+        ("x-dead-letter-routing-key", "dead".into()),
+    ];
+    let stream: [(&str, Value); 1] = [("x-queue-type", "stream".into())];
+    let from_first: [(&str, Value); 1] = [("x-stream-offset", "first".into())];
+    for (name, arguments, reading) in [
+        ("plain", &[][..], consume("plain", true, &[])),
+        ("stream", &stream[..], consume("stream", false, &from_first)),
+        ("full", &to_dead[..], consume("dead", true, &[])),
+    ] {
+        create_topic(&local, name, 1).await;
+        claim(&local, name, "ada").await.unwrap();
+        let mut admin =
+            Client::connect(running.address).await.log_in("PLAIN", b"\0admin\0correct horse").await.unwrap();
+        admin.ok(&declare("dead", false, &[])).await;
+        admin.ok(&declare(name, false, arguments)).await;
+        let own = Properties { user_id: Some("admin".into()), ..Properties::default() };
+        admin.send_message(&publish("", name, false), &own, b"");
+        admin.ok(&reading).await;
+        let earlier = admin.delivery().await.properties;
+        assert_eq!((earlier.user_id, earlier.app_id), (None, Some("app".into())), "{name}");
+        assert_eq!(admin.delivery().await.properties.user_id, own.user_id, "{name}");
+    }
 }

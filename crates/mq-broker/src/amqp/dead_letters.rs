@@ -19,6 +19,7 @@ use std::sync::Arc;
 pub(crate) struct DeadLetterExchange {
     host: String,
     queue: String,
+    stamp: Option<i64>,
     exchange: String,
     /// Replaces the routing keys of each dead letter.
     key: Option<String>,
@@ -39,11 +40,13 @@ impl DeadLetterExchange {
     /// That of the AMQP queue on this topic, if it has one.
     pub(crate) fn of(image: &Image, topic: &Topic) -> Option<DeadLetterExchange> {
         let info = topic.queues.get(DeclaredQueue::GROUP)?;
-        let arguments = stored(&image.declared_queue(topic)?.arguments);
+        let declared = image.declared_queue(topic)?;
+        let arguments = stored(&declared.arguments);
         let text = |name| arguments.get(name).and_then(Value::as_str);
         Some(DeadLetterExchange {
             host: info.amqp_host.clone()?,
             queue: info.amqp_name.clone(),
+            stamp: declared.stamp,
             exchange: text(DEAD_LETTER_EXCHANGE)?.to_owned(),
             key: text(DEAD_LETTER_KEY).map(str::to_owned),
             // RabbitMQ's conditions. A queue that drops its head would fill up with dead letters instead.
@@ -65,7 +68,8 @@ impl Inner {
         record: &'a Record,
     ) -> Result<DeadLetter<'a>, DiscardCause> {
         let host = image.topology.hosts.get(&by.host).ok_or(DiscardCause::NoRoute)?;
-        let (mut message, mut notes) = (Message::whole(record, &by.queue), Notes::of_record(record));
+        let (mut message, mut notes) =
+            (Message::whole(record, &by.queue, by.stamp), Notes::of_record(record));
         if let Some(headers) = &mut message.properties.headers {
             headers.remove("BCC");
             // As in RabbitMQ, a message that a client publishes again begins a new history.

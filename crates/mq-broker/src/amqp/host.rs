@@ -4,7 +4,7 @@
 //! controller.
 
 use super::arguments::{self, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, QueueType};
-use super::{AmqpQueue, Counts, QueueDeclaration, Refusal, stored, topic_name};
+use super::{AmqpQueue, Counts, QueueDeclaration, Refusal, stored, topic_name, user_ids};
 use crate::api::Error;
 use crate::forward::{Caller, WRONG_REPLY};
 use crate::{BrokerSession, ResolvedQueue};
@@ -135,6 +135,7 @@ impl VirtualHost {
             owner: declared.is_exclusive.then_some(self.owner),
             arguments: declared.arguments.to_bytes(),
             has_adopted_topic: adopted.is_some(),
+            stamp: adopted.and_then(|_| user_ids::new_stamp(&image, self.session.session())),
         };
         Ok(Declare { queue, topic, ..planned })
     }
@@ -214,6 +215,7 @@ impl VirtualHost {
             is_stream: kind == QueueType::Stream,
             is_quorum: kind == QueueType::Quorum,
             is_auto_delete: declared.is_auto_delete,
+            stamp: declared.stamp,
         })
     }
 

@@ -10,11 +10,20 @@ use mq_types::batch::{NewRecord, Record};
 pub(super) const AMQP_HEADER: &str = "mq-amqp";
 /// The header with a message's [`Notes`], as a table. Most messages have none.
 const NOTES_HEADER: &str = "mq-amqp-notes";
+/// The header with the stamp of the queue, as decimal text: see `user_ids`. Only messages with a `user_id` need it.
+const STAMP_HEADER: &str = "mq-amqp-stamp";
 /// The header in which a dead letter keeps a key that cannot be a routing key.
 const DEAD_KEY_HEADER: &str = "mq-dead-key";
 /// The headers of a record that say nothing about its dead letter.
-const OUTDATED_HEADERS: [&str; 6] =
-    [AMQP_HEADER, NOTES_HEADER, TTL_HEADER, DELIVER_AT_HEADER, COPY_OF_HEADER, APPENDED_AT_HEADER];
+const OUTDATED_HEADERS: [&str; 7] = [
+    AMQP_HEADER,
+    NOTES_HEADER,
+    STAMP_HEADER,
+    TTL_HEADER,
+    DELIVER_AT_HEADER,
+    COPY_OF_HEADER,
+    APPENDED_AT_HEADER,
+];
 /// Larger properties do not fit into a frame, and would end the connection of every consumer that gets them.
 pub(super) const PROPERTIES_BYTES_MAX: usize = 131_072 - 20;
 /// The largest header that is decoded, in bytes: the properties of a dead letter have its history besides.
@@ -58,15 +67,18 @@ pub(super) struct Storing<'a> {
     /// The priority that it has in this queue.
     pub(super) priority: Option<u8>,
     pub(super) notes: Notes,
+    /// That of the queue.
+    pub(super) stamp: Option<i64>,
     /// The record whose dead letter the message is.
     pub(super) dead: Option<&'a Record>,
 }
 
 impl Message {
     /// The message that a consumer of this queue gets for a record. One that no AMQP client has published comes from the
-    /// default exchange, with its headers as strings. Its key is the routing key if it can be one.
-    pub fn of_record(record: &Record, queue: &str) -> Message {
-        let mut message = Message::whole(record, queue);
+    /// default exchange, with its headers as strings. Its key is the routing key if it can be one. Without the queue's
+    /// `stamp` it has no `user_id`.
+    pub fn of_record(record: &Record, queue: &str, stamp: Option<i64>) -> Message {
+        let mut message = Message::whole(record, queue, stamp);
         if header(record, AMQP_HEADER).is_some_and(|own| own.len() > PROPERTIES_BYTES_MAX) {
             // What the publisher has sent counts for more than the history of a dead letter.
             for is_dropped in [|name: &str| name == deaths::HISTORY, deaths::is_summary] {
@@ -82,12 +94,13 @@ impl Message {
     }
 
     /// The same as [`Message::of_record`], but the properties may not fit into a frame.
-    pub(super) fn whole(record: &Record, queue: &str) -> Message {
+    pub(super) fn whole(record: &Record, queue: &str, stamp: Option<i64>) -> Message {
         let key = routing_key(record);
-        let (exchange, routing_key, properties) = match header(record, AMQP_HEADER).and_then(decode) {
+        let (exchange, routing_key, mut properties) = match header(record, AMQP_HEADER).and_then(decode) {
             Some((exchange, properties)) => (exchange, key.unwrap_or_default(), properties),
             None => (String::new(), key.unwrap_or(queue), foreign_properties(record)),
         };
+        properties.user_id.take_if(|_| !has_stamp(record, stamp));
         Message {
             exchange,
             routing_key: routing_key.to_owned(),
@@ -144,8 +157,9 @@ impl Message {
             (TTL_HEADER, self.ttl_ms().map(digits)),
             (DELIVER_AT_HEADER, delay_ms.map(|ms| digits(how.now_ms.saturating_add(ms)))),
             (NOTES_HEADER, how.notes.encode()),
+            (STAMP_HEADER, how.stamp.filter(|_| self.properties.user_id.is_some()).map(digits)),
         ];
-        let (mut headers, mut count) = ([(AMQP_HEADER, Some(&*own)); 5], 1);
+        let (mut headers, mut count) = ([(AMQP_HEADER, Some(&*own)); 6], 1);
         for (key, value) in optional.iter().filter(|(_, value)| value.is_some()) {
             headers[count] = (*key, value.as_deref());
             count += 1;
@@ -198,6 +212,11 @@ impl Notes {
 
 fn header<'a>(record: &'a Record, key: &str) -> Option<&'a Bytes> {
     record.headers.iter().find(|header| header.key == key)?.value.as_ref()
+}
+
+/// Whether a record has this stamp, or needs none.
+pub(super) fn has_stamp(record: &Record, stamp: Option<i64>) -> bool {
+    stamp.is_none_or(|stamp| header(record, STAMP_HEADER).is_some_and(|own| *own == stamp.to_string()))
 }
 
 fn routing_key(record: &Record) -> Option<&str> {

@@ -94,6 +94,8 @@ pub struct AmqpQueue {
     pub is_quorum: bool,
     /// Whether it ends with its last consumer.
     pub is_auto_delete: bool,
+    /// For [`Message::of_record`].
+    pub stamp: Option<i64>,
 }
 
 /// What `queue.declare-ok` tells.

@@ -68,6 +68,7 @@ impl Target<'_> {
             is_delayed: source.is_delayed,
             priority: message.properties.priority.filter(counts),
             notes: Notes { blind_copies: blind_copies.cloned(), ..source.notes },
+            stamp: self.queue.stamp,
             dead: source.dead,
         };
         message.with_record(&how, take)

@@ -1,19 +1,30 @@
 //! Consumers trust the property `user_id`. It is part of a record's header, which any producer can write, so the other
 //! ways into the topic of an AMQP queue must keep it true as well.
+//!
+//! Nobody checks a topic before it has an AMQP queue. A queue that adopts one therefore gets a random *stamp*, which no
+//! earlier record can have, and only records with that stamp keep their `user_id`.
 
-use super::message::{AMQP_HEADER, decode};
+use super::message::{AMQP_HEADER, decode, has_stamp};
 use crate::api::Error;
 use crate::broker::Inner;
 use bytes::Bytes;
 use mq_auth::{Permission, Session};
 use mq_engine::access::Operation::Alter;
-use mq_engine::controller::{DeclaredQueue, Topic, TopicConfig};
-use mq_types::Compression;
+use mq_engine::controller::{DeclaredQueue, Feature, Image, Topic, TopicConfig};
 use mq_types::batch::{Batch, Record};
+use mq_types::{Compression, Level};
 use std::borrow::Cow;
 
 /// Up to this size, an uncompressed batch is decoded before it is validated. Its headers then take at most 16 MiB.
 const UNCHECKED_BYTES_MAX: usize = 256 << 10;
+/// [`DeclaredQueue::stamp`]. An older broker would neither store nor write it.
+const STAMPS: Feature =
+    Feature { name: "checking the user_id of a topic's earlier records", level: Level::SECOND };
+
+/// The stamp of a queue that adopts a topic. Where clients need not log in, anybody can claim any `user_id` anyway.
+pub(super) fn new_stamp(image: &Image, session: &Session) -> Option<i64> {
+    (image.has(STAMPS) && session.logged_in_user().is_some()).then(rand::random)
+}
 
 fn has_amqp_queue(topic: &Topic) -> bool {
     topic.queues.contains_key(DeclaredQueue::GROUP)
@@ -54,8 +65,15 @@ impl Inner {
 }
 
 /// A dead letter as it may move between these topics: without a `user_id` that nobody has checked.
-pub(crate) fn without_unchecked_user_id<'a>(record: &'a Record, from: &Topic, to: &Topic) -> Cow<'a, Record> {
-    if has_amqp_queue(from) || !has_amqp_queue(to) || user_id(record).is_none() {
+pub(crate) fn without_unchecked_user_id<'a>(
+    image: &Image,
+    record: &'a Record,
+    from: &Topic,
+    to: &Topic,
+) -> Cow<'a, Record> {
+    let is_checked = |queue: &DeclaredQueue| queue.topic() == from.id && has_stamp(record, queue.stamp);
+    if !has_amqp_queue(to) || image.declared_queue(from).is_some_and(is_checked) || user_id(record).is_none()
+    {
         return Cow::Borrowed(record);
     }
     let mut record = record.clone();

@@ -132,7 +132,8 @@ impl Inner {
             let receipts = match (&record, destination) {
                 (None, _) => Ok(Vec::new()),
                 (Some(record), Destination::Topic(topic)) => {
-                    Ok(vec![self.publish_to_dead_letter_topic(of, item.offset, &death, record, topic)])
+                    let record = without_unchecked_user_id(image, record, &of.queue.topic, topic);
+                    Ok(vec![self.publish_to_dead_letter_topic(of, item.offset, &death, &record, topic)])
                 }
                 (Some(record), Destination::Exchange(exchange)) => {
                     match self.route_dead_letter(image, exchange, &death, record).await {
@@ -172,7 +173,6 @@ impl Inner {
         record: &Record,
         topic: &Arc<Topic>,
     ) -> Receipt {
-        let record = &*without_unchecked_user_id(record, &of.queue.topic, topic);
         let count = topic.partitions.len() as u32;
         let partition =
             record.key.as_ref().map_or(of.partition % count, |key| partition_for_key(key, count).0);

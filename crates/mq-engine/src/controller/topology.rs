@@ -68,6 +68,10 @@ pub struct DeclaredQueue {
     /// Whether the topic was there before the queue, and so outlives it.
     #[prost(bool, tag = "6")]
     pub has_adopted_topic: bool,
+    /// A random number for an adopted topic, whose earlier records may claim any `user_id`. The queue's messages carry it
+    /// to show that theirs was checked. `None`: every `user_id` counts.
+    #[prost(sfixed64, optional, tag = "7")]
+    pub stamp: Option<i64>,
 }
 
 /// A binding of a queue or an exchange to an exchange.
