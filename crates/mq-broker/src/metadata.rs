@@ -26,6 +26,7 @@ impl Inner {
         // Clients do not look for the controller's leader.
         let caller = &Caller { only_leader: None, ..caller.clone() };
         request.feature().map(|feature| self.images.current().require(feature)).transpose()?;
+        crate::amqp::check_added_partitions(&self.images.current(), &request)?;
         let creates_partitions = creates_partitions(&request);
         let (reply, revision) = match self.call_leader(caller, Request::ChangeMetadata(request.clone())).await
         {

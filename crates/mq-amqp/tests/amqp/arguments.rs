@@ -3,7 +3,9 @@
 use crate::client::{Client, ack, consume, declare, publish, qos, within};
 use crate::dead_letters::{bind, metric, with_headers};
 use crate::running::{start, start_cluster};
+use crate::user_ids::create_topic;
 use mq_amqp_wire::{Method, Properties, Table, Value};
+use mq_broker::controller::Request;
 use mq_broker::{OffsetSpec, ResolvedPartition};
 
 fn of_type(kind: &str, name: &'static str, value: Value) -> [(&'static str, Value); 2] {
@@ -210,4 +212,22 @@ async fn stream_consumers_of_all_brokers_go_on_after_a_trim_and_no_record_counts
     let summary = local.describe_queue(&queue.partition(0).unwrap()).await.unwrap();
     assert_eq!((summary.ready_count, summary.trimmed_count, summary.obstacle.as_str()), (0, 0, ""));
     metric(&brokers, r#"ready_records{topic="s",group="amqp"}"#, 0).await;
+}
+
+#[tokio::test]
+async fn a_stream_gets_no_partitions_that_its_consumers_would_not_read() {
+    let running = start().await;
+    let (local, mut client) = (running.local(), running.connect().await);
+    let stream = |name| declare(name, false, &[("x-queue-type", "stream".into())]);
+    client.ok(&stream("s")).await;
+    let add = Request::AddPartitions {
+        name: "s".to_owned(),
+        topic_id: None,
+        partition_count: 2,
+        validate_only: false,
+    };
+    let error = local.change_metadata(add).await.unwrap_err().to_string();
+    assert!(error.contains("AMQP stream"), "{error}");
+    create_topic(&local, "wide", 2).await;
+    refused(&mut client, &stream("wide"), "2 partitions").await;
 }

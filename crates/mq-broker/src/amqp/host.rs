@@ -119,7 +119,14 @@ impl VirtualHost {
         let (namesake, new_id) = (image.topic(&topic), self.session.new_topic_id());
         let adopted =
             namesake.filter(|it| !declared.is_exclusive && !it.queues.contains_key(DeclaredQueue::GROUP));
-        if adopted.is_some() {
+        if let Some(adopted) = adopted {
+            let count = adopted.partitions.len();
+            if count > 1 && QueueType::of(&declared.arguments) == QueueType::Stream {
+                return Err(Refusal::precondition_failed(format_args!(
+                    "{} is a topic with {count} partitions, and a stream has one; use another name or type",
+                    self.named("queue", name)
+                )));
+            }
             self.authorize(
                 if QueueConfig::of(&planned.configs).refuses_overflow { AlterConfigs } else { Read },
                 "queue",

@@ -4,7 +4,8 @@
 //! able to route dead letters, whether or not it listens for AMQP.
 //!
 //! Reading order: `host` and `exchanges` (what a client can declare), `arguments`, `publishing`, `routing` and `storing`,
-//! `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues), `replies`, `user_ids`.
+//! `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues), `replies`, `streams`,
+//! `user_ids`.
 
 mod arguments;
 mod dead_letters;
@@ -17,6 +18,7 @@ mod publishing;
 mod replies;
 mod routing;
 mod storing;
+mod streams;
 mod user_ids;
 
 pub use arguments::age_ms;
@@ -27,14 +29,12 @@ pub(crate) use owners::Owners;
 pub use publishing::{Published, Routed};
 pub(crate) use replies::Mailboxes;
 pub use replies::{REPLY_ADDRESS_PREFIX, ReplyAddress};
+pub(crate) use streams::{check_added_partitions, correct_for_stream};
 pub(crate) use user_ids::without_unchecked_user_id;
 
 use crate::ResolvedQueue;
 use crate::api::Error;
-use arguments::QueueType;
 use mq_amqp_wire::Table;
-use mq_engine::controller::{DeclaredQueue, Image, Topic};
-use mq_engine::queues::Summary;
 use mq_types::ErrorReason;
 use mq_types::name::check_topic_name;
 use std::borrow::Cow;
@@ -170,18 +170,6 @@ fn topic_name<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
     let prefix = if host == "/" { String::new() } else { legal(host) + "." };
     let checksum = crc32fast::hash(format!("{host}\0{name}").as_bytes());
     format!("{prefix}{}-{checksum:08x}", legal(name)).into()
-}
-
-/// The consumers of a stream read its log and settle nothing. So its records wait for nobody, and are not lost when
-/// retention deletes them.
-pub(crate) fn correct_for_stream(summary: &mut Summary, image: &Image, topic: &Topic, group: &str) {
-    let declared = image.declared_queue(topic).filter(|_| group == DeclaredQueue::GROUP);
-    if declared.is_some_and(|declared| QueueType::of(&stored(&declared.arguments)) == QueueType::Stream) {
-        summary.ready_count = 0;
-        summary.trimmed_count = 0;
-        summary.oldest_appended_at_ms = None;
-        summary.obstacle.clear();
-    }
 }
 
 /// Arguments that the image holds. They were encoded by a broker.

@@ -3,7 +3,7 @@
 use super::arguments::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, MAX_PRIORITY, QueueType};
 use super::message::{Notes, Storing};
 use super::routing::Route;
-use super::{Message, deaths, stored};
+use super::{Message, deaths, stored, streams};
 use crate::api::{Error, SizeLimit};
 use crate::broker::Inner;
 use crate::clock;
@@ -177,6 +177,7 @@ impl Inner {
     ) -> Receipt {
         let partition = match target.topic.partitions.len() as u32 {
             1 => 0,
+            _ if streams::is_stream(target.queue) => 0,
             count => partition_for_key(message.routing_key.as_bytes(), count).0,
         };
         let oversize = if source.dead.is_some() { Oversize::Compress } else { Oversize::Refuse };
