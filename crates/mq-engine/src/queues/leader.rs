@@ -17,6 +17,7 @@ mod queue;
 mod scans;
 mod taken;
 mod tally;
+mod waiting_pulls;
 
 use super::backlog::QueueBacklog;
 use super::order::{Change, OrdersBuilder};

@@ -120,8 +120,8 @@ impl Queue {
     /// Takes a consumer's new prefetch. Its waiting pull ends, since that asks for what the old one has allowed.
     pub(super) fn set_prefetch(&mut self, change: &PrefetchChange, around: &mut Surroundings<'_>) -> Reply {
         let PrefetchChange { consumer, prefetch } = *change;
-        let is_outdated = |revision: u64| revision < prefetch.revision;
-        if self.pulls.iter().any(|pull| pull.consumer == Some(consumer) && is_outdated(pull.revision)) {
+        let waiting = self.pulls.oldest_of(Some(consumer));
+        if waiting.is_some_and(|rank| self.pulls.get(rank).revision < prefetch.revision) {
             self.end_pull(Some(consumer), around);
         }
         self.consumers.set_prefetch(consumer, prefetch);
@@ -155,9 +155,8 @@ impl Queue {
             Receivers::Nobody => 0,
             Receivers::Only(active) => self.consumers.all[&active].credit(),
             Receivers::All => {
-                let waiting = self.pulls.iter().map(|pull| pull.anonymous_credit);
                 let expected = self.credit.expected.iter().map(|(_, credit)| *credit);
-                self.consumers.credit() + waiting.chain(expected).sum::<u64>()
+                self.consumers.credit() + self.pulls.anonymous_credit() + expected.sum::<u64>()
             }
         };
         // Credit that was free while a record has waited for its key does not spare that record.

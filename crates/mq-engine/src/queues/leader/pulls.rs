@@ -9,6 +9,7 @@ use super::limits::Later;
 use super::lookahead::{Head, Known};
 use super::queue::Queue;
 use super::taken::{Hold, Lock};
+use super::waiting_pulls::Rank;
 use super::{STATE_BYTES_MAX, Surroundings};
 use crate::RequestId;
 use crate::api::Error;
@@ -18,7 +19,6 @@ use crate::queues::{
     ConsumerId, Delivery, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Reply, Role, Token,
 };
 use mq_types::Index;
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// How long a pull may wait beyond its time for records that are about to be known, in ms.
@@ -34,7 +34,7 @@ const FAILED_MAX_COUNT: u64 = STATE_BYTES_MAX / 128;
 pub(super) struct WaitingPull {
     pub(super) id: RequestId,
     pub(super) consumer: Option<ConsumerId>,
-    priority: i32,
+    pub(super) priority: i32,
     /// Whether its consumer is no subscriber, and asks for each record. A single consumer does not keep it out.
     is_of_holder: bool,
     /// That of the prefetch which it has come with.
@@ -46,7 +46,7 @@ pub(super) struct WaitingPull {
     lock_ms: u32,
     secret: u64,
     broker: Option<u32>,
-    deadline_ms: u64,
+    pub(super) deadline_ms: u64,
     /// The end of the partition when it arrived.
     arrival_end: u64,
     /// It waits for this entry, or it would get later records before those that were given back before it came.
@@ -88,7 +88,7 @@ impl Queue {
             None if records_max > 0 => self.credit.caller_came(),
             None => {}
         }
-        self.pulls.push_back(WaitingPull {
+        self.pulls.add(WaitingPull {
             id,
             consumer,
             priority,
@@ -181,13 +181,13 @@ impl Queue {
 
     /// Answers the oldest pull of this consumer, or of none, without records.
     pub(super) fn end_pull(&mut self, consumer: Option<ConsumerId>, around: &mut Surroundings<'_>) {
-        let at = self.pulls.iter().position(|pull| pull.consumer == consumer);
-        if let Some(pull) = at.and_then(|at| self.pulls.remove(at)) {
-            self.answer(&pull, self.nothing(around), around);
+        if let Some(rank) = self.pulls.oldest_of(consumer) {
+            self.answer(rank, self.nothing(around), around);
         }
     }
 
-    fn answer(&mut self, pull: &WaitingPull, pulled: Pulled, around: &mut Surroundings<'_>) {
+    fn answer(&mut self, rank: Rank, pulled: Pulled, around: &mut Surroundings<'_>) {
+        let pull = self.pulls.remove(rank);
         match pull.consumer {
             Some(consumer) => self.consumers.set_asked(consumer, 0),
             None if pull.records_max == 0 && pulled.has_more => {
@@ -210,43 +210,47 @@ impl Queue {
     /// Deals the records that can be delivered among the pulls, by priority and then the oldest pull first, and answers
     /// those that are over.
     pub(super) fn serve_pulls(&mut self, around: &mut Surroundings<'_>) {
-        let Some(oldest_deadline_ms) = self.pulls.iter().map(|pull| pull.deadline_ms).min() else { return };
+        if self.pulls.is_empty() {
+            return;
+        }
         let (backlog, now_ms) = (around.backlog(self.id), around.now_ms());
         self.raise_mark(backlog.first(), around);
         // The pull of a single consumer's successor has come before the records were given back.
         let last_return = if self.config.has_single_consumer { self.last_return } else { Index(0) };
         let is_held_back = now_ms < self.grace_ends_ms || around.applied < self.paused_until.max(last_return);
         let may_deliver = !is_held_back && !self.has_too_many_dead(backlog);
-        if !(may_deliver && self.lookahead.available_count() > 0) && now_ms < oldest_deadline_ms {
+        let overdue = self.pulls.overdue(now_ms);
+        if !(may_deliver && self.lookahead.available_count() > 0) && overdue.is_empty() {
             return;
         }
         let receivers = if may_deliver { self.receivers(now_ms) } else { Receivers::Nobody };
-        let mut pulls = Vec::from(std::mem::take(&mut self.pulls));
-        pulls.sort_by_key(|pull| Reverse(pull.priority));
-        for equals in pulls.chunk_by(|one, next| one.priority == next.priority) {
-            let mut left = self.count_for(equals[0].priority, receivers, around);
-            let share = left.div_ceil(if receivers == Receivers::All { equals.len() as u64 } else { 1 });
-            for pull in equals {
+        for (priority, count) in self.pulls.counts_by_priority() {
+            let mut left = self.count_for(priority, receivers, around);
+            let share = left.div_ceil(if receivers == Receivers::All { count } else { 1 });
+            let mut last = Rank::before(priority);
+            // When no record is left, only the pulls whose deadlines have come can be answered.
+            while let Some(rank) = match left {
+                0 => overdue.range(last.later()).next().copied(),
+                _ => self.pulls.next_after(last),
+            } {
+                last = rank;
+                let pull = *self.pulls.get(rank);
                 let is_receiver = match receivers {
                     Receivers::Only(active) => pull.consumer == Some(active) || pull.is_of_holder,
                     Receivers::All => true,
                     Receivers::Nobody => false,
                 };
                 let has_turn = left > 0 && is_receiver && pull.last_return <= around.applied;
-                let pulled = has_turn.then(|| self.deliver(pull, share.min(left), around)).flatten();
+                let pulled = has_turn.then(|| self.deliver(&pull, share.min(left), around)).flatten();
                 let is_over = |queue: &Queue| {
-                    let may_wait = || is_held_back || queue.is_preparing(pull, around);
+                    let may_wait = || is_held_back || queue.is_preparing(&pull, around);
                     now_ms >= pull.deadline_ms
                         && (now_ms >= pull.deadline_ms + PREPARATION_MS_MAX || !may_wait())
                 };
-                match pulled.or_else(|| is_over(self).then(|| self.nothing(around))) {
-                    Some(pulled) => {
-                        // A pull that only asks comes back for records, so no more of them are woken than there are.
-                        left =
-                            left.saturating_sub((pulled.deliveries.len() as u64).max(pulled.has_more.into()));
-                        self.answer(pull, pulled, around);
-                    }
-                    None => self.pulls.push_back(*pull),
+                if let Some(pulled) = pulled.or_else(|| is_over(self).then(|| self.nothing(around))) {
+                    // A pull that only asks comes back for records, so no more of them are woken than there are.
+                    left = left.saturating_sub((pulled.deliveries.len() as u64).max(pulled.has_more.into()));
+                    self.answer(rank, pulled, around);
                 }
             }
         }
@@ -260,6 +264,9 @@ impl Queue {
             Receivers::Only(_) => available_count,
             Receivers::All => {
                 self.count_held();
+                if available_count == 0 {
+                    return 0;
+                }
                 let credit = self.consumers.credit_above(priority);
                 let count = match self.config.has_key_order {
                     _ if credit == 0 || mq_types::planted!("priority_only_among_waiting_pulls") => {

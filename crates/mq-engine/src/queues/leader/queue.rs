@@ -5,8 +5,8 @@ use super::consumers::Consumers;
 use super::credit::FreeCredit;
 use super::death_times::DeathTimes;
 use super::lookahead::{Known, Lookahead};
-use super::pulls::WaitingPull;
 use super::taken::{Hold, TakenRecords};
+use super::waiting_pulls::WaitingPulls;
 use crate::api::Error;
 use crate::controller::{QueueConfig, QueueOfTopic};
 use crate::queues::backlog::{END, QueueBacklog, Status, Transition};
@@ -41,7 +41,7 @@ pub(super) struct Queue {
     /// Entries that give records their levels, each with the lowest of these offsets.
     pub(super) sorting: VecDeque<(Index, u64)>,
     pub(super) consumers: Consumers,
-    pub(super) pulls: VecDeque<WaitingPull>,
+    pub(super) pulls: WaitingPulls,
     pub(super) credit: FreeCredit,
     /// Records below this offset may have been delivered by an earlier leader, or before a restart.
     pub(super) inherited_mark: u64,
@@ -86,7 +86,7 @@ impl Queue {
             newly_ended: Vec::new(),
             sorting: VecDeque::new(),
             consumers: Consumers::default(),
-            pulls: VecDeque::new(),
+            pulls: WaitingPulls::default(),
             credit: FreeCredit::default(),
             inherited_mark,
             ordered_mark: backlog.mark,
@@ -349,7 +349,7 @@ impl Queue {
     }
 
     pub(super) fn abandon(self, refusal: &Error, turn: &mut Turn) {
-        self.pulls.into_iter().for_each(|pull| turn.reply(pull.id, Err(refusal.clone())));
+        self.pulls.iter().for_each(|pull| turn.reply(pull.id, Err(refusal.clone())));
     }
 }
 
