@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mq_types::TopicId;
 use prost::Message;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Everything that AMQP's clients have declared.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -149,19 +149,77 @@ impl Host {
 
     /// Removes these bindings, and the exchanges that end with their last one.
     pub(super) fn unbind(&mut self, is_removed: impl Fn(&Binding) -> bool) {
-        let mut sources = self.remove_bindings(is_removed);
-        while let Some(source) = sources.pop() {
-            if self.exchanges.get(&source).is_some_and(|it| it.is_auto_delete)
-                && self.bindings(&source, None).is_empty()
-            {
-                self.exchanges.remove(&source);
-                sources.extend(self.remove_bindings(|it| it.is_to_exchange && it.destination == source));
-            }
+        let removed = Vec::from_iter(self.bindings.extract_if(.., |binding| is_removed(binding)));
+        let ended = self.exchanges_ending_with(&removed);
+        if !ended.is_empty() {
+            self.exchanges.retain(|name, _| !ended.contains(name));
+            self.bindings.retain(|it| !(it.is_to_exchange && ended.contains(&it.destination)));
         }
     }
 
-    /// Returns the sources of the bindings.
-    fn remove_bindings(&mut self, is_removed: impl Fn(&Binding) -> bool) -> Vec<String> {
-        self.bindings.extract_if(.., |binding| is_removed(binding)).map(|binding| binding.source).collect()
+    /// The exchanges that end because these bindings were removed, and those that end because they were bound only to such
+    /// exchanges. A chain of them may be as long as the topology is large, so the bindings are not searched for each link.
+    fn exchanges_ending_with(&self, removed: &[Binding]) -> BTreeSet<String> {
+        let is_auto_delete = |name: &str| self.exchanges.get(name).is_some_and(|it| it.is_auto_delete);
+        let mut pending = Vec::from_iter(removed.iter().map(|binding| binding.source.as_str()));
+        pending.retain(|name| is_auto_delete(name) && self.bindings(name, None).is_empty());
+        if pending.is_empty() {
+            return BTreeSet::new();
+        }
+        let mut sources_of = BTreeMap::<&str, Vec<&str>>::new();
+        for binding in self.bindings.iter().filter(|it| it.is_to_exchange && is_auto_delete(&it.source)) {
+            sources_of.entry(&binding.destination).or_default().push(&binding.source);
+        }
+        let (mut ended, mut bindings_left) = (BTreeSet::new(), BTreeMap::new());
+        while let Some(name) = pending.pop() {
+            ended.insert(name.to_owned());
+            for source in sources_of.remove(name).unwrap_or_default() {
+                let count = bindings_left.entry(source).or_insert_with(|| self.bindings(source, None).len());
+                *count -= 1;
+                if *count == 0 {
+                    pending.push(source);
+                }
+            }
+        }
+        ended
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exchange_ends_when_all_that_it_leads_to_have_ended() {
+        let mut host = Host::default();
+        for name in ["a", "b", "c", "d", "fork", "loop", "kept", "above_kept", "unbound"] {
+            let exchange = Exchange { is_auto_delete: name != "kept", ..Exchange::default() };
+            host.exchanges.insert(name.to_owned(), exchange);
+        }
+        let links = [
+            ("a", "b"),
+            ("a", "c"),
+            ("b", "c"),
+            ("c", "d"),
+            ("d", "unbound"),
+            ("fork", "a"),
+            ("fork", "kept"),
+            ("loop", "a"),
+            ("loop", "loop"),
+            ("kept", "a"),
+            ("above_kept", "kept"),
+        ];
+        for (source, destination) in links {
+            for key in ["1", "2"] {
+                let [source, key, destination] = [source, key, destination].map(str::to_owned);
+                host.bind(&Binding { source, key, destination, is_to_exchange: true, ..Binding::default() });
+            }
+        }
+        host.unbind(|it| it.source == "d" && it.key == "1");
+        assert_eq!((host.exchanges.len(), host.bindings.len()), (9, 21));
+        host.unbind(|it| it.source == "d");
+        assert_eq!(Vec::from_iter(host.exchanges.keys()), ["above_kept", "fork", "kept", "loop", "unbound"]);
+        let left = host.bindings.iter().step_by(2).map(|it| (it.source.as_str(), it.destination.as_str()));
+        assert_eq!(Vec::from_iter(left), [("above_kept", "kept"), ("fork", "kept"), ("loop", "loop")]);
     }
 }
