@@ -3,15 +3,14 @@
 use super::Leader;
 use super::heartbeats::interval_ms;
 use crate::api::Error;
-use crate::groups::command::{Holding, Place};
+use crate::groups::command::{Holding, Place, Step};
 use crate::groups::group::{Group, MemberState, Phase};
 use crate::groups::{
     Assignment, Changes, CommittedOffset, FetchOffsets, GroupDescription, GroupPage, HeldPartition, History,
     List, MemberDescription, OffsetChange, Offsets, Subscription, TopicPartition,
 };
 use prost::Message;
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, BinaryHeap};
 use std::ops::Bound;
 
 const PAGE_ITEMS_MAX: usize = 10_000;
@@ -52,13 +51,10 @@ impl Leader {
     pub(super) fn history(&self, request: &History) -> Result<Changes, Error> {
         let bound = request.partition.map_or(Bound::Unbounded, Bound::Included);
         let places = self.group(&request.group)?.places.by_partition.range((bound, bound));
-        let steps =
-            places.flat_map(|(partition, place)| place.history.iter().map(move |step| (partition, step)));
-        let mut steps: Vec<_> =
-            steps.filter(|(_, step)| request.before.is_none_or(|end| step.number < end)).collect();
-        steps.sort_unstable_by_key(|(_, step)| Reverse(step.number));
         let count = page_size(request.page_size);
-        let changes = steps.iter().take(count).map(|&(&partition, step)| OffsetChange {
+        let steps =
+            Vec::from_iter(newest_steps(places.map(|(_, place)| place), request.before).take(count + 1));
+        let changes = steps.iter().take(count).map(|&(partition, step)| OffsetChange {
             partition,
             from: step.from,
             to: step.to,
@@ -153,6 +149,28 @@ impl Group {
             revoking: state.revoking.iter().map(held).collect(),
         }
     }
+}
+
+/// The steps with a number below `before`, the newest first. Each history is in order, so merging them costs no more than
+/// the steps that are taken, and a look at each partition.
+fn newest_steps<'a>(
+    places: impl Iterator<Item = &'a Place>,
+    before: Option<u64>,
+) -> impl Iterator<Item = (TopicPartition, &'a Step)> {
+    let places = Vec::from_iter(places);
+    // The newest among the first `count` steps of a place, as an entry of the heap.
+    let newest = |at: usize, place: &Place, count: usize| {
+        count.checked_sub(1).map(|index| (place.history[index].number, at, index))
+    };
+    let mut heap = BinaryHeap::from_iter(places.iter().enumerate().filter_map(|(at, place)| {
+        newest(at, place, place.history.partition_point(|step| before.is_none_or(|end| step.number < end)))
+    }));
+    std::iter::from_fn(move || {
+        let (_, at, index) = heap.pop()?;
+        let place = places[at];
+        heap.extend(newest(at, place, index));
+        Some((place.partition, &place.history[index]))
+    })
 }
 
 fn committed(place: &Place) -> Option<CommittedOffset> {

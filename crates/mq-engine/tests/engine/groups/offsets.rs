@@ -83,6 +83,24 @@ fn the_commits_of_a_minute_are_one_step_unless_they_go_backwards() {
 }
 
 #[test]
+fn the_pages_of_a_history_have_the_steps_of_all_partitions_from_the_newest_on() {
+    let mut groups = Groups::single();
+    for (partition, offset) in [(0, 1), (1, 2), (1, 3), (0, 4), (1, 5), (0, 6), (0, 7)] {
+        groups.ok(seek(&[(partition, offset)], false));
+    }
+    for page_size in 1..=8 {
+        let (mut steps, mut next) = groups.changes(history(None, page_size));
+        while next.is_some() {
+            let (page, after) = groups.changes(history(next, page_size));
+            assert!((1..=page_size as usize).contains(&page.len()));
+            steps.extend(page);
+            next = after;
+        }
+        assert_eq!(steps.join(" "), "6>7 4>6 3>5 1>4 2>3 >2 >1");
+    }
+}
+
+#[test]
 fn a_full_history_merges_old_commits_and_keeps_the_seeks() {
     let mut groups = Groups::single();
     for offset in 1..=300 {
