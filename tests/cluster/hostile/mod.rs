@@ -73,12 +73,17 @@ async fn endless_streams_and_resets_close_the_attackers_connection() {
         broker.check_serves("100,000 streams").await;
 
         let mut resets = Attacker::connect_http2(address, 0).await;
+        // A batch must have far more resets than the 512 that may wait, or a fast broker keeps up with them.
         let reset = |attacker: &mut Attacker| {
-            let (id, mut frames) = attacker.call(PRODUCE);
-            frames.extend(frame(RST_STREAM, 0, id, &[0, 0, 0, 8]));
+            let mut frames = Vec::new();
+            for _ in 0..50 {
+                let (id, call) = attacker.call(PRODUCE);
+                frames.extend(call);
+                frames.extend(frame(RST_STREAM, 0, id, &[0, 0, 0, 8]));
+            }
             frames
         };
-        assert!(is_flood_ended(&mut resets, reads, reset).await, "100,000 resets were taken");
+        assert!(is_flood_ended(&mut resets, reads, reset).await, "resets without end were taken");
         broker.check_serves("resets").await;
 
         // The broker must reset each of these streams.

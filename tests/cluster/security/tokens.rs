@@ -63,6 +63,18 @@ async fn streams_end_with_their_token_and_go_on_with_the_next_one() {
 }
 
 #[test]
+fn a_token_with_200_groups_logs_in() {
+    let (dir, key) = (scratch(), SigningKey::new("today"));
+    let broker = start(dir.path(), &key, "info");
+    let mut claims = claims(600);
+    let groups = (0..199).map(|number| format!("{number:064}")).chain(["reader".to_owned()]);
+    claims["realm"]["roles"] = json!(Vec::from_iter(groups));
+    let file = dir.path().join("token");
+    fs::write(&file, key.sign(&claims)).unwrap();
+    assert_has(&stdout(&broker.mqctl(&format!("--token-file {} topic list", file.display()))), "orders");
+}
+
+#[test]
 fn no_credential_is_logged_even_at_level_trace() {
     let (dir, key) = (scratch(), SigningKey::new("today"));
     let broker = start(dir.path(), &key, "trace");

@@ -40,16 +40,17 @@ const CONNECTION_WINDOW_BYTES_MAX: u32 = 32 << 20;
 const WINDOW_BYTES_MIN: u32 = (64 << 10) - 1;
 /// A new connection's window takes at most the free budget for windows divided by this number.
 const WINDOW_PART: usize = 8;
-/// Header lists beyond this are refused, in bytes.
-const HEADER_LIST_BYTES_MAX: u32 = 8 << 10;
+/// Header lists beyond this are refused, in bytes. A token that names 200 groups has 10 to 20 KiB.
+const HEADER_LIST_BYTES_MAX: u32 = 32 << 10;
 /// The size of each buffer of an HTTP/1 connection, in bytes.
 const HTTP1_BUFFER_BYTES_MAX: usize = 64 << 10;
 /// How much of one stream's responses HTTP/2 buffers beyond the message that is being sent, in bytes.
 const SEND_BUFFER_BYTES_MAX: usize = 64 << 10;
 /// Streams that we reset after a client's error, before the connection is closed.
 const LOCAL_ERROR_RESETS_MAX_COUNT: usize = 100;
-/// Streams reset by the client before we accepted them, before the connection is closed.
-const PENDING_ACCEPT_RESETS_MAX_COUNT: usize = 20;
+/// Streams reset by the client before we accepted them, before the connection is closed; at least as many as may be open.
+/// While the broker stalls, a well-behaved client resets each call whose deadline passes, and may begin another.
+const PENDING_ACCEPT_RESETS_MAX_COUNT: usize = 512;
 /// A connection without traffic is pinged this often.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// A connection that does not acknowledge a ping in this time is closed.
@@ -146,7 +147,9 @@ impl Connections {
             .max_header_list_size(HEADER_LIST_BYTES_MAX)
             .max_send_buf_size(SEND_BUFFER_BYTES_MAX)
             .max_local_error_reset_streams(LOCAL_ERROR_RESETS_MAX_COUNT)
-            .max_pending_accept_reset_streams(PENDING_ACCEPT_RESETS_MAX_COUNT)
+            .max_pending_accept_reset_streams(
+                PENDING_ACCEPT_RESETS_MAX_COUNT.max(self.streams_max_count as usize),
+            )
             .keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT);
         (builder, taken)

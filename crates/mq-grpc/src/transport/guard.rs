@@ -1,5 +1,5 @@
-//! The outermost layer: refuses requests of foreign web pages, and requests that are no gRPC calls. A refused request
-//! is not read, and takes none of the permits of calls.
+//! The outermost layer: refuses requests of foreign web pages, requests that are no gRPC calls, and those with too many
+//! headers. A refused request is not read, and takes none of the permits of calls.
 
 use super::connections::connection_of;
 use futures::future::Either;
@@ -19,6 +19,8 @@ use tower::Service;
 const GRPC_TYPE: &[u8] = b"application/grpc";
 /// What may follow [`GRPC_TYPE`] in a call of grpc-web.
 const WEB_ENDINGS: [&[u8]; 4] = [b"-web", b"-web+proto", b"-web-text", b"-web-text+proto"];
+/// An open call keeps its headers, and each takes about 100 bytes of memory however short it is.
+const HEADERS_MAX_COUNT: usize = 256;
 
 /// Whether a request's connection has TLS, as each request carries it.
 #[derive(Clone, Copy)]
@@ -58,7 +60,7 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let refused = match self.guard.check(&request, self.protection(&request)) {
-            Ok(()) => refuse_if_no_call(&request),
+            Ok(()) => refuse_if_no_call(&request).or_else(|| refuse_if_too_many_headers(&request)),
             Err(refusal) => Some(forbidden(&refusal)),
         };
         match refused {
@@ -94,6 +96,16 @@ fn refuse_if_no_call(request: &Request<Body>) -> Option<Response<String>> {
         .header(ALLOW, "POST, OPTIONS")
         .header(CONTENT_TYPE, "text/plain; charset=utf-8");
     Some(response.body(why.to_owned()).expect("the headers are constants"))
+}
+
+fn refuse_if_too_many_headers(request: &Request<Body>) -> Option<Response<String>> {
+    let count = request.headers().len();
+    (count > HEADERS_MAX_COUNT).then(|| {
+        let mut response =
+            Response::new(format!("the request has {count} headers; send at most {HEADERS_MAX_COUNT}\n"));
+        *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+        response
+    })
 }
 
 fn is_grpc_type(content_type: &HeaderValue) -> bool {

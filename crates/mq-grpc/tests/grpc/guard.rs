@@ -62,3 +62,17 @@ async fn a_grpc_client_may_call_the_broker_by_any_name() {
     AdminServiceClient::new(channel).list_topics(v1::ListTopicsRequest::default()).await.unwrap();
     running.stop().await;
 }
+
+#[tokio::test]
+async fn headers_may_be_long_but_not_many() {
+    let running = start().await;
+    let (grpc, long) = (("content-type", "application/grpc"), "x".repeat(30 << 10));
+    assert_eq!(
+        create(&running, "long", "POST", &[grpc, ("note", long.as_str())]).await,
+        (StatusCode::OK, true)
+    );
+    let many = [vec![grpc], vec![("note", "x"); 300]].concat();
+    let too_many = (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, false);
+    assert_eq!(create(&running, "many", "POST", &many).await, too_many);
+    running.stop().await;
+}

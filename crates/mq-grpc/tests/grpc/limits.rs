@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 
 /// Less than the default timeouts, and far more than the timeouts that are set here.
 const SOON: Duration = Duration::from_secs(8);
+const PREFACE_AND_EMPTY_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// A long poll that names an empty partition so many times.
 async fn wait_at_the_end(running: &Running, count: usize) -> Result<v1::FetchResponse, Status> {
@@ -102,7 +103,6 @@ async fn calls_and_followed_partitions_beyond_the_limit_are_refused() {
 
 /// The HTTP/2 settings that the server sends on a new connection, by their number.
 async fn settings(running: &Running) -> BTreeMap<u16, u32> {
-    const PREFACE_AND_EMPTY_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     let mut stream = connect(running).await;
     stream.write_all(PREFACE_AND_EMPTY_SETTINGS).await.expect("it is open");
     let mut head = [0; 9];
@@ -159,5 +159,42 @@ async fn a_request_may_name_as_many_partitions_or_topics_as_the_limit_and_no_mor
         ];
         assert_eq!(refusals.map(|refused| refused.as_ref().map(Status::code)), [expected; 2], "{count}");
     }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn calls_whose_deadlines_pass_in_a_stall_leave_their_connection_open() {
+    const HEADERS: u8 = 1;
+    const RST_STREAM: u8 = 3;
+    const GOAWAY: u8 = 7;
+    const END_STREAM_AND_HEADERS: u8 = 5;
+    const CANCEL: [u8; 4] = [0, 0, 0, 8];
+    /// `POST http /` in HPACK.
+    const REQUEST: [u8; 3] = [0x83, 0x86, 0x84];
+    let frame = |kind: u8, flags: u8, id: u32, payload: &[u8]| {
+        [&[0, 0, payload.len() as u8, kind, flags][..], &id.to_be_bytes(), payload].concat()
+    };
+    // All frames come in one write, so the broker finds them together, as it does after a stall.
+    let mut frames = PREFACE_AND_EMPTY_SETTINGS.to_vec();
+    let last_id = 2 * 512 + 1;
+    for id in (1..last_id).step_by(2) {
+        frames.extend(frame(HEADERS, END_STREAM_AND_HEADERS, id, &REQUEST));
+        frames.extend(frame(RST_STREAM, 0, id, &CANCEL));
+    }
+    frames.extend(frame(HEADERS, END_STREAM_AND_HEADERS, last_id, &REQUEST));
+    let running = start_with(Options::default()).await;
+    let mut stream = connect(&running).await;
+    stream.write_all(&frames).await.expect("it is open");
+    loop {
+        let mut head = [0; 9];
+        within(stream.read_exact(&mut head)).await.expect("the connection stays open");
+        let mut body = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+        within(stream.read_exact(&mut body)).await.expect("all of it comes");
+        assert_ne!(head[3], GOAWAY, "{}", String::from_utf8_lossy(&body));
+        if head[3] == HEADERS && head[5..] == last_id.to_be_bytes() {
+            break;
+        }
+    }
+    drop(stream);
     running.stop().await;
 }
