@@ -1,4 +1,5 @@
 //! The names, types and labels of metrics, as real brokers serve them. `docs/reference/metrics.md` is made of the same.
+//! Each page that is scraped must be valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +9,7 @@ use mq_tests::secured::{mqctl, stdout};
 
 use super::baseline::Baseline;
 use super::reference::Page;
+use super::{open_metrics, promtool};
 
 #[derive(Default)]
 struct Metric {
@@ -57,6 +59,8 @@ fn scrape_all() -> BTreeMap<String, Metric> {
     for line in ["topic create t -p 1", "produce t a", "consume t --queue q -n 1", "consume t -g g -n 1"] {
         stdout(&run(line));
     }
+    // Clients choose the names of groups, so a label must escape them.
+    stdout(&run(r#"consume t --queue a"b\c,d={é} -n 1"#));
     assert!(!run("topic create t").status.success(), "the error is counted by its reason");
 
     let mut metrics = BTreeMap::new();
@@ -69,27 +73,22 @@ fn scrape_all() -> BTreeMap<String, Metric> {
         );
         idle.is_empty().then_some(()).ok_or(format!("this test must give series to {idle:?}"))
     });
+    for broker in 0..BROKERS {
+        promtool::check_page(&cluster.process(broker).admin_get("/metrics").1);
+    }
     metrics
 }
 
 fn add_scrape(metrics: &mut BTreeMap<String, Metric>, text: &str) {
-    let mut family = "";
-    for line in text.lines() {
-        match Vec::from_iter(line.splitn(4, ' ')).as_slice() {
-            ["#", "HELP", name, help] => {
-                metrics.entry((*name).to_owned()).or_default().help = (*help).to_owned();
-            }
-            ["#", "TYPE", name, kind] => {
-                family = name;
-                metrics.entry(family.to_owned()).or_default().kind = (*kind).to_owned();
-            }
-            ["#", ..] => {}
-            _ => {
-                let pairs = line.split(['{', '}']).nth(1).unwrap_or_default().split(',');
-                let names = pairs.filter_map(|pair| Some(pair.split_once('=')?.0.to_owned()));
-                let metric = metrics.get_mut(family).expect("a series follows its type");
-                metric.labels.get_or_insert_default().extend(names.filter(|name| name != "le"));
-            }
+    for family in open_metrics::parse(text).unwrap_or_else(|problem| panic!("{problem}\n\n{text}")) {
+        let metric = metrics.entry(family.name).or_default();
+        metric.kind = family.kind;
+        metric.help = family.help;
+        for sample in family.samples {
+            metric
+                .labels
+                .get_or_insert_default()
+                .extend(sample.labels.into_keys().filter(|name| name != "le"));
         }
     }
 }

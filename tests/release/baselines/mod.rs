@@ -10,6 +10,8 @@ mod flags;
 mod json;
 mod metrics;
 mod names;
+mod open_metrics;
+mod promtool;
 mod protos;
 mod reference;
 mod rust_api;

@@ -134,7 +134,7 @@ impl Collector for QueueMetrics {
         let help = "From the append of a record until its consumer accepts it.";
         let mut family = encoder.encode_descriptor("queue_ack_seconds", help, None, MetricType::Histogram)?;
         for (labels, summaries) in &queues {
-            let bounds = ACK_AGE_BOUNDS_MS.iter().map(|ms| *ms as f64 / 1e3).chain([f64::MAX]);
+            let bounds = ACK_AGE_BOUNDS_MS.iter().map(|ms| *ms as f64 / 1e3).chain([f64::INFINITY]);
             let count = |at: usize| summaries.iter().filter_map(|it| it.totals.ack_ages.get(at)).sum::<u64>();
             let buckets = Vec::from_iter(bounds.enumerate().map(|(at, bound)| (bound, count(at))));
             let sum = summaries.iter().map(|it| it.totals.ack_ages_sum_ms as f64 / 1e3).sum();
