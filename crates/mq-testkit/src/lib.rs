@@ -2,7 +2,7 @@
 //! Tests of whole processes use `mq-tests` instead.
 
 use futures::future::{LocalBoxFuture, join_all};
-use mq_broker::{Broker, Options, PartitionView, Session};
+use mq_broker::{Broker, Limits, Options, PartitionView, Session};
 use mq_types::{BrokerId, QuorumId};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -45,6 +45,14 @@ pub fn options(directory: &Path) -> Options {
     };
     options.limits.disk_ballast_bytes = 0;
     options
+}
+
+/// These limits for a test in which no request is meant to time out. The syncs that give a new partition its leader may
+/// take many seconds on a busy disk.
+#[must_use]
+pub fn patient(limits: Limits) -> Limits {
+    let long_ms = LONG.as_secs() * 1_000;
+    Limits { request_timeout_ms: long_ms, leaders_wait_ms: long_ms, ..limits }
 }
 
 /// Listens on a free port of the loopback address.

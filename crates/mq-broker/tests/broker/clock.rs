@@ -42,14 +42,17 @@ async fn after_a_clock_jump_nothing_is_deleted_by_age_during_the_configured_paus
     stop(&broker).await;
 
     move_note(directory.path(), 8 * DAY_MS);
-    let pause = Duration::from_secs(3);
-    let started = Instant::now();
-    let broker = Broker::start(options(pause)).await.expect("the broker starts");
+    let broker = Broker::start(options(LONG * 60)).await.expect("the broker starts");
     let finding = clock_finding(&broker).expect("it is told");
     assert_eq!(finding.severity, Severity::Warning);
     assert!(finding.message.contains("is 8 days ahead of when this broker last ran"), "{}", finding.message);
     assert!(finding.message.contains("retention.clock_pause"), "{}", finding.message);
     produce(&broker, "orders", 0, &["a"]).await;
+    stop(&broker).await;
+
+    // A pause that is short enough to wait for may be over before a slow start is.
+    let (pause, started) = (Duration::from_secs(2), Instant::now());
+    let broker = Broker::start(options(pause)).await.expect("the broker starts");
     let orders = resolved(&broker, "orders", 0);
     let deleted = async {
         while client(&broker).view(orders.quorum).expect("it is here").log_start < Offset(1) {

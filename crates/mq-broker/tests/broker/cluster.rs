@@ -118,6 +118,18 @@ impl Cluster {
         eventually("there is a leader", || self.brokers.keys().copied().find(serves)).await
     }
 
+    /// Waits until the quorum has this many voters and its preferred leader serves. Any other leader would soon give
+    /// way, in the middle of a test.
+    pub(crate) async fn lasting_leader(&self, quorum: QuorumId, voters_count: usize) -> u32 {
+        self.wait_for_voters(quorum, voters_count).await;
+        let leads = |id: &u32| {
+            let session = client(&self[*id]);
+            let preferred = session.image().assignment(quorum).map(|assignment| assignment.brokers()[0]);
+            preferred == Some(BrokerId(*id)) && session.view(quorum).is_some_and(|view| view.serving)
+        };
+        eventually("the preferred leader serves", || self.brokers.keys().copied().find(leads)).await
+    }
+
     /// Waits until the quorum has this many voters, all of them in sync and on running brokers.
     pub(crate) async fn wait_for_voters(&self, quorum: QuorumId, count: usize) {
         eventually("all replicas vote", || {

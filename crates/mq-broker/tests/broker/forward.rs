@@ -2,28 +2,26 @@
 
 use crate::cluster::{Cluster, eventually};
 use crate::running::{
-    LONG, batch, client, create, create_with, partition, produce, read_all, request, resolved,
+    LONG, batch, client, create, create_with, one, partition, produce, read_all, request, resolved, unary,
 };
 use futures::future::join_all;
-use mq_broker::api::{Error, Produced};
-use mq_broker::{BrokerSession, OffsetSpec, Produce, WhenFull};
+use mq_broker::api::Error;
+use mq_broker::{Broker, Limits, OffsetSpec, Options, Produce, WhenFull};
 use mq_types::{Batch, BrokerId, ErrorReason, Offset, QuorumId};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-fn one(topic: &str, value: &str) -> Produce {
-    request(partition(topic, 0), batch([value]))
-}
-
-async fn unary(session: &BrokerSession, produce: Produce) -> Result<Produced, Error> {
-    session.produce(produce, WhenFull::Refuse).await?.outcome().await
+/// Lets a broker without a replica find the leader. For a pipelined batch it would search for half a second only.
+async fn find_leader(broker: &Broker, topic: &str, number: i64) {
+    client(broker).bounds(&resolved(broker, topic, number)).await.expect("there is a leader");
 }
 
 /// Creates a topic. Returns its leader and another broker.
 async fn with_topic(cluster: &Cluster, topic: &str, replicas: u32) -> (u32, u32) {
     let quorum = cluster.create(topic, Some(replicas)).await.partitions[0].quorum;
-    cluster.wait_for_voters(quorum, replicas as usize).await;
-    let leader = cluster.leader(quorum).await;
+    let leader = cluster.lasting_leader(quorum, replicas as usize).await;
     (leader, leader % 3 + 1)
 }
 
@@ -84,6 +82,7 @@ async fn a_topic_created_through_any_broker_takes_records_at_once_through_the_ne
 async fn a_corrupt_batch_is_refused_and_does_not_end_the_connection_to_the_leader() {
     let cluster = Cluster::of_three().await;
     let (_, other) = with_topic(&cluster, "one", 1).await;
+    find_leader(&cluster[other], "one", 0).await;
     let mut bytes = batch(["a"]).to_bytes().to_vec();
     *bytes.last_mut().unwrap() ^= 1;
     let corrupt = || request(partition("one", 0), Batch::decode(bytes.clone().into()).unwrap());
@@ -102,6 +101,9 @@ async fn brokers_that_forward_to_each_other_go_on_although_each_has_room_for_one
     cluster.wait_for_voters(QuorumId::CONTROLLER, 3).await;
     cluster.wait_for_connections().await;
     create(&cluster[1], "orders", 3).await;
+    for broker in cluster.brokers.values() {
+        join_all((0..3).map(|number| find_leader(broker, "orders", number))).await;
+    }
     let producers = cluster.brokers.values().map(client).map(|session| async move {
         let mut queued = Vec::new();
         for number in 0..15 {
@@ -117,25 +119,36 @@ async fn brokers_that_forward_to_each_other_go_on_although_each_has_room_for_one
 async fn pipelined_batches_keep_their_order_while_leadership_moves() {
     let cluster = of_four().await;
     let (at, is_done) = (resolved(&cluster[1], "three", 0), AtomicBool::new(false));
+    // The terms in which the batches of each pipeline were acknowledged.
+    let seen = Arc::new(Mutex::new(BTreeSet::new()));
     let pipeline = async |id: u32| {
         let (session, mut queued) = (client(&cluster[id]), Vec::new());
         while !is_done.load(Ordering::Relaxed) {
             let accepted =
                 session.produce(one("three", &format!("{id} {:06}", queued.len())), WhenFull::Wait).await;
-            queued.push(tokio::spawn(async { accepted?.outcome().await }));
+            let seen = Arc::clone(&seen);
+            queued.push(tokio::spawn(async move {
+                let produced = accepted?.outcome().await?;
+                seen.lock().unwrap().insert((id, produced.term));
+                Ok::<_, Error>(produced)
+            }));
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         (id, join_all(queued).await)
     };
     let transfers = async {
-        for to in [1, 2, 1, 3, 2, 1] {
+        let has_moved = |id| seen.lock().unwrap().iter().filter(|(through, _)| *through == id).count() > 1;
+        for (count, to) in [1, 2, 1, 3, 2, 1].into_iter().cycle().enumerate() {
+            if count >= 6 && has_moved(1) && has_moved(4) {
+                break;
+            }
             // An overloaded machine may let a transfer time out. The order must hold all the same.
             let _ = client(&cluster[4]).transfer_leader(&at, Some(BrokerId(to)), false).await;
             tokio::time::sleep(Duration::from_millis(30)).await;
         }
         is_done.store(true, Ordering::Relaxed);
     };
-    let (pipelines, ()) = tokio::join!(join_all([pipeline(1), pipeline(4)]), transfers);
+    let (pipelines, ()) = tokio::join!(join_all([pipeline(1), pipeline(4)]), mq_testkit::within(transfers));
     let stored = read_all(&cluster[4], "three", 0, 0).await;
     for (id, outcomes) in pipelines {
         let own =
@@ -183,6 +196,7 @@ async fn a_stopping_broker_answers_what_it_has_forwarded_and_what_was_forwarded_
     let mut cluster = Cluster::of_three().await;
     let (leader, other) = with_topic(&cluster, "one", 1).await;
     for (through, stops) in [(other, other), (other % 3 + 1, leader)] {
+        find_leader(&cluster[through], "one", 0).await;
         let (session, mut queued) = (client(&cluster[through]), Vec::new());
         for _ in 0..200 {
             queued.push(session.produce(one("one", "a"), WhenFull::Wait).await.unwrap().outcome());
@@ -230,7 +244,10 @@ async fn every_broker_says_that_a_partition_is_lost_whose_only_replica_was_wiped
     let (wiped, other) = with_topic(&cluster, "one", 1).await;
     cluster.stop(wiped).await;
     std::fs::remove_dir_all(cluster.data_dir(wiped)).unwrap();
-    cluster.start(&[wiped]).await;
+    // The start waits in vain for a leader of the partition.
+    let options = cluster.options(wiped);
+    let limits = Limits { leaders_wait_ms: Limits::default().leaders_wait_ms, ..options.limits };
+    cluster.start_with(vec![Options { limits, ..options }]).await;
     for id in [wiped, other] {
         let session = client(&cluster[id]);
         eventually("the loss is known", || {

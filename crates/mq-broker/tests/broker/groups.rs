@@ -47,7 +47,6 @@ async fn with_one_coordinator(change: impl Fn(&mut Limits)) -> (Cluster, u32) {
         let mut options = cluster.options(id);
         options.controller.coordinators_count = 1;
         change(&mut options.limits);
-        options.limits.leaders_wait_ms = LONG.as_millis() as u64;
         options
     });
     cluster.start_with(options.into()).await;
@@ -55,8 +54,7 @@ async fn with_one_coordinator(change: impl Fn(&mut Limits)) -> (Cluster, u32) {
     cluster.create("t", None).await;
     commit(&cluster[1], "g", "t", 1).await;
     let quorum = client(&cluster[1]).image().coordinator_of("g").expect("the commit has made it");
-    cluster.wait_for_voters(quorum, 3).await;
-    let leader = cluster.leader(quorum).await;
+    let leader = cluster.lasting_leader(quorum, 3).await;
     (cluster, leader)
 }
 

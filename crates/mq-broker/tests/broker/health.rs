@@ -33,7 +33,7 @@ async fn records_are_refused_while_there_is_no_room_and_writing_resumes_by_itsel
 #[tokio::test(flavor = "multi_thread")]
 async fn more_log_files_than_may_be_open_are_a_warning_that_says_how_many_are_missing() {
     let directory = directory();
-    let limits = Limits { log_files_open_max: 4, ..Limits::default() };
+    let limits = Limits { log_files_open_max: 4, ..patient_limits() };
     let broker =
         Broker::start(Options { limits, ..options(directory.path()) }).await.expect("the broker starts");
     create(&broker, "orders", 1).await;

@@ -1,12 +1,14 @@
 //! The broker's limits, and a failed disk.
 
+use crate::cluster::Cluster;
 use crate::running::{
     LONG, batch, client, create, create_with, directory, options, partition, produce, read_all, request,
 };
-use crate::running::{compressed, resolved, stop};
+use crate::running::{compressed, patient_limits, resolved, stop};
 use mq_broker::api::Error;
+use mq_broker::controller::Request;
 use mq_broker::{Broker, Limits, Options, Produce, StopError, WhenFull};
-use mq_types::{Batch, Compression};
+use mq_types::{Batch, Compression, QuorumId};
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -51,20 +53,20 @@ async fn check_full_inbox(limits: Limits, expected: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn too_many_requests_are_refused_or_wait_for_room() {
-    check_full_inbox(Limits { shard_requests_max: 1, ..Limits::default() }, "1 requests may be in flight")
+    check_full_inbox(Limits { shard_requests_max: 1, ..patient_limits() }, "1 requests may be in flight")
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn too_many_bytes_are_refused_or_wait_and_a_batch_above_the_limit_may_still_pass() {
-    let limits = Limits { produce_inflight_bytes_max: 10, ..Limits::default() };
+    let limits = Limits { produce_inflight_bytes_max: 10, ..patient_limits() };
     check_full_inbox(limits, "10 bytes of batches may be in flight").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_waits_for_room_no_longer_than_its_timeout() {
     let directory = directory();
-    let limits = Limits { shard_requests_max: 1, ..Limits::default() };
+    let limits = Limits { shard_requests_max: 1, ..patient_limits() };
     let broker =
         Broker::start(Options { limits, ..options(directory.path()) }).await.expect("the broker starts");
     create(&broker, "orders", 1).await;
@@ -85,17 +87,20 @@ async fn a_batch_waits_for_room_no_longer_than_its_timeout() {
     stop(&broker).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// The runtime has one thread, so no tick tells the leader that it is alone before it has taken the request.
+#[tokio::test]
 async fn requests_without_a_timeout_of_their_own_have_the_brokers() {
-    let directory = directory();
-    let limits = Limits { request_timeout_ms: 0, ..Limits::default() };
-    let broker =
-        Broker::start(Options { limits, ..options(directory.path()) }).await.expect("the broker starts");
-    // The second topic waits until the replicas of the first one are created, which takes many syncs.
-    create_with(&broker, "first", 50, &[]).await.ok();
-    let second = create_with(&broker, "second", 1, &[]).await;
-    assert!(matches!(second, Err(Error::OutcomeUnknown { .. })), "{second:?}");
-    stop(&broker).await;
+    let mut cluster = Cluster::new();
+    let mut options = [1, 2, 3].map(|id| cluster.options(id));
+    options.iter_mut().for_each(|options| options.limits.request_timeout_ms = 50);
+    cluster.start_with(options.into()).await;
+    cluster.wait_for_voters(QuorumId::CONTROLLER, 3).await;
+    let leader = cluster.leader(QuorumId::CONTROLLER).await;
+    // Without a majority, the request is never committed.
+    cluster.brokers.retain(|id, _| *id == leader);
+    let outcome = client(&cluster[leader]).change_metadata(Request::AllocateProducerIds).await;
+    assert_eq!(outcome.err(), Some(Error::OutcomeUnknown { why: "there was no answer in time" }));
+    cluster.kill(leader).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,7 +122,7 @@ async fn a_failed_disk_is_fatal_and_nothing_is_acknowledged_after_it() {
         // Only the first failure counts. The others follow from it.
         let _ = told.try_send(error.to_string());
     });
-    let limits = Limits { leaders_wait_ms: 50, ..Limits::default() };
+    let limits = Limits { leaders_wait_ms: 50, ..patient_limits() };
     let options = Options { fatal, limits, shards: 1, ..options(directory.path()) };
     let broker = Broker::start(options).await.expect("it starts");
     std::fs::rename(directory.path().join("quorums"), directory.path().join("gone")).expect("it is writable");
@@ -136,7 +141,7 @@ async fn a_failed_disk_is_fatal_and_nothing_is_acknowledged_after_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_waits_for_room_is_still_stored_with_the_compression_of_its_topic() {
     let directory = directory();
-    let limits = Limits { shard_requests_max: 1, ..Limits::default() };
+    let limits = Limits { shard_requests_max: 1, ..patient_limits() };
     let broker =
         Broker::start(Options { limits, ..options(directory.path()) }).await.expect("the broker starts");
     create_with(&broker, "orders", 1, &[("compression.type", "none")]).await.expect("it is created");

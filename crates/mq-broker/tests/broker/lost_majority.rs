@@ -1,11 +1,12 @@
 //! A new cluster from the brokers that are left.
 
 use crate::cluster::{Cluster, eventually};
+use crate::groups::commit;
 use crate::peers::{append, refusal, values, with_a_record};
 use crate::running::client;
 use mq_broker::SurvivingBroker;
-use mq_broker::groups::{Commit, FetchOffsets, PartitionOffset, Reply, Request, TopicPartition};
-use mq_types::{Offset, PartitionId, QuorumId};
+use mq_broker::groups::{FetchOffsets, Reply, Request};
+use mq_types::{Offset, QuorumId};
 use std::fs;
 
 fn losses(survivor: &SurvivingBroker) -> Vec<(String, Option<Offset>)> {
@@ -54,6 +55,7 @@ async fn two_survivors_of_five_keep_the_longer_log_and_the_newer_metadata() {
     cluster.start(&[1, 2, 3, 4, 5]).await;
     cluster.wait_for_voters(QuorumId::CONTROLLER, 5).await;
     let quorum = cluster.create("orders", Some(5)).await.partitions[0].quorum;
+    cluster.wait_for_voters(quorum, 5).await;
     append(&cluster, quorum, "a").await;
     cluster.stop(2).await;
     append(&cluster, quorum, "b").await;
@@ -83,15 +85,15 @@ async fn two_survivors_of_five_keep_the_longer_log_and_the_newer_metadata() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_survivor_keeps_the_offsets_of_groups_and_begins_a_coordinator_without_a_snapshot_again() {
     let mut cluster = Cluster::of_three().await;
-    let partition = TopicPartition::new(cluster.create("orders", None).await.id, PartitionId(0));
+    cluster.create("orders", None).await;
     // These groups belong to the quorums 4 and 7.
     let groups = ["abc", "foobar"].map(str::to_owned);
-    for group in groups.clone() {
-        let offsets = vec![PartitionOffset { partition, offset: 7, ..PartitionOffset::default() }];
-        let commit = Request::Commit(Commit { group, offsets, ..Commit::default() });
-        client(&cluster[1]).call_group(commit).await.expect("it is committed");
+    for group in &groups {
+        commit(&cluster[1], group, "orders", 7).await;
     }
-    cluster.wait_for_voters(QuorumId(7), 3).await;
+    for coordinator in 1..=8 {
+        cluster.wait_for_voters(QuorumId(coordinator), 3).await;
+    }
     let kept = cluster.leader(QuorumId(4)).await;
     cluster.kill(kept % 3 + 1).await;
     cluster.kill((kept + 1) % 3 + 1).await;

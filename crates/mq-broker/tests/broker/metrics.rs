@@ -3,8 +3,8 @@
 use crate::cluster::{Cluster, eventually};
 use crate::groups::commit;
 use crate::running::{
-    batch, client, create, delete, directory, options, partition, produce, read_all, request, resolved,
-    start, stop,
+    batch, client, create, delete, directory, one, options, partition, patient_limits, produce, read_all,
+    request, resolved, start, stop, unary,
 };
 use mq_broker::controller::Request;
 use mq_broker::{Broker, Limits, Options, Produce, WhenFull};
@@ -137,7 +137,7 @@ async fn only_the_live_topic_of_a_name_has_series() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_of_partitions_with_metrics_of_their_own_is_limited() {
     let directory = directory();
-    let limits = Limits { metrics_partitions_max: 2, ..Limits::default() };
+    let limits = Limits { metrics_partitions_max: 2, ..patient_limits() };
     let broker =
         Broker::start(Options { limits, ..options(directory.path()) }).await.expect("the broker starts");
     create(&broker, "orders", 3).await;
@@ -168,7 +168,7 @@ async fn one_broker_down_shows_as_lag_and_under_replication_and_two_as_no_leader
 
     cluster.stop(3).await;
     wait_for_values(&cluster, &[(connected, "0"), (leaderless, "0"), (under_replicated, "1")]).await;
-    produce(&cluster[1], "orders", 0, &["a"]).await;
+    unary(&client(&cluster[1]), one("orders", "a")).await.expect("two replicas are a majority");
     for (name, zero) in [(lag, "0"), (out_of_sync, "0.0")] {
         let of_broker_2 = name.replace('3', "2");
         let of_broker_1 = name.replace('3', "1");
@@ -197,11 +197,13 @@ async fn groups_have_a_limited_number_of_series_and_none_for_an_unknown_lag() {
     for (group, offset) in [("a", 1), ("b\"", 4), ("c", 0)] {
         commit(&broker, group, "t", offset).await;
     }
+    let lag_seconds = r#"mq_group_lag_seconds{group="a",topic="t"}"#;
     let mut found = eventually("all are measured", || {
-        Some(metrics(&broker)).filter(|found| found["mq_groups_omitted"] == "1")
+        Some(metrics(&broker))
+            .filter(|found| found["mq_groups_omitted"] == "1" && found.contains_key(lag_seconds))
     })
     .await;
-    let seconds = found.remove(r#"mq_group_lag_seconds{group="a",topic="t"}"#).unwrap();
+    let seconds = found.remove(lag_seconds).unwrap();
     assert!((0.001..600.0).contains(&seconds.parse::<f64>().unwrap()), "{seconds}");
     let series =
         found.iter().filter_map(|(name, value)| Some(format!("{} {value}", name.strip_prefix("mq_group_")?)));

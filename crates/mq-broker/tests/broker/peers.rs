@@ -1,7 +1,7 @@
 //! How brokers find each other, and whom they refuse.
 
 use crate::cluster::{Cluster, eventually, try_start};
-use crate::running::{LONG, client, produce, read_all};
+use crate::running::{LONG, client, one, read_all, unary};
 use mq_broker::Options;
 use mq_types::{BrokerId, Offset, QuorumId};
 use std::path::Path;
@@ -11,13 +11,16 @@ use std::process::Command;
 pub(crate) async fn with_a_record() -> (Cluster, QuorumId) {
     let cluster = Cluster::of_three().await;
     let quorum = cluster.create("orders", Some(3)).await.partitions[0].quorum;
+    cluster.wait_for_voters(quorum, 3).await;
     append(&cluster, quorum, "a").await;
     (cluster, quorum)
 }
 
 /// Appends a record, and waits until all running brokers have it.
 pub(crate) async fn append(cluster: &Cluster, quorum: QuorumId, value: &str) {
-    let end = produce(&cluster[cluster.leader(quorum).await], "orders", 0, &[value]).await.high_watermark;
+    // Leadership may be returning to a broker that has just started.
+    let produced = unary(&client(&cluster[cluster.leader(quorum).await]), one("orders", value)).await;
+    let end = produced.expect("it is appended").high_watermark;
     for broker in cluster.brokers.values() {
         eventually("it is replicated", || {
             client(broker).view(quorum).filter(|view| view.high_watermark == end)

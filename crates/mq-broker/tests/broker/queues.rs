@@ -1,7 +1,10 @@
 //! Queues: what their leaders do unasked, and consumers whose leader dies.
 
 use crate::cluster::Cluster;
-use crate::running::{self, LONG, client, create, create_with, produce, read_all, stop, wait_until};
+use crate::running::{
+    self, LONG, client, create, create_with, one, produce, read_all, stop, unary, wait_until,
+};
+use mq_broker::api::Error;
 use mq_broker::queues::{Ack, Operation, Token, Verdict};
 use mq_broker::{
     Broker, Credit, Options, QueueDefaults, QueuePartition, SharedCredit, SubscribeOptions, Subscription,
@@ -137,15 +140,18 @@ async fn an_idle_queue_is_deleted_and_its_topic_stays() {
     let directory = running::directory();
     let broker = running::start(directory.path()).await;
     create(&broker, "jobs", 2).await;
-    queue(&broker, "jobs", &[("idle.max.ms", "200")]).await;
+    queue(&broker, "jobs", &[]).await;
+    let set = [("idle.max.ms".to_owned(), "200".to_owned())].into();
+    // The queue may be gone before the call returns.
+    let configured = client(&broker).configure_queue("jobs", "workers", set, Vec::new()).await.map(drop);
+    assert!(matches!(configured, Ok(()) | Err(Error::UnknownQueue { .. })), "{configured:?}");
     wait_until("the queue is gone", || client(&broker).queues().is_empty()).await;
     assert!(client(&broker).topic("jobs").is_ok());
     stop(&broker).await;
 }
 
-async fn subscribe(broker: &Broker) -> Subscription {
+async fn subscribe(broker: &Broker, credit: Credit) -> Subscription {
     let queue = client(broker).open_queue("jobs", "workers", QueueDefaults::Native).await.expect("it exists");
-    let credit = Credit { records: 1, bytes: u64::MAX };
     let options = SubscribeOptions { credit, lock_ms: 600_000, ..SubscribeOptions::default() };
     client(broker).subscribe(vec![queue], options).await.expect("nobody is in the way")
 }
@@ -154,25 +160,28 @@ async fn subscribe(broker: &Broker) -> Subscription {
 async fn a_busy_consumer_keeps_its_record_when_the_leader_dies_and_loses_it_when_its_own_broker_does() {
     let mut cluster = Cluster::of_three().await;
     let quorum = cluster.create("jobs", Some(3)).await.partitions[0].quorum;
-    cluster.wait_for_voters(quorum, 3).await;
-    let leader = cluster.leader(quorum).await;
+    let leader = cluster.lasting_leader(quorum, 3).await;
     let [busy_on, idle_on] = [leader % 3 + 1, (leader + 1) % 3 + 1];
-    let busy = subscribe(&cluster.brokers[&busy_on]).await;
-    produce(&cluster.brokers[&leader], "jobs", 0, &["slow"]).await;
+    let credit = Credit { records: 1, bytes: u64::MAX };
+    let busy = subscribe(&cluster.brokers[&busy_on], credit).await;
+    unary(&client(&cluster[leader]), one("jobs", "slow")).await.unwrap();
     let held = timeout(LONG, busy.next()).await.unwrap().unwrap();
-    let idle = subscribe(&cluster.brokers[&idle_on]).await;
+    let idle = subscribe(&cluster.brokers[&idle_on], Credit::NONE).await;
 
     cluster.kill(leader).await;
-    let later = running::request(running::partition("jobs", 0), running::batch(["later"]));
-    let serves = |id: &u32| client(&cluster.brokers[id]).view(quorum).is_some_and(|view| view.serving);
-    wait_until("another broker leads", || [busy_on, idle_on].iter().any(serves)).await;
-    client(&cluster.brokers[&idle_on])
-        .produce(later, WhenFull::Refuse)
-        .await
-        .unwrap()
-        .outcome()
-        .await
-        .unwrap();
+    // A new leader holds deliveries back for half a second only, and a slow machine may take longer to name the lock.
+    let is_named = async || {
+        let summary = client(&cluster[idle_on]).describe_queue(&held.from).await;
+        summary.is_ok_and(|summary| summary.locked_count == 1)
+    };
+    mq_testkit::within(async {
+        while !is_named().await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    idle.set_credit(credit);
+    unary(&client(&cluster[idle_on]), one("jobs", "later")).await.unwrap();
     let next = timeout(LONG, idle.next()).await.unwrap().unwrap();
     assert_eq!(next.deliveries[0].token.offset, 1, "record 0 is still locked");
     idle.acknowledge(&next.from, Ack::new(Verdict::Accept, vec![next.deliveries[0].token])).await.unwrap();

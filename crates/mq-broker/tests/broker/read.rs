@@ -28,7 +28,7 @@ async fn an_offset_outside_the_log_is_refused_with_the_logs_bounds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_returns_at_most_the_configured_number_of_bytes() {
     let directory = directory();
-    let limits = Limits { fetch_bytes_max: 1, ..Limits::default() };
+    let limits = Limits { fetch_bytes_max: 1, ..patient_limits() };
     let broker =
         Broker::start(Options { limits, ..options(directory.path()) }).await.expect("the broker starts");
     create(&broker, "orders", 1).await;

@@ -3,7 +3,7 @@
 use mq_broker::api::{Acks, Error, Produced};
 use mq_broker::controller::{Reply, Request, Topic};
 use mq_broker::{
-    Broker, BrokerSession, Options, Produce, ResolvedPartition, Session, TopicPartition, WhenFull,
+    Broker, BrokerSession, Limits, Options, Produce, ResolvedPartition, Session, TopicPartition, WhenFull,
 };
 use mq_types::batch::{Batch, BatchBuilder, NewRecord};
 use mq_types::{Compression, QuorumId, TopicId};
@@ -13,12 +13,17 @@ use std::sync::Arc;
 
 pub(crate) use mq_testkit::{LONG, directory};
 
-/// Two shards, and the default limits with their ballast.
+/// The default limits with their ballast, but with timeouts that no test reaches.
+pub(crate) fn patient_limits() -> Limits {
+    mq_testkit::patient(Limits::default())
+}
+
+/// Two shards, and [`patient_limits`].
 pub(crate) fn options(directory: &Path) -> Options {
     Options {
         shards: 2,
         group_metrics_interval_ms: 200,
-        limits: Default::default(),
+        limits: patient_limits(),
         ..mq_testkit::options(directory)
     }
 }
@@ -103,6 +108,16 @@ pub(crate) async fn produce(broker: &Broker, topic: &str, number: i64, values: &
     let produce = request(partition(topic, number), batch(values.iter().copied()));
     let accepted = client(broker).produce(produce, WhenFull::Wait).await.expect("it is accepted");
     accepted.outcome().await.expect("it is appended")
+}
+
+/// Appends a batch that is not pipelined, and so waits for a leader and follows it.
+pub(crate) async fn unary(session: &BrokerSession, produce: Produce) -> Result<Produced, Error> {
+    session.produce(produce, WhenFull::Refuse).await?.outcome().await
+}
+
+/// A batch of one record for partition 0.
+pub(crate) fn one(topic: &str, value: &str) -> Produce {
+    request(partition(topic, 0), batch([value]))
 }
 
 /// All values of a partition with their offsets, from `from` up to the high watermark.

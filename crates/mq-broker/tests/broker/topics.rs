@@ -1,6 +1,6 @@
 //! Creating, changing and deleting topics.
 
-use crate::running::{LONG, request, resolved, segments, start, stop, with_id};
+use crate::running::{LONG, patient_limits, request, resolved, segments, start, stop, with_id};
 use crate::running::{
     batch, client, create, create_with, delete, directory, options, partition, produce, read_all,
 };
@@ -166,7 +166,7 @@ async fn a_topic_in_the_trash_is_unknown_by_name_and_by_id_but_its_partitions_co
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_is_only_validated_adds_no_partitions_and_waits_for_no_leaders() {
     let directory = directory();
-    let limits = Limits { leaders_wait_ms: 3_600_000, ..Limits::default() };
+    let limits = Limits { leaders_wait_ms: 3_600_000, ..patient_limits() };
     let broker =
         Broker::start(Options { limits, ..options(directory.path()) }).await.expect("the broker starts");
     create(&broker, "orders", 1).await;
