@@ -5,10 +5,14 @@ use mq_amqp_wire::{
     Frame, Method, PROTOCOL_HEADER, Payload, Properties, Table, Value, write_content, write_method,
 };
 use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 pub(crate) const FRAME_BYTES_MAX: u32 = 8_192;
+/// How long a queue's leader lets `basic.get` wait for the reads and syncs that precede a delivery. Then it answers that
+/// the queue is empty. The leader's clock has whole milliseconds.
+const GET_WAIT: Duration = Duration::from_millis(1_499);
 
 // The chaos tests include this file too, and have their own bound for waits.
 pub(crate) use super::within;
@@ -123,12 +127,11 @@ impl Client {
             heartbeat: self.heartbeat,
         });
         self.send(&Method::ConnectionOpen { virtual_host: self.virtual_host.to_owned() });
+        // Sent with the others, so that no heartbeat is due before its answer.
+        self.channel = 1;
+        self.send(&Method::ChannelOpen);
         let tune = Method::ConnectionTune { channel_max: 2_047, frame_max: 131_072, heartbeat: 60 };
         for expected in [tune, Method::ConnectionOpenOk, Method::ChannelOpenOk] {
-            if expected == Method::ChannelOpenOk {
-                self.channel = 1;
-                self.send(&Method::ChannelOpen);
-            }
             match self.try_method().await.ok_or_else(ended)? {
                 Method::ConnectionClose { code, text, .. } => return Err((code, text)),
                 method => assert_eq!(method, expected),
@@ -210,7 +213,12 @@ impl Client {
 
     /// The next delivery, for a consumer or for `basic.get`.
     pub(crate) async fn delivery(&mut self) -> Delivery {
-        match self.method().await {
+        let method = self.method().await;
+        self.delivery_after(method).await
+    }
+
+    async fn delivery_after(&mut self, method: Method) -> Delivery {
+        match method {
             Method::BasicDeliver { delivery_tag, redelivered, .. }
             | Method::BasicGetOk { delivery_tag, redelivered, .. } => {
                 let (properties, body) = self.content().await;
@@ -220,9 +228,15 @@ impl Client {
         }
     }
 
+    /// Gets a message that must be there. Only a broker that has run out of time may say otherwise.
     pub(crate) async fn get(&mut self, queue: &str, no_ack: bool) -> Delivery {
-        self.send(&Method::BasicGet { queue: queue.to_owned(), no_ack });
-        self.delivery().await
+        loop {
+            let asked_at = Instant::now();
+            let answer = self.call(&Method::BasicGet { queue: queue.to_owned(), no_ack }).await;
+            if answer != Method::BasicGetEmpty || asked_at.elapsed() < GET_WAIT {
+                return self.delivery_after(answer).await;
+            }
+        }
     }
 
     /// How many messages are ready.

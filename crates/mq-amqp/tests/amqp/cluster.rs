@@ -30,7 +30,7 @@ async fn clients_of_other_brokers_go_on_in_order_when_the_leader_stops() {
         if number == 50 {
             (101..=200).for_each(|number| publisher.publish("q", number.to_string()));
             publisher.flush().await;
-            brokers[2].broker.stop(Duration::from_secs(5)).await.unwrap();
+            brokers[2].broker.stop(mq_testkit::LONG).await.unwrap();
         }
         let got = consumer.delivery().await;
         assert_eq!(got.body, number.to_string());

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use mq_broker::tls::Tls;
-use mq_broker::{Broker, BrokerSession, Session};
+use mq_broker::{Broker, BrokerSession, Options, Session};
 use mq_port::{Limits, Pool};
 use mq_testkit::{Started, listen};
 use std::net::SocketAddr;
@@ -23,9 +23,11 @@ pub(crate) async fn start() -> Running {
 
 pub(crate) async fn start_cluster(count: usize, tls: Option<Arc<Tls>>) -> Vec<Running> {
     let mut cluster = Vec::new();
-    for Started { broker, directory } in
-        mq_testkit::start_cluster(count, &|options| options.tls = tls.clone()).await
-    {
+    let adjust = |options: &mut Options| {
+        options.tls = tls.clone();
+        options.limits = mq_testkit::patient(options.limits);
+    };
+    for Started { broker, directory } in mq_testkit::start_cluster(count, &adjust).await {
         let limits = Limits {
             request_bytes_max: REQUEST_BYTES_MAX,
             responses_bytes_max: 64 << 20,
