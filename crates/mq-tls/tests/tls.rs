@@ -72,10 +72,20 @@ async fn a_broker_of_another_ca_is_refused_in_both_directions_even_if_it_trusts_
 async fn a_certificate_that_has_expired_since_the_start_is_refused() {
     let (dir, issuer) = (tempfile::tempdir().unwrap(), Issuer::generate().unwrap());
     let own = broker(&issuer, dir.path(), 1);
-    let expires_at = SystemTime::now() + Duration::from_secs(2);
-    let old = Tls::open(write(&issuer, &dir.path().join("2"), 2, expires_at)).unwrap();
-    let trust = own.trust().in_peer_of(&connect(&own, &old).await.unwrap().0).unwrap();
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    // The certificate must outlast the syncs of its files and a handshake. Its times are whole seconds.
+    let (mut life, second) = (Duration::from_secs(2), Duration::from_secs(1));
+    let (old, stream, expires_at) = loop {
+        let expires_at = SystemTime::now() + life;
+        if let Ok(old) = Tls::open(write(&issuer, &dir.path().join("2"), 2, expires_at))
+            && let Ok((stream, _)) = connect(&own, &old).await
+        {
+            break (old, stream, expires_at);
+        }
+        assert!(SystemTime::now() + second >= expires_at, "a valid certificate is refused");
+        life *= 2;
+    };
+    let trust = own.trust().in_peer_of(&stream).unwrap();
+    tokio::time::sleep((expires_at + second).duration_since(SystemTime::now()).unwrap_or_default()).await;
     assert_eq!(trust.check(), Err("the peer's certificate has expired"));
     assert!(connect(&old, &own).await.err().unwrap().to_string().contains("expired"));
     assert!(connect(&own, &old).await.is_err());

@@ -8,6 +8,7 @@ use mq_engine::access::{
 use mq_types::ErrorReason;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// The password of every user.
 pub(crate) const PASSWORD: &str = "correct horse";
@@ -81,6 +82,12 @@ impl Fixture {
     pub(crate) fn refusal(&self, session: &Session) -> Option<ErrorReason> {
         self.authority.admit(session).err().map(|error| error.reason())
     }
+}
+
+/// Whether a second has passed since this guess began. The shortest wait after failed logins is no longer, so a test that
+/// was held up cannot expect to see it.
+pub(crate) fn is_a_second_ago(guessed_at: Instant) -> bool {
+    guessed_at.elapsed() >= Duration::from_secs(1)
 }
 
 pub(crate) fn client(ip: &str) -> Session {

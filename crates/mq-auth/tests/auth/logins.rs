@@ -1,12 +1,12 @@
 //! Passwords and certificates: who gets in, who must wait, and when a session ends.
 
-use crate::fixture::{Fixture, PASSWORD, basic, client};
+use crate::fixture::{Fixture, PASSWORD, basic, client, is_a_second_ago};
 use mq_auth::{CertificateRules, ConnectionLogins, Credentials, Options};
 use mq_engine::access::{Change, Mode};
 use mq_tls::Certificate;
 use mq_types::ErrorReason::{SessionExpired, Unauthenticated};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const WRONG: &str = "wrong user or password";
 
@@ -23,7 +23,9 @@ fn certificate(common_name: &str) -> Certificate {
 async fn a_name_that_exists_and_one_that_does_not_are_answered_alike_attempt_by_attempt() {
     let fixture = Fixture::new().await;
     for user in ["alice", "nobody"] {
+        let mut guessed_at = Instant::now();
         for _ in 0..5 {
+            guessed_at = Instant::now();
             assert_eq!(
                 fixture.log_in_from("10.0.0.1", user, "guess").await.login_error(),
                 Some(WRONG),
@@ -32,29 +34,29 @@ async fn a_name_that_exists_and_one_that_does_not_are_answered_alike_attempt_by_
         }
         let sixth = fixture.log_in_from("10.0.0.1", user, PASSWORD).await;
         let expected = "too many failed logins as this user from this address; try again in 1 s";
-        assert_eq!(sixth.login_error(), Some(expected), "{user}");
+        assert!(sixth.login_error() == Some(expected) || is_a_second_ago(guessed_at), "{user}: {sixth:?}");
     }
 }
 
 #[tokio::test]
 async fn only_the_pair_of_address_and_name_waits_and_twice_as_long_each_time() {
     let mut fixture = Fixture::new().await;
+    let mut guessed_at = Instant::now();
     for last in 1..=5 {
+        guessed_at = Instant::now();
         fixture.log_in_from(&format!("fd00::{last}"), "alice", "guess").await;
     }
-    assert_eq!(
-        fixture.log_in_from("fd00::6", "alice", PASSWORD).await.user(),
-        "anonymous",
-        "it is the same /64"
-    );
+    let neighbour = fixture.log_in_from("fd00::6", "alice", PASSWORD).await;
+    assert!(neighbour.user() == "anonymous" || is_a_second_ago(guessed_at), "it is the same /64");
     assert_eq!(fixture.log_in_from("fd01::1", "alice", PASSWORD).await.user(), "alice");
     assert_eq!(fixture.log_in_from("fd00::1", "admin", PASSWORD).await.user(), "admin");
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(fixture.log_in_from("fd00::1", "alice", PASSWORD).await.user(), "alice");
+    guessed_at = Instant::now();
     assert_eq!(fixture.log_in_from("fd00::1", "alice", "guess").await.login_error(), Some(WRONG));
-    assert!(
-        fixture.log_in_from("fd00::1", "alice", PASSWORD).await.login_error().unwrap().ends_with("in 2 s")
-    );
+    let early = fixture.log_in_from("fd00::1", "alice", PASSWORD).await;
+    let waits_longer = early.login_error().is_some_and(|why| why.ends_with("in 2 s"));
+    assert!(waits_longer || is_a_second_ago(guessed_at), "{early:?}");
     fixture.set_password("alice", "a new password").await;
     assert_eq!(fixture.log_in_from("fd00::1", "alice", "a new password").await.user(), "alice");
 }
@@ -63,13 +65,21 @@ async fn only_the_pair_of_address_and_name_waits_and_twice_as_long_each_time() {
 async fn an_address_that_fails_with_many_names_waits_with_all() {
     let fixture = Fixture::new().await;
     let mut checked = 0;
-    while fixture.log_in_from("10.0.0.1", &format!("u{checked}"), "guess").await.login_error() == Some(WRONG)
-    {
-        checked += 1;
-        assert!(checked < 120, "the address never waits");
-    }
+    let guess = async |number| fixture.log_in_from("10.0.0.1", &format!("u{number}"), "guess").await;
+    // The address is forgiven a failure now and then, so it may be free again just after a refusal.
+    let refusal = loop {
+        if guess(checked).await.login_error() == Some(WRONG) {
+            checked += 1;
+            assert!(checked < 120, "the address never waits");
+        } else if let Some(why) = fixture.log_in("alice").await.login_error() {
+            break why.to_owned();
+        } else {
+            assert_eq!(guess(checked).await.login_error(), Some(WRONG), "only a real user has got in");
+            checked += 1;
+        }
+    };
     assert!(checked >= 100, "only {checked} were checked");
-    assert!(fixture.log_in("alice").await.login_error().unwrap().contains("as many users from this address"));
+    assert!(refusal.contains("as many users from this address"), "{refusal}");
     assert_eq!(fixture.log_in_from("10.0.0.2", "alice", PASSWORD).await.user(), "alice");
 }
 

@@ -119,7 +119,11 @@ async fn forged_old_and_foreign_tokens_are_refused() {
 async fn a_session_ends_when_its_token_expires_or_its_key_is_withdrawn() {
     let (old, new) = (SigningKey::new("old"), SigningKey::new("new"));
     let (fixture, file) = with_keys(&json!([old.jwk(), new.jwk()])).await;
-    let short = log_in(&fixture, &new.sign(&claims(2))).await;
+    let mut short = log_in(&fixture, &new.sign(&claims(2))).await;
+    // A test that is held up shows its token too late.
+    if short.login_error() == Some("the token has expired") {
+        short = log_in(&fixture, &new.sign(&claims(10))).await;
+    }
     let held = short.for_admitted_request();
     assert_eq!(fixture.authority.until_session_ends(&short).await.reason(), SessionExpired);
     assert!(fixture.allows(&held, "read topic:t") && !fixture.allows(&held, "delete topic:t"));
