@@ -5,8 +5,10 @@ pub mod access;
 pub mod bench;
 pub mod cluster;
 pub mod group;
+pub(crate) mod habits;
 pub mod log;
 pub mod mirror;
+mod produce;
 pub mod queue;
 
 use std::path::PathBuf;
@@ -14,11 +16,13 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum, ValueHint};
 use clap_complete::Shell;
 
+pub use self::produce::{Acks, Codec, Produce};
 use crate::{
     examples,
     offset_range::{OffsetBound, OffsetRange},
     output::{Output, OutputFormat},
     profile::Connection,
+    units::config_value,
 };
 
 /// Command line client of mq: topics, records, the cluster, and logs on disk.
@@ -177,8 +181,8 @@ pub struct TopicCreate {
     /// Replicas of each partition [default: as the broker is configured]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     pub replication_factor: Option<i32>,
-    /// Set a topic config, e.g. retention.ms=86400000
-    #[arg(short, long = "config", visible_alias = "set", value_name = "KEY=VALUE", value_parser = key_value)]
+    /// Set a topic config, e.g. retention.ms=7d or retention.bytes=1GB
+    #[arg(short, long = "config", visible_alias = "set", value_name = "KEY=VALUE", value_parser = config)]
     pub configs: Vec<(String, String)>,
     /// Leave a topic that exists already as it is, instead of failing
     #[arg(long)]
@@ -216,8 +220,8 @@ pub struct TopicDescribe {
 pub struct TopicAlter {
     /// Name of the topic
     pub topic: String,
-    /// Set a topic config
-    #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = key_value)]
+    /// Set a topic config, e.g. retention.ms=7d or retention.bytes=1GB
+    #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = config)]
     pub set: Vec<(String, String)>,
     /// Reset a topic config to its default
     #[arg(long, value_name = "KEY")]
@@ -317,70 +321,6 @@ pub struct TrashPurge {
     pub dry_run: bool,
     #[command(flatten)]
     pub output: OutputArgs,
-}
-
-/// `produce`.
-#[derive(Debug, Args)]
-pub struct Produce {
-    /// The topic to write to
-    pub topic: String,
-    /// Values, one record each [default: lines of stdin]
-    #[arg(value_name = "VALUE", conflicts_with_all = ["file", "input_format"])]
-    pub values: Vec<String>,
-    /// Read records from this file; - means stdin
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    pub file: Option<PathBuf>,
-    /// The key of every record
-    #[arg(short, long)]
-    pub key: Option<String>,
-    /// A header of every record
-    #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = key_value)]
-    pub headers: Vec<(String, String)>,
-    /// Send empty values as null (tombstones): in a compacted topic each deletes its key
-    #[arg(short = 'Z', long = "tombstone")]
-    pub tombstones: bool,
-    /// Codec in which the broker stores the records [default: as the topic is configured]
-    #[arg(short = 'z', long, value_name = "CODEC", value_enum)]
-    pub compression: Option<Codec>,
-    /// When the broker acknowledges a record
-    #[arg(long, value_enum, default_value_t = Acks::Majority, allow_negative_numbers = true)]
-    pub acks: Acks,
-    /// Do not retry records that may be stored; needs no producer id, and so no controller
-    #[arg(long)]
-    pub no_idempotence: bool,
-    /// How the input is split into records; json reads what consume -f json prints
-    #[arg(short = 'f', long = "format", value_name = "FORMAT", default_value = "%v\\n", id = "input_format")]
-    pub format: String,
-    /// The partition to write to [default: by the key, else spread over all]
-    #[arg(short, long, value_name = "N", allow_negative_numbers = true,
-        value_parser = clap::value_parser!(i32).range(0..))]
-    pub partition: Option<i32>,
-    #[command(flatten)]
-    pub output: OutputArgs,
-}
-
-/// Compression codecs of record batches.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub enum Codec {
-    None,
-    Gzip,
-    Snappy,
-    Lz4,
-    Zstd,
-}
-
-/// When the broker acknowledges a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Acks {
-    /// On receipt, with no promise of durability (Kafka's 0)
-    #[value(alias = "0")]
-    None,
-    /// When synced to the leader's disk (Kafka's 1)
-    #[value(alias = "1")]
-    Leader,
-    /// When synced to the disks of a majority (Kafka's all)
-    #[value(aliases = ["all", "-1", "quorum"])]
-    Majority,
 }
 
 /// `consume`.
@@ -495,4 +435,11 @@ fn key_value(text: &str) -> Result<(String, String), String> {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err("write key=value".to_owned()),
     }
+}
+
+/// Parses a config of a topic or queue, whose value may have a unit.
+fn config(text: &str) -> Result<(String, String), String> {
+    let (key, value) = key_value(text)?;
+    let value = config_value(&key, &value);
+    Ok((key, value))
 }

@@ -5,18 +5,18 @@ pub(crate) mod queue;
 
 pub(crate) const TOPIC: &str = "\
 Examples:
-  mqctl topic create orders --partitions 3 --config retention.ms=86400000
+  mqctl topic create orders --partitions 3 --config retention.ms=1d
   mqctl topic describe orders
   mqctl topic delete orders --dry-run";
 
 pub(crate) const PRODUCE: &str = "\
 Examples:
   mqctl produce orders 'one order' 'another' -k customer-7 -H source=shop
-  mqctl produce orders --file orders.tsv -f '%k\\t%v\\n' -z zstd
+  mqctl produce orders --file orders.tsv --text -f '%k\\t%v\\n' -z zstd
   mqctl consume orders -o start:end -f json | mqctl produce copy -f json
 
 Input format: %v value, %k key, %p partition, %h headers (a=1,b=2), %d timestamp (as TIME in consume -o), each up to \
-the text after it; \\n \\r \\t \\\\ \\0 \\xHH as in C; '%v\\r\\n' for Windows lines. json: one object per line, with \
+the text after it; \\n \\r \\t \\\\ \\0 \\xHH as in C. json: one object per line, with \
 \"value\" and, if wanted, \"key\", \"headers\", \"timestamp_ms\" and \"partition\" (-p sends all to one partition).";
 
 pub(crate) const CONSUME: &str = "\
@@ -157,7 +157,7 @@ pub(crate) const TOPIC_CREATE: &str = "\
 Examples:
   mqctl topic create orders
   mqctl topic create orders payments --partitions 6
-  mqctl topic create orders --if-not-exists --config retention.ms=86400000";
+  mqctl topic create orders --if-not-exists --config retention.ms=1d";
 
 pub(crate) const TOPIC_LIST: &str = "\
 Examples:
@@ -173,7 +173,7 @@ Examples:
 
 pub(crate) const TOPIC_ALTER: &str = "\
 Examples:
-  mqctl topic alter orders --set retention.ms=86400000
+  mqctl topic alter orders --set retention.ms=1d
   mqctl topic alter orders --unset retention.ms
   mqctl topic alter orders --partitions 12 --dry-run";
 

@@ -41,6 +41,14 @@ pub enum InputError {
         /// The missing text.
         expected: String,
     },
+    /// An empty line stands where the literal text before the first field is expected.
+    #[error("record {record} of the input is an empty line, and does not begin with {expected:?}")]
+    EmptyLine {
+        /// The record's number, from 1.
+        record: u64,
+        /// The missing text.
+        expected: String,
+    },
     /// The partition is not a number.
     #[error("record {record} of the input: {text:?} is not a partition")]
     BadPartition {
@@ -68,6 +76,14 @@ pub enum InputError {
         record: u64,
         /// The text read instead.
         text: String,
+    },
+    /// A header that queues act on has a value that cannot be understood.
+    #[error("record {record} of the input: {problem}; --raw-headers sends it as it is")]
+    BadQueueHeader {
+        /// The record's number, from 1.
+        record: u64,
+        /// The header, and what to write instead.
+        problem: String,
     },
     /// The line is not a record in JSON.
     #[error(
@@ -140,6 +156,28 @@ impl InputFormat {
         matches!(self, InputFormat::Fields(Fields { fields, .. }) if fields.iter().any(|(field, _)| *field == letter))
     }
 
+    /// Whether each record ends with a line.
+    pub fn reads_lines(&self) -> bool {
+        match self {
+            InputFormat::Json => true,
+            InputFormat::Fields(fields) => fields.record_end().ends_with(b"\n"),
+        }
+    }
+
+    /// Whether a `\r` stands in the text between the fields.
+    pub fn expects_carriage_return(&self) -> bool {
+        let InputFormat::Fields(Fields { prefix, fields }) = self else { return false };
+        fields.iter().map(|(_, end)| end).chain([prefix]).any(|text| text.contains(&b'\r'))
+    }
+
+    /// Whether this record was read from an empty line, as only a format with one field and nothing else does.
+    pub fn is_empty_line(&self, record: &ProducerRecord) -> bool {
+        let InputFormat::Fields(Fields { prefix, fields }) = self else { return false };
+        let [(_, end)] = fields.as_slice() else { return false };
+        let field = record.value.as_ref().or(record.key.as_ref());
+        field.is_some_and(Bytes::is_empty) && prefix.is_empty() && matches!(end.as_slice(), b"\n" | b"\r\n")
+    }
+
     /// Reads the next record; `None` at the end of the input. `number` is the record's number for messages, from 1.
     pub fn read(&self, input: &mut impl BufRead, number: u64) -> Result<Option<ProducerRecord>, InputError> {
         match self {
@@ -150,18 +188,28 @@ impl InputFormat {
 }
 
 impl Fields {
+    fn record_end(&self) -> &[u8] {
+        &self.fields.last().expect("a format without a field is refused when parsed").1
+    }
+
     /// See [`InputFormat::read`]. The end of the input also ends the last field, so that a last line without a newline
-    /// is a record.
+    /// is a record. Empty lines are skipped if a record has several fields on its line.
     fn read(&self, input: &mut impl BufRead, number: u64) -> Result<Option<ProducerRecord>, InputError> {
         if input.fill_buf()?.is_empty() {
             return Ok(None);
         }
         self.skip_prefix(input, number)?;
-        let (_, record_end) = self.fields.last().expect("a format without a field is refused when parsed");
+        let record_end = self.record_end();
         let mut record = ProducerRecord::default();
         for (i, (field, end)) in self.fields.iter().enumerate() {
             let mut bytes = Vec::new();
             let ended = read_until(input, end, &mut bytes, number)?;
+            if i == 0 && self.prefix.is_empty() && !contains(end, record_end) {
+                bytes.drain(..empty_lines_bytes(&bytes, record_end));
+                if bytes.is_empty() && !ended {
+                    return Ok(None);
+                }
+            }
             // Without this check, a line that lacks its tab would be merged with the next line.
             let runs_over = !contains(end, record_end) && contains(&bytes, record_end);
             if i + 1 < self.fields.len() && (!ended || runs_over) {
@@ -186,12 +234,26 @@ impl Fields {
         match read {
             Ok(()) if found == self.prefix => Ok(()),
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error.into()),
-            _ => Err(InputError::NoPrefix {
-                record: number,
-                expected: String::from_utf8_lossy(&self.prefix).into_owned(),
-            }),
+            _ => {
+                let expected = String::from_utf8_lossy(&self.prefix).into_owned();
+                Err(match empty_lines_bytes(&found, self.record_end()) {
+                    0 => InputError::NoPrefix { record: number, expected },
+                    _ => InputError::EmptyLine { record: number, expected },
+                })
+            }
         }
     }
+}
+
+/// How many of the first bytes are empty lines, in a format whose records end with `record_end`.
+fn empty_lines_bytes(bytes: &[u8], record_end: &[u8]) -> usize {
+    let mut rest = bytes;
+    while let (b"\n", [b'\n', after @ ..]) | (b"\n" | b"\r\n", [b'\r', b'\n', after @ ..]) =
+        (record_end, rest)
+    {
+        rest = after;
+    }
+    bytes.len() - rest.len()
 }
 
 /// Whether `bytes` contains `part`. An empty `part` is contained in everything.

@@ -17,12 +17,16 @@ pub mod mirror;
 pub mod offset_range;
 pub mod output;
 pub mod profile;
+pub mod queue_headers;
 pub mod record_format;
 pub mod rule;
 pub mod session;
 pub mod suggest;
+mod table;
 mod target;
+pub mod text_input;
 pub mod time;
+pub mod units;
 
 use std::{io, process::ExitCode};
 
@@ -38,7 +42,8 @@ use crate::{
 
 /// Parses the arguments, runs the command, and returns the exit code.
 pub fn main() -> ExitCode {
-    let matches = Cli::command().get_matches();
+    let matches =
+        Cli::command().try_get_matches().unwrap_or_else(|error| cli::habits::with_tip(error).exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // `consume` prints records to stdout. An error in JSON would look like one of them.
     let answers_json =

@@ -1,5 +1,5 @@
 //! Prints results: tables for people, JSON for scripts. Colours are used only on a terminal, and not if NO_COLOR is
-//! set.
+//! set. Control and bidirectional characters are escaped, because results and messages quote what clients have sent.
 
 use std::{
     env,
@@ -10,8 +10,8 @@ use std::{
 
 use anyhow::Context;
 use clap::ValueEnum;
-use comfy_table::{Cell, Color, Table, presets};
 use indicatif::{ProgressBar, ProgressStyle};
+use mq_types::printable::{printable, printable_except, printable_json};
 use serde::Serialize;
 use tokio::{io::Interest, net::unix::pipe};
 
@@ -48,16 +48,16 @@ impl Output {
             return self.print_json(value);
         }
         let mut out = io::stdout().lock();
-        let printed = writeln!(out, "{}", for_people(self.format == OutputFormat::Wide));
+        let text = for_people(self.format == OutputFormat::Wide);
+        let printed = writeln!(out, "{}", printable_with_colours(&text, colour_is_wanted()));
         printed.and_then(|()| out.flush()).context(NOT_PRINTED)
     }
 
     /// Prints `value` if JSON was asked for. For commands that report to people through messages.
     pub fn print_json<T: Serialize>(self, value: &T) -> anyhow::Result<()> {
         if self.is_json() {
-            let mut out = io::stdout().lock();
-            let printed = serde_json::to_writer_pretty(&mut out, value).map_err(io::Error::from);
-            printed.and_then(|()| writeln!(out)).context(NOT_PRINTED)?;
+            let json = serde_json::to_string_pretty(value).context(NOT_PRINTED)?;
+            writeln!(io::stdout(), "{}", printable_json(&json)).context(NOT_PRINTED)?;
         }
         Ok(())
     }
@@ -71,7 +71,24 @@ impl Output {
 /// Prints a message on stderr. Errors are ignored: where nobody reads stderr any more (`2>&1 | head`), `eprintln!`
 /// would panic and leave the work half done.
 pub(crate) fn print_message(message: &str) {
-    let _ = writeln!(io::stderr(), "{message}");
+    let _ = writeln!(io::stderr(), "{}", printable_except(message, &['\n']));
+}
+
+/// Escapes unprintable characters, but for line ends and, if `has_colours`, the sequences that colour a cell.
+pub fn printable_with_colours(text: &str, has_colours: bool) -> String {
+    let is_colour = |sequence: &str| {
+        let code =
+            sequence.strip_prefix('[').and_then(|rest| rest.split_once('m')).map_or("", |(code, _)| code);
+        code == "39" || code.strip_prefix("38;5;").is_some_and(|number| number.parse::<u8>().is_ok())
+    };
+    let mut shown = String::with_capacity(text.len());
+    for (i, part) in text.split('\x1b').enumerate() {
+        if i > 0 {
+            shown.push_str(if has_colours && is_colour(part) { "\x1b" } else { "\\u{1b}" });
+        }
+        shown.push_str(&printable_except(part, &['\n']));
+    }
+    shown
 }
 
 /// A line of progress on stderr. It is removed when this is dropped.
@@ -86,8 +103,8 @@ impl Spinner {
     }
 
     /// Replaces the line.
-    pub(crate) fn show(&self, line: String) {
-        self.0.set_message(line);
+    pub(crate) fn show(&self, line: &str) {
+        self.0.set_message(printable(line).into_owned());
         self.0.tick();
     }
 
@@ -117,24 +134,6 @@ pub(crate) async fn stdout_closed() {
     }
 }
 
-/// An empty table with these headings. It has no borders, so that tools like `awk` can split the columns.
-pub fn table(headings: &[&str]) -> Table {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(headings.iter().copied());
-    for column in table.column_iter_mut() {
-        column.set_padding((0, 2));
-    }
-    if !colour_is_wanted() {
-        table.force_no_tty();
-    }
-    table
-}
-
-/// A cell that is coloured on a terminal.
-pub fn coloured(text: &str, colour: Color) -> Cell {
-    if colour_is_wanted() { Cell::new(text).fg(colour) } else { Cell::new(text) }
-}
-
 /// A number, or `-` if it is negative, which stands for an unknown one in the protocol.
 pub fn number_or_dash(number: i64) -> String {
     if number < 0 { "-".to_owned() } else { number.to_string() }
@@ -159,6 +158,6 @@ pub(crate) fn joined(ids: impl IntoIterator<Item = i32>) -> String {
     if ids.is_empty() { "-".to_owned() } else { ids.join(",") }
 }
 
-fn colour_is_wanted() -> bool {
+pub(crate) fn colour_is_wanted() -> bool {
     io::stdout().is_terminal() && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }

@@ -58,7 +58,7 @@ impl Profiles {
     /// Reads the file. If there is none, there are no profiles.
     pub fn read() -> anyhow::Result<Profiles> {
         let Some(path) = Profiles::path() else { return Ok(Profiles::default()) };
-        let read = match fs::read_to_string(&path) {
+        let read = match fs::read(&path).and_then(|bytes| Ok(mq_types::text::decode(&bytes)?)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Profiles::default()),
             read => read.map_err(anyhow::Error::from).and_then(|text| Ok(toml::from_str(&text)?)),
         };

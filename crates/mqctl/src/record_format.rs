@@ -4,7 +4,9 @@
 
 use std::io::{self, Write};
 
-use mq_client::v1::Record;
+use bytes::Bytes;
+use mq_client::v1::{Header, Record};
+use mq_types::printable::{printable, printable_except};
 use prost_types::Timestamp;
 
 /// Why a format could not be parsed.
@@ -108,6 +110,27 @@ impl RecordFormat {
             }
         }
         Ok(())
+    }
+}
+
+/// The record as a terminal may get it: with escapes for unprintable characters, and for bytes that are not UTF-8. Line
+/// ends and tabs stay, so that a value of several lines can be read.
+pub fn printable_record(record: &Record) -> Record {
+    let escaped = |bytes: &Bytes| {
+        let chunks = bytes.utf8_chunks().map(|chunk| {
+            format!("{}{}", printable_except(chunk.valid(), &['\n', '\t']), chunk.invalid().escape_ascii())
+        });
+        Bytes::from(String::from_iter(chunks))
+    };
+    let header = |header: &Header| Header {
+        key: printable(&header.key).into_owned(),
+        value: header.value.as_ref().map(escaped),
+    };
+    Record {
+        key: record.key.as_ref().map(escaped),
+        value: record.value.as_ref().map(escaped),
+        headers: record.headers.iter().map(header).collect(),
+        ..record.clone()
     }
 }
 

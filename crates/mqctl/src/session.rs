@@ -11,6 +11,7 @@ use mq_client::{
     Client, ClientError, Options,
     v1::{ConfigScope, DescribeConfigsRequest, ErrorReason, ListTopicsRequest, Topic},
 };
+use mq_types::printable::printable;
 
 use crate::{
     cli::Globals,
@@ -199,7 +200,7 @@ pub fn confirm(question: &str, yes: bool) -> anyhow::Result<bool> {
             "{question} Nobody can answer here: add --yes, or --dry-run to see what would happen"
         )));
     }
-    write!(io::stderr(), "{question} Type yes: ").context("nobody can be asked")?;
+    write!(io::stderr(), "{} Type yes: ", printable(question)).context("nobody can be asked")?;
     let mut answer = String::new();
     stdin.lock().read_line(&mut answer).context("no answer")?;
     Ok(matches!(answer.trim(), "y" | "yes"))

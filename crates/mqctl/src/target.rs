@@ -13,6 +13,7 @@ use std::{
 use anyhow::Context;
 use mq_client::{Credentials, Options, Tls};
 use mq_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE};
+use mq_types::text;
 
 use crate::{
     cli::Globals,
@@ -165,14 +166,8 @@ fn credentials(login: &Connection, password_file: Option<&Path>) -> anyhow::Resu
 
 /// The one line of a file with a password or a token.
 pub(crate) fn read_secret(path: &Path) -> anyhow::Result<String> {
-    let text = fs::read_to_string(path).with_context(|| format!("could not read {}", path.display()))?;
-    let line = text.trim_end_matches(['\r', '\n']);
-    anyhow::ensure!(
-        !line.is_empty() && !line.contains('\n'),
-        "{} must have exactly one line",
-        path.display()
-    );
-    Ok(line.to_owned())
+    let line = fs::read(path).and_then(|bytes| Ok(text::decode_line(&bytes)?));
+    line.with_context(|| format!("could not read {}", path.display()))
 }
 
 /// Asks for a password without showing it. `otherwise` says what to do where nobody can answer.

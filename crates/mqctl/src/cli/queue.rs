@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{OutputArgs, key_value};
+use super::{OutputArgs, config};
 use crate::examples::queue as examples;
 
 /// Queues.
@@ -100,8 +100,8 @@ pub enum State {
 pub struct QueueAlter {
     #[command(flatten)]
     pub queue: OneQueue,
-    /// Set a config; mqctl queue describe -o wide explains them all
-    #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = key_value)]
+    /// Set a config, e.g. lock.ms=5m; mqctl queue describe -o wide explains them all
+    #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = config)]
     pub set: Vec<(String, String)>,
     /// Reset a config to its default
     #[arg(long, value_name = "KEY")]

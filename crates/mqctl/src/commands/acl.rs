@@ -7,9 +7,10 @@ use crate::{
     cli::access::{AclExplain, Effect, Rules},
     exit::{Exit, usage},
     json::access as json,
-    output::{table, yes_or_no},
+    output::yes_or_no,
     rule::{operation_text, resource_text, rule_text},
     session::Session,
+    table::table,
 };
 
 pub(super) async fn add(session: &Session, effect: Effect, args: &Rules) -> anyhow::Result<Exit> {

@@ -149,10 +149,7 @@ fn check_names(brokers: &[(u32, &str)], args: &GenerateCerts) -> anyhow::Result<
 fn issuer(dir: &Path, lines: &mut Vec<String>) -> anyhow::Result<Issuer> {
     let (certificate, key) = (dir.join(CA_FILE), dir.join(CA_KEY_FILE));
     if certificate.exists() || key.exists() {
-        let read = |path: &Path| {
-            fs::read_to_string(path).with_context(|| format!("could not read {}", path.display()))
-        };
-        let own = KeyPair { certificate: read(&certificate)?, key: read(&key)? };
+        let own = KeyPair { certificate: read_text(&certificate)?, key: read_text(&key)? };
         return Issuer::load(own).with_context(|| format!("the CA in {} cannot be used", dir.display()));
     }
     let issuer = Issuer::generate()?;
@@ -172,8 +169,12 @@ fn cluster_name(dir: &Path) -> anyhow::Result<String> {
     if !path.exists() {
         write_new(&path, &format!("{:016x}\n", rand::random::<u64>()), READABLE)?;
     }
-    let name = fs::read_to_string(&path).with_context(|| format!("could not read {}", path.display()))?;
-    Ok(name.trim().to_owned())
+    Ok(read_text(&path)?.trim().to_owned())
+}
+
+fn read_text(path: &Path) -> anyhow::Result<String> {
+    let text = fs::read(path).and_then(|bytes| Ok(mq_types::text::decode(&bytes)?));
+    text.with_context(|| format!("could not read {}", path.display()))
 }
 
 fn write_new(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {

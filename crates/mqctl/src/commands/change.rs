@@ -14,8 +14,9 @@ use crate::{
     cli::cluster::SlowChange,
     exit::Exit,
     json,
-    output::{Spinner, counted, joined, table},
+    output::{Spinner, counted, joined},
     session::{REMINDER_INTERVAL, Session},
+    table::table,
 };
 
 /// The pause before the second look at the progress. It doubles each time, since most changes are short.
@@ -81,7 +82,7 @@ async fn wait(
             Err(error) => error.to_string(),
         };
         match &spinner {
-            Some(spinner) => spinner.show(now_left.clone()),
+            Some(spinner) => spinner.show(&now_left),
             None if now_left != *left => session.say(&now_left),
             None => {}
         }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Context;
-use comfy_table::{Cell, Color, ColumnConstraint, ContentArrangement, Table};
+use comfy_table::Color;
 use jiff::Timestamp;
 use mq_client::v1::ListPartitionsRequest;
 use mq_types::FindingCode;
@@ -14,8 +14,9 @@ use mq_types::FindingCode;
 use crate::{
     exit::Exit,
     json,
-    output::{NOT_PRINTED, coloured, stdout_closed, table},
+    output::{NOT_PRINTED, stdout_closed},
     session::Session,
+    table::{Cell, Table, coloured, table},
 };
 
 /// How often `health -w` checks.
@@ -113,9 +114,7 @@ fn print_health(session: &Session, health: &json::Health) -> anyhow::Result<()> 
 /// A table with one row per finding. On a terminal the messages are wrapped.
 pub(super) fn findings_text(findings: &[json::Finding]) -> String {
     let mut table = table(&["SEVERITY", "SUBJECT", "CODE", "FOR", "MESSAGE"]);
-    table
-        .set_content_arrangement(ContentArrangement::Dynamic)
-        .set_constraints([ColumnConstraint::ContentWidth; 4]);
+    table.wrap_last_column();
     let now_ms = Timestamp::now().as_millisecond();
     for finding in findings {
         let colour = if finding.severity == "error" { Color::Red } else { Color::Yellow };

@@ -1,6 +1,6 @@
 //! `mqctl group list`, `describe` and `history`.
 
-use comfy_table::{Cell, Color};
+use comfy_table::Color;
 use jiff::Timestamp;
 use mq_client::{
     ClientError,
@@ -12,9 +12,10 @@ use crate::{
     cli::group::{GroupHistory, GroupList},
     exit::Exit,
     json::group::{Description, Lag, Member, OffsetChange, Partitions, PastChange, Summary},
-    output::{coloured, counted, joined, table},
+    output::{counted, joined},
     session::{ErrorWithHint, Session},
     suggest::nearest,
+    table::{Cell, coloured, table},
 };
 
 /// Like [`Session::call`], with hints for the errors of groups.
@@ -171,7 +172,9 @@ pub(super) fn table_text<const N: usize>(
     rows: impl Iterator<Item = [Cell; N]>,
 ) -> String {
     let count = columns_max.unwrap_or(N);
-    table(&headings[..count]).add_rows(rows.map(|row| row.into_iter().take(count))).trim_fmt()
+    let mut table = table(&headings[..count]);
+    rows.for_each(|row| table.add_row(row.into_iter().take(count)));
+    table.trim_fmt()
 }
 
 /// Partitions as one word: "orders/0,1;refunds/2".

@@ -15,8 +15,9 @@ use crate::{
     json::mirror::{self as json, GroupOutcome},
     kafka::{Groups, Kafka},
     mirror::{Partition, connect, not_copied, prepare},
-    output::{Spinner, counted, number_or_dash, print_message, table},
+    output::{Spinner, counted, number_or_dash, print_message},
     session::Session,
+    table::table,
 };
 
 /// How many partitions are worked on at a time.
@@ -195,7 +196,7 @@ impl Run<'_> {
     fn show_progress(&self) {
         if let Some(spinner) = &self.spinner {
             let (copied, left) = (counted(self.copied_count.get(), "record"), self.offsets_left.get());
-            spinner.show(format!("copied {copied}, at most {left} to go"));
+            spinner.show(&format!("copied {copied}, at most {left} to go"));
         }
     }
 
@@ -273,7 +274,7 @@ fn tables(summary: &json::Mirror) -> String {
             GroupOutcome::InvalidName => "left out: mq does not allow the name",
         };
         groups.add_row([
-            one.group.escape_debug().to_string(),
+            one.group.clone(),
             one.topic.clone(),
             one.partition.to_string(),
             one.kafka_offset.to_string(),

@@ -18,6 +18,7 @@ mod log_repair;
 mod mirror;
 mod partition;
 mod produce;
+mod produce_input;
 mod produce_tally;
 mod profile;
 mod queue;

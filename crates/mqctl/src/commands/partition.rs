@@ -1,6 +1,5 @@
 //! `mqctl partition`: lists partitions, and moves their replicas and their leadership.
 
-use comfy_table::Table;
 use mq_client::v1::{ListPartitionsRequest, MovePartitionRequest, TopicPartition, TransferLeaderRequest};
 
 use super::change::{follow, progress_of, to_json};
@@ -8,8 +7,9 @@ use crate::{
     cli::cluster::{PartitionList, PartitionMove, PartitionTransfer},
     exit::Exit,
     json,
-    output::{joined, number_or_dash, table},
+    output::{joined, number_or_dash},
     session::{Session, confirm},
+    table::{Table, table},
 };
 
 /// `partition list`.

@@ -1,31 +1,27 @@
 //! `mqctl produce`: sends records from stdin, arguments or a file, and reports what was stored.
 
-use std::{
-    convert::Infallible,
-    fs::File,
-    io::{self, BufReader, IsTerminal, Read},
-    time::Duration,
-};
+use std::{convert::Infallible, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use bytes::Bytes;
-use indicatif::{ProgressBar, ProgressStyle};
+use jiff::Timestamp;
 use mq_client::{Producer, ProducerOptions, ProducerRecord, v1};
+use mq_types::queue_header::DELIVER_AT_HEADER;
 use tokio::sync::mpsc;
 
-use super::produce_tally::{DELIVERIES_MAX, SentRecord, SharedTally, StopReason, collect_acks};
+use super::{
+    produce_input::Input,
+    produce_tally::{DELIVERIES_MAX, SentRecord, SharedTally, StopReason, collect_acks},
+};
 use crate::{
     cli::{Acks, Codec, Globals, Produce},
     exit::{Exit, usage},
     input_format::{InputError, InputFormat},
     output::Output,
+    queue_headers,
     session::{ErrorWithHint, REMINDER_INTERVAL, Session},
 };
 
-/// Records read from the input ahead of sending.
-const READ_AHEAD_RECORDS: usize = 4_096;
-/// The size of the input buffer, in bytes.
-const READ_BYTES: usize = 256 << 10;
 /// How long to wait for outstanding acks after ctrl-C.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(5);
 /// How long the client retries a record before giving up.
@@ -36,6 +32,7 @@ const ACK_REPORT_DELAY: Duration = Duration::from_secs(1);
 /// Sends records until the input ends, one fails, or ctrl-C.
 pub(super) async fn run(globals: &Globals, output: Output, args: Produce) -> anyhow::Result<Exit> {
     let format = input_format(&args)?;
+    let template = Template::of(&args)?;
     let input = Input::open(&args, format, globals.quiet)?;
     let session = &Session::open(globals, output).await?;
     let options = ProducerOptions {
@@ -54,12 +51,11 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Produce) -> any
         }
         Err(error) => return Err(session.explain(error, &args.topic).await),
     };
-    if matches!(input.from, InputSource::Stdin) && io::stdin().is_terminal() {
+    if input.is_typed() {
         session.say("one record per line; ctrl-D ends");
     }
-    let progress = input.progress.clone();
+    let progress = input.progress();
     let tally = SharedTally::new(&args.topic, session.verbose);
-    let template = Template::of(args);
     let ended = tokio::select! {
         ended = deliver(producer, &template, input, &tally) => ended,
         never = report_missing_acks(session, &tally) => match never {},
@@ -131,6 +127,9 @@ fn input_format(args: &Produce) -> anyhow::Result<InputFormat> {
             )));
         }
     }
+    if args.text && format.expects_carriage_return() {
+        return Err(usage("--text turns each line end into \\n: leave \\r out of the format"));
+    }
     Ok(format)
 }
 
@@ -141,27 +140,51 @@ struct Template {
     headers: Vec<v1::Header>,
     /// Send empty values as null.
     tombstones: bool,
+    /// When queues deliver all records, in ms since the Unix epoch.
+    at_ms: Option<i64>,
+    /// How long after it was sent queues deliver each record.
+    delay_ms: Option<i64>,
 }
 
 impl Template {
-    fn of(args: Produce) -> Template {
+    fn of(args: &Produce) -> anyhow::Result<Template> {
         let header = |(key, value): (String, String)| v1::Header { key, value: Some(value.into()) };
-        Template {
-            partition: args.partition,
-            key: args.key.map(Bytes::from),
-            headers: args.headers.into_iter().map(header).collect(),
-            tombstones: args.tombstones,
+        let mut headers: Vec<_> = args.headers.iter().cloned().map(header).collect();
+        if !args.raw_headers {
+            let normalized = headers.iter_mut().try_for_each(queue_headers::normalize);
+            normalized.map_err(|problem| usage(format!("-H {problem}")))?;
         }
+        let is_due_later = args.at.is_some() || args.delay.is_some();
+        if is_due_later && headers.iter().any(|header| header.key == DELIVER_AT_HEADER) {
+            return Err(usage(format!("--delay and --at set {DELIVER_AT_HEADER}: leave the header out")));
+        }
+        Ok(Template {
+            partition: args.partition,
+            key: args.key.clone().map(Bytes::from),
+            headers,
+            tombstones: args.tombstones,
+            at_ms: args.at,
+            delay_ms: args.delay.map(|delay| i64::try_from(delay.as_millis()).unwrap_or(i64::MAX)),
+        })
     }
 
-    /// Applies the template to a record that was read. The partition of the command line wins over that of the record:
-    /// records in JSON name the partition they were copied from.
+    /// Applies the template to a record that was read. The partition and the due time of the command line win over
+    /// those of the record: records in JSON name the partition they were copied from.
     fn fill(&self, read: ProducerRecord) -> ProducerRecord {
+        let mut headers: Vec<_> = self.headers.iter().cloned().chain(read.headers).collect();
+        let delayed_ms = || Some(self.delay_ms?.saturating_add(Timestamp::now().as_millisecond()));
+        if let Some(due_ms) = self.at_ms.or_else(delayed_ms) {
+            headers.retain(|header| header.key != DELIVER_AT_HEADER);
+            headers.push(v1::Header {
+                key: DELIVER_AT_HEADER.to_owned(),
+                value: Some(due_ms.to_string().into()),
+            });
+        }
         ProducerRecord {
             partition: self.partition.or(read.partition),
             key: read.key.or_else(|| self.key.clone()),
             value: read.value.filter(|value| !(self.tombstones && value.is_empty())),
-            headers: self.headers.iter().cloned().chain(read.headers).collect(),
+            headers,
             timestamp_ms: read.timestamp_ms,
         }
     }
@@ -194,78 +217,6 @@ async fn send_all(
         slot.send(sent);
     }
     Ok(StopReason::EndOfInput)
-}
-
-/// The input, and how it is split into records.
-struct Input {
-    format: InputFormat,
-    from: InputSource,
-    progress: ProgressBar,
-}
-
-enum InputSource {
-    Arguments(Vec<String>),
-    Stdin,
-    File(File),
-}
-
-impl Input {
-    fn open(args: &Produce, format: InputFormat, quiet: bool) -> anyhow::Result<Input> {
-        let mut progress = ProgressBar::hidden();
-        let from = match args.file.as_ref().filter(|path| path.as_os_str() != "-") {
-            Some(path) => {
-                let file = File::open(path).with_context(|| format!("could not open {}", path.display()))?;
-                let metadata =
-                    file.metadata().with_context(|| format!("could not look at {}", path.display()))?;
-                if metadata.is_dir() {
-                    bail!("{} is a directory: name a file", path.display());
-                }
-                if metadata.is_file() && io::stderr().is_terminal() && !quiet {
-                    progress = ProgressBar::new(metadata.len()).with_style(progress_style());
-                }
-                InputSource::File(file)
-            }
-            None if !args.values.is_empty() => InputSource::Arguments(args.values.clone()),
-            None => InputSource::Stdin,
-        };
-        Ok(Input { format, from, progress })
-    }
-
-    /// Reads on a separate thread, because a terminal or pipe blocks.
-    fn start(self) -> mpsc::Receiver<Result<ProducerRecord, InputError>> {
-        let (records, source) = mpsc::channel(READ_AHEAD_RECORDS);
-        let Input { format, from, progress } = self;
-        tokio::task::spawn_blocking(move || match from {
-            InputSource::Arguments(values) => {
-                let all = values.into_iter().map(|value| Ok(ProducerRecord::value(value)));
-                let _all_taken = all.map(|record| records.blocking_send(record)).all(|sent| sent.is_ok());
-            }
-            InputSource::Stdin => read_all(&format, io::stdin().lock(), &records),
-            InputSource::File(file) => read_all(&format, progress.wrap_read(file), &records),
-        });
-        source
-    }
-}
-
-/// Reads records until the input ends, cannot be read, or the receiver is gone.
-fn read_all(
-    format: &InputFormat,
-    input: impl Read,
-    records: &mpsc::Sender<Result<ProducerRecord, InputError>>,
-) {
-    let mut input = BufReader::with_capacity(READ_BYTES, input);
-    for number in 1.. {
-        let Some(read) = format.read(&mut input, number).transpose() else { return };
-        let is_last = read.is_err();
-        if records.blocking_send(read).is_err() || is_last {
-            return;
-        }
-    }
-}
-
-fn progress_style() -> ProgressStyle {
-    let style = ProgressStyle::with_template("{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}");
-    style.unwrap_or_else(|_| ProgressStyle::default_bar())
 }
 
 /// The protocol's value for `--acks`.

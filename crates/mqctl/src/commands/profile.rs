@@ -7,8 +7,9 @@ use crate::{
     cli::Globals,
     endpoint::endpoints,
     exit::{Exit, usage},
-    output::{Output, print_message, table, yes_or_no},
+    output::{Output, print_message, yes_or_no},
     profile::{Connection, Profiles},
+    table::table,
     target::{check_login, read_secret, tls, variable},
 };
 

@@ -1,7 +1,6 @@
 //! `mqctl queue list`, `describe` and `peek`.
 
 use anyhow::bail;
-use comfy_table::Cell;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use mq_client::{
@@ -20,6 +19,8 @@ use crate::{
     json::queue::{Counts, Description, Partition, Queued},
     output::{counted, yes_or_no},
     session::{ErrorWithHint, Session},
+    suggest::nearest,
+    table::Cell,
 };
 
 /// How many queues of a list are described at the same time.
@@ -52,7 +53,29 @@ pub(super) async fn find(session: &Session, named: &OneQueue) -> anyhow::Result<
     if error.reason() != ErrorReason::UnknownQueue {
         return Err(error.into());
     }
-    Err(ErrorWithHint { error, hint: format!("mqctl queue list {topic} shows those that exist") }.into())
+    let groups = groups_on(session, topic).await.unwrap_or_default();
+    let hint = match nearest(&group, groups.iter().map(String::as_str)) {
+        Some(near) => format!("did you mean {near:?}?"),
+        None => format!("mqctl queue list {topic} shows those that exist"),
+    };
+    Err(ErrorWithHint { error, hint }.into())
+}
+
+/// The groups that have a queue on this topic, for hints. `None`: the broker does not say.
+pub(super) async fn groups_on(session: &Session, topic: &str) -> Option<Vec<String>> {
+    let queues = session.wait_for(session.client.list_queues(Some(topic))).await.ok()?;
+    Some(queues.into_iter().map(|queue| queue.group).collect())
+}
+
+/// Warns that a queue was just created whose name is nearly that of one in `earlier`. A queue with a mistyped name gets
+/// all records again, and may keep the topic from deleting them.
+pub(super) fn warn_of_similar_queue(session: &Session, topic: &str, group: &str, earlier: &[String]) {
+    let near = nearest(group, earlier.iter().map(String::as_str));
+    if let Some(near) = near.filter(|_| earlier.iter().all(|other| other != group)) {
+        session.say(&format!(
+            "{group:?} is a new queue; did you mean {near:?}? mqctl queue delete {topic} {group} removes the new one"
+        ));
+    }
 }
 
 /// `queue list`.
@@ -181,7 +204,7 @@ pub(super) fn consumers_text(partitions: &[Partition]) -> Option<String> {
         .map(|(partition, consumer)| {
             let (locked, has_room) =
                 (Cell::new(consumer.locked_count), Cell::new(yes_or_no(consumer.waiting)));
-            [Cell::new(partition), locked, has_room, Cell::new(printable(&consumer.label))]
+            [Cell::new(partition), locked, has_room, Cell::new(&consumer.label)]
         })
         .peekable();
     rows.peek()?;
@@ -214,21 +237,16 @@ fn detail(queued: &Queued<'_>) -> Option<String> {
         .due_at_ms
         .map(|at_ms| format!("due in {}", age_text(at_ms - Timestamp::now().as_millisecond())));
     let death = queued.death_cause.map(|cause| match queued.death_reason {
-        Some(reason) => format!("{cause}: {}", printable(reason)),
+        Some(reason) => format!("{cause}: {reason}"),
         None => cause.to_owned(),
     });
-    queued.error.or(queued.holder).map(printable).or(death).or(due)
+    queued.error.or(queued.holder).map(str::to_owned).or(death).or(due)
 }
 
 fn beginning(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     match text.char_indices().nth(SHOWN_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", printable(&text[..end])),
-        None => printable(&text),
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.into_owned(),
     }
-}
-
-/// Text from other clients, without the characters that would break a table or command the terminal.
-fn printable(text: &str) -> String {
-    text.replace(char::is_control, "\u{fffd}")
 }

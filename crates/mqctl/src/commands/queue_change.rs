@@ -4,7 +4,7 @@ use anyhow::bail;
 use mq_client::v1::{CancelRequest, ConfigureQueueRequest, PurgeRequest, RedriveRequest};
 
 use super::{
-    queue::{find, group_of},
+    queue::{find, group_of, groups_on, warn_of_similar_queue},
     topic::config_table,
 };
 use crate::{
@@ -27,8 +27,15 @@ pub(super) async fn alter(session: &Session, args: QueueAlter) -> anyhow::Result
     let keys: Vec<String> = args.set.iter().map(|(key, _)| key).chain(&args.unset).cloned().collect();
     let (set, unset) = (args.set.into_iter().collect(), args.unset);
     let request = ConfigureQueueRequest { topic: topic.clone(), group: group.clone(), set, unset };
+    let earlier = groups_on(session, &topic).await;
     let response = session.call(session.client.configure_queue(request)).await?;
-    session.say(&format!("changed {} of the queue of {group} on {topic}", keys.join(", ")));
+    match earlier.filter(|earlier| !earlier.contains(&group)) {
+        Some(earlier) => {
+            session.say(&format!("created the queue of {group} on {topic}, and set {}", keys.join(", ")));
+            warn_of_similar_queue(session, &topic, &group, &earlier);
+        }
+        None => session.say(&format!("changed {} of the queue of {group} on {topic}", keys.join(", "))),
+    }
     let named = response.configs.into_iter().filter(|config| keys.contains(&config.key));
     let named: Vec<Config> = named.map(config).collect();
     let altered = Altered { topic, group, configs: response.queue.unwrap_or_default().configs };

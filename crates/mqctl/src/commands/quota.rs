@@ -8,8 +8,8 @@ use crate::{
     cli::access::{Change, NamedChange, QuotaSet},
     exit::{Exit, usage},
     json::access as json,
-    output::table,
     session::Session,
+    table::table,
 };
 
 /// Stands for the default quota.

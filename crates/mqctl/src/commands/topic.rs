@@ -1,6 +1,5 @@
 //! `mqctl topic create`, `list` and `describe`.
 
-use comfy_table::Table;
 use mq_client::v1::{
     ConfigScope, CreateTopicRequest, DescribeConfigsRequest, ErrorReason, ListPartitionsRequest,
     ListTopicsRequest,
@@ -11,8 +10,9 @@ use crate::{
     cli::{TopicCreate, TopicDescribe, TopicList},
     exit::Exit,
     json,
-    output::{counted, table},
+    output::counted,
     session::Session,
+    table::{Table, table},
 };
 
 /// `topic create`: creates the topics in the order given, and stops at the first failure.

@@ -7,8 +7,8 @@ use crate::{
     cli::TrashPurge,
     exit::Exit,
     json,
-    output::table,
     session::{Session, confirm},
+    table::table,
 };
 
 /// `topic trash list`.

@@ -10,8 +10,9 @@ use crate::{
     exit::{Exit, usage},
     json,
     offset_range::OffsetBound,
-    output::{number_or_dash, table},
+    output::number_or_dash,
     session::{Session, confirm},
+    table::table,
 };
 
 /// Deletes all records before a bound. The bound is looked up first, so that the confirmation shows offsets.

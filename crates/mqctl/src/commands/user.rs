@@ -9,8 +9,9 @@ use crate::{
     cli::access::{Change, Deletion, NamedChange, NewPassword, UserAlter, UserCreate},
     exit::{Exit, usage},
     json::access as json,
-    output::{table, yes_or_no},
+    output::yes_or_no,
     session::{Session, confirm},
+    table::table,
     target::{ask, read_secret},
 };
 

@@ -70,7 +70,9 @@ fn holding_abc() -> Peer {
 async fn lines_of_stdin_are_produced_in_order_and_accounted_for() {
     let kept = Arc::default();
     let ran = mqctl(keeping(&kept), &["produce", "t"], b"one\n\n\xff\ntwo").await;
-    assert_eq!(text(&ran.stderr), "4 records, 7 bytes to t (partition 0: offsets 0-3)\n");
+    let (notice, summary) = text(&ran.stderr).split_once('\n').expect("two lines");
+    assert!(notice.starts_with("mqctl: record 2 is an empty line"), "{notice}");
+    assert_eq!(summary, "4 records, 7 bytes to t (partition 0: offsets 0-3)\n");
     assert_eq!((ran.status.code(), ran.stdout.len()), (Some(0), 0));
     let expected: [&[u8]; 4] = [b"one", b"", b"\xff", b"two"];
     assert_eq!(values(&kept), expected);

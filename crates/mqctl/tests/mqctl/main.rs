@@ -26,7 +26,9 @@ mod offset_range;
 mod operating;
 mod produce;
 mod queues;
+mod saved_input;
 #[cfg(target_os = "linux")]
 mod terminal;
 mod times;
 mod topics;
+mod typed_input;

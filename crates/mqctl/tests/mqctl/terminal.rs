@@ -65,3 +65,12 @@ async fn a_file_is_produced_with_a_progress_bar_unless_quiet() {
         assert_eq!((ran.status.code(), text(&ran.stdout).contains("B/s")), (Some(0), has_bar), "{ran:?}");
     }
 }
+
+#[tokio::test]
+async fn a_record_is_escaped_on_a_terminal_and_stays_bytes_in_a_pipe() {
+    let (mqctl, _data) = broker_after(&["topic create t", "produce t a\x1b[2J\u{202e}b"]).await;
+    assert_eq!(mqctl.ok("consume t -n 1").await, "a\x1b[2J\u{202e}b\n");
+    for (format, shown) in [("%v", r"a\u{1b}[2J\u{202e}b"), ("json", r"a\u001b[2J\u202eb")] {
+        on_terminal(&mqctl, &format!(r#""$MQCTL" consume t -n 1 -f {format}"#)).printed_until(shown).await;
+    }
+}

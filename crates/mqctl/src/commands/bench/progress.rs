@@ -35,7 +35,7 @@ pub(super) async fn show(tally: &Tally, shown: ShownCount) -> std::convert::Infa
         let (line, records) = line(tally, shown, before);
         before = (Instant::now(), records);
         match &spinner {
-            Some(spinner) => spinner.show(line),
+            Some(spinner) => spinner.show(&line),
             None => print_message(&line),
         }
     }

@@ -6,8 +6,8 @@ use super::tally::Tally;
 use crate::{
     exit::Exit,
     json::{Bench, BenchLatency},
-    output::table,
     session::Session,
+    table::table,
 };
 
 /// If the rate stays below this part of the requested one, the report says so.
@@ -88,7 +88,7 @@ fn summary(tally: &Tally, setup: &BenchSetup, interrupted: bool) -> Bench {
 }
 
 fn text(bench: &Bench) -> String {
-    let mut totals = table(&["RECORDS", "SECONDS", "RECORDS/S", "MB/S"]);
+    let mut headings = vec!["RECORDS", "SECONDS", "RECORDS/S", "MB/S"];
     let mut row = vec![
         bench.records.to_string(),
         format!("{:.2}", bench.seconds),
@@ -96,9 +96,10 @@ fn text(bench: &Bench) -> String {
         format!("{:.2}", bench.bytes_per_second / 1e6),
     ];
     if let Some(verified) = bench.verified {
-        totals.set_header(["RECORDS", "SECONDS", "RECORDS/S", "MB/S", "VERIFIED"]);
+        headings.push("VERIFIED");
         row.push(verified.to_string());
     }
+    let mut totals = table(&headings);
     totals.add_row(row);
     let mut parts = vec![totals.trim_fmt()];
     let latencies = [("ack", &bench.ack_latency), ("end to end", &bench.end_to_end_latency)];

@@ -1,15 +1,17 @@
-//! Prints records to stdout, up to the number asked for.
+//! Prints records to stdout, up to the number asked for. A pipe or file gets their bytes; a terminal gets escapes for
+//! the characters that would command it.
 
 use std::{
-    io::{self, BufWriter, Write},
+    io::{self, BufWriter, IsTerminal, Write},
     ops::ControlFlow,
 };
 
 use mq_client::v1::{OffsetSpec, PartitionOffsetSpec, Record, TopicPartition, offset_spec::Spec};
+use mq_types::printable::printable_json;
 
 use crate::{
     json,
-    record_format::{RecordFormat, timestamp_ms},
+    record_format::{RecordFormat, printable_record, timestamp_ms},
     session::Session,
 };
 
@@ -24,11 +26,13 @@ pub(super) struct Printer {
     format: Option<RecordFormat>,
     /// How many more records to print; `None`: all.
     remaining: Option<u64>,
+    is_terminal: bool,
 }
 
 impl Printer {
     pub(super) fn new(format: Option<RecordFormat>, count: Option<u64>) -> Printer {
-        Printer { out: BufWriter::with_capacity(WRITE_BYTES, io::stdout()), format, remaining: count }
+        let out = BufWriter::with_capacity(WRITE_BYTES, io::stdout());
+        Printer { out, format, remaining: count, is_terminal: io::stdout().is_terminal() }
     }
 
     /// The records of a response that are to be printed: those before `stop`, up to the count asked for.
@@ -57,7 +61,13 @@ impl Printer {
             match &self.format {
                 Some(format) => {
                     let appended_at_ms = appended_at_ms.get(i).copied().unwrap_or(-1);
+                    let escaped = self.is_terminal.then(|| printable_record(record));
+                    let record = escaped.as_ref().unwrap_or(record);
                     format.write(&mut self.out, topic, partition, record, appended_at_ms)?;
+                }
+                None if self.is_terminal => {
+                    let line = serde_json::to_string(&json::Record::new(topic, partition, record))?;
+                    writeln!(self.out, "{}", printable_json(&line))?;
                 }
                 None => {
                     serde_json::to_writer(&mut self.out, &json::Record::new(topic, partition, record))?;

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     cli::Consume,
+    commands::queue::{groups_on, warn_of_similar_queue},
     exit::Exit,
     output::{NOT_PRINTED, counted, print_message, stdout_closed},
     session::Session,
@@ -37,8 +38,10 @@ pub(super) async fn run(
     args: &Consume,
     printer: &mut Printer,
 ) -> anyhow::Result<Exit> {
+    let mut earlier = Vec::new();
     for topic in &args.topics {
         session.topic(topic).await?;
+        earlier.push(groups_on(session, topic).await.unwrap_or_default());
     }
     let count = args.count.and_then(|count| u32::try_from(count).ok());
     let options = QueueOptions {
@@ -49,6 +52,9 @@ pub(super) async fn run(
         ..QueueOptions::default()
     };
     let mut consumer = session.call(session.client.queue_consumer(group, &args.topics, options)).await?;
+    for (topic, earlier) in args.topics.iter().zip(&earlier) {
+        warn_of_similar_queue(session, topic, group, earlier);
+    }
     let read = read(session, &mut consumer, printer, args.count.is_some()).await;
     if let Err(error) = session.wait_for(consumer.close()).await {
         print_message(&format!(

@@ -1,0 +1,86 @@
+//! The options of `produce`.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::{Args, ValueEnum, ValueHint};
+
+use super::{OutputArgs, key_value};
+use crate::queue_headers::due_ms;
+
+/// `produce`.
+#[derive(Debug, Args)]
+pub struct Produce {
+    /// The topic to write to
+    pub topic: String,
+    /// Values, one record each [default: lines of stdin]
+    #[arg(value_name = "VALUE", conflicts_with_all = ["file", "input_format", "text"])]
+    pub values: Vec<String>,
+    /// Read records from this file; - means stdin
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub file: Option<PathBuf>,
+    /// Read the input as an editor or a spreadsheet has saved it: convert UTF-16 and CRLF, drop a byte order mark, and
+    /// skip empty lines [default: send the bytes as they are]
+    #[arg(long)]
+    pub text: bool,
+    /// The key of every record
+    #[arg(short, long)]
+    pub key: Option<String>,
+    /// A header of every record
+    #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = key_value)]
+    pub headers: Vec<(String, String)>,
+    /// Queues deliver each record only so long after it was sent, e.g. 90s or 1h
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, conflicts_with = "at")]
+    pub delay: Option<Duration>,
+    /// Queues deliver the records only from this time on: 2026-01-31T12:00 (local time), 2026-01-31T12:00:00Z, or s or
+    /// ms since 1970
+    #[arg(long, value_name = "TIME", value_parser = due_ms)]
+    pub at: Option<i64>,
+    /// Send the headers mq-deliver-at, mq-ttl-ms and mq-priority as they are, even if queues would ignore them
+    #[arg(long)]
+    pub raw_headers: bool,
+    /// Send empty values as null (tombstones): in a compacted topic each deletes its key
+    #[arg(short = 'Z', long = "tombstone")]
+    pub tombstones: bool,
+    /// Codec in which the broker stores the records [default: as the topic is configured]
+    #[arg(short = 'z', long, value_name = "CODEC", value_enum)]
+    pub compression: Option<Codec>,
+    /// When the broker acknowledges a record
+    #[arg(long, value_enum, default_value_t = Acks::Majority, allow_negative_numbers = true)]
+    pub acks: Acks,
+    /// Do not retry records that may be stored; needs no producer id, and so no controller
+    #[arg(long)]
+    pub no_idempotence: bool,
+    /// How the input is split into records; json reads what consume -f json prints
+    #[arg(short = 'f', long = "format", value_name = "FORMAT", default_value = "%v\\n", id = "input_format")]
+    pub format: String,
+    /// The partition to write to [default: by the key, else spread over all]
+    #[arg(short, long, value_name = "N", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(i32).range(0..))]
+    pub partition: Option<i32>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// Compression codecs of record batches.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum Codec {
+    None,
+    Gzip,
+    Snappy,
+    Lz4,
+    Zstd,
+}
+
+/// When the broker acknowledges a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Acks {
+    /// On receipt, with no promise of durability (Kafka's 0)
+    #[value(alias = "0")]
+    None,
+    /// When synced to the leader's disk (Kafka's 1)
+    #[value(alias = "1")]
+    Leader,
+    /// When synced to the disks of a majority (Kafka's all)
+    #[value(aliases = ["all", "-1", "quorum"])]
+    Majority,
+}

@@ -1,0 +1,118 @@
+//! The input of `produce` as editors and spreadsheets save it. JSON, and any format with `--text`, is decoded. Other
+//! input stays bytes, because scripts pipe binary records; there the user is told once what looks like a mistake.
+
+use std::io::{self, BufRead, Read};
+
+use mq_client::ProducerRecord;
+use mq_types::text::{Decoder, Encoding, TextError};
+
+const UTF8_BOM: &[u8] = "\u{feff}".as_bytes();
+
+/// Reads text in any form that [`Decoder`] knows as UTF-8 with `\n`.
+pub struct Decoded<R> {
+    input: R,
+    decoder: Decoder,
+    text: String,
+    /// How much of `text` was read.
+    position: usize,
+    /// How the input has ended. An error is returned only after the text before it.
+    end: Option<Result<(), TextError>>,
+}
+
+impl<R> Decoded<R> {
+    /// Decodes this input.
+    pub fn new(input: R) -> Decoded<R> {
+        Decoded { input, decoder: Decoder::default(), text: String::new(), position: 0, end: None }
+    }
+}
+
+impl<R: BufRead> BufRead for Decoded<R> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.position == self.text.len() {
+            if let Some(end) = self.end {
+                end?;
+                break;
+            }
+            self.text.clear();
+            self.position = 0;
+            let piece = self.input.fill_buf()?;
+            let size_bytes = piece.len();
+            self.end = match size_bytes {
+                0 => Some(self.decoder.finish(&mut self.text)),
+                _ => self.decoder.push(piece, &mut self.text).err().map(Err),
+            };
+            self.input.consume(size_bytes);
+        }
+        Ok(&self.text.as_bytes()[self.position..])
+    }
+
+    fn consume(&mut self, size_bytes: usize) {
+        self.position += size_bytes;
+    }
+}
+
+impl<R: BufRead> Read for Decoded<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let size_bytes = Read::read(&mut self.fill_buf()?, buffer)?;
+        self.consume(size_bytes);
+        Ok(size_bytes)
+    }
+}
+
+/// What an editor has probably added to lines that are sent as bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Artifact {
+    /// The input is in UTF-16.
+    Utf16,
+    /// A byte order mark.
+    Bom,
+    /// A carriage return at the end of a line.
+    Crlf,
+    /// A line with nothing on it.
+    EmptyLine,
+}
+
+impl Artifact {
+    /// What the first bytes of the input show.
+    pub fn at_start(start: &[u8]) -> Option<Artifact> {
+        let encoding = Encoding::of(start);
+        // One zero byte is too little to tell UTF-16 from binary records.
+        let is_sure = matches!(start, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
+            || start.get(2..).is_some_and(|rest| Encoding::of(rest) == encoding);
+        if encoding != Encoding::Utf8 && is_sure {
+            return Some(Artifact::Utf16);
+        }
+        start.starts_with(UTF8_BOM).then_some(Artifact::Bom)
+    }
+
+    /// What a record shows that was read from one line.
+    pub fn in_record(record: &ProducerRecord) -> Option<Artifact> {
+        let last_header = record.headers.last().and_then(|header| header.value.as_deref());
+        let fields = [record.key.as_deref(), record.value.as_deref(), last_header];
+        if fields.iter().flatten().any(|field| field.ends_with(b"\r")) {
+            return Some(Artifact::Crlf);
+        }
+        fields.iter().flatten().any(|field| field.starts_with(UTF8_BOM)).then_some(Artifact::Bom)
+    }
+
+    /// What to tell the user who has it in the record with this number.
+    pub fn message(self, number: u64) -> String {
+        match self {
+            Artifact::Utf16 => {
+                "the input looks like UTF-16, and is cut into records as bytes; --text converts it to UTF-8"
+                    .to_owned()
+            }
+            Artifact::Bom => {
+                format!(
+                    "record {number} begins with a byte order mark (BOM), which is sent with it; --text drops it"
+                )
+            }
+            Artifact::Crlf => format!(
+                "record {number} ends with a carriage return (CRLF), which is sent with it; --text drops all of them"
+            ),
+            Artifact::EmptyLine => {
+                format!("record {number} is an empty line, and is sent as a record; --text skips empty lines")
+            }
+        }
+    }
+}

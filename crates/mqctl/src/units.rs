@@ -1,0 +1,27 @@
+//! Durations and sizes with a unit, where a broker takes a number of milliseconds or bytes.
+
+use bytesize::ByteSize;
+
+/// Parses a duration such as `7d` or `1h 30m`. A fraction of a millisecond is refused: rounded to 0, a retention would
+/// delete everything.
+pub fn duration_ms(text: &str) -> Option<i64> {
+    let duration = humantime::parse_duration(text).ok()?;
+    i64::try_from(duration.as_millis()).ok().filter(|_| duration.subsec_nanos().is_multiple_of(1_000_000))
+}
+
+/// Parses a size such as `1GB` (10⁹ bytes) or `1GiB` (2³⁰ bytes).
+fn size_bytes(text: &str) -> Option<i64> {
+    i64::try_from(text.parse::<ByteSize>().ok()?.0).ok()
+}
+
+/// The value of a topic's or queue's config as brokers of every version and Kafka's clients read it: without a unit. A
+/// value that is not understood is left for the broker to refuse.
+pub fn config_value(key: &str, value: &str) -> String {
+    let has_unit = value.ends_with(|last: char| last.is_ascii_alphabetic());
+    let number = match key.rsplit('.').next() {
+        Some("ms") if has_unit => duration_ms(value),
+        Some("bytes") if has_unit => size_bytes(value),
+        _ => None,
+    };
+    number.map_or_else(|| value.to_owned(), |number| number.to_string())
+}
