@@ -67,7 +67,8 @@ fn parse<T: for<'de> Deserialize<'de>>(
     document: Result<Vec<u8>, String>,
 ) -> Result<T, String> {
     let malformed = |error: serde_json::Error| format!("it is not {expected} in JSON: {error}");
-    let parsed = document.and_then(|bytes| serde_json::from_slice(&bytes).map_err(malformed));
+    let text = document.and_then(|bytes| mq_types::text::decode(&bytes).map_err(|error| error.to_string()));
+    let parsed = text.and_then(|text| serde_json::from_str(&text).map_err(malformed));
     parsed.map_err(|problem| format!("{place}: {problem}"))
 }
 
@@ -113,5 +114,18 @@ impl signature::Verifier<Vec<u8>> for Verifier {
             _ => false,
         };
         is_valid.then_some(()).ok_or_else(signature::Error::new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{KeySet, parse};
+
+    #[test]
+    fn a_key_set_may_have_a_bom_and_be_utf16() {
+        let text = "\u{feff}{\"keys\": [{}]}\r\n";
+        for bytes in [text.into(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            assert_eq!(parse::<KeySet>("keys.json", "a JWK set", Ok(bytes)).map(|set| set.keys.len()), Ok(1));
+        }
     }
 }

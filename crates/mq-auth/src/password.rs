@@ -225,3 +225,17 @@ pub fn yield_to_clients() {
     // On Linux a priority belongs to a thread. If it cannot be set, logins only compete on equal terms.
     let _ = rustix::process::nice(NICE_LEVEL);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Password;
+
+    #[test]
+    fn a_bom_and_line_ends_are_no_part_of_a_password() {
+        let (file, text) = (tempfile::NamedTempFile::new().expect("a file"), "\u{feff}correct horse\r\n\r\n");
+        for bytes in [Vec::from(text), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            std::fs::write(&file, bytes).expect("it is written");
+            assert_eq!(Password::read(file.path()).expect("one line").0, b"correct horse");
+        }
+    }
+}

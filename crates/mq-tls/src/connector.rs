@@ -2,6 +2,7 @@
 
 use crate::advice::explain_handshake;
 use crate::directory::{Directory, LoadError, provider};
+use crate::pem;
 use crate::tls::Stream;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -63,7 +64,8 @@ pub fn provider_for_foreign_servers() -> Arc<CryptoProvider> {
 /// The file cannot be read, or has no certificate that can be used.
 pub fn read_authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, LoadError> {
     let failed = |problem: String| LoadError { path: path.to_owned(), problem };
-    let read: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
+    let pem = pem::read(path).map_err(|error| failed(error.to_string()))?;
+    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let mut certificates = read.map_err(|error| failed(error.to_string()))?;
     certificates.retain(|certificate| RootCertStore::empty().add(certificate.clone()).is_ok());
     match certificates.is_empty() {

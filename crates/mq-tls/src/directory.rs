@@ -4,6 +4,7 @@
 
 use crate::advice::explain;
 use crate::certificate::{BrokerName, Certificate};
+use crate::pem;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{
@@ -15,7 +16,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme};
 use std::fmt::Display;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,8 +26,6 @@ pub const CERTIFICATE_FILE: &str = "tls.crt";
 pub const KEY_FILE: &str = "tls.key";
 /// The authorities whose certificates the holder accepts, in PEM.
 pub const CA_FILE: &str = "ca.crt";
-/// More than this is not read of a file.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A file of certificates cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,11 +49,7 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn read(path: &Path) -> Result<Directory, LoadError> {
-        let read = |name: &str| {
-            let mut bytes = Vec::new();
-            std::fs::File::open(path.join(name))?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-            Ok(bytes)
-        };
+        let read = |name: &str| pem::read(&path.join(name));
         let failed = |name, error: io::Error| LoadError {
             path: path.join(name),
             problem: format!("it cannot be read: {error}; `mqctl generate certs` makes such a directory"),
@@ -191,7 +186,8 @@ impl Directory {
 
 /// The broker whose certificate a directory has; `None`: it has none, or that of a client.
 pub fn broker_in(dir: &Path) -> Option<BrokerName> {
-    Certificate::parse(&CertificateDer::from_pem_file(dir.join(CERTIFICATE_FILE)).ok()?)?.broker()
+    let pem = pem::read(&dir.join(CERTIFICATE_FILE)).ok()?;
+    Certificate::parse(&CertificateDer::from_pem_slice(&pem).ok()?)?.broker()
 }
 
 /// The cryptography of a broker's ports, and of its connections to peers.

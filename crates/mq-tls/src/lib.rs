@@ -9,6 +9,7 @@ mod certificate;
 mod connector;
 mod directory;
 mod issuer;
+mod pem;
 mod tls;
 mod trust;
 

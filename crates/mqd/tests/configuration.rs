@@ -214,6 +214,11 @@ fn a_file_that_cannot_be_read_is_refused_with_the_reason() {
     std::fs::write(path, b"[broker]\r\n# gr\xfcn\r\n").unwrap();
     let said = run.refused();
     assert!(said.contains("it is not UTF-8 text: line 2"), "{said}");
+    let run = ConfigRun::check().file("");
+    let utf16 = "\u{feff}[broker]\r\nid = 1\r\nid = 2\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+    std::fs::write(run.directory.path().join("mqd.toml"), Vec::from_iter(utf16)).unwrap();
+    let said = run.refused();
+    assert!(said.contains("mqd.toml:3: this is not TOML: duplicate key"), "UTF-16 is read: {said}");
 }
 
 #[test]
