@@ -8,6 +8,7 @@ mod config;
 mod demo;
 mod generate;
 mod open_files;
+mod printable_log;
 mod recover;
 #[cfg(test)]
 mod reference;

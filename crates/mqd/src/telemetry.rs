@@ -2,9 +2,10 @@
 //! format and no level. Also ends the process after a panic.
 
 use crate::config::{LogFormat, LogLevel};
+use crate::printable_log::{PrintableFields, PrintableJson};
 use mq_broker::auth::AUDIT_TARGET;
 use std::fs::File;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 use tracing_subscriber::filter::{LevelFilter, Targets, filter_fn};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
@@ -39,20 +40,25 @@ impl LogLevelHandle {
 /// the process.
 pub(crate) fn start(level: &LogLevel, format: LogFormat, audit_file: Option<File>) -> LogLevelHandle {
     let (filter, handle) = reload::Layer::new(targets(level));
-    let lines = fmt::layer().with_writer(std::io::stderr);
+    let json_stderr = || PrintableJson(std::io::stderr());
     let lines = match format {
-        LogFormat::Text => lines.with_ansi(colours(&std::io::stderr())).boxed(),
-        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+        LogFormat::Text => {
+            let text = fmt::layer().with_ansi(colours(&std::io::stderr())).fmt_fields(PrintableFields);
+            text.with_writer(std::io::stderr).boxed()
+        }
+        LogFormat::Json => fmt::layer().json().flatten_event(true).with_writer(json_stderr).boxed(),
     };
-    let audit = audit_file
-        .map_or_else(|| BoxMakeWriter::new(std::io::stderr), |file| BoxMakeWriter::new(Arc::new(file)));
+    let audit = match audit_file.map(Arc::new) {
+        Some(file) => BoxMakeWriter::new(move || PrintableJson(Arc::clone(&file))),
+        None => BoxMakeWriter::new(json_stderr),
+    };
     let audit = fmt::layer().json().flatten_event(true).with_level(false).with_writer(audit);
     tracing_subscriber::registry()
         .with(filter)
         .with(lines.with_filter(filter_fn(|event| event.target() != AUDIT_TARGET)))
         .with(audit.with_filter(filter_fn(|event| event.target() == AUDIT_TARGET)))
         .init();
-    abort_on_panic();
+    abort_on_panic(format);
     LogLevelHandle { filter: handle, level: Arc::new(Mutex::new(level.clone())) }
 }
 
@@ -68,14 +74,22 @@ pub(crate) fn colours(stream: &impl IsTerminal) -> bool {
 
 /// Aborts the process on a panic, which means that an invariant is violated. Continuing without the panicked thread
 /// could violate more. The data on disk allow a restart at any moment.
-fn abort_on_panic() {
-    std::panic::set_hook(Box::new(|panic| {
+fn abort_on_panic(format: LogFormat) {
+    std::panic::set_hook(Box::new(move |panic| {
         let message = panic.payload_as_str().unwrap_or("no message");
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
         let thread = std::thread::current();
         let thread = thread.name().unwrap_or_default();
         let backtrace = std::backtrace::Backtrace::force_capture();
-        tracing::error!(place, thread, %backtrace, "this is a bug in mq, and the process ends: {message}");
+        let message = format!("this is a bug in mq, and the process ends: {message}");
+        match format {
+            LogFormat::Json => tracing::error!(place, thread, %backtrace, "{message}"),
+            LogFormat::Text => {
+                tracing::error!(place, thread, "{message}");
+                // As a field, the backtrace would be one line.
+                let _ = writeln!(std::io::stderr(), "{backtrace}");
+            }
+        }
         std::process::abort();
     }));
 }

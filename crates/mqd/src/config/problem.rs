@@ -203,7 +203,7 @@ fn printable(text: &str) -> String {
     for (number, character) in text.chars().enumerate() {
         match character {
             _ if number == SHOWN_CHARS_MAX_COUNT => return shown + "…",
-            _ if character.is_control() => shown.extend(character.escape_default()),
+            _ if mq_types::printable::is_unprintable(character) => shown.extend(character.escape_default()),
             _ => shown.push(character),
         }
     }
