@@ -50,6 +50,8 @@ pub(crate) enum Fault {
     UnexpectedTls,
     #[error("it speaks HTTP or gRPC, and this port is for Kafka's protocol")]
     Http,
+    #[error("it speaks AMQP, and this port is for Kafka's protocol; AMQP's clients use amqp.listen")]
+    Amqp,
     #[error(
         "a request has {size_bytes} bytes, and {max_bytes} are allowed (limits.request_bytes_max, after a login)"
     )]

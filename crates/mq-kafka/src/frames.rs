@@ -50,6 +50,7 @@ pub(crate) async fn read_frame(
     if size_bytes > max_bytes {
         return Err(match prefix.to_be_bytes() {
             first if mq_broker::tls::begins_like_tls(&first) => Fault::UnexpectedTls,
+            [b'A', b'M', b'Q', b'P'] => Fault::Amqp,
             first if first.iter().all(|byte| byte.is_ascii_uppercase() || *byte == b' ') => Fault::Http,
             _ => Fault::TooLarge { size_bytes, max_bytes },
         });

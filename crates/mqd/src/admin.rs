@@ -20,10 +20,10 @@ use mq_broker::auth::{AuditedChange, ConnectionLogins, Permission, choose_evicti
 use mq_broker::tls::{self, Accepted, Port, Stream, Tls};
 use mq_broker::{Broker, Session};
 use mq_port::{HttpGuard, HttpOptions, Protection};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -41,6 +41,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECTION_LIFE_MAX: Duration = Duration::from_secs(600);
 /// The pause after a failed accept, for example when no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The least time between two lines about clients of another protocol, which reconnect at once.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The largest body of a request, in bytes.
 const BODY_BYTES_MAX: usize = 4 << 10;
 /// The read buffer of a connection, in bytes.
@@ -58,6 +60,8 @@ pub(crate) struct Admin {
     tls: Option<Arc<Tls>>,
     public_health_checks: bool,
     guard: HttpGuard,
+    /// When a client of another protocol was last logged.
+    warned_at: Mutex<Option<Instant>>,
 }
 
 /// How the requests of a connection log in. `None`: the client should have used TLS.
@@ -88,12 +92,30 @@ impl Admin {
         http: HttpOptions,
     ) -> Admin {
         let guard = HttpGuard::new("admin", http);
-        Admin { broker: OnceLock::new(), level_handle, tls, public_health_checks, guard }
+        Admin {
+            broker: OnceLock::new(),
+            level_handle,
+            tls,
+            public_health_checks,
+            guard,
+            warned_at: Mutex::new(None),
+        }
     }
 
     /// Reports that the broker has started. Call once.
     pub(crate) fn started(&self, broker: Broker) {
         assert!(self.broker.set(broker).is_ok(), "a broker starts once");
+    }
+
+    fn warn_of_wrong_port(&self, client: SocketAddr) {
+        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!(
+                "the client at {client} is disconnected from the admin port: it does not speak HTTP/1, which this \
+                 port is for; clients use grpc.listen, kafka.listen or amqp.listen, and TLS needs tls.dir"
+            );
+        }
     }
 }
 
@@ -141,8 +163,9 @@ async fn make_room(connections: &mut Vec<Connection>) {
     let _ = task.await; // until the socket is closed, or a flood could use up the file descriptors
 }
 
-/// Errors of a connection are ignored: hyper has answered invalid requests already, and nothing else depends on them.
+/// Other errors than a wrong protocol are ignored: hyper has answered invalid requests already, and nothing else depends on them.
 async fn serve_connection(admin: &Admin, socket: TcpStream, session: Session, routes: Router) {
+    let address = session.address;
     let accepted = match &admin.tls {
         None => Accepted::Allowed(Stream::Left(socket)),
         Some(tls) => match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(Port::Admin, socket)).await {
@@ -162,12 +185,15 @@ async fn serve_connection(admin: &Admin, socket: TcpStream, session: Session, ro
     };
     let has_tls = HasTls(matches!(stream, Stream::Right(_)));
     let routes = routes.layer((Extension(Client(client.map(Arc::new))), Extension(has_tls)));
-    let _ = hyper::server::conn::http1::Builder::new()
+    let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADERS_TIMEOUT)
         .max_buf_size(CONNECTION_BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes))
         .await;
+    if served.is_err_and(|error| error.is_parse() && !error.is_parse_too_large()) {
+        admin.warn_of_wrong_port(address);
+    }
 }
 
 fn routes(admin: Arc<Admin>) -> Router {

@@ -1,4 +1,4 @@
-//! Mistakes and strangers on the peer port, and what the logs of both sides say about them.
+//! Mistakes and strangers on the peer port, clients on the wrong port, and what the logs of both sides say about them.
 
 #![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
 
@@ -105,4 +105,18 @@ fn an_advertised_address_that_nobody_reaches_is_named_on_both_sides() {
         (Started::new(30, &[30, 31], &[]), Started::new(31, &[30, 31], &["--peer-advertise", &wrong]));
     first.says(&format!("cannot reach broker 31 at {wrong}: Connection refused"));
     second.says(&format!("broker 30 cannot reach this broker at {wrong}: Connection refused"));
+}
+
+#[test]
+fn a_client_on_the_wrong_port_is_named_in_the_log() {
+    let directory = directory();
+    let mqd = Mqd::start(directory.path(), &[]);
+    for (port, bytes, said) in [
+        (mqd.grpc, &b"AMQP\0\0\x09\x01"[..], "from the gRPC port: it speaks neither gRPC nor HTTP"),
+        (mqd.admin, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "from the admin port: it does not speak HTTP/1"),
+    ] {
+        let mut stream = TcpStream::connect(port).unwrap();
+        stream.write_all(bytes).unwrap();
+        wait_for(said, || mqd.log());
+    }
 }

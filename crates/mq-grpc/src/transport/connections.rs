@@ -195,7 +195,16 @@ impl Serving {
             }
         };
         tokio::select! {
-            _ = &mut served => return,
+            ended = &mut served => {
+                if ended.is_err_and(|error| is_another_protocol(&*error)) {
+                    self.pool.warn(&format!(
+                        "the client at {} is disconnected from the gRPC port: it speaks neither gRPC nor HTTP; \
+                         Kafka's clients use kafka.listen, AMQP's amqp.listen, brokers peer.listen, and TLS needs tls.dir",
+                        self.connection.session.address
+                    ));
+                }
+                return;
+            }
             () = handshake_is_late => return,
             () = self.stopping.cancelled() => {}
             () = self.pool.until_overstayed(&self.connection, self.handshake_max) => {}
@@ -206,4 +215,9 @@ impl Serving {
             let _ = served.await;
         }
     }
+}
+
+/// Whether a connection has ended because its first bytes are no HTTP.
+fn is_another_protocol(error: &(dyn std::error::Error + 'static)) -> bool {
+    error.downcast_ref::<hyper::Error>().is_some_and(|error| error.is_parse() && !error.is_parse_too_large())
 }
