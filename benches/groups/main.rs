@@ -1,9 +1,10 @@
 //! Measures consumer groups: commits, the `Consume` stream, and a large group that loses a member and its coordinator.
-//! Also a queue in the engine.
+//! Also a queue in the engine, and how costs grow with what a client can repeat or enlarge.
 //!
 //! The README of the benchmarks explains the figures.
 
 mod commits;
+mod growth;
 mod member;
 mod queues;
 mod rebalances;
@@ -31,6 +32,7 @@ fn main() -> Result<()> {
         let mut entries = Vec::from_iter(queues::measure(run)?);
         entries.extend(measure_each(run, 1, &ON_ONE_BROKER)?);
         entries.extend(measure_each(run, BROKERS, &[("1,000 members", rebalances::measure)])?);
+        entries.extend(measure_each(run, 1, &growth::MEASUREMENTS)?);
         Ok(entries)
     })
 }

@@ -1,5 +1,6 @@
 //! The broker under test: builds it as for a release, starts it as a process, and reads its metrics.
 
+use crate::cluster::retry;
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
@@ -181,6 +182,18 @@ impl Mqd {
     pub fn start_again(&mut self) -> Result<()> {
         self.child = self.command.spawn().context("cannot start mqd again")?;
         Ok(())
+    }
+
+    /// Starts the broker again with a port for AMQP, and waits until it is ready. Returns the address of that port.
+    ///
+    /// # Errors
+    /// The broker does not start.
+    pub fn restart_with_amqp(&mut self) -> Result<SocketAddr> {
+        let address = free_address();
+        self.kill()?;
+        self.command.args(["--amqp-listen", &address.to_string()]);
+        self.start_again()?;
+        retry(|| self.is_ready().then_some(address).context("the broker is not ready"))
     }
 
     /// The output of the process so far.

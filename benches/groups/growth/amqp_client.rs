@@ -1,0 +1,127 @@
+//! As much of an AMQP client as the measurements need. It writes frames by hand, and reads only the ids of methods.
+
+use anyhow::{Result, ensure};
+use bytes::BufMut;
+use mq_benches::cluster::WAIT_LIMIT;
+use std::io::{BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+const METHOD_FRAME: u8 = 1;
+const HEADER_FRAME: u8 = 2;
+const FRAME_END: u8 = 0xce;
+/// The field with which most methods begin.
+const RESERVED: &[u8] = &[0, 0];
+/// A byte of flags of which none is set.
+const NO_FLAGS: &[u8] = &[0];
+/// A value of a table that has no content.
+pub(super) const VOID: &[u8] = b"V";
+
+/// A connection with channel 1 open.
+pub(super) struct Client(BufReader<TcpStream>);
+
+impl Client {
+    pub(super) fn connect(address: SocketAddr) -> Result<Client> {
+        let socket = TcpStream::connect(address)?;
+        socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(WAIT_LIMIT))?;
+        let mut client = Client(BufReader::new(socket));
+        client.send(b"AMQP\0\0\x09\x01")?;
+        client.expect((10, 10))?;
+        let login = [table([]), short("PLAIN"), long(b"\0guest\0guest"), short("en_US")].concat();
+        client.send(&method(0, (10, 11), &login))?;
+        client.expect((10, 30))?;
+        client.send(&method(0, (10, 31), &[0; 8]))?; // the broker's limits, and no heartbeats
+        client.send(&method(0, (10, 40), &[short("/").as_slice(), RESERVED].concat()))?;
+        client.expect((10, 41))?;
+        client.call((20, 10), &[&short("")])?;
+        Ok(client)
+    }
+
+    /// Returns when all messages so far are stored.
+    pub(super) fn declare_queue(&mut self, name: &str, arguments: &[u8]) -> Result<()> {
+        self.call((50, 10), &[RESERVED, &short(name), NO_FLAGS, arguments])
+    }
+
+    pub(super) fn declare_exchange(&mut self, name: &str, kind: &str) -> Result<()> {
+        self.call((40, 10), &[RESERVED, &short(name), &short(kind), NO_FLAGS, &table([])])
+    }
+
+    pub(super) fn bind(&mut self, queue: &str, exchange: &str, key: &str, arguments: &[u8]) -> Result<()> {
+        self.call((50, 20), &[RESERVED, &short(queue), &short(exchange), &short(key), NO_FLAGS, arguments])
+    }
+
+    /// Sets a prefetch, and starts a consumer with it.
+    pub(super) fn consume(&mut self, queue: &str, prefetch: u16) -> Result<()> {
+        self.call((60, 10), &[&[0; 4], &prefetch.to_be_bytes(), NO_FLAGS])?;
+        self.call((60, 20), &[RESERVED, &short(queue), &short(""), NO_FLAGS, &table([])])
+    }
+
+    /// Closes the channel, and opens it again.
+    pub(super) fn reopen(&mut self) -> Result<()> {
+        self.call((20, 40), &[&200_u16.to_be_bytes(), &short(""), &[0; 4]])?;
+        self.call((20, 10), &[&short("")])
+    }
+
+    pub(super) fn send(&mut self, frames: &[u8]) -> Result<()> {
+        Ok(self.0.get_mut().write_all(frames)?)
+    }
+
+    fn call(&mut self, (class, number): (u16, u16), fields: &[&[u8]]) -> Result<()> {
+        self.send(&method(1, (class, number), &fields.concat()))?;
+        self.expect((class, number + 1))
+    }
+
+    fn expect(&mut self, (class, number): (u16, u16)) -> Result<()> {
+        let mut front = [0; 7];
+        self.0.read_exact(&mut front)?;
+        let mut rest = vec![0; u32::from_be_bytes(front[3..].try_into()?) as usize + 1];
+        self.0.read_exact(&mut rest)?;
+        ensure!(
+            rest.starts_with(&[class.to_be_bytes(), number.to_be_bytes()].concat()),
+            "expected method {class}.{number}, got {}",
+            rest.escape_ascii()
+        );
+        Ok(())
+    }
+}
+
+/// The frames of a message without a body. It is mandatory, so without a route the next call fails.
+pub(super) fn message(exchange: &str, key: &str, headers: &[u8]) -> Vec<u8> {
+    let publish = method(1, (60, 40), &[RESERVED, &short(exchange), &short(key), &[1]].concat());
+    let mut header = Vec::new();
+    header.put_u16(60);
+    header.put_bytes(0, 10); // the weight, and the size of the body
+    header.put_u16(1 << 13); // of all properties, only headers follow
+    header.put_slice(headers);
+    [publish, frame(HEADER_FRAME, 1, &header)].concat()
+}
+
+/// A table of values that are encoded already.
+pub(super) fn table(entries: impl IntoIterator<Item = (String, Vec<u8>)>) -> Vec<u8> {
+    long(&Vec::from_iter(entries.into_iter().flat_map(|(name, value)| short(&name).into_iter().chain(value))))
+}
+
+pub(super) fn text(text: &str) -> Vec<u8> {
+    [vec![b'S'], long(text.as_bytes())].concat()
+}
+
+pub(super) fn array(values: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
+    [vec![b'A'], long(&Vec::from_iter(values.flatten()))].concat()
+}
+
+fn short(text: &str) -> Vec<u8> {
+    [vec![text.len() as u8], text.as_bytes().to_vec()].concat()
+}
+
+fn long(bytes: &[u8]) -> Vec<u8> {
+    [(bytes.len() as u32).to_be_bytes().as_slice(), bytes].concat()
+}
+
+fn method(channel: u16, (class, number): (u16, u16), fields: &[u8]) -> Vec<u8> {
+    let id = [class.to_be_bytes(), number.to_be_bytes()].concat();
+    frame(METHOD_FRAME, channel, &[id.as_slice(), fields].concat())
+}
+
+fn frame(kind: u8, channel: u16, payload: &[u8]) -> Vec<u8> {
+    [vec![kind], channel.to_be_bytes().to_vec(), long(payload), vec![FRAME_END]].concat()
+}
