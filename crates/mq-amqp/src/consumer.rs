@@ -133,12 +133,13 @@ impl Consumer {
 
 impl Task {
     async fn run(mut self, feed: Feed, stop: CancellationToken) -> Option<Ended> {
+        // Boxed, or each consumer would take the memory of the largest kind, twice.
         let error = match feed {
-            Feed::Stream(cursor) => stop.run_until_cancelled(cursor.deliver(&mut self)).await?,
-            Feed::Replies(address) => stop.run_until_cancelled(self.deliver_replies(&address)).await?,
+            Feed::Stream(cursor) => stop.run_until_cancelled(Box::pin(cursor.deliver(&mut self))).await?,
+            Feed::Replies(address) => stop.run_until_cancelled(Box::pin(self.deliver_replies(&address))).await?,
             Feed::Queue(source) => {
                 let mut in_hand = None;
-                let ended = stop.run_until_cancelled(self.deliver(&source, &mut in_hand)).await;
+                let ended = stop.run_until_cancelled(Box::pin(self.deliver(&source, &mut in_hand))).await;
                 if let Some(Locked { from, deliveries, .. }) = in_hand {
                     let tokens = deliveries.iter().map(|delivery| delivery.token).collect();
                     drop(source.subscription.acknowledge(&from, Ack::new(Verdict::Unsent, tokens)));
@@ -160,7 +161,8 @@ impl Task {
             };
             // Before the memory is taken: the dispatcher may need it to get to the frame that ends the pause.
             self.until_flowing().await;
-            let (records, memory) = read(&self.ledger.client, source, locked).await;
+            // Boxed, so that an idle consumer does not keep the memory for a read.
+            let (records, memory) = Box::pin(read(&self.ledger.client, source, locked)).await;
             let (occasion, no_ack) = (Occasion::Consumer(&self.wishes.tag), self.wishes.no_ack);
             let charge = Charge { _memory: memory, _turn: Some(turn) };
             self.ledger.send_locked(occasion, (source, locked), &records, no_ack, charge);

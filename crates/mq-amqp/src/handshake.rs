@@ -57,6 +57,10 @@ pub(crate) async fn shake_hands(
     let Method::ConnectionStartOk { properties, mechanism, response, .. } = next_method(input).await? else {
         return Err(COMMAND_INVALID.ends("expected 'connection.start-ok'"));
     };
+    let (hears_cancel, hears_blocked) =
+        (has_capability(&properties, "consumer_cancel_notify"), has_capability(&properties, "connection.blocked"));
+    // A decoded table may be forty times as large as its frame, and the client decides how long the handshake takes.
+    drop(properties);
     let broker = log_in(server, connection, &mechanism, response, certificate).await.map_err(|why| {
         ACCESS_REFUSED
             .ends(format_args!("Login was refused using authentication mechanism {mechanism}. {why}"))
@@ -85,15 +89,17 @@ pub(crate) async fn shake_hands(
     outbox.send(0, &Method::ConnectionOpenOk);
     outbox.beat_after(heartbeat.map(|interval| interval / 2));
     input.frame_bytes_max = frame_bytes_max;
-    let hears = |name| match properties.get("capabilities") {
-        Some(Value::Table(capabilities)) => capabilities.get(name) == Some(&Value::Bool(true)),
-        _ => false,
-    };
-    let (hears_cancel, hears_blocked) = (hears("consumer_cancel_notify"), hears("connection.blocked"));
     Ok((
         broker,
         Terms { virtual_host, channels_max, frame_bytes_max, heartbeat, hears_cancel, hears_blocked },
     ))
+}
+
+fn has_capability(properties: &Table, name: &str) -> bool {
+    match properties.get("capabilities") {
+        Some(Value::Table(capabilities)) => capabilities.get(name) == Some(&Value::Bool(true)),
+        _ => false,
+    }
 }
 
 fn check_header(header: [u8; 8], outbox: &Outbox) -> Result<(), Ending> {

@@ -9,6 +9,7 @@ use mq_engine::queues::{
 };
 use mq_engine::queues::{Presence, Pull, Pulled, Role, Token, Verdict};
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -90,10 +91,11 @@ impl Feed {
     pub(super) fn spawn(self: Arc<Self>, shared: &Arc<Shared>) {
         let (shared, runtime) = (Arc::clone(shared), &shared.runtime);
         runtime.spawn(async move {
-            let run = async {
+            // Pinned here and in `run`: `run_until_cancelled` takes twice the memory of the future that it is given.
+            let run = pin!(async {
                 let error = self.run(&shared).await;
                 shared.change(|state| _ = state.failure.get_or_insert(error));
-            };
+            });
             shared.closed.run_until_cancelled(run).await;
         });
     }
@@ -103,11 +105,10 @@ impl Feed {
         loop {
             let pulled = match shared.cancelled.is_cancelled() {
                 true => self.keep_lease(shared).await,
-                false => shared
-                    .cancelled
-                    .run_until_cancelled(self.step(shared, has_more))
-                    .await
-                    .unwrap_or(Ok(None)),
+                false => {
+                    let step = pin!(self.step(shared, has_more));
+                    shared.cancelled.run_until_cancelled(step).await.unwrap_or(Ok(None))
+                }
             };
             match pulled {
                 Ok(told) => has_more = told.unwrap_or(has_more),
