@@ -28,7 +28,8 @@ pub(super) fn pattern(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
             ..Default::default()
         };
         Ok(move || {
-            let member_epoch = runtime.block_on(client.group_heartbeat(join.clone()))?.into_inner().member_epoch;
+            let member_epoch =
+                runtime.block_on(client.group_heartbeat(join.clone()))?.into_inner().member_epoch;
             let leave = v1::GroupHeartbeatRequest {
                 member_epoch,
                 subscription: None,
@@ -50,7 +51,11 @@ pub(super) fn history(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
         let group = steps_count.to_string();
         // Commits that go backwards are never merged into one step.
         for offset in (0..STEPS_PER_PARTITION).rev() {
-            runtime.block_on(client.commit_offsets(commit(&group, steps_count / STEPS_PER_PARTITION, offset)))?;
+            runtime.block_on(client.commit_offsets(commit(
+                &group,
+                steps_count / STEPS_PER_PARTITION,
+                offset,
+            )))?;
         }
         let page = v1::ListGroupHistoryRequest { group, page_size: PAGE_STEPS as i32, ..Default::default() };
         Ok(move || {
@@ -63,7 +68,11 @@ pub(super) fn history(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
 
 fn commit(group: &str, partitions_count: usize, offset: usize) -> v1::CommitOffsetsRequest {
     let offsets = (0..partitions_count as i32).map(|partition| v1::CommittedOffset {
-        topic_partition: Some(v1::TopicPartition { topic: TOPIC.to_owned(), partition, ..Default::default() }),
+        topic_partition: Some(v1::TopicPartition {
+            topic: TOPIC.to_owned(),
+            partition,
+            ..Default::default()
+        }),
         next_offset: offset as i64,
         ..Default::default()
     });

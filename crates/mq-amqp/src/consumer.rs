@@ -136,7 +136,9 @@ impl Task {
         // Boxed, or each consumer would take the memory of the largest kind, twice.
         let error = match feed {
             Feed::Stream(cursor) => stop.run_until_cancelled(Box::pin(cursor.deliver(&mut self))).await?,
-            Feed::Replies(address) => stop.run_until_cancelled(Box::pin(self.deliver_replies(&address))).await?,
+            Feed::Replies(address) => {
+                stop.run_until_cancelled(Box::pin(self.deliver_replies(&address))).await?
+            }
             Feed::Queue(source) => {
                 let mut in_hand = None;
                 let ended = stop.run_until_cancelled(Box::pin(self.deliver(&source, &mut in_hand))).await;

@@ -57,8 +57,10 @@ pub(crate) async fn shake_hands(
     let Method::ConnectionStartOk { properties, mechanism, response, .. } = next_method(input).await? else {
         return Err(COMMAND_INVALID.ends("expected 'connection.start-ok'"));
     };
-    let (hears_cancel, hears_blocked) =
-        (has_capability(&properties, "consumer_cancel_notify"), has_capability(&properties, "connection.blocked"));
+    let (hears_cancel, hears_blocked) = (
+        has_capability(&properties, "consumer_cancel_notify"),
+        has_capability(&properties, "connection.blocked"),
+    );
     // A decoded table may be forty times as large as its frame, and the client decides how long the handshake takes.
     drop(properties);
     let broker = log_in(server, connection, &mechanism, response, certificate).await.map_err(|why| {

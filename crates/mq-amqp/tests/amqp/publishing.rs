@@ -98,3 +98,25 @@ async fn mixed_frames_of_large_messages_arrive_whole_while_they_fit_into_a_conne
         assert!(client.get("q", true).await.body == body(channel), "the message of channel {channel}");
     }
 }
+
+#[tokio::test]
+async fn a_message_whose_keys_take_too_many_steps_is_refused_and_reaches_no_queue() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.ok(&declare("q", false, &[])).await;
+    for first in 0..12 {
+        let routing_key = format!("{}*.{}#", "#.".repeat(first), "#.".repeat(120 - first));
+        let (queue, exchange, arguments) = ("q".to_owned(), "amq.topic".to_owned(), Table::default());
+        client.ok(&Method::QueueBind { queue, exchange, routing_key, no_wait: false, arguments }).await;
+    }
+    for keys_count in [10, 255] {
+        let keys =
+            Vec::from_iter((0..keys_count).map(|number: u32| Value::from(number.to_string().as_str())));
+        let headers = Some(Table::from_iter([("CC", Value::Array(keys))]));
+        let properties = Properties { headers, ..Properties::default() };
+        client.send_message(&publish("amq.topic", "key", false), &properties, b"");
+    }
+    let (code, text) = client.channel_error().await;
+    assert!(code == 406 && text.ends_with("250000 steps; use fewer keys in CC and BCC"), "{code} {text}");
+    assert_eq!(client.count("q").await, 1);
+}

@@ -51,3 +51,16 @@ async fn a_direct_reply_needs_no_queue() {
     asker.ok(&consume(DIRECT_REPLY_TO, true, &[])).await;
     assert_eq!(running.local().image().revision, revision);
 }
+
+#[tokio::test]
+async fn a_queue_whose_consumer_has_the_tag_of_an_ended_reply_consumer_is_no_address() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.ok(&declare("q", false, &[])).await;
+    client.ok(&consume(DIRECT_REPLY_TO, true, &[])).await;
+    client.ok(&Method::BasicCancel { consumer_tag: "tag".to_owned(), no_wait: false }).await;
+    client.ok(&consume("q", true, &[])).await;
+    let properties = Properties { reply_to: Some(DIRECT_REPLY_TO.into()), ..Properties::default() };
+    client.send_message(&publish("", "q", false), &properties, b"question");
+    assert_eq!(client.channel_error().await.0, 406);
+}
