@@ -24,7 +24,8 @@ pub(crate) struct Running {
 }
 
 pub(crate) async fn start() -> Running {
-    let mq_testkit::Started { broker, directory } = mq_testkit::start(|_| {}).await;
+    let mq_testkit::Started { broker, directory } =
+        mq_testkit::start(|options| options.limits = mq_testkit::patient(options.limits)).await;
     let (listener, address) = mq_testkit::listen().await;
     let server = mq_grpc::Server::new(broker.clone(), mq_grpc::Options::default());
     tokio::spawn(server.serve(listener, broker.stopping()));

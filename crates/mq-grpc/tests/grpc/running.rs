@@ -38,7 +38,7 @@ pub(crate) async fn start_with(options: mq_grpc::Options) -> Running {
 pub(crate) async fn start_on(options: mq_grpc::Options, shards: u16, limits: mq_broker::Limits) -> Running {
     let started = mq_testkit::start(|broker| {
         broker.shards = shards;
-        broker.limits = limits;
+        broker.limits = mq_testkit::patient(limits);
         broker.grpc_endpoint = "advertised.example:9650".to_owned();
         broker.rack = "here".to_owned();
     })

@@ -32,6 +32,7 @@ pub(crate) async fn start_cluster(listener_counts: &[usize]) -> Vec<Running> {
     let brokers = mq_testkit::start_cluster(ports.len(), &|options| {
         let own = &ports[options.broker_id.0 as usize - 1];
         options.kafka_endpoints = own.iter().map(|(_, address)| address.to_string()).collect();
+        options.limits = mq_testkit::patient(options.limits);
     })
     .await;
     let serve = |(Started { broker, directory }, ports): (Started, Vec<_>)| {
