@@ -170,12 +170,13 @@ impl InputFormat {
         fields.iter().map(|(_, end)| end).chain([prefix]).any(|text| text.contains(&b'\r'))
     }
 
-    /// Whether this record was read from an empty line, as only a format with one field and nothing else does.
+    /// Whether this record was read from a line with spaces at most, as only a format with one field and nothing else does.
     pub fn is_empty_line(&self, record: &ProducerRecord) -> bool {
         let InputFormat::Fields(Fields { prefix, fields }) = self else { return false };
         let [(_, end)] = fields.as_slice() else { return false };
         let field = record.value.as_ref().or(record.key.as_ref());
-        field.is_some_and(Bytes::is_empty) && prefix.is_empty() && matches!(end.as_slice(), b"\n" | b"\r\n")
+        let is_blank = field.is_some_and(|field| field.trim_ascii().is_empty());
+        is_blank && prefix.is_empty() && matches!(end.as_slice(), b"\n" | b"\r\n")
     }
 
     /// Reads the next record; `None` at the end of the input. `number` is the record's number for messages, from 1.

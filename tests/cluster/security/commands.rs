@@ -102,3 +102,19 @@ fn a_broker_keeps_its_id_in_a_new_certificate_and_a_new_broker_gets_the_next() {
     assert_eq!(names.each_ref().map(|name| name.id), [1, 2, 3, 4]);
     assert!(names.iter().all(|name| name.cluster == names[0].cluster));
 }
+
+#[test]
+fn a_password_and_a_ca_may_be_saved_as_powershell_does() {
+    let dir = scratch();
+    let broker = Secured::start(dir.path(), &[]);
+    let file = dir.path().join("saved.password");
+    let line = format!("--user admin --password-file {} auth status", file.display());
+    for (from, to) in [("admin.password", file.clone()), ("ca.crt", broker.certs.join("ca.crt"))] {
+        let text = fs::read_to_string(broker.certs.join(from)).unwrap().replace('\n', "\r\n");
+        let saved = format!("\u{feff}\r\n{text}\r\n");
+        fs::write(to, Vec::from_iter(saved.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+    }
+    assert_has(&stdout(&broker.mqctl(&line)), "admin");
+    fs::write(&file, "admin\npassword\n").unwrap();
+    assert_has(&stderr(&broker.mqctl(&line)), "exactly one line, but has 2");
+}

@@ -9,7 +9,7 @@ use mqctl::{
 use serde_json::json;
 
 use crate::{
-    broker::{broker_after, scratch},
+    broker::broker_after,
     program::{Mqctl, json_of, outcome},
 };
 
@@ -40,7 +40,7 @@ async fn text_and_json_give_the_records_of_a_clean_file() {
         let records: Vec<_> = records.map(|record| json!([record["key"], record["value"]])).collect();
         assert_eq!(records, [json!(["anna", "grün"]), json!(["anna", null])], "{options}");
     }
-    let lines = mqctl.run_with_input("produce t --text -o json", utf16("\none\n\ntwo\n")).await;
+    let lines = mqctl.run_with_input("produce t --text -o json", utf16("\none\n  \ntwo\n")).await;
     assert_eq!((&json_of(&lines)["records"], &json_of(&lines)["bytes"]), (&json!(2), &json!(6)));
     assert!(mqctl.fails(2, r"produce t --text -f %v\r\n").await.contains(r"leave \r out"));
 }
@@ -91,24 +91,4 @@ fn text_is_read_up_to_the_line_that_cannot_be_decoded() {
         let error = decoded.read_to_end(&mut read).unwrap_err().to_string();
         assert!(read == b"one\ngr" && error.contains("not UTF-8 text: line 2"), "{read:?}: {error}");
     }
-}
-
-#[tokio::test]
-async fn a_file_with_a_secret_may_be_utf16_and_must_have_one_line() {
-    let (mqctl, _data) = broker_after(&[]).await;
-    let directory = scratch();
-    let file = directory.path().join("password");
-    let with_file = async |words: &[&str]| {
-        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_mqctl"));
-        mqctl.spawn(command.args(words).arg(&file)).finish().await
-    };
-    std::fs::write(&file, utf16("\ncorrect horse\n\n")).unwrap();
-    let created = with_file(&["user", "create", "anna", "--new-password-file"]).await;
-    assert_eq!(outcome(&created).0, 0, "{created:?}");
-    let log_in = ["auth", "whoami", "--user", "anna", "--password-file"];
-    std::fs::write(&file, "correct horse").unwrap();
-    let logged_in = with_file(&log_in).await;
-    assert!(outcome(&logged_in).1.contains("anna"), "{logged_in:?}");
-    std::fs::write(&file, "anna\ncorrect horse").unwrap();
-    assert!(outcome(&with_file(&log_in).await).2.contains("exactly one line, but has 2"));
 }
