@@ -157,7 +157,7 @@ fn credentials(login: &Connection, password_file: Option<&Path>) -> anyhow::Resu
     }
     let Some(user) = &login.user else { return Ok(None) };
     let password = match (password_file, variable("MQ_PASSWORD")) {
-        (Some(path), _) => read_secret(path)?,
+        (Some(path), _) => read_password(path)?,
         (None, Some(password)) => password,
         (None, None) => ask(&format!("Password of {user}: "), "give --password-file, or set MQ_PASSWORD")?,
     };
@@ -168,6 +168,18 @@ fn credentials(login: &Connection, password_file: Option<&Path>) -> anyhow::Resu
 pub(crate) fn read_secret(path: &Path) -> anyhow::Result<String> {
     let line = fs::read(path).and_then(|bytes| Ok(text::decode_line(&bytes)?));
     line.with_context(|| format!("could not read {}", path.display()))
+}
+
+/// The password in a file. Spaces at its ends count, and no editor shows them, so the user is told.
+pub(crate) fn read_password(path: &Path) -> anyhow::Result<String> {
+    let password = read_secret(path)?;
+    if password.trim() != password {
+        print_message(&format!(
+            "mqctl: the password in {} begins or ends with a space, which counts",
+            path.display()
+        ));
+    }
+    Ok(password)
 }
 
 /// Asks for a password without showing it. `otherwise` says what to do where nobody can answer.

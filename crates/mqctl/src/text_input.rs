@@ -66,7 +66,7 @@ pub enum Artifact {
     Utf16,
     /// A byte order mark.
     Bom,
-    /// A carriage return at the end of a line.
+    /// A carriage return, which ends lines on Windows and in some exports.
     Crlf,
     /// A line with nothing on it.
     EmptyLine,
@@ -89,7 +89,7 @@ impl Artifact {
     pub fn in_record(record: &ProducerRecord) -> Option<Artifact> {
         let last_header = record.headers.last().and_then(|header| header.value.as_deref());
         let fields = [record.key.as_deref(), record.value.as_deref(), last_header];
-        if fields.iter().flatten().any(|field| field.ends_with(b"\r")) {
+        if fields.iter().flatten().any(|field| field.contains(&b'\r')) {
             return Some(Artifact::Crlf);
         }
         fields.iter().flatten().any(|field| field.starts_with(UTF8_BOM)).then_some(Artifact::Bom)
@@ -108,7 +108,7 @@ impl Artifact {
                 )
             }
             Artifact::Crlf => format!(
-                "record {number} ends with a carriage return (CRLF), which is sent with it; --text drops all of them"
+                "record {number} has a carriage return (CRLF or CR), which is sent with it; --text reads it as a line end"
             ),
             Artifact::EmptyLine => {
                 format!("record {number} is an empty line, and is sent as a record; --text skips empty lines")

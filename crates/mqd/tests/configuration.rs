@@ -219,6 +219,8 @@ fn a_file_that_cannot_be_read_is_refused_with_the_reason() {
     std::fs::write(run.directory.path().join("mqd.toml"), Vec::from_iter(utf16)).unwrap();
     let said = run.refused();
     assert!(said.contains("mqd.toml:3: this is not TOML: duplicate key"), "UTF-16 is read: {said}");
+    let said = ConfigRun::check().file("[broker]\nid\u{a0}= 1\n").refused();
+    assert!(said.contains("mqd.toml:2: this is not TOML") && said.contains("U+00A0"), "{said}");
 }
 
 #[test]

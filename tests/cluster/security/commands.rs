@@ -115,6 +115,8 @@ fn a_password_and_a_ca_may_be_saved_as_powershell_does() {
         fs::write(to, Vec::from_iter(saved.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
     }
     assert_has(&stdout(&broker.mqctl(&line)), "admin");
+    fs::write(&file, "password \r\n").unwrap();
+    assert_has(&stderr(&broker.mqctl(&line)), "ends with a space");
     fs::write(&file, "admin\npassword\n").unwrap();
     assert_has(&stderr(&broker.mqctl(&line)), "exactly one line, but has 2");
 }

@@ -12,7 +12,7 @@ use crate::{
     output::yes_or_no,
     session::{Session, confirm},
     table::table,
-    target::{ask, read_secret},
+    target::{ask, read_password},
 };
 
 /// About 143 bits.
@@ -57,7 +57,7 @@ pub(super) async fn alter(session: &Session, args: UserAlter) -> anyhow::Result<
 
 fn new_password(source: &NewPassword, user: &str, asks_by_default: bool) -> anyhow::Result<Option<String>> {
     match &source.new_password_file {
-        Some(path) => read_secret(path).map(Some),
+        Some(path) => read_password(path).map(Some),
         None if source.generate_password => Ok(Some(random_password())),
         None if source.ask_password || (asks_by_default && !source.no_password) => {
             let otherwise = "give --generate-password, --new-password-file or --no-password";

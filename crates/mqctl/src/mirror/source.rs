@@ -9,7 +9,7 @@ use crate::{
     exit::usage,
     kafka::{Kafka, KafkaError, Login, Security},
     session::Session,
-    target::{ask, is_loopback, read_secret, variable},
+    target::{ask, is_loopback, read_password, read_secret, variable},
 };
 
 pub(crate) async fn connect(session: &Session, args: &Mirror) -> anyhow::Result<Kafka> {
@@ -46,7 +46,7 @@ fn login(args: &Mirror) -> anyhow::Result<Option<Login>> {
         return Ok(variable("MQ_FROM_TOKEN").map(Login::Token));
     };
     let password = match (&args.from_password_file, variable("MQ_FROM_PASSWORD")) {
-        (Some(path), _) => read_secret(path)?,
+        (Some(path), _) => read_password(path)?,
         (None, Some(password)) => password,
         (None, None) => ask(
             &format!("Password of {user} in Kafka: "),

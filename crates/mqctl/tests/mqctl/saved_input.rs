@@ -51,7 +51,7 @@ async fn plain_lines_stay_bytes_and_each_artifact_is_named_once() {
     let input = "\u{feff}a\nb\r\nc\r\n\n\n";
     let said = notices(&mqctl, "produce t", input).await;
     let expected =
-        ["record 1 begins with a byte order mark", "record 2 ends with a carriage", "record 4 is an empty"];
+        ["record 1 begins with a byte order mark", "record 2 has a carriage", "record 4 is an empty"];
     assert_eq!(said.len(), expected.len(), "{said:?}");
     assert!(said.iter().zip(expected).all(|(line, expected)| line.contains(expected)), "{said:?}");
     assert_eq!(mqctl.ok("consume t -o start:end").await, input);

@@ -34,11 +34,19 @@ pub(super) fn read(path: &Path, problems: &mut Vec<Problem>) -> Vec<Setting> {
         }
         Err(error) => {
             let line = lines.number(error.span().map_or(0, |span| span.start));
-            let message = error.message().replace('\n', ", ");
+            let mut message = error.message().replace('\n', ", ");
+            message.extend(text.lines().nth(line - 1).and_then(lookalike_in));
             problems.push(Problem::NotToml { path: path.to_owned(), line, message });
             Vec::new()
         }
     }
+}
+
+/// Names a character that a web page or a word processor puts where TOML needs a plain space or quote.
+fn lookalike_in(line: &str) -> Option<String> {
+    let is_lookalike = |it: &char| !it.is_ascii() && (it.is_whitespace() || "“”„‘’\u{200b}".contains(*it));
+    let code = u32::from(line.chars().find(is_lookalike)?);
+    Some(format!("; the line has U+{code:04X}, which is no plain space or quote"))
 }
 
 fn read_text(path: &Path) -> io::Result<String> {
