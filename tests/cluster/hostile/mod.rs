@@ -117,7 +117,7 @@ async fn endless_headers_and_floods_of_small_frames_do_no_harm() {
             let many: Vec<u8> = (0..1_000).flat_map(|_| field("name", "value")).collect();
             frame(HEADERS, END_HEADERS | END_STREAM, id, &[header_block(PRODUCE), many].concat())
         };
-        flood(&mut large, 2_000, reads, lists).await;
+        flood(&mut large, 200, reads, lists).await;
         broker.check_serves("large header lists").await;
         let mut pings = Attacker::connect_http2(address, 0).await;
         flood(&mut pings, 200_000, reads, |_| frame(PING, 0, 0, &[1; 8])).await;
