@@ -9,6 +9,9 @@ pub(crate) const EPOCH_WALL_MS: i64 = 1_700_000_000_000;
 /// The time between two ticks by the broker's own clock, in microseconds.
 pub(crate) const TICK_US: u64 = 100_000;
 
+/// How many microseconds a broker's millisecond lasts at least: its clock may run fast.
+pub(crate) const US_PER_MS_MIN: u64 = 800;
+
 /// A broker's clocks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Clock {

@@ -78,7 +78,9 @@ impl World {
             self.context.stats.events += 1;
             self.context.step(&trace::event_numbers(&event), || trace::event_text(&event));
             self.happen(event)?;
-            if let Some(violation) = self.context.history.violation() {
+            if let Some(violation) =
+                self.context.history.violation().or_else(|| self.clients.violation.take())
+            {
                 return Err(violation);
             }
         }

@@ -87,6 +87,8 @@ pub(crate) struct Clients {
     pub(crate) alive: BTreeSet<QuorumId>,
     /// When the faults ended.
     pub(crate) healed_at_us: Option<u64>,
+    /// The first answer that a client knows to be wrong, for a reason that is not in the history.
+    pub(crate) violation: Option<String>,
 }
 
 /// What a client needs to send a request.
@@ -116,6 +118,7 @@ impl Clients {
             is_draining: false,
             alive: BTreeSet::new(),
             healed_at_us: None,
+            violation: None,
         }
     }
 

@@ -189,6 +189,9 @@ impl Clients {
         let outcome = match answer {
             ClientResponse::Engine(Ok(Reply::Produced(produced))) => {
                 self.metadata.confirm_leader(attempt.quorum, attempt.broker, produced.term);
+                if let Err(violation) = attempt.check_gap(produced, context.now_us()) {
+                    self.violation.get_or_insert(violation);
+                }
                 if produced.is_duplicate && !attempt.is_extra {
                     sometimes!("a retry was recognised as a duplicate");
                 }

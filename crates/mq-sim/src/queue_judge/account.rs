@@ -3,12 +3,11 @@
 use super::QueueJudge;
 use super::consumers::Greedy;
 use crate::job::{QueueOptions, SHARED_KEYS_COUNT};
+use crate::time::US_PER_MS_MIN;
 use mq_engine::Now;
 use mq_engine::queues::{ConsumerId, LEASE_MS, Operation, Token, Verdict};
 use std::collections::BTreeMap;
 
-/// How many microseconds a leader's millisecond lasts at least: its clock may run fast.
-pub(super) const US_PER_MS_MIN: u64 = 800;
 /// For how long a consumer certainly keeps its lease after a pull, in microseconds.
 pub(super) const LEASE_US_MIN: u64 = LEASE_MS * US_PER_MS_MIN;
 

@@ -1,10 +1,11 @@
 //! Judges what leaders deliver, and what they list.
 
-use super::account::{Grant, Lock, Moment, US_PER_MS_MIN};
+use super::account::{Grant, Lock, Moment};
 use super::{QueueJudge, Scene};
 use crate::job::Job;
 use crate::queue_reads::read_record;
 use crate::sometimes;
+use crate::time::US_PER_MS_MIN;
 use mq_engine::queues::{ConsumerId, Delivery, Item, Peek, Selection, Token};
 use mq_log::ReadError;
 

@@ -38,7 +38,9 @@ impl Resume {
         match offer {
             None if mq_types::planted!("every_producer_resumes") => Resume::IfUnknown,
             None => Resume::Never,
-            Some(Offer::First) if is_leader_new => Resume::AtZero,
+            Some(Offer::First) if is_leader_new && !mq_types::planted!("new_leader_resumes_at_once") => {
+                Resume::AtZero
+            }
             Some(Offer::Overdue) if !is_transactional => Resume::AfterGap,
             Some(_) => Resume::IfUnknown,
         }

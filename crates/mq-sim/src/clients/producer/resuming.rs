@@ -3,12 +3,22 @@
 //! Their first batch of each epoch and partition is *skipped*: it is never stored, as if it had gone to a topic that was
 //! deleted since. The next one must resume, and those behind it must wait for that. The skipped batch is sent again now
 //! and then, and must not be called stored.
+//!
+//! The batch that resumes comes first without an offer, as a strict producer's would, and must be refused for the gap.
 
 use super::{ProduceAttempt, Producer};
 use crate::sometimes;
+use crate::time::US_PER_MS_MIN;
 use mq_checker::history::ProduceOutcome;
-use mq_types::Offset;
+use mq_engine::api::Produced;
 use mq_types::batch::Offer;
+use mq_types::persist::TrimPoint;
+use mq_types::{Offset, Term};
+
+/// The term of a partition's first leader, which has no predecessor to which a batch could be on its way.
+const FIRST_TERM: Term = Term(TrimPoint::INITIAL.prev_term.0 + 1);
+/// So early in a run, every leader is new.
+const NEW_LEADERS_UNTIL_US: u64 = Offer::EARLIER_BATCH_MS_MAX * US_PER_MS_MIN;
 
 /// A batch's part in a resumption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +57,20 @@ impl Role {
             Some(_) => Offer::Overdue,
         };
         Role::Resuming { last_offer: Some(offer), is_offered: true }
+    }
+}
+
+impl ProduceAttempt {
+    /// Checks that a partition has left a gap only with an offer that allows it.
+    pub(super) fn check_gap(&self, produced: &Produced, now_us: u64) -> Result<(), String> {
+        let is_leader_new = produced.term > FIRST_TERM && now_us < NEW_LEADERS_UNTIL_US;
+        let how = match self.role.offer() {
+            _ if produced.is_duplicate || !matches!(self.role, Role::Resuming { .. }) => return Ok(()),
+            None => "without an offer",
+            Some(Offer::First) if is_leader_new => "at its first offer to a new leader",
+            Some(_) => return Ok(()),
+        };
+        Err(format!("C5: a batch is appended after a gap {how}: {self:?}, {produced:?}"))
     }
 }
 
