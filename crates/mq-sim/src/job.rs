@@ -34,13 +34,26 @@ pub(crate) struct JobOptions {
     pub(crate) has_greedy_workers: bool,
     /// Whether workers differ in priority.
     pub(crate) has_ranked_workers: bool,
+    /// Half of the runs have one.
+    pub(crate) habit: Option<Habit>,
+}
+
+/// What the workers of the second queue do all the time, because a rule needs a coincidence that chance seldom brings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Habit {
+    /// Pull one job at a time and give many back, so that later jobs are ready while a return is being committed.
+    GiveBack,
+    /// Put jobs off for longer than they have to live. The operator copies the parked ones meanwhile.
+    PutOff,
+    /// Reject all jobs of a reply in one ack, the last one first.
+    RejectBackwards,
 }
 
 /// The configs of one queue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueueOptions {
     pub(crate) has_key_order: bool,
-    highest_priority: u64,
+    pub(crate) highest_priority: u64,
     pub(crate) lock_ms: u64,
     pub(crate) attempts_max: u32,
     backoff_ms: u64,
@@ -71,10 +84,33 @@ impl JobOptions {
             slow_scans_one_in: random.scaled(2..=20),
             has_greedy_workers: random.one_in(3),
             has_ranked_workers: random.one_in(2),
+            habit: None,
         };
         options.queues[1].ready_records_max = random.one_in(4).then(|| random.scaled(1..=50) - 1);
         options.queues[1].has_single_consumer = random.one_in(5);
+        match random.below(8) {
+            0 => {
+                options.habit = Some(Habit::GiveBack);
+                options.has_greedy_workers = false;
+                options.queues[1].ready_records_max = None;
+                options.queues[1].has_single_consumer = false;
+            }
+            1 | 2 => {
+                options.habit = Some(Habit::PutOff);
+                options.deletes_acked = true;
+            }
+            3 => {
+                options.habit = Some(Habit::RejectBackwards);
+                options.queues[1].keeps_dead_letters = true;
+            }
+            _ => {}
+        }
         options
+    }
+
+    /// Whether the workers of this queue have this habit.
+    pub(crate) fn has_habit(&self, queue: usize, habit: Habit) -> bool {
+        queue == 1 && self.habit == Some(habit)
     }
 }
 

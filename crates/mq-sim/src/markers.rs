@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 82] = [
+pub const ALL: [&str; 86] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",
@@ -37,6 +37,10 @@ pub const ALL: [&str; 82] = [
     "a frame was damaged on its way",
     "a group's offset was set by a seek",
     "a job was delivered from its copy",
+    "a job was given back before the pull that got it",
+    "a job was rejected after a later one",
+    "a job with a time to live came again from its copy",
+    "a leader counted the jobs that it had discarded",
     "a leader stepped down",
     "a lock outlived its leader",
     "a log read for a peer was refused",

@@ -14,12 +14,16 @@
 //! | Q10 | No job expires or is pushed out while a consumer has credit for it. |
 //! | Q11 | A job goes to the highest priority that has credit. A single consumer holds jobs alone. |
 //! | Q12 | A pull that comes after a job was given back gets no later job before it. |
+//! | Q13 | A job is not delivered again after its time to live, however often it was copied. |
+//! | Q14 | A leader counts each job that it discards, under a cause that the job had. |
+//! | Q15 | The jobs that one leader has rejected are in that order by their times of death, and then their offsets. |
 //!
 //! A replica from which corruption has hidden entries delivers settled jobs again. Once one has led, only Q9 is judged.
 
 mod account;
 mod acks;
 mod consumers;
+mod deaths;
 mod deliveries;
 mod states;
 
@@ -70,11 +74,14 @@ pub(crate) struct QueueJudge {
     ids: [Option<u64>; 2],
     is_compacted: bool,
     has_wrong_clocks: bool,
+    are_clocks_believed: bool,
     pending: BTreeMap<((BrokerIndex, Incarnation), RequestId), Pending>,
     /// The jobs that were acknowledged or delivered, by offset, and since when that is known.
     jobs: BTreeMap<u64, (Job, u64)>,
     /// When the batch of each job that was acknowledged has reached the leader.
     produced_at_us: BTreeMap<u64, u64>,
+    /// When each job with a time to live expires, if it was delivered from its original.
+    expires_at_ms: BTreeMap<u64, i64>,
     offsets_by_id: BTreeMap<u16, u64>,
     keys_and_offsets: BTreeSet<(u16, u64)>,
     accounts: [Account; 2],
@@ -87,6 +94,10 @@ pub(crate) struct QueueJudge {
     abandoned_at_us: u64,
     /// The latest time that a leader's wall clock has shown.
     wall_ms_max: i64,
+    /// The wall time that the leader of each term has last shown; `None`: its clock was set back.
+    wall_ms_by_term: BTreeMap<u64, Option<i64>>,
+    /// When the leader of each term has first summarized its queues.
+    summarized_at_us: BTreeMap<u64, u64>,
     newest_term: u64,
     has_incomplete_leader: bool,
     pub(crate) violation: Option<String>,
@@ -99,9 +110,11 @@ impl QueueJudge {
             ids: [None; 2],
             is_compacted: config.compaction.is_some(),
             has_wrong_clocks: config.has_wrong_clocks(),
+            are_clocks_believed: config.are_clocks_believed(),
             pending: BTreeMap::new(),
             jobs: BTreeMap::new(),
             produced_at_us: BTreeMap::new(),
+            expires_at_ms: BTreeMap::new(),
             offsets_by_id: BTreeMap::new(),
             keys_and_offsets: BTreeSet::new(),
             accounts: options.queues.map(Account::new),
@@ -110,6 +123,8 @@ impl QueueJudge {
             gone: BTreeMap::new(),
             abandoned_at_us: 0,
             wall_ms_max: 0,
+            wall_ms_by_term: BTreeMap::new(),
+            summarized_at_us: BTreeMap::new(),
             newest_term: 0,
             has_incomplete_leader: false,
             violation: None,
@@ -193,6 +208,9 @@ impl QueueJudge {
         let views = [scene.view, view].into_iter().flatten();
         if let Some(serving) = views.clone().rfind(|view| view.serving) {
             self.newest_term = self.newest_term.max(serving.term.0);
+            let wall_ms = scene.now.wall_ms;
+            let shown_ms = self.wall_ms_by_term.entry(serving.term.0).or_insert(Some(wall_ms));
+            *shown_ms = shown_ms.is_some_and(|before_ms| before_ms <= wall_ms).then_some(wall_ms);
             self.wall_ms_max = self.wall_ms_max.max(scene.now.wall_ms);
             self.has_incomplete_leader |=
                 engine.queue_state(quorum).is_some_and(|state| !state.is_complete());
@@ -209,11 +227,18 @@ impl QueueJudge {
             scene.view.zip(view).filter(|(old, new)| old.serving && new.serving && old.term == new.term);
         let moment = Moment { at_us: scene.now_us, now: scene.now, term: steady.map(|(old, _)| old.term.0) };
         for effect in effects {
-            if let Effect::Reply { id, outcome } = effect
-                && let Some(pending) = self.pending.remove(&(scene.process, *id))
-                && !self.has_incomplete_leader
-                && let Err(what) = self.answered(&pending, outcome, moment, scene)
-            {
+            let judged = match effect {
+                Effect::Reply { id, outcome } => {
+                    let pending =
+                        self.pending.remove(&(scene.process, *id)).filter(|_| !self.has_incomplete_leader);
+                    pending.map_or(Ok(()), |pending| self.answered(&pending, outcome, moment, scene))
+                }
+                Effect::Queues { quorum: of, summaries } if *of == quorum && !self.has_incomplete_leader => {
+                    summaries.iter().try_for_each(|summary| self.check_discards(summary, moment))
+                }
+                _ => Ok(()),
+            };
+            if let Err(what) = judged {
                 self.violation.get_or_insert(format!("{what} (broker {})", broker_id(scene.process.0)));
             }
         }
@@ -246,6 +271,7 @@ impl QueueJudge {
                 self.heard(queue, (pull, pulled), pending, moment);
                 pulled.deliveries.iter().try_for_each(|delivery| {
                     self.read(delivery, scene)?;
+                    self.check_expiry(queue, delivery, moment)?;
                     self.check_receiver(queue, delivery.token, pull, moment)?;
                     self.check_returned(queue, delivery.token, pending.at_us)?;
                     let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
@@ -262,7 +288,8 @@ impl QueueJudge {
             }
             (Operation::Peek(peek), Reply::Peeked(peeked)) => {
                 let spared = peeked.items.iter().try_for_each(|item| self.check_spared(queue, item, moment));
-                spared.and_then(|()| self.peeked(queue, peek, &peeked.items, pending.at_us))
+                let ordered = spared.and_then(|()| self.check_order_of_deaths(queue, &peeked.items));
+                ordered.and_then(|()| self.peeked(queue, peek, &peeked.items, pending.at_us))
             }
             (_, Reply::Changed(_)) => {
                 self.changed(queue, operation, pending.high_watermark, moment);

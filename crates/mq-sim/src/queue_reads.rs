@@ -12,7 +12,7 @@ use mq_engine::api::{Error, Request};
 use mq_engine::fetch::Isolation;
 use mq_engine::queues::{Facts, Scan, Scanned};
 use mq_log::{MemDisk, ReadError, Reader};
-use mq_types::batch::Record;
+use mq_types::batch::{Record, RecordHeader};
 use mq_types::{Offset, QuorumId};
 
 /// How many bytes a scan reads. It is little, so that many scans stop early.
@@ -20,10 +20,16 @@ const SCAN_BYTES: usize = 4_000;
 /// The longest that a scan waits for a free thread, in microseconds. Much can happen to its leader meanwhile.
 const SCAN_WAIT_US_MAX: u64 = 800_000;
 
-/// The record at this location; `None`: there is none.
-pub(crate) fn read_record(reader: &Reader<MemDisk>, location: u64) -> Result<Option<Record>, ReadError> {
+/// The record at this location, and when it was appended there; `None`: there is none.
+pub(crate) fn read_record(
+    reader: &Reader<MemDisk>,
+    location: u64,
+) -> Result<Option<(Record, i64)>, ReadError> {
     let read = reader.read(Offset(location), Offset(u64::MAX), 1)?;
-    Ok(read.batches.iter().flat_map(payload::decoded).find(|record| record.offset.0 == location))
+    Ok(read.batches.iter().zip(read.appended_at_ms).find_map(|(batch, appended_at_ms)| {
+        let record = payload::decoded(batch).find(|record| record.offset.0 == location)?;
+        Some((record, appended_at_ms))
+    }))
 }
 
 impl Broker {
@@ -89,7 +95,12 @@ impl Broker {
         let replica = self.process.as_ref().and_then(|it| it.views.get(&quorum).zip(it.readers.get(&quorum)));
         let read = |&(offset, location): &(u64, u64)| {
             let (_, reader) = replica.filter(|(view, _)| location < view.high_watermark.0)?;
-            Some((offset, read_record(reader, location).ok()??))
+            let (mut record, appended_at_ms) = read_record(reader, location).ok()??;
+            for (key, value) in Facts::of(&record, appended_at_ms).headers_of_copy(offset) {
+                record.headers.retain(|header| header.key != key);
+                record.headers.push(RecordHeader { key: key.to_owned(), value: Some(value.into()) });
+            }
+            Some((offset, record))
         };
         let (originals, records): (Vec<u64>, Vec<Record>) = records.iter().filter_map(read).unzip();
         if originals.is_empty() {

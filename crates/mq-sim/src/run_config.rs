@@ -187,6 +187,11 @@ impl RunConfig {
     pub(crate) fn has_wrong_clocks(&self) -> bool {
         self.faults.keys().any(|kind| kind.is_of(Scenario::Time))
     }
+
+    /// Whether every engine believes its wall clock at all times. No drift adds up to enough in a run.
+    pub(crate) fn are_clocks_believed(&self) -> bool {
+        !self.faults.contains_key(&FaultKind::ClockJump)
+    }
 }
 
 fn draw_level(random: &mut Random) -> mq_types::Level {

@@ -57,6 +57,7 @@ impl From<Cause> for DiscardCause {
     fn from(cause: Cause) -> DiscardCause {
         match cause {
             Cause::Rejected => DiscardCause::Rejected,
+            Cause::Exhausted if mq_types::planted!("exhausted_counted_as_rejected") => DiscardCause::Rejected,
             Cause::Exhausted => DiscardCause::Exhausted,
             Cause::Expired => DiscardCause::Expired,
             Cause::Overflow => DiscardCause::Overflow,
@@ -82,6 +83,9 @@ impl Totals {
     }
 
     pub(super) fn count_discards(&mut self, cause: DiscardCause, count: u64) {
+        if cause == DiscardCause::Expired && mq_types::planted!("expired_records_not_counted") {
+            return;
+        }
         self.discarded_by_cause.resize(DiscardCause::ALL.len(), 0);
         for total in [&mut self.discarded, &mut self.discarded_by_cause[cause as usize]] {
             *total = total.saturating_add(count);

@@ -97,14 +97,16 @@ impl Facts {
     /// When the record that queues know by this offset was appended first. The header counts only for a record that is
     /// read from a copy: a client that produces a copy's headers again makes a new record, with its whole time to live.
     pub fn first_appended_at_ms(&self, offset: u64) -> i64 {
-        self.original_appended_at_ms.filter(|_| self.location != offset).unwrap_or(self.appended_at_ms)
+        let is_copy = self.location != offset && !mq_types::planted!("copy_restarts_time_to_live");
+        self.original_appended_at_ms.filter(|_| is_copy).unwrap_or(self.appended_at_ms)
     }
 
     /// The headers to set on a copy of the record that queues know by this offset.
     pub fn headers_of_copy(&self, offset: u64) -> [(&'static str, String); 2] {
-        [
-            (COPY_OF_HEADER, offset.to_string()),
-            (APPENDED_AT_HEADER, self.first_appended_at_ms(offset).to_string()),
-        ]
+        let appended_at_ms = match mq_types::planted!("second_copy_dated_by_the_first") {
+            true => self.appended_at_ms,
+            false => self.first_appended_at_ms(offset),
+        };
+        [(COPY_OF_HEADER, offset.to_string()), (APPENDED_AT_HEADER, appended_at_ms.to_string())]
     }
 }

@@ -7,7 +7,7 @@ use super::admin::AdminAction;
 use super::{ClientIo, Clients, Purpose, leader_hint};
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::{BrokerIndex, Event};
-use crate::job::{JOBS, Job, JobOptions, QUEUES, SHARED_KEYS_COUNT};
+use crate::job::{Habit, JOBS, Job, JobOptions, QUEUES, SHARED_KEYS_COUNT};
 use crate::random::Random;
 use crate::time::EPOCH_WALL_MS;
 use bytes::Bytes;
@@ -111,7 +111,11 @@ impl Jobs {
 
     /// Sends a batch. Now and then it has more jobs than the smallest window of a leader.
     fn produce(&mut self, needs_keys: bool, now_us: u64) {
-        let expires_one_in = if self.options.has_greedy_workers { 5 } else { 20 };
+        let (expires_one_in, ttls_ms) = match self.options.habit {
+            Some(Habit::PutOff) => (2, 1_000..=4_000),
+            _ if self.options.has_greedy_workers => (5, 1..=2_000),
+            _ => (20, 1..=2_000),
+        };
         let random = &mut self.random;
         let (count, value_bytes) = match random.one_in(150) {
             true => (random.between(70..=140), 2),
@@ -129,7 +133,7 @@ impl Jobs {
                 id: self.last_job,
                 key,
                 due_ms: random.one_in(10).then(|| wall_ms + random.below(DELAY_MS_MAX) as i64),
-                ttl_ms: random.one_in(expires_one_in).then(|| random.scaled(1..=2_000) as i64),
+                ttl_ms: random.one_in(expires_one_in).then(|| random.scaled(ttls_ms.clone()) as i64),
                 priority: random.one_in(2).then(|| random.below(5) as i64),
             }
         }));
@@ -200,7 +204,7 @@ impl Clients {
         all.run_workers(self.config.brokers, is_healed, now_us);
         match self.is_draining {
             true => all.watch_draining(self.config.has_wrong_clocks()),
-            false => all.operate(),
+            false => all.operate(self.config.compaction.is_some()),
         }
         let (moves, reconfigures) = (all.random.one_in(100) && self.config.moves, all.random.one_in(200));
         let queue = all.random.below(2) as usize;

@@ -2,14 +2,17 @@
 
 use super::QueueJudge;
 use super::consumers::Greedy;
+use super::deaths::Rejection;
 use crate::job::{QueueOptions, SHARED_KEYS_COUNT};
 use crate::time::US_PER_MS_MIN;
 use mq_engine::Now;
-use mq_engine::queues::{ConsumerId, LEASE_MS, Operation, Token, Verdict};
+use mq_engine::queues::{Cause, ConsumerId, LEASE_MS, Operation, Token, Verdict};
 use std::collections::BTreeMap;
 
 /// For how long a consumer certainly keeps its lease after a pull, in microseconds.
 pub(super) const LEASE_US_MIN: u64 = LEASE_MS * US_PER_MS_MIN;
+/// All that a job can die of.
+pub(super) const CAUSES: [Cause; 4] = [Cause::Rejected, Cause::Exhausted, Cause::Expired, Cause::Overflow];
 
 /// When an engine has replied.
 #[derive(Clone, Copy, Debug)]
@@ -59,8 +62,9 @@ pub(super) struct Fate {
     pub(super) accepts_count: u32,
     is_cancel_asked: bool,
     is_redrive_asked: bool,
-    /// Whether it was rejected, or has had its last attempt.
-    pub(super) may_be_buried: bool,
+    is_reject_asked: bool,
+    /// Whether it has had its last attempt.
+    pub(super) may_be_exhausted: bool,
     pub(super) settled: Option<Moment>,
     pub(super) rejected: Option<Moment>,
     /// The most attempts that have certainly failed, and since when.
@@ -87,6 +91,8 @@ pub(super) struct Account {
     pub(super) last_delivery: Option<(ConsumerId, Token)>,
     /// The jobs that were given back and not delivered since.
     pub(super) returned: BTreeMap<u64, Moment>,
+    /// The rejections that certainly were deaths, in the order of their answers.
+    pub(super) rejections: Vec<Rejection>,
 }
 
 impl Account {
@@ -102,6 +108,7 @@ impl Account {
             greedy,
             last_delivery: None,
             returned,
+            rejections: Vec::new(),
         }
     }
 
@@ -123,7 +130,7 @@ impl Account {
                 {
                     let fate = self.fate(token.offset);
                     fate.accepts_count += u32::from(verdict == Verdict::Accept);
-                    fate.may_be_buried |= verdict == Verdict::Reject;
+                    fate.is_reject_asked |= verdict == Verdict::Reject;
                     if let Some(grant) = fate.grants.get_mut(token) {
                         grant.acks_count += u32::from(verdict != Verdict::Renew);
                         grant.has_failed |= matches!(verdict, Verdict::Release | Verdict::Reject);
@@ -151,10 +158,17 @@ impl QueueJudge {
         self.accounts[queue].fates.get(&offset).is_some_and(holds)
     }
 
+    pub(super) fn may_have_died_of(&self, cause: Cause, queue: usize, offset: u64) -> bool {
+        match cause {
+            Cause::Rejected => self.any(queue, offset, |fate| fate.is_reject_asked),
+            Cause::Exhausted => self.any(queue, offset, |fate| fate.may_be_exhausted),
+            Cause::Expired => self.jobs.get(&offset).is_none_or(|(job, _)| job.ttl_ms.is_some()),
+            Cause::Overflow => self.accounts[queue].options.ready_records_max.is_some(),
+        }
+    }
+
     pub(super) fn may_have_died(&self, queue: usize, offset: u64) -> bool {
-        self.any(queue, offset, |fate| fate.may_be_buried)
-            || self.accounts[queue].options.ready_records_max.is_some()
-            || self.jobs.get(&offset).is_none_or(|(job, _)| job.ttl_ms.is_some())
+        CAUSES.into_iter().any(|cause| self.may_have_died_of(cause, queue, offset))
     }
 
     pub(super) fn may_be_redriven(&self, queue: usize, offset: u64) -> bool {
@@ -167,14 +181,23 @@ impl QueueJudge {
         self.is_compacted && self.jobs.get(&offset).is_none_or(|(job, _)| job.key < Some(SHARED_KEYS_COUNT))
     }
 
+    /// Whether an operator or compaction may have taken a job that was alive.
+    fn may_be_withdrawn(&self, queue: usize, offset: u64) -> bool {
+        offset < self.accounts[queue].purged_below
+            || self.any(queue, offset, |fate| fate.is_cancel_asked)
+            || self.may_be_compacted(offset)
+    }
+
+    /// Whether a job that is settled must have died first.
+    pub(super) fn ends_only_by_death(&self, queue: usize, offset: u64) -> bool {
+        !self.any(queue, offset, |fate| fate.accepts_count > 0) && !self.may_be_withdrawn(queue, offset)
+    }
+
     /// Whether something other than an ack may have settled a job.
     pub(super) fn may_be_removed(&self, queue: usize, offset: u64) -> bool {
         let account = &self.accounts[queue];
         let loses_dead = offset < account.dead_purged_below || !account.options.keeps_dead_letters;
-        offset < account.purged_below
-            || self.any(queue, offset, |fate| fate.is_cancel_asked)
-            || (loses_dead && self.may_have_died(queue, offset))
-            || self.may_be_compacted(offset)
+        self.may_be_withdrawn(queue, offset) || (loses_dead && self.may_have_died(queue, offset))
     }
 
     pub(super) fn may_be_settled(&self, queue: usize, offset: u64) -> bool {

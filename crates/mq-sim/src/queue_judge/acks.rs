@@ -34,7 +34,12 @@ impl QueueJudge {
         }
         match (verdict, moment.term) {
             (Verdict::Accept, _) => _ = fate.settled.get_or_insert(moment),
-            (Verdict::Reject, _) => _ = fate.rejected.get_or_insert(moment),
+            (Verdict::Reject, _) => {
+                fate.rejected.get_or_insert(moment);
+                if is_valid {
+                    self.note_rejection(queue, token.offset, moment);
+                }
+            }
             (Verdict::Renew, Some(term)) => {
                 if token.term < term {
                     sometimes!("a lock outlived its leader");

@@ -2,7 +2,8 @@
 
 use super::account::{LEASE_US_MIN, Moment};
 use super::{Pending, QueueJudge};
-use crate::job::GREEDY_CREDIT;
+use crate::job::{GREEDY_CREDIT, Job};
+use crate::sometimes;
 use mq_engine::queues::{Acknowledge, Cause, ConsumerId, Item, Pull, Pulled, Role, Token, Verdict};
 
 /// A consumer whose leader knows that it has credit for all jobs.
@@ -112,18 +113,24 @@ impl QueueJudge {
         token: Token,
         pulled_at_us: u64,
     ) -> Result<(), String> {
-        self.accounts[queue].returned.remove(&token.offset);
+        if self.accounts[queue].returned.remove(&token.offset).is_some_and(|it| it.at_us < pulled_at_us) {
+            sometimes!("a job was given back before the pull that got it");
+        }
         let account = &self.accounts[queue];
         let Some((job, _)) = self.jobs.get(&token.offset).filter(|_| !account.options.has_key_order) else {
             return Ok(());
         };
+        let priority =
+            |job: &Job| job.priority.unwrap_or(0).min(account.options.highest_priority.cast_signed());
         let is_overtaken = |(offset, returned): &(&u64, &Moment)| {
             returned.term == Some(token.term)
                 && (self.abandoned_at_us + 1..pulled_at_us).contains(&returned.at_us)
                 && self
                     .jobs
                     .get(offset)
-                    .is_some_and(|(it, _)| it.priority == job.priority && it.due_ms.is_none())
+                    .is_some_and(|(it, _)| priority(it) == priority(job) && it.due_ms.is_none())
+                // A worker may claim the job with the lock of an earlier leader.
+                && account.fates[*offset].grants.keys().all(|earlier| earlier.term == token.term)
                 && !self.may_be_settled(queue, **offset)
                 && !self.may_have_died(queue, **offset)
         };

@@ -20,7 +20,14 @@ impl QueueJudge {
             sometimes!("a job was delivered from its copy");
         }
         match scene.reader.map(|reader| read_record(reader, location)) {
-            Some(Ok(Some(record))) => self.found(offset, Job::of(&record), scene.now_us),
+            Some(Ok(Some((record, appended_at_ms)))) => {
+                let job = Job::of(&record);
+                if let Some(ttl_ms) = job.ttl_ms.filter(|_| location == offset) {
+                    let waits_since_ms = appended_at_ms.max(job.due_ms.unwrap_or(i64::MIN));
+                    self.expires_at_ms.insert(offset, waits_since_ms + ttl_ms);
+                }
+                self.found(offset, job, scene.now_us)
+            }
             Some(Ok(None)) if self.may_be_compacted(offset) => Ok(()),
             Some(missing @ (Ok(None) | Err(ReadError::BelowStart { .. }))) => {
                 Err(format!("Q8: {delivery:?} cannot be read: {missing:?}"))
@@ -52,7 +59,7 @@ impl QueueJudge {
         }
         let until_ms = moment.now.monotonic_ms + options.lock_ms;
         fate.lock = Some(Lock { token, term: token.term, from_us: moment.at_us, until_ms });
-        fate.may_be_buried |= token.attempts + 1 >= options.attempts_max;
+        fate.may_be_exhausted |= token.attempts + 1 >= options.attempts_max;
         if fate.attempts.is_none_or(|(attempts, _)| attempts < token.attempts) {
             fate.attempts = Some((token.attempts, moment));
         }

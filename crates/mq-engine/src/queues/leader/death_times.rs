@@ -13,7 +13,8 @@ pub(super) struct DeathTimes {
 impl DeathTimes {
     /// The time for the next death. Records that die by ascending offset share one, and so stay one run of the backlog.
     pub(super) fn next(&mut self, offset: u64, wall_ms: i64) -> i64 {
-        let earliest_ms = self.at_ms.saturating_add((offset < self.offset).into());
+        let is_descending = offset < self.offset && !mq_types::planted!("deaths_ordered_by_offset");
+        let earliest_ms = self.at_ms.saturating_add(is_descending.into());
         self.at_ms = earliest_ms.clamp(wall_ms, wall_ms.saturating_add(AHEAD_MS_MAX));
         self.offset = offset;
         self.at_ms

@@ -3,6 +3,7 @@
 
 use super::{DELAY_MS_MAX, JobCall, Jobs};
 use crate::client_api::ClientRequest;
+use crate::job::Habit;
 use crate::sometimes;
 use crate::time::EPOCH_WALL_MS;
 use mq_engine::queues::{Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary};
@@ -35,7 +36,7 @@ impl Operator {
 }
 
 impl Jobs {
-    pub(super) fn operate(&mut self) {
+    pub(super) fn operate(&mut self, is_compacted: bool) {
         // The first deletion stores a snapshot with all records. The second needs one only for the orders since.
         match self.operator.emptying_turns_left {
             turns if turns == EMPTYING_TURNS - 2 => self.delete_before(self.end.saturating_sub(1)),
@@ -66,6 +67,9 @@ impl Jobs {
             70..190 if self.options.has_greedy_workers => {
                 let peek = Peek { from: 0, items_max: PEEK_ITEMS_MAX, selection: Selection::Dead.into() };
                 self.ask(1, Operation::Peek(peek), JobCall::Ignored);
+            }
+            190..310 if self.options.has_habit(queue, Habit::PutOff) && !is_compacted => {
+                self.peek(queue, Selection::Parked, false);
             }
             _ => {}
         }
@@ -129,7 +133,7 @@ impl Jobs {
                 let offsets = far.map(|item| item.offset).collect();
                 self.ask(queue, Operation::Cancel(Offsets { offsets }), JobCall::Ignored);
             }
-            Selection::Pinning => {
+            Selection::Pinning | Selection::Parked => {
                 let records = items.iter().map(|item| (item.offset, item.location)).collect();
                 self.outbox.push((JobCall::Ignored, ClientRequest::Copy { quorum: self.quorum(), records }));
             }

@@ -1,8 +1,8 @@
 //! Workers pull jobs and acknowledge them. They fail jobs, forget them, stall, leave, die, lose replies, change their
 //! prefetch, guess tokens, and send acks late and twice.
 
-use super::{JobCall, Jobs, WORKERS_COUNT};
-use crate::job::{GREEDY_CREDIT, QUEUES};
+use super::{DELAY_MS_MAX, JobCall, Jobs, WORKERS_COUNT};
+use crate::job::{GREEDY_CREDIT, Habit, QUEUES};
 use crate::sometimes;
 use mq_engine::queues::{
     Ack, Acknowledge, ConsumerId, Holder, LOCK_SECRETS, Operation, PREFETCH_CHANGES, Prefetch,
@@ -46,6 +46,7 @@ impl Jobs {
     pub(super) fn run_workers(&mut self, brokers: usize, is_healed: bool, now_us: u64) {
         if is_healed {
             self.options.fails_one_in = u64::MAX;
+            self.options.habit = None;
         }
         for slot in 0..WORKERS_COUNT {
             if slot == self.workers.len() {
@@ -140,6 +141,9 @@ impl Jobs {
             acks.iter().for_each(|ack| holder.acknowledging(ack, now_us / 1_000));
             credit = credit.saturating_sub(holder.credit_used().0);
         }
+        if self.options.has_habit(queue, Habit::GiveBack) {
+            credit = credit.min(1);
+        }
         let pulls = !worker.is_pulling && (credit > 0 || self.random.one_in(10));
         worker.is_pulling |= pulls;
         let presence = worker
@@ -178,6 +182,14 @@ impl Jobs {
             holder.pulled(&pulled, now_us / 1_000);
         }
         let queue = worker.queue;
+        if self.options.has_habit(queue, Habit::RejectBackwards)
+            && pulled.deliveries.len() > 1
+            && self.random.one_in(3)
+        {
+            let tokens = pulled.deliveries.iter().rev().map(|delivery| delivery.token).collect();
+            worker.plans.push((now_us, Ack::new(Verdict::Reject, tokens)));
+            return self.received.extend(pulled.deliveries.into_iter().map(|delivery| (queue, delivery)));
+        }
         for delivery in pulled.deliveries {
             let plans = self.plan(queue, delivery.token, now_us);
             if plans.first().is_none_or(|first| first.1.verdict() != Verdict::Unsent) {
@@ -204,6 +216,13 @@ impl Jobs {
         let ack = |verdict| Ack::new(verdict, vec![token]);
         let (random, lock_us) = (&mut self.random, self.options.queues[queue].lock_ms * 1_000);
         let done_us = now_us + random.scaled(1_000..=200_000);
+        if self.options.has_habit(queue, Habit::GiveBack) && random.one_in(3) {
+            return vec![(done_us, ack(Verdict::Return))];
+        }
+        if self.options.has_habit(queue, Habit::PutOff) && random.one_in(5) {
+            let delay_ms = Some(random.below(DELAY_MS_MAX) as u32);
+            return vec![(done_us, Ack { delay_ms, ..ack(Verdict::Release) })];
+        }
         // Some jobs fail again and again.
         let fails_one_in = if token.offset.is_multiple_of(23) {
             self.options.fails_one_in / 4 + 1

@@ -1,0 +1,106 @@
+//! Judges how jobs die: when they expire, how discards are counted, and the order of dead letters.
+
+use super::QueueJudge;
+use super::account::{CAUSES, Moment};
+use crate::job::QUEUES;
+use crate::sometimes;
+use mq_engine::queues::{Cause, Delivery, Item, Summary};
+
+/// A rejection by the holder of a valid lock.
+#[derive(Debug)]
+pub(super) struct Rejection {
+    offset: u64,
+    /// The term, and when a leader had last given up its locks. No order is promised between two leaders.
+    leader: (u64, u64),
+}
+
+impl QueueJudge {
+    /// Credit may spare a job that has expired, but only before its first delivery.
+    pub(super) fn check_expiry(
+        &self,
+        queue: usize,
+        delivery: &Delivery,
+        moment: Moment,
+    ) -> Result<(), String> {
+        let offset = delivery.token.offset;
+        let was_delivered = delivery.token.attempts > 0 || delivery.returns_count > 0;
+        let must_expire = was_delivered && self.are_clocks_believed && !self.may_be_redriven(queue, offset);
+        let Some(expires_at_ms) = self.expires_at_ms.get(&offset).filter(|_| must_expire) else {
+            return Ok(());
+        };
+        if delivery.location != offset {
+            sometimes!("a job with a time to live came again from its copy");
+        }
+        match moment.now.wall_ms - expires_at_ms {
+            ..=0 => Ok(()),
+            late_ms => Err(format!("Q13: {delivery:?} comes {late_ms} ms after its time to live")),
+        }
+    }
+
+    /// Compares a leader's totals with the jobs that were produced to it and are gone without an ack.
+    pub(super) fn check_discards(&mut self, summary: &Summary, moment: Moment) -> Result<(), String> {
+        let Some(queue) = self.ids.iter().position(|id| *id == Some(summary.queue)) else { return Ok(()) };
+        let Summary { totals, oldest_offset, .. } = summary;
+        let wrong = |what: String| Err(format!("Q14: queue {:?} {what}, but has {totals:?}", QUEUES[queue]));
+        if self.accounts[queue].options.keeps_dead_letters {
+            return if totals.discarded > 0 { wrong("keeps its dead letters".to_owned()) } else { Ok(()) };
+        }
+        let Some(term) = moment.term else { return Ok(()) };
+        // A leader that has given up its locks begins to count anew, also in the same term.
+        let since_us = self.abandoned_at_us.max(*self.summarized_at_us.entry(term).or_insert(moment.at_us));
+        let produced = self.produced_at_us.range(..*oldest_offset).rev();
+        let own = produced.take_while(|(_, at_us)| **at_us > since_us).map(|(offset, _)| *offset);
+        let discarded = Vec::from_iter(own.filter(|offset| self.ends_only_by_death(queue, *offset)));
+        if discarded.is_empty() {
+            return Ok(());
+        }
+        sometimes!("a leader counted the jobs that it had discarded");
+        // A job may have had several causes, so each set of causes must account for the jobs that had no other.
+        for set in 1..1_u32 << CAUSES.len() {
+            let (causes, others): (Vec<Cause>, Vec<Cause>) =
+                CAUSES.into_iter().partition(|cause| set & (1 << *cause as u32) != 0);
+            let had_no_other =
+                |offset: &u64| !others.iter().any(|cause| self.may_have_died_of(*cause, queue, *offset));
+            let offsets = Vec::from_iter(discarded.iter().copied().filter(had_no_other));
+            let counted: u64 = causes.iter().map(|cause| totals.discarded_for((*cause).into())).sum();
+            if counted < offsets.len() as u64 {
+                return wrong(format!("has discarded {offsets:?} as {causes:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes a rejection, unless the leader's clock was set back: times of death then follow the clock.
+    pub(super) fn note_rejection(&mut self, queue: usize, offset: u64, moment: Moment) {
+        let is_steady = |term: &u64| self.wall_ms_by_term.get(term).is_some_and(Option::is_some);
+        if let Some(term) = moment.term.filter(is_steady) {
+            let leader = (term, self.abandoned_at_us);
+            self.accounts[queue].rejections.push(Rejection { offset, leader });
+        }
+    }
+
+    /// Brokers pass dead letters on by the time of their death, and then by offset.
+    pub(super) fn check_order_of_deaths(&self, queue: usize, items: &[Item]) -> Result<(), String> {
+        let account = &self.accounts[queue];
+        let listed = Vec::from_iter(account.rejections.iter().filter_map(|&Rejection { offset, leader }| {
+            let item = &items[items.binary_search_by_key(&offset, |item| item.offset).ok()?];
+            let has_died_once =
+                account.fates[&offset].grants.len() == 1 && !self.may_be_redriven(queue, offset);
+            let death =
+                item.death.as_ref().filter(|death| death.cause() == Cause::Rejected && has_died_once)?;
+            Some((leader, (death.at_ms, offset)))
+        }));
+        for pair in listed.windows(2).filter(|pair| pair[0].0 == pair[1].0) {
+            let (earlier, later) = (pair[0].1, pair[1].1);
+            if later.1 < earlier.1 {
+                sometimes!("a job was rejected after a later one");
+            }
+            if later < earlier {
+                return Err(format!(
+                    "Q15: death and offset {later:?} come before {earlier:?}, which was rejected first"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
