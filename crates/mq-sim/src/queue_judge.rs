@@ -4,7 +4,7 @@
 //! |---|---|
 //! | Q1 | A job leaves its queue only by an ack, a death or an operator. |
 //! | Q2 | A job that has ended does not come back. So a leader answers no pull that arrives after it was replaced. |
-//! | Q3 | A job has one valid lock, and only that lock's acks count. |
+//! | Q3 | A job has one valid lock, and only that lock's acks count. None counts for a job that was never delivered. |
 //! | Q4 | With key order, a job is delivered only after all earlier ones of its key have ended. |
 //! | Q5 | Attempts never fall, and count only deliveries that a worker has failed: never a broker that is down. |
 //! | Q6 | A delivery that is not called redelivered is the first. |
@@ -234,6 +234,9 @@ impl QueueJudge {
                     pending.map_or(Ok(()), |pending| self.answered(&pending, outcome, moment, scene))
                 }
                 Effect::Queues { quorum: of, summaries } if *of == quorum && !self.has_incomplete_leader => {
+                    if let Some(term) = moment.term {
+                        self.summarized_at_us.entry(term).or_insert(moment.at_us);
+                    }
                     summaries.iter().try_for_each(|summary| self.check_discards(summary, moment))
                 }
                 _ => Ok(()),
@@ -298,6 +301,12 @@ impl QueueJudge {
             _ => Ok(()),
         };
         judged.map_err(|what| format!("{what} in queue {:?}", QUEUES[queue]))
+    }
+
+    /// Whether the leader of this term has had a job from its append on. One that gives up its locks begins anew.
+    fn is_produced_to(&self, term: u64, offset: u64) -> bool {
+        let times_us = self.summarized_at_us.get(&term).zip(self.produced_at_us.get(&offset));
+        times_us.is_some_and(|(since_us, at_us)| *at_us > self.abandoned_at_us.max(*since_us))
     }
 
     /// Notes that a job has this offset.

@@ -22,7 +22,12 @@ impl QueueJudge {
         if let Some(other) = lock(0).filter(|lock| lock.token != token && !is_lost) {
             return Err(format!("Q3: {verdict:?} of {token:?} counts during {other:?}"));
         }
+        let is_known_alive = moment.term.is_some_and(|term| self.is_produced_to(term, token.offset))
+            && !self.may_be_removed(queue, token.offset);
         let fate = self.accounts[queue].fate(token.offset);
+        if is_known_alive && fate.grants.is_empty() && !is_lost {
+            return Err(format!("Q3: {verdict:?} of {token:?} counts, but the job was never delivered"));
+        }
         if is_lost {
             sometimes!("an ack came too late");
             fate.accepts_count -= u32::from(verdict == Verdict::Accept);

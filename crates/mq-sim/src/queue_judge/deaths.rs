@@ -38,7 +38,7 @@ impl QueueJudge {
     }
 
     /// Compares a leader's totals with the jobs that were produced to it and are gone without an ack.
-    pub(super) fn check_discards(&mut self, summary: &Summary, moment: Moment) -> Result<(), String> {
+    pub(super) fn check_discards(&self, summary: &Summary, moment: Moment) -> Result<(), String> {
         let Some(queue) = self.ids.iter().position(|id| *id == Some(summary.queue)) else { return Ok(()) };
         let Summary { totals, oldest_offset, .. } = summary;
         let wrong = |what: String| Err(format!("Q14: queue {:?} {what}, but has {totals:?}", QUEUES[queue]));
@@ -46,10 +46,8 @@ impl QueueJudge {
             return if totals.discarded > 0 { wrong("keeps its dead letters".to_owned()) } else { Ok(()) };
         }
         let Some(term) = moment.term else { return Ok(()) };
-        // A leader that has given up its locks begins to count anew, also in the same term.
-        let since_us = self.abandoned_at_us.max(*self.summarized_at_us.entry(term).or_insert(moment.at_us));
-        let produced = self.produced_at_us.range(..*oldest_offset).rev();
-        let own = produced.take_while(|(_, at_us)| **at_us > since_us).map(|(offset, _)| *offset);
+        let produced = self.produced_at_us.range(..*oldest_offset).rev().map(|(offset, _)| *offset);
+        let own = produced.take_while(|offset| self.is_produced_to(term, *offset));
         let discarded = Vec::from_iter(own.filter(|offset| self.ends_only_by_death(queue, *offset)));
         if discarded.is_empty() {
             return Ok(());

@@ -100,6 +100,7 @@ impl Queue {
         status.was_delivered
             || matches!(hold, Some(Hold::Changing { takes_acks: true, .. }))
             || (offset < self.inherited_mark && status.due_ms.is_none())
+            || mq_types::planted!("ack_without_a_delivery_counts")
     }
 
     pub(super) fn lock_of(&self, token: Token) -> Option<&Lock> {

@@ -16,6 +16,8 @@ const WAIT_MS_MAX: u64 = 2_500;
 const STRAGGLERS_COUNT_MAX: usize = 16;
 /// For one in so many deliveries, somebody sends an ack with all of the token but its secret.
 const GUESSES_ONE_IN: u64 = 100;
+/// Where jobs wait for workers, somebody accepts the job after one in so many deliveries without having got it.
+const NEXT_GUESSES_ONE_IN: u64 = 10;
 
 #[derive(Debug)]
 pub(super) struct Worker {
@@ -199,6 +201,11 @@ impl Jobs {
             if delivery.token.secret != 0 && self.random.one_in(GUESSES_ONE_IN) {
                 let guess = Ack::new(Verdict::Accept, vec![Token { secret: 0, ..delivery.token }]);
                 self.ask(queue, Operation::Acknowledge(Acknowledge { acks: vec![guess] }), JobCall::Ignored);
+            }
+            if self.options.has_habit(queue, Habit::GiveBack) && self.random.one_in(NEXT_GUESSES_ONE_IN) {
+                let next = Token { offset: delivery.token.offset + 1, number: 0, ..delivery.token };
+                let acks = vec![Ack::new(Verdict::Accept, vec![next])];
+                self.ask(queue, Operation::Acknowledge(Acknowledge { acks }), JobCall::Ignored);
             }
         }
     }
