@@ -4,7 +4,7 @@ use super::QueueJudge;
 use super::account::{CAUSES, Moment};
 use crate::job::QUEUES;
 use crate::sometimes;
-use mq_engine::queues::{Cause, Delivery, Item, Summary};
+use mq_engine::queues::{Cause, Delivery, DiscardCause, Item, Summary};
 
 /// A rejection by the holder of a valid lock.
 #[derive(Debug)]
@@ -12,6 +12,11 @@ pub(super) struct Rejection {
     offset: u64,
     /// The term, and when a leader had last given up its locks. No order is promised between two leaders.
     leader: (u64, u64),
+}
+
+/// Found by name, because the engine's own conversion is among what is judged.
+fn counted_as(cause: Cause) -> DiscardCause {
+    DiscardCause::ALL.into_iter().find(|it| it.name() == cause.name()).expect("every death can be a discard")
 }
 
 impl QueueJudge {
@@ -60,7 +65,7 @@ impl QueueJudge {
             let had_no_other =
                 |offset: &u64| !others.iter().any(|cause| self.may_have_died_of(*cause, queue, *offset));
             let offsets = Vec::from_iter(discarded.iter().copied().filter(had_no_other));
-            let counted: u64 = causes.iter().map(|cause| totals.discarded_for((*cause).into())).sum();
+            let counted: u64 = causes.iter().map(|cause| totals.discarded_for(counted_as(*cause))).sum();
             if counted < offsets.len() as u64 {
                 return wrong(format!("has discarded {offsets:?} as {causes:?}"));
             }
