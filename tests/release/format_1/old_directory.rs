@@ -10,6 +10,8 @@ use std::time::{Duration, Instant, SystemTime};
 /// Keeps the trash while the fixture is young. Once it is a day old, the broker takes the time since for a jump of the
 /// clock, and deletes nothing by age for a day.
 pub(super) const TRASH_GRACE: (&str, &str) = ("MQ__RETENTION__TRASH_GRACE", "30d");
+/// A pass of retention deletes the segment whose records are all trimmed, and `compare_logs` would miss its batch.
+const RETENTION_INTERVAL: (&str, &str) = ("MQ__RETENTION__INTERVAL", "24h");
 /// Ends a test that hangs.
 pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
@@ -29,7 +31,7 @@ impl OldDirectory {
     pub(super) fn spawn(&self) -> Mqd {
         let (grpc, admin) = (free_address(), free_address());
         let mut command = process::command(&self.data_dir, grpc, admin);
-        command.envs([TRASH_GRACE]);
+        command.envs([TRASH_GRACE, RETENTION_INTERVAL]);
         Mqd::spawn(command, &self.data_dir, grpc, admin)
     }
 
