@@ -55,6 +55,7 @@ impl Queue {
             None => Some(Lock::new(token, 0, 0)).filter(|lock| self.claim(*lock, around)),
         };
         let status = lock.is_none().then(|| backlog.status(offset)).flatten();
+        let is_being_settled = matches!(taken.map(|it| it.hold), Some(Hold::Changing { settles: true, .. }));
         match (verdict, lock) {
             (Verdict::Accept | Verdict::Reject, None)
                 if status.is_some_and(|status| !self.takes_late_acks(offset, status)) =>
@@ -75,6 +76,8 @@ impl Queue {
             {
                 return false;
             }
+            // Burying the record would count it as discarded once more.
+            (Verdict::Reject, None) if is_being_settled => self.change(offset, Change::Settle(()), around),
             (Verdict::Reject, _) => self.bury(offset, Cause::Rejected, reason, around),
             (Verdict::Renew, Some(lock)) => {
                 let expires_ms = around.now_ms() + u64::from(ack.delay_ms.unwrap_or(self.config.lock_ms));
@@ -98,7 +101,10 @@ impl Queue {
     fn takes_late_acks(&self, offset: u64, status: &Status) -> bool {
         let hold = self.taken.get(offset).map(|taken| taken.hold);
         status.was_delivered
-            || matches!(hold, Some(Hold::Changing { takes_acks: true, .. }))
+            || matches!(
+                hold,
+                Some(Hold::Changing { settles: true, .. } | Hold::Changing { ends_delivery: true, .. })
+            )
             || (offset < self.inherited_mark && status.due_ms.is_none())
             || mq_types::planted!("ack_without_a_delivery_counts")
     }

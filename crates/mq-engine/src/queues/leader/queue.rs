@@ -231,12 +231,13 @@ impl Queue {
     /// Orders a change of a record that is not settled, and takes the record until the order is applied.
     pub(super) fn change(&mut self, offset: u64, change: Change, around: &mut Surroundings<'_>) {
         let returns = matches!(change, Change::Sort(_) | Change::Defer(Deferral { due_ms: None, .. }));
-        let takes_acks = match &change {
+        let settles = change == Change::Settle(());
+        let ends_delivery = match &change {
             Change::Defer(deferral) => deferral.was_delivered,
             Change::Bury(death) => death.cause().is_failure(),
-            other => *other == Change::Settle(()),
+            _ => false,
         };
-        self.hold(offset, Hold::Changing { entry: around.entry, returns, takes_acks }, around);
+        self.hold(offset, Hold::Changing { entry: around.entry, returns, settles, ends_delivery }, around);
         if matches!(change, Change::Defer(Deferral { due_ms: None, .. })) {
             self.last_return = around.entry;
         }

@@ -45,8 +45,8 @@ pub(super) enum Hold {
     Changing {
         entry: Index,
         returns: bool,
-        /// Whether the order settles the record, or ends a delivery of it.
-        takes_acks: bool,
+        settles: bool,
+        ends_delivery: bool,
     },
 }
 

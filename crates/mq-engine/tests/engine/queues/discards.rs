@@ -1,7 +1,7 @@
 //! What a leader counts as discarded.
 
 use super::{PLAIN, Queue};
-use mq_engine::queues::{DiscardCause, Discards, Operation, TTL_HEADER, Verdict};
+use mq_engine::queues::{Ack, Acknowledge, DiscardCause, Discards, Operation, TTL_HEADER, Verdict};
 
 fn discards(queue: &mut Queue) -> (u64, [u64; 8]) {
     let totals = queue.summary().totals;
@@ -21,6 +21,18 @@ fn records_that_die_are_counted_by_cause_unless_they_are_kept() {
         queue.send_with(TTL_HEADER, 100);
         queue.broker.pass(1_000);
         assert_eq!(discards(&mut queue), expected);
+    }
+}
+
+#[test]
+fn a_rejection_of_a_record_that_is_being_settled_is_not_counted() {
+    for (first, count) in [(Verdict::Reject, 1), (Verdict::Accept, 0)] {
+        let mut queue = Queue::with(&[("dead.letters", "discard")]);
+        queue.send(&[PLAIN]);
+        let tokens = queue.pull(1);
+        queue.ask(Operation::Acknowledge(Acknowledge { acks: vec![Ack::new(first, tokens.clone())] }));
+        assert_eq!(queue.ack(Verdict::Reject, &tokens), 0);
+        assert_eq!((discards(&mut queue).0, queue.counts()), (count, [0; 4]));
     }
 }
 
