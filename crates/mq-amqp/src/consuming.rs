@@ -69,7 +69,7 @@ impl Channel {
         let had_common_prefetch = self.prefetch.of_all().is_some();
         match self.prefetch.consumer_begins() {
             Some(prefetch) => {
-                self.consumers.values_mut().for_each(|running| running.wishes.prefetch = prefetch)
+                self.consumers.values_mut().for_each(|running| running.wishes.prefetch = prefetch);
             }
             None if had_common_prefetch => self.update_credit(),
             None => {}

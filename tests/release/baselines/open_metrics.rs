@@ -55,7 +55,7 @@ fn add_line(families: &mut Vec<Family>, line: &str) -> Result<(), &'static str> 
     let family = families.last_mut().ok_or("HELP must come first")?;
     match words[..] {
         ["#", "TYPE", name, kind] if name == family.name && family.kind.is_empty() => {
-            family.kind = kind.to_owned()
+            family.kind = kind.to_owned();
         }
         ["#", "UNIT", name, unit] if name == family.name && family.samples.is_empty() => {
             require(name.ends_with(&format!("_{unit}")), "the name does not end with the unit")?;
