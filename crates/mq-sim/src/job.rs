@@ -34,7 +34,12 @@ pub(crate) struct JobOptions {
     pub(crate) has_greedy_workers: bool,
     /// Whether workers differ in priority.
     pub(crate) has_ranked_workers: bool,
-    /// Half of the runs have one.
+    /// Whether the first queue has one more worker, with the highest priority and [`GREEDY_CREDIT`], whose client does not
+    /// read. The queue never drains if its leader keeps jobs for that worker.
+    pub(crate) has_stalled_worker: bool,
+    /// Whether the operator reports discards, as a broker does that cannot route a dead letter.
+    pub(crate) reports_discards: bool,
+    /// Five eighths of the runs have one.
     pub(crate) habit: Option<Habit>,
 }
 
@@ -47,6 +52,8 @@ pub(crate) enum Habit {
     PutOff,
     /// Reject all jobs of a reply in one ack, the last one first.
     RejectBackwards,
+    /// Ask for no more jobs, finish those that are held, and leave the queue to the next single consumer.
+    Finish,
 }
 
 /// The configs of one queue.
@@ -60,6 +67,9 @@ pub(crate) struct QueueOptions {
     pub(crate) keeps_dead_letters: bool,
     /// A limit excuses the death of any job for which there was no credit.
     pub(crate) ready_records_max: Option<u64>,
+    pub(crate) ready_bytes_max: Option<u64>,
+    /// Whether a limit refuses batches. Such a limit excuses no death.
+    pub(crate) refuses_overflow: bool,
     pub(crate) has_single_consumer: bool,
 }
 
@@ -73,6 +83,8 @@ impl JobOptions {
             backoff_ms: random.scaled(1..=1_000) - 1,
             keeps_dead_letters: !random.one_in(4),
             ready_records_max: None,
+            ready_bytes_max: None,
+            refuses_overflow: false,
             has_single_consumer: false,
         };
         let mut options = JobOptions {
@@ -84,6 +96,8 @@ impl JobOptions {
             slow_scans_one_in: random.scaled(2..=20),
             has_greedy_workers: random.one_in(3),
             has_ranked_workers: random.one_in(2),
+            has_stalled_worker: false,
+            reports_discards: false,
             habit: None,
         };
         options.queues[1].ready_records_max = random.one_in(4).then(|| random.scaled(1..=50) - 1);
@@ -103,6 +117,16 @@ impl JobOptions {
                 options.habit = Some(Habit::RejectBackwards);
                 options.queues[1].keeps_dead_letters = true;
             }
+            4 => {
+                options.habit = Some(Habit::Finish);
+                options.queues[1].has_single_consumer = true;
+                options.has_stalled_worker = true;
+                options.reports_discards = true;
+            }
+            5 => {
+                options.has_greedy_workers = true;
+                options.queues[1].limit_tightly(random);
+            }
             _ => {}
         }
         options
@@ -115,6 +139,20 @@ impl JobOptions {
 }
 
 impl QueueOptions {
+    /// Sets a limit so low that most batches fit only if a worker has credit for them.
+    fn limit_tightly(&mut self, random: &mut Random) {
+        let (count, is_in_bytes) = (random.below(3), random.one_in(3));
+        self.ready_records_max = (!is_in_bytes).then_some(count);
+        self.ready_bytes_max = is_in_bytes.then_some(count / 2 * 600);
+        self.refuses_overflow = !random.one_in(4);
+        self.has_single_consumer = false;
+    }
+
+    /// Whether a limit pushes the oldest jobs out.
+    pub(crate) fn drops_head(&self) -> bool {
+        !self.refuses_overflow && self.ready_records_max.or(self.ready_bytes_max).is_some()
+    }
+
     pub(crate) fn configs(&self, backoff_ms_max: u64) -> BTreeMap<String, String> {
         let configs = [
             ("key.order", self.has_key_order.to_string()),
@@ -127,7 +165,9 @@ impl QueueOptions {
             ("backoff.max.ms", backoff_ms_max.to_string()),
             ("dead.letters", if self.keeps_dead_letters { "keep" } else { "discard" }.to_owned()),
         ];
-        configs.map(|(key, value)| (key.to_owned(), value)).into()
+        let bytes = self.ready_bytes_max.map(|max| ("length.max.bytes", max.to_string()));
+        let overflow = self.refuses_overflow.then(|| ("overflow", "refuse".to_owned()));
+        configs.into_iter().chain(bytes).chain(overflow).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 }
 

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 86] = [
+pub const ALL: [&str; 89] = [
     "a broker crashed while a round was on its disk",
     "a broker crashed while it recovered",
     "a broker stopped gracefully",
@@ -35,6 +35,7 @@ pub const ALL: [&str; 86] = [
     "a flipped bit was found by a scrub",
     "a flipped bit was found by recovery",
     "a frame was damaged on its way",
+    "a full queue refused a batch",
     "a group's offset was set by a seek",
     "a job was delivered from its copy",
     "a job was given back before the pull that got it",
@@ -77,6 +78,7 @@ pub const ALL: [&str; 86] = [
     "a static member waited for its predecessor",
     "a thread was held up between two effects",
     "a topic was created while faults were on",
+    "a transaction committed an offset that a later one had replaced",
     "a transactional producer was fenced",
     "a write waited for room on a full disk",
     "all brokers were down",
@@ -84,6 +86,7 @@ pub const ALL: [&str; 86] = [
     "an open transaction held readers back",
     "an operator chose a leader",
     "an outbox was full",
+    "late offsets met a coordinator that had forgotten their marker",
     "the ballast was released on a full disk",
     "the cluster was rebalanced",
     "the controller's image was stored",

@@ -15,8 +15,9 @@
 //! | Q11 | A job goes to the highest priority that has credit. A single consumer holds jobs alone. |
 //! | Q12 | A pull that comes after a job was given back gets no later job before it. |
 //! | Q13 | A job is not delivered again after its time to live, however often it was copied. |
-//! | Q14 | A leader counts each job that it discards, under a cause that the job had. |
+//! | Q14 | A leader counts each job that it discards, under a cause that the job had, and all that brokers report. |
 //! | Q15 | The jobs that one leader has rejected are in that order by their times of death, and then their offsets. |
+//! | Q16 | No batch is refused while a consumer has credit, or before a new leader can have heard of the consumers. |
 //!
 //! A replica from which corruption has hidden entries delivers settled jobs again. Once one has led, only Q9 is judged.
 
@@ -25,6 +26,7 @@ mod acks;
 mod consumers;
 mod deaths;
 mod deliveries;
+mod refusals;
 mod states;
 
 use crate::broker::broker_id;
@@ -98,6 +100,8 @@ pub(crate) struct QueueJudge {
     wall_ms_by_term: BTreeMap<u64, Option<i64>>,
     /// When the leader of each term has first summarized its queues.
     summarized_at_us: BTreeMap<u64, u64>,
+    /// Since when the leader of each term has served, by its monotonic clock.
+    serves_since_ms: BTreeMap<u64, u64>,
     newest_term: u64,
     has_incomplete_leader: bool,
     pub(crate) violation: Option<String>,
@@ -125,6 +129,7 @@ impl QueueJudge {
             wall_ms_max: 0,
             wall_ms_by_term: BTreeMap::new(),
             summarized_at_us: BTreeMap::new(),
+            serves_since_ms: BTreeMap::new(),
             newest_term: 0,
             has_incomplete_leader: false,
             violation: None,
@@ -180,7 +185,7 @@ impl QueueJudge {
             let term = scene.view.filter(|view| view.serving).map(|view| view.term.0);
             self.note_returns(queue, acks, Moment { at_us: scene.now_us, now: scene.now, term });
         }
-        self.accounts[queue].arrived(&operation);
+        self.accounts[queue].arrived(&operation, scene.now_us);
         if let Operation::Pull(pull) = &operation
             && let Some(presence) = &pull.presence
             && (presence.role() == Role::Gone || presence.answered + 1 < presence.sequence)
@@ -208,6 +213,7 @@ impl QueueJudge {
         let views = [scene.view, view].into_iter().flatten();
         if let Some(serving) = views.clone().rfind(|view| view.serving) {
             self.newest_term = self.newest_term.max(serving.term.0);
+            self.serves_since_ms.entry(serving.term.0).or_insert(scene.now.monotonic_ms);
             let wall_ms = scene.now.wall_ms;
             let shown_ms = self.wall_ms_by_term.entry(serving.term.0).or_insert(Some(wall_ms));
             *shown_ms = shown_ms.is_some_and(|before_ms| before_ms <= wall_ms).then_some(wall_ms);
@@ -263,6 +269,9 @@ impl QueueJudge {
                     .zip(jobs)
                     .try_for_each(|(offset, job)| self.found(offset, *job, moment.at_us));
             }
+            (Asked::Produce(_), Err(api::Error::QueueFull { .. })) => {
+                return self.check_refusal(pending, moment);
+            }
             (Asked::Queue(queue, operation), Ok(api::Reply::Queue(reply))) => (*queue, operation, reply),
             _ => return Ok(()),
         };
@@ -293,6 +302,11 @@ impl QueueJudge {
                 let spared = peeked.items.iter().try_for_each(|item| self.check_spared(queue, item, moment));
                 let ordered = spared.and_then(|()| self.check_order_of_deaths(queue, &peeked.items));
                 ordered.and_then(|()| self.peeked(queue, peek, &peeked.items, pending.at_us))
+            }
+            (Operation::CountDiscards(discards), _) => {
+                let reports = &mut self.accounts[queue].reported_discards;
+                reports.extend(moment.term.map(|term| (term, pending.at_us, discards.count)));
+                Ok(())
             }
             (_, Reply::Changed(_)) => {
                 self.changed(queue, operation, pending.high_watermark, moment);

@@ -76,6 +76,17 @@ pub(crate) struct LoadOptions {
     pub(crate) admin_us: u64,
 }
 
+/// More clients of the coordinators, for a rule that the usual ones do not reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contest {
+    /// Several transactions set the same offsets.
+    Rivals,
+    /// Thousands of producers make a coordinator forget markers.
+    Crowd,
+    /// The streams of one member overtake each other.
+    Streams,
+}
+
 /// The configuration of a run.
 #[derive(Clone, Debug)]
 pub struct RunConfig {
@@ -118,6 +129,8 @@ pub struct RunConfig {
     pub(crate) compaction: Option<CompactionOptions>,
     pub(crate) load: LoadOptions,
     pub(crate) groups: GroupOptions,
+    /// `None`: the run has no groups, has the oldest level, or leaves its coordinators to the usual clients.
+    pub(crate) contest: Option<Contest>,
     /// `None`: the run has no queues. A sixth of the runs have some, and take a quarter longer.
     pub(crate) jobs: Option<JobOptions>,
     /// The mean time between two faults of each kind, in microseconds.
@@ -143,10 +156,11 @@ impl RunConfig {
             groups.members > 0 && is_of_groups(kind)
         });
         let is_common = |kind| !is_of_reads(kind) && !is_of_groups(kind);
+        let level = draw_level(&mut Random::new(seed, "level"));
         RunConfig {
             seed,
             brokers,
-            level: draw_level(&mut Random::new(seed, "level")),
+            level,
             moves,
             // With flipped bits, a partition with fewer replicas could lose its last good copy in a move.
             copies_min: if rot.contains_key(&FaultKind::BitFlip) { 3 } else { copies_min },
@@ -174,6 +188,8 @@ impl RunConfig {
             compaction: CompactionOptions::draw(&mut Random::new(seed, "compaction")),
             load: draw_load(random),
             groups,
+            contest: draw_contest(&mut Random::new(seed, "contest"), &groups)
+                .filter(|_| level >= mq_types::Level::SECOND),
             jobs: draw_jobs(&mut Random::new(seed, "queues"), scenario),
             faults: draw_faults(random, scenario, is_common)
                 .into_iter()
@@ -197,6 +213,15 @@ impl RunConfig {
 fn draw_level(random: &mut Random) -> mq_types::Level {
     let levels = mq_types::Levels::SUPPORTED;
     if random.one_in(4) { levels.oldest } else { levels.newest }
+}
+
+fn draw_contest(random: &mut Random, groups: &GroupOptions) -> Option<Contest> {
+    match random.below(8) {
+        0 | 1 if groups.has_transactions => Some(Contest::Rivals),
+        2 if groups.has_transactions => Some(Contest::Crowd),
+        3 if groups.members > 0 => Some(Contest::Streams),
+        _ => None,
+    }
 }
 
 fn draw_jobs(random: &mut Random, scenario: Scenario) -> Option<JobOptions> {

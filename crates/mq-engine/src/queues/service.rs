@@ -246,7 +246,9 @@ impl Queues {
             return Ok(());
         };
         // A refusal is final for AMQP's publishers, and a consumer may be free.
-        if leader.room_unknown_until_ms().is_some_and(|until_ms| now_ms < until_ms) {
+        if leader.room_unknown_until_ms().is_some_and(|until_ms| now_ms < until_ms)
+            && !mq_types::planted!("new_leader_refuses_at_once")
+        {
             let problem =
                 format!("queue {group:?} may be full; its new leader waits to hear of its consumers");
             return Err(Error::Overloaded { problem, retry_after_ms: UNKNOWN_ROOM_RETRY_MS });

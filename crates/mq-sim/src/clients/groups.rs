@@ -6,6 +6,7 @@ mod classic;
 mod member;
 mod migrating;
 mod operator;
+mod streams;
 
 use super::{ClientIo, Clients, Purpose, history_id};
 use crate::client_api::{ClientRequest, ClientResponse};
@@ -24,6 +25,8 @@ use mq_engine::groups::{FetchOffsets, Options, PartitionOffset, Reply, Request, 
 use mq_types::{Offset, QuorumId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use streams::StreamJoin;
+pub(super) use streams::Streams;
 
 /// How often members and the operator act, in microseconds.
 const TURN_US: u64 = 100_000;
@@ -96,6 +99,7 @@ enum CallKind {
     },
     Classic(ClassicCall),
     Migrating(MigratingCall),
+    Stream(StreamJoin),
     Commit,
     Seek,
     /// Without a member, the operator asks.
@@ -123,6 +127,7 @@ impl Clients {
         }
         self.run_classic_members(io);
         self.run_migrating_members(io);
+        self.run_streams(io);
         self.operate_groups(io);
     }
 
@@ -237,6 +242,10 @@ impl Clients {
                 let group = self.groups.migrating.as_mut().expect("its member has called");
                 group.answered(asked, outcome, context);
             }
+            (CallKind::Stream(join), Ok(_)) => {
+                let judged = self.streams.as_mut().expect("its member has called").joined(join);
+                self.violation = self.violation.take().or(judged.err());
+            }
             (kind @ (CallKind::Commit | CallKind::Seek), outcome) => {
                 match (kind, &outcome) {
                     (CallKind::Seek, Ok(_)) => sometimes!("a group's offset was set by a seek"),
@@ -258,7 +267,7 @@ impl Clients {
                 }
                 record(group, GroupFact::OffsetsAnswered { call, offsets }, context);
             }
-            (CallKind::Offsets { .. } | CallKind::Ignored, _) => {}
+            (CallKind::Offsets { .. } | CallKind::Stream(_) | CallKind::Ignored, _) => {}
         }
     }
 }

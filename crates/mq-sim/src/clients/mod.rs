@@ -17,11 +17,11 @@ use crate::context::SimContext;
 use crate::event_queue::{BrokerIndex, CallId, Event};
 use crate::network::Network;
 use crate::random::Random;
-use crate::run_config::RunConfig;
+use crate::run_config::{Contest, RunConfig};
 use admin::{Admin, AdminAction};
 use consumer::{Consumer, PendingFetch};
 pub(crate) use groups::GroupOptions;
-use groups::{ClassicGroup, GroupCall, Groups};
+use groups::{ClassicGroup, GroupCall, Groups, Streams};
 use jobs::{JobCall, Jobs};
 use metadata::Metadata;
 use mq_checker::history::{self, Fact};
@@ -76,6 +76,7 @@ pub(crate) struct Clients {
     consumers: Vec<Consumer>,
     groups: Groups,
     classic: ClassicGroup,
+    streams: Option<Streams>,
     pub(crate) transactions: Transactions,
     pub(crate) jobs: Option<Jobs>,
     admin: Admin,
@@ -110,7 +111,8 @@ impl Clients {
             consumers: (0..load.consumers).map(consumer).collect(),
             groups: Groups::default(),
             classic: ClassicGroup::new(config.seed),
-            transactions: Transactions::new(config.seed, config.compaction.is_some()),
+            streams: (config.contest == Some(Contest::Streams)).then(|| Streams::new(config.seed)),
+            transactions: Transactions::new(config),
             jobs: config.jobs.map(|options| Jobs::new(config.seed, config.level, options)),
             admin: Admin::default(),
             calls: BTreeMap::new(),

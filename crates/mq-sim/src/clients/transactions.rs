@@ -2,7 +2,9 @@
 //! markers to partitions and groups. Both send requests again long after their transaction has ended.
 
 mod books;
+mod crowd;
 mod finisher;
+mod rivals;
 mod writer;
 
 use super::admin::AdminAction;
@@ -10,13 +12,16 @@ use super::{ClientIo, Clients, Purpose};
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::{BrokerIndex, Event};
 use crate::random::Random;
+use crate::run_config::{Contest, RunConfig};
 pub(crate) use books::Books;
 use books::TransactionKey;
+use crowd::Crowd;
 use finisher::{Finisher, Participant};
 use mq_engine::api::{self, Error};
 use mq_engine::controller::{self, Topic};
 use mq_engine::groups::{Action, FetchOffsets, Marker, Reply, Request};
 use mq_types::{QuorumId, TopicId};
+use rivals::Rivals;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use writer::{GROUPS_COUNT, Writer, name};
@@ -35,6 +40,8 @@ pub(crate) struct Transactions {
     turns: u64,
     writers: Vec<Writer>,
     finisher: Finisher,
+    rivals: Rivals,
+    crowd: Crowd,
     /// Requests of transactions that have ended, to be sent again.
     stragglers: Vec<(QuorumId, ClientRequest)>,
     /// Stragglers that wait for the markers of their transaction. Before these, they would be a part of it.
@@ -55,6 +62,8 @@ pub(super) struct TransactionCall {
 #[derive(Debug)]
 enum CallKind {
     Writer(usize),
+    Rivals(rivals::Step),
+    Crowd(crowd::Step),
     Mark(Marker, Participant),
     Overdue,
     Offsets { group: usize, floor: u64 },
@@ -62,17 +71,19 @@ enum CallKind {
 }
 
 impl Transactions {
-    pub(super) fn new(seed: u64, is_compacted: bool) -> Transactions {
-        let mut random = Random::new(seed, "transactions");
+    pub(super) fn new(config: &RunConfig) -> Transactions {
+        let mut random = Random::new(config.seed, "transactions");
         Transactions {
             writers: (0..WRITERS_COUNT).map(|slot| Writer::new(slot, random.one_in(2))).collect(),
             random,
             turns: 0,
             finisher: Finisher::default(),
+            rivals: Rivals::new(config.seed),
+            crowd: Crowd::default(),
             stragglers: Vec::new(),
             held_back: BTreeMap::new(),
             leaders: BTreeMap::new(),
-            books: Books::new(is_compacted),
+            books: Books::new(config.compaction.is_some()),
             has_stopped: false,
         }
     }
@@ -106,6 +117,7 @@ impl Clients {
             }
         }
         self.run_finisher(io);
+        self.run_contest(&ledger, is_watch_due, io);
         let all = &mut self.transactions;
         if !all.stragglers.is_empty() && all.random.one_in(4) {
             let straggler =
@@ -114,6 +126,24 @@ impl Clients {
         }
         if is_watch_due {
             self.watch_transactions(&ledger, io);
+        }
+    }
+
+    fn run_contest(&mut self, ledger: &Topic, is_watch_due: bool, io: &mut ClientIo<'_>) {
+        let Transactions { rivals, crowd, .. } = &mut self.transactions;
+        let calls = match self.config.contest.filter(|_| !self.is_draining) {
+            Some(Contest::Rivals) => Vec::from_iter(
+                rivals.next_request(ledger).map(|(step, request)| (CallKind::Rivals(step), request)),
+            ),
+            Some(Contest::Crowd) => {
+                let late = crowd.late_offsets(ledger).filter(|_| is_watch_due);
+                let all = std::iter::from_fn(|| crowd.next_marker()).chain(late);
+                all.map(|(step, request)| (CallKind::Crowd(step), request)).collect()
+            }
+            Some(Contest::Streams) | None => return,
+        };
+        for (kind, request) in calls {
+            self.call_for_transaction(kind, self.to_coordinator(request), io);
         }
     }
 
@@ -195,6 +225,12 @@ impl Clients {
         }
         match (call.kind, outcome) {
             (CallKind::Writer(slot), outcome) => self.writer_answered(slot, outcome, now_us),
+            (CallKind::Rivals(step), outcome) => {
+                all.rivals.answered(step, &outcome).unwrap_or_else(|what| all.books.violate(&what));
+            }
+            (CallKind::Crowd(step), outcome) => {
+                all.crowd.answered(step, &outcome).unwrap_or_else(|what| all.books.violate(&what));
+            }
             (CallKind::Mark(marker, participant), outcome) => {
                 all.marked(marker, &participant, outcome.is_ok());
             }

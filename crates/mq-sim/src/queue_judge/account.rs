@@ -93,6 +93,10 @@ pub(super) struct Account {
     pub(super) returned: BTreeMap<u64, Moment>,
     /// The rejections that certainly were deaths, in the order of their answers.
     pub(super) rejections: Vec<Rejection>,
+    /// The reports of discards that a leader has answered: its term, when each has arrived, and its count.
+    pub(super) reported_discards: Vec<(u64, u64, u64)>,
+    /// When the latest pull of each finishing consumer has arrived.
+    pub(super) finishing_at_us: BTreeMap<ConsumerId, u64>,
 }
 
 impl Account {
@@ -109,6 +113,8 @@ impl Account {
             last_delivery: None,
             returned,
             rejections: Vec::new(),
+            reported_discards: Vec::new(),
+            finishing_at_us: BTreeMap::new(),
         }
     }
 
@@ -116,8 +122,12 @@ impl Account {
         self.fates.entry(offset).or_default()
     }
 
-    pub(super) fn arrived(&mut self, operation: &Operation) {
+    pub(super) fn arrived(&mut self, operation: &Operation, now_us: u64) {
         match operation {
+            Operation::Pull(pull) => {
+                let finishing = pull.presence.iter().filter(|presence| presence.is_finishing);
+                self.finishing_at_us.extend(finishing.map(|presence| (presence.consumer, now_us)));
+            }
             Operation::Cancel(which) => {
                 which.offsets.iter().for_each(|at| self.fate(*at).is_cancel_asked = true);
             }
@@ -163,7 +173,7 @@ impl QueueJudge {
             Cause::Rejected => self.any(queue, offset, |fate| fate.is_reject_asked),
             Cause::Exhausted => self.any(queue, offset, |fate| fate.may_be_exhausted),
             Cause::Expired => self.jobs.get(&offset).is_none_or(|(job, _)| job.ttl_ms.is_some()),
-            Cause::Overflow => self.accounts[queue].options.ready_records_max.is_some(),
+            Cause::Overflow => self.accounts[queue].options.drops_head(),
         }
     }
 

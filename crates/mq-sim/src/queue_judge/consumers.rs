@@ -13,7 +13,7 @@ pub(super) struct Greedy {
     term: u64,
     /// When its first pull at that leader has arrived and was answered, and when the latest one has arrived.
     first_pulled_at_us: u64,
-    since_us: u64,
+    pub(super) since_us: u64,
     pulled_at_us: u64,
 }
 
@@ -28,7 +28,7 @@ impl QueueJudge {
     }
 
     /// The greedy consumers that can get jobs now.
-    fn greedy(&self, queue: usize, moment: Moment) -> impl Iterator<Item = &Greedy> {
+    pub(super) fn greedy(&self, queue: usize, moment: Moment) -> impl Iterator<Item = &Greedy> {
         let account = &self.accounts[queue];
         let all = account.greedy.iter().filter(move |_| !account.options.has_single_consumer);
         all.filter(move |(id, greedy)| self.is_present(**id, greedy, moment)).map(|(_, greedy)| greedy)
@@ -42,7 +42,8 @@ impl QueueJudge {
         pending: &Pending,
         moment: Moment,
     ) {
-        let is_greedy = !pulled.is_unknown && pull.prefetch.is_some_and(|it| it.records == GREEDY_CREDIT);
+        let is_greedy = !pulled.is_unknown
+            && pull.prefetch.is_some_and(|it| it.records == GREEDY_CREDIT && !it.is_stalled);
         let presence = pull.presence.as_ref().filter(|it| is_greedy && it.role() == Role::Subscriber);
         let Some((presence, term)) = presence.zip(moment.term) else { return };
         let (id, priority, pulled_at_us) = (presence.consumer, presence.priority, pending.at_us);
@@ -88,7 +89,13 @@ impl QueueJudge {
         if let Some((other, held)) = account.last_delivery.filter(|_| account.options.has_single_consumer)
             && Some(other) != consumer
             && held.term == token.term
-            && self.valid_lock(queue, held.offset, 0, moment).is_some_and(|lock| lock.token == held)
+            && self.valid_lock(queue, held.offset, 0, moment).is_some_and(|lock| {
+                // A leader waits for one finishing consumer, the last that it has heard of.
+                let is_displaced = |(id, at_us): (&ConsumerId, &u64)| {
+                    *id != other && *at_us >= account.fates[&held.offset].grants[&held].at_us
+                };
+                lock.token == held && !account.finishing_at_us.iter().any(is_displaced)
+            })
         {
             return Err(format!("Q11: {token:?} goes to {consumer:?} while {other:?} holds {held:?}"));
         }

@@ -47,8 +47,20 @@ impl QueueJudge {
         let Some(queue) = self.ids.iter().position(|id| *id == Some(summary.queue)) else { return Ok(()) };
         let Summary { totals, oldest_offset, .. } = summary;
         let wrong = |what: String| Err(format!("Q14: queue {:?} {what}, but has {totals:?}", QUEUES[queue]));
+        let reports = self.accounts[queue].reported_discards.iter();
+        let own =
+            reports.filter(|(term, at_us, _)| Some(*term) == moment.term && *at_us > self.abandoned_at_us);
+        let (reported, counted) =
+            (own.map(|(_, _, count)| count).sum::<u64>(), totals.discarded_for(DiscardCause::NoRoute));
+        if counted < reported {
+            return wrong(format!("was told of {reported} dead letters without a route"));
+        }
         if self.accounts[queue].options.keeps_dead_letters {
-            return if totals.discarded > 0 { wrong("keeps its dead letters".to_owned()) } else { Ok(()) };
+            return if totals.discarded > counted {
+                wrong("keeps its dead letters".to_owned())
+            } else {
+                Ok(())
+            };
         }
         let Some(term) = moment.term else { return Ok(()) };
         let produced = self.produced_at_us.range(..*oldest_offset).rev().map(|(offset, _)| *offset);

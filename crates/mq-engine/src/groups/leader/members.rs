@@ -40,6 +40,7 @@ impl Leader {
         }
         if let Ok(state) = self.member(group, id)
             && (1..state.member.profile.session_number).contains(&profile.session_number)
+            && !mq_types::planted!("abandoned_stream_fences_successor")
         {
             return Err(fenced(state, "has joined on a stream with a higher stream_number"));
         }

@@ -30,6 +30,7 @@ impl Leader {
             return Err(Error::TransactionNotOpen { producer_id, problem: "it has ended" });
         }
         if old.is_none()
+            && !mq_types::planted!("ticket_not_compared")
             && let Some(present) = self.ticket().filter(|present| ticket.is_some_and(|it| it != *present))
         {
             return Ok(Reply::Ticket(present));
@@ -49,7 +50,7 @@ impl Leader {
                 format!("a transaction may stage {STAGED_BYTES_MAX} bytes in a group; commit it sooner");
             return Err(invalid("offsets", problem));
         }
-        if self.image.has(RANKS) {
+        if self.image.has(RANKS) && !mq_types::planted!("last_commit_wins_over_later_offset") {
             staged.ranks = self.ranks(&group, &staged);
         }
         self.admit_bytes(staged.size_bytes(&group))?;
@@ -68,6 +69,7 @@ impl Leader {
     /// All ranks of a transaction after it has staged these offsets.
     fn ranks(&self, group: &str, new: &Staged) -> Vec<StagedRank> {
         let own = self.staged(group, new.producer_id).filter(|old| old.number == new.number);
+        let own = own.filter(|_| !mq_types::planted!("ranks_lost_by_next_offsets"));
         let mut ranks =
             BTreeMap::from_iter(own.into_iter().flat_map(|own| &own.ranks).map(|it| (it.partition, it.rank)));
         let partitions = BTreeSet::from_iter(new.offsets.iter().map(|offset| offset.partition));
@@ -84,6 +86,7 @@ impl Leader {
     pub(super) fn supersede_staged(&mut self, group: &str, partitions: impl Iterator<Item = TopicPartition>) {
         if !self.draft.transactions.staged.is_empty()
             && self.draft.transactions.staged_in(group).next().is_some()
+            && !mq_types::planted!("staged_offset_outlives_a_seek")
         {
             let partitions = BTreeSet::from_iter(partitions);
             self.drop_offsets(group, |_, partition| partitions.contains(&partition));

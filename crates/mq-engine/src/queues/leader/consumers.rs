@@ -142,7 +142,12 @@ impl Consumers {
     pub(super) fn set_prefetch(&mut self, id: ConsumerId, prefetch: Prefetch) {
         self.change(id, |consumer| {
             if !consumer.has_replaced(&prefetch) {
-                let records_max = if prefetch.is_stalled { consumer.held_count } else { u64::MAX };
+                let records_max =
+                    if prefetch.is_stalled && !mq_types::planted!("stalled_consumer_keeps_credit") {
+                        consumer.held_count
+                    } else {
+                        u64::MAX
+                    };
                 consumer.prefetch = Prefetch { records: prefetch.records.min(records_max), ..prefetch };
             }
         });
@@ -190,7 +195,7 @@ impl Consumers {
 
     /// A consumer wants no more records, and no successor before it has ended those that it holds.
     pub(super) fn finish(&mut self, id: ConsumerId) {
-        if self.all[&id].held_count > 0 {
+        if self.all[&id].held_count > 0 && !mq_types::planted!("finishing_consumer_not_awaited") {
             self.finishing = Some(id);
         }
     }

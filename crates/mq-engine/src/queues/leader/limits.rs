@@ -66,7 +66,8 @@ impl Queue {
     }
 
     pub(super) fn drops_head(&self) -> bool {
-        !self.config.refuses_overflow && self.has_length_limit()
+        (!self.config.refuses_overflow || mq_types::planted!("refusing_queue_drops_head"))
+            && self.has_length_limit()
     }
 
     fn is_too_long(&self, length: Length) -> bool {
@@ -96,6 +97,7 @@ impl Queue {
     pub(super) fn room(&self, backlog: &QueueBacklog, next_offset: u64) -> Option<u64> {
         let ready_count = self.config.refuses_overflow.then(|| self.ready_count(backlog, next_offset))?;
         let credit = if self.lookahead.is_held_up_by_keys() { 0 } else { self.credit.count() };
+        let credit = if mq_types::planted!("credit_makes_no_room") { 0 } else { credit };
         let is_full = |max: u64| {
             let bytes = self.lookahead.length().value_bytes;
             bytes >= max
@@ -103,6 +105,7 @@ impl Queue {
                 && bytes - self.lookahead.first_bytes(credit) >= max
         };
         match self.config.bytes_max.is_some_and(is_full) {
+            true if mq_types::planted!("credit_makes_no_room_in_bytes") => Some(0),
             true => Some(credit.saturating_sub(ready_count)),
             false => self.config.ready_records_max.map(|max| (max + credit).saturating_sub(ready_count)),
         }

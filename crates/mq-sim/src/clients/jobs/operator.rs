@@ -6,7 +6,9 @@ use crate::client_api::ClientRequest;
 use crate::job::Habit;
 use crate::sometimes;
 use crate::time::EPOCH_WALL_MS;
-use mq_engine::queues::{Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary};
+use mq_engine::queues::{
+    DiscardCause, Discards, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary,
+};
 use mq_types::Offset;
 
 /// For how many turns the producer pauses while the operator deletes all records.
@@ -70,6 +72,11 @@ impl Jobs {
             }
             190..310 if self.options.has_habit(queue, Habit::PutOff) && !is_compacted => {
                 self.peek(queue, Selection::Parked, false);
+            }
+            310..330 if self.options.reports_discards => {
+                let discards =
+                    Discards { cause: DiscardCause::NoRoute.into(), count: self.random.between(1..=3) };
+                self.ask(queue, Operation::CountDiscards(discards), JobCall::Ignored);
             }
             _ => {}
         }

@@ -18,6 +18,10 @@ const STRAGGLERS_COUNT_MAX: usize = 16;
 const GUESSES_ONE_IN: u64 = 100;
 /// Where jobs wait for workers, somebody accepts the job after one in so many deliveries without having got it.
 const NEXT_GUESSES_ONE_IN: u64 = 10;
+/// Where workers have the habit, they begin to finish after one in so many replies with jobs.
+const FINISHES_ONE_IN: u64 = 4;
+/// How much longer than usual a finishing worker keeps its jobs, in microseconds.
+const FINISH_US: u64 = 300_000;
 
 #[derive(Debug)]
 pub(super) struct Worker {
@@ -28,6 +32,7 @@ pub(super) struct Worker {
     prefetch: Prefetch,
     priority: i32,
     is_pulling: bool,
+    is_finishing: bool,
     wakes_at_us: u64,
     /// The acks that it will send, and when.
     plans: Vec<(u64, Ack)>,
@@ -50,12 +55,15 @@ impl Jobs {
             self.options.fails_one_in = u64::MAX;
             self.options.habit = None;
         }
-        for slot in 0..WORKERS_COUNT {
+        for slot in 0..WORKERS_COUNT + usize::from(self.options.has_stalled_worker) {
             if slot == self.workers.len() {
                 let worker = self.hire(slot, brokers);
                 self.workers.push(worker);
             }
             match self.random.below(UPSET_TURNS) {
+                _ if self.workers[slot].is_finishing && !self.workers[slot].holds_any() => {
+                    self.replace(slot, brokers, true);
+                }
                 _ if is_healed => self.work(slot, now_us),
                 _ if now_us < self.workers[slot].wakes_at_us => {}
                 0 => self.workers[slot].wakes_at_us = now_us + self.random.scaled(500_000..=STALL_US_MAX),
@@ -81,14 +89,20 @@ impl Jobs {
             ConsumerId { number: self.last_worker, broker: self.random.between(1..=brokers as u64) as u32 };
         let (queue, is_consumer) = (slot % QUEUES.len(), slot >= QUEUES.len());
         let is_greedy = is_consumer && self.options.has_greedy_workers && self.random.one_in(2);
-        let records = if is_greedy { GREEDY_CREDIT } else { self.draw_credit(queue) };
+        let is_stalled = slot == WORKERS_COUNT;
+        let records = if is_greedy || is_stalled { GREEDY_CREDIT } else { self.draw_credit(queue) };
         Worker {
             id,
             queue,
             holder: is_consumer.then(|| Holder::new(id, format!("worker {}", id.number))),
-            prefetch: Prefetch { records, bytes: u64::MAX, ..Prefetch::default() },
-            priority: if self.options.has_ranked_workers { self.random.below(3) as i32 - 1 } else { 0 },
+            prefetch: Prefetch { records, bytes: u64::MAX, is_stalled, ..Prefetch::default() },
+            priority: match self.options.has_ranked_workers {
+                _ if is_stalled => 2,
+                true => self.random.below(3) as i32 - 1,
+                false => 0,
+            },
             is_pulling: false,
+            is_finishing: false,
             wakes_at_us: 0,
             plans: Vec::new(),
         }
@@ -131,7 +145,8 @@ impl Jobs {
     /// Sends the acks that are due, and a pull if there is credit.
     fn work(&mut self, slot: usize, now_us: u64) {
         let worker = &mut self.workers[slot];
-        let Worker { id: ConsumerId { number, broker }, queue, prefetch, priority, .. } = *worker;
+        let Worker { id: ConsumerId { number, broker }, queue, prefetch, priority, is_finishing, .. } =
+            *worker;
         let mut acks =
             Vec::from_iter(worker.plans.extract_if(.., |plan| plan.0 <= now_us).map(|plan| plan.1));
         // The reply could not say which of two acks with the same token is lost.
@@ -146,13 +161,17 @@ impl Jobs {
         if self.options.has_habit(queue, Habit::GiveBack) {
             credit = credit.min(1);
         }
-        let pulls = !worker.is_pulling && (credit > 0 || self.random.one_in(10));
+        if is_finishing || prefetch.is_stalled {
+            credit = 0;
+        }
+        let role = if is_finishing { Role::Holder } else { Role::Subscriber };
+        let pulls = !worker.is_pulling && (credit > 0 || is_finishing || self.random.one_in(10));
         worker.is_pulling |= pulls;
-        let presence = worker
-            .holder
-            .as_mut()
-            .filter(|_| pulls)
-            .map(|holder| Presence { priority, ..holder.presence(Role::Subscriber) });
+        let presence = worker.holder.as_mut().filter(|_| pulls).map(|holder| Presence {
+            priority,
+            is_finishing,
+            ..holder.presence(role)
+        });
         if !acks.is_empty() {
             let operation = Operation::Acknowledge(Acknowledge { acks: acks.clone() });
             self.ask(queue, operation, JobCall::Acks { worker: number, acks });
@@ -184,6 +203,11 @@ impl Jobs {
             holder.pulled(&pulled, now_us / 1_000);
         }
         let queue = worker.queue;
+        worker.is_finishing |= self.options.has_habit(queue, Habit::Finish)
+            && worker.holder.is_some()
+            && !pulled.deliveries.is_empty()
+            && self.random.one_in(FINISHES_ONE_IN);
+        let begins_at_us = now_us + if worker.is_finishing { FINISH_US } else { 0 };
         if self.options.has_habit(queue, Habit::RejectBackwards)
             && pulled.deliveries.len() > 1
             && self.random.one_in(3)
@@ -193,7 +217,7 @@ impl Jobs {
             return self.received.extend(pulled.deliveries.into_iter().map(|delivery| (queue, delivery)));
         }
         for delivery in pulled.deliveries {
-            let plans = self.plan(queue, delivery.token, now_us);
+            let plans = self.plan(queue, delivery.token, begins_at_us);
             if plans.first().is_none_or(|first| first.1.verdict() != Verdict::Unsent) {
                 self.received.push((queue, delivery));
             }

@@ -132,7 +132,7 @@ impl Books {
         self.decisions.get(&transaction) == Some(&true)
     }
 
-    fn violate(&mut self, text: &str) {
+    pub(super) fn violate(&mut self, text: &str) {
         self.violation.get_or_insert(format!("transactions: {text}"));
     }
 }

@@ -63,6 +63,8 @@ pub(super) struct Writer {
     /// The numbers under which the present transaction has written. More than one is a bug.
     numbers: BTreeSet<i32>,
     staged: Option<u64>,
+    /// The last ticket of the group's coordinator.
+    ticket: i64,
     /// The last write of the present transaction.
     last: Option<Target>,
     /// Whether an end may still be on its way. With KIP-98 it could meet the next transaction, so the producer gives up
@@ -81,6 +83,7 @@ impl Writer {
             sequences: BTreeMap::new(),
             numbers: BTreeSet::new(),
             staged: None,
+            ticket: 0,
             last: None,
             has_lost_an_end: false,
         }
@@ -167,8 +170,13 @@ impl Clients {
                     vec![PartitionOffset { partition: key_of(ledger, 0), offset, ..Default::default() }];
                 let commit = Commit { group: name(writer.group), offsets, ..Commit::default() };
                 self.to_coordinator(
-                    Action::StageOffsets(StageOffsets { commit, producer_id: id, number, ticket: None })
-                        .on(&name(writer.group)),
+                    Action::StageOffsets(StageOffsets {
+                        commit,
+                        producer_id: id,
+                        number,
+                        ticket: Some(writer.ticket),
+                    })
+                    .on(&name(writer.group)),
                 )
             }
         }
@@ -191,6 +199,10 @@ impl Clients {
                     self.transactions.books.staging(offset, key);
                 }
                 Step::Write(target, number)
+            }
+            (Step::Write(target, _), Ok(api::Reply::Group(Reply::Ticket(ticket)))) => {
+                writer.ticket = ticket;
+                Step::Enlist(target)
             }
             (Step::Write(target, number), Ok(reply)) => self.after_write(slot, target, number, &reply),
             (step, Ok(api::Reply::Group(Reply::Producer(next)))) => self.after_end(slot, step, next),
@@ -282,6 +294,6 @@ impl Clients {
     }
 }
 
-fn key_of(ledger: &Topic, partition: usize) -> TopicPartition {
+pub(super) fn key_of(ledger: &Topic, partition: usize) -> TopicPartition {
     TopicPartition::new(ledger.id, PartitionId(partition as u32))
 }
