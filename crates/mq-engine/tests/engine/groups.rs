@@ -47,9 +47,10 @@ impl Groups {
             let mut options = broker_options(at);
             (options.groups, options.controller.coordinators_count) = (groups, 1);
             options.new_cluster_level = level;
+            cluster.disks.push(mq_log::MemDisk::new());
             cluster.brokers.push(match brokers {
                 1 => Broker::start(options, vec![Disk::default()]),
-                _ => Broker::start_on_log(options, mq_log::MemDisk::new()), // the model of a disk installs no snapshots
+                _ => Broker::start_on_log(options, cluster.disks[at].clone()), // the model of a disk installs no snapshots
             });
             cluster.brokers[at].leads_controller = false;
         }

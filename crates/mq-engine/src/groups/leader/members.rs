@@ -35,7 +35,8 @@ impl Leader {
         if profile.rebalance_timeout_ms == 0 {
             profile.rebalance_timeout_ms = self.options.rebalance_timeout_ms;
         }
-        if !self.image.has(SESSION_NUMBERS) {
+        if profile.session_number != 0 && !self.image.has(SESSION_NUMBERS) {
+            self.check_image()?; // a leader that has just started does not know the level yet
             profile.session_number = 0;
         }
         if let Ok(state) = self.member(group, id)

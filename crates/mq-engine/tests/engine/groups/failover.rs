@@ -115,6 +115,22 @@ fn a_leader_with_older_metadata_neither_revokes_nor_drops_what_it_does_not_know(
 }
 
 #[test]
+fn a_leader_without_metadata_lets_no_numbered_stream_join() {
+    let numbered = |session_number| Heartbeat {
+        session: session_number,
+        profile: Profile { session_number, ..Profile::default() },
+        ..join("x")
+    };
+    let mut groups = Groups::start(3, Options::default());
+    groups.send(numbered(2));
+    groups.pass(300);
+    groups.cluster.uninformed.extend(0..3);
+    (0..3).for_each(|at| groups.cluster.restart(at, |_| {}));
+    groups.pass(5_000);
+    assert_eq!(groups.send(numbered(1)), "NO_LEADER");
+}
+
+#[test]
 fn a_follower_that_was_sent_a_snapshot_can_lead() {
     let mut groups = Groups::start(3, Options { snapshot_interval_bytes: 1, ..Options::default() });
     let behind = (groups.cluster.leader(QUORUM) + 1) % 3;

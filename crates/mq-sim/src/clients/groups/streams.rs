@@ -15,7 +15,6 @@ const JOIN_TURNS: u64 = 5;
 #[derive(Debug)]
 pub(in crate::clients) struct Streams {
     random: Random,
-    joins_count: u64,
     last_number: u64,
     /// The highest number of a stream that has joined.
     joined_number: u64,
@@ -30,7 +29,7 @@ pub(super) struct StreamJoin {
 
 impl Streams {
     pub(in crate::clients) fn new(seed: u64) -> Streams {
-        Streams { random: Random::new(seed, "streams"), joins_count: 0, last_number: 0, joined_number: 0 }
+        Streams { random: Random::new(seed, "streams"), last_number: 0, joined_number: 0 }
     }
 
     /// A join was accepted.
@@ -51,9 +50,7 @@ impl Clients {
         }
         let number = all.random.between(all.last_number.saturating_sub(2).max(1)..=all.last_number + 1);
         all.last_number = all.last_number.max(number);
-        all.joins_count += 1;
-        // A new topic makes the coordinator wait for the metadata, without which it does not know the cluster's level.
-        let topics = vec![format!("absent-{}", all.joins_count)];
+        let topics = vec!["absent".to_owned()];
         let heartbeat = Heartbeat {
             group: group_name(GROUP),
             member: "member".to_owned(),
