@@ -185,7 +185,7 @@ impl QueueJudge {
             let term = scene.view.filter(|view| view.serving).map(|view| view.term.0);
             self.note_returns(queue, acks, Moment { at_us: scene.now_us, now: scene.now, term });
         }
-        self.accounts[queue].arrived(&operation, scene.now_us);
+        self.accounts[queue].arrived(&operation);
         if let Operation::Pull(pull) = &operation
             && let Some(presence) = &pull.presence
             && (presence.role() == Role::Gone || presence.answered + 1 < presence.sequence)

@@ -95,8 +95,6 @@ pub(super) struct Account {
     pub(super) rejections: Vec<Rejection>,
     /// The reports of discards that a leader has answered: its term, when each has arrived, and its count.
     pub(super) reported_discards: Vec<(u64, u64, u64)>,
-    /// When the latest pull of each finishing consumer has arrived.
-    pub(super) finishing_at_us: BTreeMap<ConsumerId, u64>,
 }
 
 impl Account {
@@ -114,7 +112,6 @@ impl Account {
             returned,
             rejections: Vec::new(),
             reported_discards: Vec::new(),
-            finishing_at_us: BTreeMap::new(),
         }
     }
 
@@ -122,12 +119,8 @@ impl Account {
         self.fates.entry(offset).or_default()
     }
 
-    pub(super) fn arrived(&mut self, operation: &Operation, now_us: u64) {
+    pub(super) fn arrived(&mut self, operation: &Operation) {
         match operation {
-            Operation::Pull(pull) => {
-                let finishing = pull.presence.iter().filter(|presence| presence.is_finishing);
-                self.finishing_at_us.extend(finishing.map(|presence| (presence.consumer, now_us)));
-            }
             Operation::Cancel(which) => {
                 which.offsets.iter().for_each(|at| self.fate(*at).is_cancel_asked = true);
             }

@@ -89,13 +89,7 @@ impl QueueJudge {
         if let Some((other, held)) = account.last_delivery.filter(|_| account.options.has_single_consumer)
             && Some(other) != consumer
             && held.term == token.term
-            && self.valid_lock(queue, held.offset, 0, moment).is_some_and(|lock| {
-                // A leader waits for one finishing consumer, the last that it has heard of.
-                let is_displaced = |(id, at_us): (&ConsumerId, &u64)| {
-                    *id != other && *at_us >= account.fates[&held.offset].grants[&held].at_us
-                };
-                lock.token == held && !account.finishing_at_us.iter().any(is_displaced)
-            })
+            && self.valid_lock(queue, held.offset, 0, moment).is_some_and(|lock| lock.token == held)
         {
             return Err(format!("Q11: {token:?} goes to {consumer:?} while {other:?} holds {held:?}"));
         }

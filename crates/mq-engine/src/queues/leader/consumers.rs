@@ -59,8 +59,8 @@ pub(super) struct Consumers {
     credit: BTreeMap<i32, u64>,
     /// The subscriber that gets all records if the queue has a single consumer.
     active: Option<ConsumerId>,
-    /// Its predecessor, which may yet give records back.
-    finishing: Option<ConsumerId>,
+    /// The predecessors of that subscriber, which may yet give records back.
+    finishing: BTreeSet<ConsumerId>,
     exclusive: Option<ConsumerId>,
     /// No lease ends before this time.
     next_lease_end_ms: u64,
@@ -123,6 +123,7 @@ impl Consumers {
         let consumer = self.all.remove(&id).expect("it has just got a role");
         assert_eq!(consumer.credit(), 0, "a consumer that has gone leaves no credit behind");
         self.seats.remove(&consumer.seat);
+        self.finishing.remove(&id);
         consumer.seat
     }
 
@@ -196,7 +197,7 @@ impl Consumers {
     /// A consumer wants no more records, and no successor before it has ended those that it holds.
     pub(super) fn finish(&mut self, id: ConsumerId) {
         if self.all[&id].held_count > 0 && !mq_types::planted!("finishing_consumer_not_awaited") {
-            self.finishing = Some(id);
+            self.finishing.insert(id);
         }
     }
 
@@ -204,8 +205,8 @@ impl Consumers {
     /// leader chooses the one that its predecessor had; until `is_final`, that one may not have been heard of yet. A
     /// subscriber of higher priority takes over when the active one holds nothing.
     pub(super) fn single(&mut self, is_final: bool) -> Receivers {
-        self.finishing.take_if(|id| self.all.get(id).is_none_or(|consumer| consumer.held_count == 0));
-        if self.finishing.is_some() {
+        self.finishing.retain(|id| self.all[id].held_count > 0);
+        if !self.finishing.is_empty() {
             return Receivers::Nobody;
         }
         let Some(&(Reverse(highest), first)) = self.subscribers.first() else { return Receivers::All };

@@ -82,6 +82,24 @@ fn the_successor_of_a_single_consumer_waits_while_that_finishes() {
 }
 
 #[test]
+fn the_successor_of_a_single_consumer_waits_for_all_that_finish() {
+    let mut queue = Queue::with(&[]);
+    let mut consumers = [1, 2, 3].map(|number| queue.subscribe(number, prefetch(9), 0));
+    queue.send(&[PLAIN; 3]);
+    let held = [0, 1].map(|at| queue.take(&mut consumers[at], 1));
+    queue.configure(&[("single.consumer", "true")]);
+    for finishing in &mut consumers[..2] {
+        let presence = Some(Presence { is_finishing: true, ..finishing.presence(Role::Holder) });
+        queue.call(Operation::Pull(Pull { presence, ..Pull::default() })).unwrap();
+    }
+    let waiting = queue.wait(&mut consumers[2], Role::Subscriber);
+    queue.ack(Verdict::Accept, &held[1]);
+    assert_eq!(queue.got(&mut consumers[2], waiting), None);
+    queue.ack(Verdict::Return, &held[0]);
+    assert_eq!(queue.got(&mut consumers[2], waiting), Some(vec![0, 2]));
+}
+
+#[test]
 fn a_lease_that_ends_counts_no_attempt() {
     let mut queue = Queue::with(&[("attempts.max", "1")]);
     let mut holder = queue.subscribe(1, prefetch(1), 0);
