@@ -5,14 +5,10 @@ use mq_amqp_wire::{
     Frame, Method, PROTOCOL_HEADER, Payload, Properties, Table, Value, write_content, write_method,
 };
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 pub(crate) const FRAME_BYTES_MAX: u32 = 8_192;
-/// How long a queue's leader lets `basic.get` wait for the reads and syncs that precede a delivery. Then it answers that
-/// the queue is empty. The leader's clock has whole milliseconds.
-const GET_WAIT: Duration = Duration::from_millis(1_499);
 
 // The chaos tests include this file too, and have their own bound for waits.
 pub(crate) use super::within;
@@ -228,15 +224,10 @@ impl Client {
         }
     }
 
-    /// Gets a message that must be there. Only a broker that has run out of time may say otherwise.
+    /// Gets a message that must be there.
     pub(crate) async fn get(&mut self, queue: &str, no_ack: bool) -> Delivery {
-        loop {
-            let asked_at = Instant::now();
-            let answer = self.call(&Method::BasicGet { queue: queue.to_owned(), no_ack }).await;
-            if answer != Method::BasicGetEmpty || asked_at.elapsed() < GET_WAIT {
-                return self.delivery_after(answer).await;
-            }
-        }
+        let answer = self.call(&Method::BasicGet { queue: queue.to_owned(), no_ack }).await;
+        self.delivery_after(answer).await
     }
 
     /// How many messages are ready.

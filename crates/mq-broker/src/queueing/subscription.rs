@@ -215,7 +215,7 @@ impl Subscription {
     /// Locks one record if any is ready.
     ///
     /// # Errors
-    /// As for [`Subscription::next`], or a partition has no leader.
+    /// As for [`Subscription::next`], or a partition has no leader, or one that cannot tell in time.
     pub async fn get(&self) -> Result<Option<Locked>, Error> {
         for feed in self.shared.feeds() {
             if let Some(locked) = feed.get(&self.shared).await? {

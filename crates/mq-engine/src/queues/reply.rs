@@ -65,6 +65,9 @@ pub struct Pulled {
     /// How many subscribers the queue has in this partition; `u32::MAX`: a new leader does not know yet.
     #[prost(uint32, tag = "6")]
     pub subscribers_count: u32,
+    /// The pull's time has ended during a scan or a commit that may yield a record, so the queue may not be empty.
+    #[prost(bool, tag = "7")]
+    pub is_inconclusive: bool,
 }
 
 /// A record that was locked.

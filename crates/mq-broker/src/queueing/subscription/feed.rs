@@ -16,6 +16,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
+/// How often a get asks a leader that cannot tell yet whether its queue is empty. Each pull waits 1.5 s for that.
+const GET_PULLS_MAX_COUNT: usize = 20;
 /// How often a consumer that asks for nothing renews its lease.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(PULL_WAIT_MS_MAX as u64);
 /// After this long without a reply a pull is given up, in time to keep the lease at another leader.
@@ -199,7 +201,14 @@ impl Feed {
 
     pub(super) async fn get(&self, shared: &Shared) -> Result<Option<Locked>, Error> {
         let one = Credit { records: 1, bytes: PULL_BYTES_MAX };
-        Ok(Locked::new(&self.of, self.pull(shared, one.pull(0, shared.lock_ms), false).await?))
+        for _ in 0..GET_PULLS_MAX_COUNT {
+            let pulled = self.pull(shared, one.pull(0, shared.lock_ms), false).await?;
+            if !pulled.is_inconclusive {
+                return Ok(Locked::new(&self.of, pulled));
+            }
+        }
+        let problem = "the queue's leader has not found out in time whether a record is ready".to_owned();
+        Err(Error::Overloaded { problem, retry_after_ms: 0 })
     }
 
     /// With `queues_records`, the records go to those who call [`Subscription::next`](super::Subscription::next). If the

@@ -242,12 +242,7 @@ impl Queue {
                 };
                 let has_turn = left > 0 && is_receiver && pull.last_return <= around.applied;
                 let pulled = has_turn.then(|| self.deliver(&pull, share.min(left), around)).flatten();
-                let is_over = |queue: &Queue| {
-                    let may_wait = || is_held_back || queue.is_preparing(&pull, around);
-                    now_ms >= pull.deadline_ms
-                        && (now_ms >= pull.deadline_ms + PREPARATION_MS_MAX || !may_wait())
-                };
-                if let Some(pulled) = pulled.or_else(|| is_over(self).then(|| self.nothing(around))) {
+                if let Some(pulled) = pulled.or_else(|| self.nothing_if_over(&pull, is_held_back, around)) {
                     // A pull that only asks comes back for records, so no more of them are woken than there are.
                     left = left.saturating_sub((pulled.deliveries.len() as u64).max(pulled.has_more.into()));
                     self.answer(rank, pulled, around);
@@ -278,6 +273,19 @@ impl Queue {
                 available_count.min(count.saturating_sub(credit))
             }
         }
+    }
+
+    /// The answer to a pull that has got no record; `None`: it waits on.
+    fn nothing_if_over(
+        &self,
+        pull: &WaitingPull,
+        is_held_back: bool,
+        around: &Surroundings<'_>,
+    ) -> Option<Pulled> {
+        let overdue_ms = around.now_ms().checked_sub(pull.deadline_ms)?;
+        let is_inconclusive = is_held_back || self.is_preparing(pull, around);
+        (!is_inconclusive || overdue_ms >= PREPARATION_MS_MAX)
+            .then(|| Pulled { is_inconclusive, ..self.nothing(around) })
     }
 
     /// Whether a record that was there before the pull may become deliverable by a scan or a commit.

@@ -178,6 +178,26 @@ fn a_pull_does_not_overtake_a_return_that_is_not_committed() {
 }
 
 #[test]
+fn a_pull_that_ends_before_a_slow_commit_does_not_call_the_queue_empty() {
+    let mut queue = Queue::with(&[]);
+    queue.send(&[PLAIN]);
+    let acks = vec![Ack::new(Verdict::Return, queue.pull(1))];
+    let pull = || Operation::Pull(Pull { records_max: 1, ..Pull::default() });
+    let id = queue.ask(pull());
+    assert_eq!(queue.pulled(id).map(|pulled| pulled.is_inconclusive), Some(false));
+
+    queue.ask(Operation::Acknowledge(Acknowledge { acks }));
+    let id = queue.ask(pull());
+    for _ in 0..20 {
+        queue.broker.turn(); // nothing is committed without a sync
+        queue.broker.now.monotonic_ms += 100;
+        queue.broker.shards.iter_mut().for_each(|shard| shard.inputs.push(Input::Tick));
+    }
+    let pulled = queue.pulled(id).unwrap();
+    assert_eq!((pulled.deliveries.len(), pulled.is_inconclusive), (0, true));
+}
+
+#[test]
 fn a_new_leader_keeps_the_single_consumer_that_holds_records() {
     let mut queue = Queue::with(&[("single.consumer", "true")]);
     let mut active = queue.subscribe(2, prefetch(9), 0);
