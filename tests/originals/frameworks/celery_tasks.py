@@ -111,6 +111,14 @@ def passes(check):
     return True
 
 
+def wait_for_worker():
+    # After each second without a result, Celery's rpc backend cancels its consumer and declares its auto-delete queue anew.
+    # A result that is published in between has no queue, so no task may have to wait for the worker's start.
+    deadline = time.monotonic() + WAIT_S
+    while not app.control.ping([WORKER], timeout=1) and time.monotonic() < deadline:
+        pass
+
+
 def main():
     signal.signal(signal.SIGALRM, lambda *_: sys.exit(f"FAILED: not done after {RUN_MAX_S} s"))
     signal.alarm(RUN_MAX_S)
@@ -130,6 +138,7 @@ def main():
     with tempfile.TemporaryFile("w+") as log:
         worker = subprocess.Popen(command, cwd=pathlib.Path(__file__).parent, stdout=log, stderr=log, start_new_session=True)
         try:
+            wait_for_worker()
             results = [passes(check) for check in CHECKS]
         finally:
             os.killpg(worker.pid, signal.SIGKILL)
