@@ -22,14 +22,16 @@ pub struct Levels {
 impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
-    /// The level after it. CHANGELOG.md lists what waits for it.
+    /// The level after it. docs/operate/upgrade.md lists what waits for each level.
     pub const SECOND: Level = Level(2);
+    /// The newest level.
+    pub const THIRD: Level = Level(3);
 }
 
 impl Levels {
     /// The levels that this build supports. The test of upgrades makes a build with one more.
     pub const SUPPORTED: Levels =
-        Levels { oldest: Level::FIRST, newest: Level(Level::SECOND.0 + cfg!(mq_next_level) as u32) };
+        Levels { oldest: Level::FIRST, newest: Level(Level::THIRD.0 + cfg!(mq_next_level) as u32) };
 
     /// Whether `level` is one of these.
     pub fn contains(self, level: Level) -> bool {
