@@ -13,7 +13,6 @@ use mq_types::name::{check_group_name, check_topic_name};
 use mq_types::{BrokerId, TopicId};
 use prost::{Message, Oneof};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 /// How many queues a topic may have. The leader of each partition looks at all of them in each turn.
@@ -346,34 +345,5 @@ impl Image {
         let hosts = &mut Arc::make_mut(&mut self.topology).hosts;
         change(hosts.entry(name.to_owned()).or_default());
         hosts.retain(|_, host| *host != Host::default());
-    }
-}
-
-/// The change for the audit log.
-impl fmt::Display for QueueChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let QueueChange { name, host, action } = self;
-        match action {
-            None => f.write_str("change queues"),
-            Some(QueueAction::Configure(Configure { topic_id, set, unset, .. })) => {
-                let topic = TopicId::from_slice(topic_id).unwrap_or(Topic::COORDINATORS_ID);
-                write!(f, "configure queue {name:?} of topic {topic}: set {set:?}, unset {unset:?}")
-            }
-            Some(QueueAction::ConfigureGroup(GroupConfigs { set, unset })) => {
-                write!(f, "configure group {name:?}: set {set:?}, unset {unset:?}")
-            }
-            Some(QueueAction::Delete(id)) => write!(f, "delete queue {name:?} with id {id}"),
-            Some(QueueAction::Declare(it)) => {
-                write!(f, "declare queue {name:?} in {host:?} on topic {}", it.topic)
-            }
-            Some(QueueAction::DeclareExchange(_)) => write!(f, "declare exchange {name:?} in {host:?}"),
-            Some(QueueAction::DeleteExchange(())) => write!(f, "delete exchange {name:?} in {host:?}"),
-            Some(QueueAction::Bind(it)) => {
-                write!(f, "bind {:?} to {:?} in {host:?}", it.destination, it.source)
-            }
-            Some(QueueAction::Unbind(it)) => {
-                write!(f, "unbind {:?} from {:?} in {host:?}", it.destination, it.source)
-            }
-        }
     }
 }

@@ -4,7 +4,6 @@ use super::{BrokerConfigs, Feature, Topic};
 use crate::access;
 use mq_types::{BrokerId, Level, TopicId};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -189,46 +188,6 @@ impl Request {
                 | Request::Rebalance { .. }
                 | Request::RaiseLevel { .. }
         )
-    }
-}
-
-/// The request for the audit log.
-impl fmt::Display for Request {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Request::CreateTopic { name, topic_id, configs, .. } => {
-                write!(f, "create topic {name} with id {topic_id} and configs {configs:?}")
-            }
-            Request::AlterTopicConfigs { name, set, unset, .. } => {
-                write!(f, "alter topic {name}: set {set:?}, unset {unset:?}")
-            }
-            Request::AddPartitions { name, partition_count, .. } => {
-                write!(f, "raise topic {name} to {partition_count} partitions")
-            }
-            Request::DeleteTopic { name, topic_id, purge, .. } => {
-                let topic = topic_id.filter(|_| name.is_empty()).map_or(name.clone(), |id| id.to_string());
-                write!(f, "{} topic {topic}", if *purge { "purge" } else { "delete" })
-            }
-            Request::ReassignPartition { topic, partition, brokers, .. } => {
-                let brokers = Vec::from_iter(brokers.iter().map(|broker| broker.0));
-                write!(f, "move {topic}/{partition} to brokers {brokers:?}")
-            }
-            Request::Placed { request, .. } => write!(f, "{request}, on chosen brokers"),
-            Request::ConfigureBroker { change: BrokerConfigs { broker, set, unset }, .. } => {
-                let brokers = broker.map_or("all brokers".to_owned(), |broker| format!("broker {broker}"));
-                write!(f, "configure {brokers}: set {set:?}, unset {unset:?}")
-            }
-            Request::RestoreTopic { topic_id } => write!(f, "restore topic {topic_id}"),
-            Request::CreateCoordinators => f.write_str("create the coordinators"),
-            Request::DrainBroker { broker, .. } => write!(f, "drain broker {broker}"),
-            Request::UndrainBroker { broker, .. } => write!(f, "undrain broker {broker}"),
-            Request::RemoveBroker { broker, .. } => write!(f, "remove broker {broker}"),
-            Request::Rebalance { .. } => f.write_str("rebalance the cluster"),
-            Request::ChangeAccess { change, .. } => change.fmt(f),
-            Request::ChangeQueues(change) => change.fmt(f),
-            Request::AllocateProducerIds => f.write_str("allocate producer ids"),
-            Request::RaiseLevel { .. } => f.write_str("raise the cluster's level"),
-        }
     }
 }
 
