@@ -120,6 +120,9 @@ codes! {
     Rebalancing = "REBALANCING";
     /// A replica is not in sync. The message says how many entries it has not confirmed.
     ReplicaBehind = "REPLICA_BEHIND";
+    /// Something that all users share is four fifths full or more: partitions, queues, AMQP's topology, a coordinator's
+    /// memory, or connections. The message says who holds most of it, and how to make room.
+    SharedLimitNear = "SHARED_LIMIT_NEAR";
     /// Rules are enforced, but TLS is not required, so passwords can be read on their way. Set `tls.dir`, and not
     /// `tls.allow_plaintext`.
     TlsNotRequired = "TLS_NOT_REQUIRED";
