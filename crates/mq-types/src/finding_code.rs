@@ -60,6 +60,9 @@ codes! {
     DamagedReplica = "DAMAGED_REPLICA";
     /// A partition of the queue has dead letters. See them with `mqctl queue peek --state dead`, then redrive or purge.
     DeadLetters = "DEAD_LETTERS";
+    /// The user for whom a queue passes its dead letters on is deleted or lacks a right, so they stay in the queue. Give
+    /// the right back, or run `mqctl queue take-over`.
+    DeadLettersPaused = "DEAD_LETTERS_PAUSED";
     /// The queue has discarded records. The message has the causes; a dead-letter topic or exchange with a route keeps them.
     DiscardedRecords = "DISCARDED_RECORDS";
     /// The broker's disk is full, and records are refused. Free space, lower retention or purge topics; writing resumes by

@@ -15,7 +15,7 @@ async fn start_with(count: usize) -> Running {
     let running = start().await;
     running.create(1).await;
     let set = [("backoff.ms".to_owned(), "0".to_owned())].into();
-    let request = ConfigureQueueRequest { topic: "t".into(), group: "g".into(), set, unset: Vec::new() };
+    let request = ConfigureQueueRequest { topic: "t".into(), group: "g".into(), set, ..Default::default() };
     running.client.configure_queue(request).await.expect("it is created");
     let producer = running.producer().await;
     let sent = futures::future::join_all((0..count).map(|_| send(&producer, None, "job"))).await;

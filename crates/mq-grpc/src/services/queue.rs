@@ -179,6 +179,7 @@ impl QueueService for Queue {
                 queue: Some(messages::queue(queue)),
                 configs: messages::configs(queue),
                 partitions: described.buffered(PARTITIONS_CONCURRENT_MAX_COUNT).collect().await,
+                dead_letter_route: None,
             })
         })
         .await
@@ -191,7 +192,7 @@ impl QueueService for Queue {
         let _admitted =
             self.waiting.admit(&request, request.get_ref().set.len() + request.get_ref().unset.len())?;
         let broker = Call::of(request.extensions()).broker;
-        let v1::ConfigureQueueRequest { topic, group, set, unset } = request.into_inner();
+        let v1::ConfigureQueueRequest { topic, group, set, unset, .. } = request.into_inner();
         let queue =
             broker.configure_queue(&topic, &group, set, unset).await.map_err(|error| status(&error))?;
         let (queue, configs) = (Some(messages::queue(&queue)), messages::configs(&queue));

@@ -151,7 +151,7 @@ async fn the_records_of_a_worker_whose_connection_ends_go_to_another_without_a_b
     running.append("t", 0, &["a", "b"]).await;
     let set = ["backoff.ms", "backoff.max.ms"].map(|key| (key.to_owned(), LOCK_MS.to_string())).into();
     let configure =
-        v1::ConfigureQueueRequest { topic: "t".into(), group: "g".into(), set, unset: Vec::new() };
+        v1::ConfigureQueueRequest { topic: "t".into(), group: "g".into(), set, ..Default::default() };
     running.queues().configure_queue(configure).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());

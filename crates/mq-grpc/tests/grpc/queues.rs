@@ -63,7 +63,7 @@ fn pull_from(topic: &str) -> v1::PullRequest {
 
 pub(crate) fn configure(group: &str, key: &str, value: &str) -> v1::ConfigureQueueRequest {
     let set = [(key.to_owned(), value.to_owned())].into();
-    v1::ConfigureQueueRequest { topic: "t".into(), group: group.into(), set, unset: Vec::new() }
+    v1::ConfigureQueueRequest { topic: "t".into(), group: group.into(), set, ..Default::default() }
 }
 
 pub(crate) fn ack(action: AckAction, deliveries: &[v1::Delivery]) -> v1::Ack {

@@ -26,7 +26,8 @@ pub(super) async fn alter(session: &Session, args: QueueAlter) -> anyhow::Result
     let (group, topic) = (group_of(session, &args.queue).await?, args.queue.topic);
     let keys: Vec<String> = args.set.iter().map(|(key, _)| key).chain(&args.unset).cloned().collect();
     let (set, unset) = (args.set.into_iter().collect(), args.unset);
-    let request = ConfigureQueueRequest { topic: topic.clone(), group: group.clone(), set, unset };
+    let request =
+        ConfigureQueueRequest { topic: topic.clone(), group: group.clone(), set, unset, take_over: false };
     let earlier = groups_on(session, &topic).await;
     let response = session.call(session.client.configure_queue(request)).await?;
     match earlier.filter(|earlier| !earlier.contains(&group)) {

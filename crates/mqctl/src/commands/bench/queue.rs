@@ -43,7 +43,7 @@ pub(super) async fn run(session: &Session, args: BenchQueue) -> anyhow::Result<E
         topic: topic.clone(),
         group: group.clone(),
         set: set.into(),
-        unset: Vec::new(),
+        ..ConfigureQueueRequest::default()
     };
     session.call(session.client.configure_queue(request)).await?;
     let measured = measure(session, args, run, &group).await;
