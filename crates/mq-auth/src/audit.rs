@@ -4,6 +4,7 @@
 //! disk, and so could a busy producer that is only observed.
 
 use crate::address::network_of;
+use crate::authority::Authority;
 use crate::lock;
 use crate::session::Session;
 use mq_engine::access::Mode;
@@ -11,9 +12,9 @@ use mq_engine::api::Error;
 use mq_types::ErrorReason;
 use std::collections::HashMap;
 use std::fmt::Display;
-use std::hash::{BuildHasher, Hash, RandomState};
-use std::sync::Mutex;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -26,6 +27,8 @@ const LINES_MAX: usize = 10_000;
 const CLIENT_LINES_MAX: usize = 200;
 /// Longer texts are cut, since they quote what clients have sent; but not a change that may have been made.
 const TEXT_BYTES_MAX: usize = 512;
+/// The bound for a change that may have been made. The largest valid one, of 1,000 rules, is shorter.
+const CHANGE_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Outcome {
@@ -47,6 +50,8 @@ impl Outcome {
 #[derive(Default)]
 pub(crate) struct Audit {
     minute: Mutex<Minute>,
+    /// See [`AuditedChange::once_a_minute`]. Apart from the refusals, so that neither can crowd out the other.
+    minute_of_changes: Arc<Mutex<Minute>>,
     hasher: RandomState,
     /// By [`Outcome`].
     counts: [AtomicU64; 2],
@@ -103,8 +108,7 @@ impl Audit {
         let result = if outcome == Outcome::Refused { "refused" } else { "would be refused" };
         write(session, &cut(&action), result, Some(&cut(why)), Some(count));
         if is_last {
-            let why = format!("this client had {CLIENT_LINES_MAX} such refusals in a minute");
-            write(session, "more of the same kind", "not logged", Some(&why), None);
+            write_limit(session, "refusals");
         }
     }
 
@@ -116,7 +120,20 @@ impl Audit {
 /// A change that is under way. If this is dropped, the line says that the result is unknown: a client must not escape
 /// the audit log by cancelling its call.
 #[must_use = "the line is written when the change has ended"]
-pub struct AuditedChange(Option<(Session, String)>);
+pub struct AuditedChange(Option<Pending>);
+
+struct Pending {
+    session: Session,
+    action: String,
+    repeats: Option<Repeats>,
+}
+
+/// Where the repetitions of a change are counted, and under which hashes.
+struct Repeats {
+    minute: Arc<Mutex<Minute>>,
+    client: u64,
+    change: u64,
+}
 
 impl AuditedChange {
     /// A change that gets no line.
@@ -124,26 +141,56 @@ impl AuditedChange {
 
     /// A change that a client is about to make.
     pub fn begin(session: &Session, action: &impl Display) -> AuditedChange {
-        AuditedChange(Some((session.clone(), action.to_string())))
+        let mut action = action.to_string();
+        action.truncate(action.floor_char_boundary(CHANGE_BYTES_MAX));
+        AuditedChange(Some(Pending { session: session.clone(), action, repeats: None }))
+    }
+
+    /// For a change that a program may make many times a second. Those of one connection to one object get one line a
+    /// minute for each result, with a count.
+    pub fn once_a_minute(mut self, authority: &Authority, object: &str) -> AuditedChange {
+        if let Some(Pending { session, repeats, .. }) = &mut self.0 {
+            let Audit { minute_of_changes, hasher, .. } = &authority.audit;
+            let client = hasher.hash_one((session.user(), network_of(session.ip())));
+            let change = hasher.hash_one((client, session.address, object));
+            *repeats = Some(Repeats { minute: Arc::clone(minute_of_changes), client, change });
+        }
+        self
     }
 
     /// Writes the line.
     pub fn end<T>(mut self, result: &Result<T, Error>) {
-        let Some((session, action)) = self.0.take() else { return };
+        let Some(pending) = self.0.take() else { return };
         match result {
-            Ok(_) => write(&session, &action, "done", None, None),
+            Ok(_) => pending.write("done", None),
             Err(error) if error.reason() == ErrorReason::OutcomeUnknown => {
-                write(&session, &action, "unknown", Some(&cut(error)), None);
+                pending.write("unknown", Some(&cut(error)));
             }
-            Err(error) => write(&session, &cut(&action), "failed", Some(&cut(error)), None),
+            Err(error) => {
+                Pending { action: cut(&pending.action), ..pending }.write("failed", Some(&cut(error)))
+            }
         }
     }
 }
 
 impl Drop for AuditedChange {
     fn drop(&mut self) {
-        if let Some((session, action)) = &self.0 {
-            write(session, action, "unknown", Some("the call was cancelled"), None);
+        if let Some(pending) = &self.0 {
+            pending.write("unknown", Some("the call was cancelled"));
+        }
+    }
+}
+
+impl Pending {
+    fn write(&self, result: &str, why: Option<&str>) {
+        let Some(Repeats { minute, client, change }) = &self.repeats else {
+            return write(&self.session, &self.action, result, why, None);
+        };
+        let line = BuildHasherDefault::<DefaultHasher>::default().hash_one((change, result));
+        let Some((count, is_last)) = lock(minute).count(|| *client, line) else { return };
+        write(&self.session, &self.action, result, why, Some(count));
+        if is_last {
+            write_limit(&self.session, "changes");
         }
     }
 }
@@ -156,6 +203,11 @@ pub fn audit_cluster_change(action: &str) {
 fn write(session: &Session, action: &str, result: &str, why: Option<&str>, count: Option<u64>) {
     let (user, method, listener) = (session.user(), session.method(), &*session.listener);
     tracing::info!(target: AUDIT_TARGET, user, method, address = %session.address, listener, action, result, why, count);
+}
+
+fn write_limit(session: &Session, kind: &str) {
+    let why = format!("this client had {CLIENT_LINES_MAX} such {kind} in a minute");
+    write(session, "more of the same kind", "not logged", Some(&why), None);
 }
 
 fn cut(text: &dyn Display) -> String {

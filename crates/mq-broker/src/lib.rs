@@ -8,6 +8,7 @@
 //! the engine decides: the rules of the log, of replication and of topics are in `mq-engine`.
 
 pub mod amqp;
+mod audit;
 mod broker;
 mod classic_members;
 mod clock;

@@ -17,6 +17,7 @@ pub use timestamps::FoundRecord;
 pub use transactions::Enlisted;
 
 use crate::api::Error;
+use crate::audit::{self, audited};
 use crate::broker::{Bounds, Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
 use crate::broker::{ResolvedPartition, TopicPartition, WhenFull};
 use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
@@ -28,15 +29,13 @@ use crate::routing;
 use crate::shutdown::EndOnDrop;
 use crate::survey::{BrokerState, Survey};
 use crate::unsent_records::FetchedRecords;
-use mq_auth::{AuditedChange, Permission, Session};
+use mq_auth::{Permission, Session};
 use mq_engine::PartitionView;
-use mq_engine::access::Mode;
 use mq_engine::access::Operation::{Alter, Delete, Describe, Read, Write};
 use mq_engine::controller::{self, ConfigEntry, Image, Topic, TopicConfig};
 use mq_engine::fetch::Isolation;
 use mq_types::{BrokerId, Index, Offset, QuorumId, TopicId};
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -328,10 +327,11 @@ impl BrokerSession {
         validate_only: bool,
     ) -> Result<Offset, Error> {
         self.count_if_error(self.authorize_partition(Delete, partition))?;
-        let action = format!("delete the records of {partition} before {before:?}");
+        let audit =
+            self.inner.audit(self.session(), |_| (!validate_only).then(|| audit::trim(partition, before)));
         let deleted =
             self.call_leader(Request::DeleteRecords { partition: partition.clone(), before, validate_only });
-        match audited(self.audit(action, validate_only), deleted).await? {
+        match audited(audit, deleted).await? {
             Reply::DeletedBefore(log_start) => Ok(log_start),
             _ => Err(WRONG_REPLY),
         }
@@ -348,10 +348,12 @@ impl BrokerSession {
         validate_only: bool,
     ) -> Result<BrokerId, Error> {
         self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
-        let action = format!("transfer the leadership of {partition}");
+        let audit = self
+            .inner
+            .audit(self.session(), |_| (!validate_only).then(|| audit::leader_transfer(partition, to)));
         let moved =
             self.call_leader(Request::TransferLeader { partition: partition.clone(), to, validate_only });
-        match audited(self.audit(action, validate_only), moved).await? {
+        match audited(audit, moved).await? {
             Reply::TransferredTo(leader) => Ok(leader),
             _ => Err(WRONG_REPLY),
         }
@@ -365,12 +367,7 @@ impl BrokerSession {
     /// The controller refused the request, or the outcome is unknown.
     pub async fn change_metadata(&self, request: controller::Request) -> Result<controller::Reply, Error> {
         self.count_if_error(self.authorize_change(&request))?;
-        let audit = match &request {
-            controller::Request::ChangeAccess { change, validate_only: false } => {
-                AuditedChange::begin(self.session(), change)
-            }
-            _ => self.audit(&request, request.is_validate_only()),
-        };
+        let audit = self.inner.audit_metadata_change(self.session(), &request);
         self.count_if_error(audited(audit, self.inner.change_metadata(&self.caller, request)).await)
     }
 
@@ -442,14 +439,6 @@ impl BrokerSession {
         count_error(self.session(), &self.inner.metrics, error);
     }
 
-    /// Begins the audit line of a change. An open cluster writes none.
-    fn audit(&self, action: impl Display, validate_only: bool) -> AuditedChange {
-        match validate_only || self.authority().mode() == Mode::Open {
-            true => AuditedChange::NONE,
-            false => AuditedChange::begin(self.session(), &action),
-        }
-    }
-
     async fn call_leader(&self, request: Request) -> Result<Reply, Error> {
         self.count_if_error(self.inner.call_leader(&self.caller, request).await)
     }
@@ -457,15 +446,6 @@ impl BrokerSession {
     fn count_if_error<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         result.inspect_err(|error| self.count_rejection(error))
     }
-}
-
-async fn audited<T>(
-    audit: AuditedChange,
-    change: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Error> {
-    let result = change.await;
-    audit.end(&result);
-    result
 }
 
 #[cfg(test)]

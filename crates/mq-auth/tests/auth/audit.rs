@@ -88,6 +88,21 @@ fn a_change_whose_call_is_cancelled_still_gets_its_line() {
 }
 
 #[tokio::test]
+async fn a_routine_change_gets_one_line_for_each_object_and_result() {
+    let (fixture, ip) = (Fixture::new().await, "10.9.0.7");
+    lines_from(ip);
+    let begin =
+        |group: &str| AuditedChange::begin(&client(ip), &group).once_a_minute(&fixture.authority, group);
+    for _ in 0..3 {
+        drop(begin("a"));
+        begin("a").end(&Ok(()));
+        begin("b").end(&Ok(()));
+    }
+    let lines = Vec::from_iter(lines_from(ip).iter().map(|line| json!([line["action"], line["result"]])));
+    assert_eq!(lines, [json!(["a", "unknown"]), json!(["a", "done"]), json!(["b", "done"])]);
+}
+
+#[tokio::test]
 async fn a_refused_call_is_named_and_a_long_name_is_cut() {
     let (fixture, ip) = (Fixture::new().await, "10.9.0.6");
     lines_from(ip);

@@ -21,6 +21,7 @@ pub(crate) use reading::ScanReader;
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
 
 use crate::api::{self, Error};
+use crate::audit::audited;
 use crate::broker::{Inner, NO_LEADER, ResolvedPartition, WhenFull, acquire};
 use crate::clock;
 use crate::forward::{self, Caller, WRONG_REPLY};
@@ -224,7 +225,9 @@ impl Inner {
     }
 
     pub(crate) async fn change_queues(&self, caller: &Caller, change: QueueChange) -> Result<(), Error> {
-        Box::pin(self.change_metadata(caller, controller::Request::ChangeQueues(change))).await.map(drop)
+        let request = controller::Request::ChangeQueues(change);
+        let audit = self.audit_metadata_change(&caller.session, &request);
+        audited(audit, Box::pin(self.change_metadata(caller, request))).await.map(drop)
     }
 
     pub(crate) async fn call_queue(

@@ -1,7 +1,8 @@
 //! The calls of clients that concern consumer groups.
 
-use super::{BrokerSession, audited};
+use super::BrokerSession;
 use crate::api::Error;
+use crate::audit::{audited, group_change};
 use crate::broker::ResolvedPartition;
 use crate::clock;
 use crate::forward::{Caller, WRONG_REPLY};
@@ -129,23 +130,12 @@ impl BrokerSession {
     }
 
     fn audit_group_change(&self, request: &Request) -> AuditedChange {
-        let action = match request {
-            Request::Seek(seek) => format!("seek group {} in {} partitions", seek.group, seek.offsets.len()),
-            Request::Undo(undo) => format!("undo the last seek of group {}", undo.group),
-            Request::RemoveMember(remove) => {
-                format!("remove member {} of group {}", remove.member, remove.group)
-            }
-            Request::Delete(delete) => format!("delete group {}", delete.group),
-            Request::DeleteOffsets(delete) => {
-                format!(
-                    "delete the offsets of group {} in {} partitions",
-                    delete.group,
-                    delete.partitions.len()
-                )
-            }
-            _ => return AuditedChange::NONE,
-        };
-        self.audit(action, request.only_reads())
+        let audit = self.inner.audit(self.session(), |image| group_change(image, request));
+        match request {
+            // A consumer that chooses its own partitions commits without a member all day.
+            Request::Commit(commit) => audit.once_a_minute(self.authority(), &commit.group),
+            _ => audit,
+        }
     }
 
     /// A group with its members, offsets and lag. A broker that hangs delays this by a second and a half.

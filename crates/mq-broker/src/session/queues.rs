@@ -4,6 +4,7 @@
 
 use super::BrokerSession;
 use crate::api::Error;
+use crate::audit::{audited, records_change};
 use crate::broker::Inner;
 use crate::forward::{Caller, WRONG_REPLY};
 use crate::queueing::{
@@ -186,15 +187,10 @@ impl BrokerSession {
     /// As for [`BrokerSession::describe_queue`], or the outcome is unknown.
     pub async fn change_queue(&self, of: &QueuePartition, change: Operation) -> Result<u64, Error> {
         self.authorize_on(of, Read, Alter)?;
-        let verb = match &change {
-            Operation::Cancel(_) => "cancel records of",
-            Operation::Redrive(_) => "redrive",
-            Operation::Purge(_) => "purge",
-            Operation::Restart(_) => "restart",
-            _ => return Err(Error::Internal { what: "this request does not change a queue" }),
-        };
-        let audit = self.audit(format_args!("{verb} queue {:?} of {}", of.queue.group, of.resolved()), false);
-        let Reply::Changed(count) = super::audited(audit, self.call_queue(of, change)).await? else {
+        let action = records_change(of, &change)
+            .ok_or(Error::Internal { what: "this request does not change a queue" })?;
+        let audit = self.inner.audit(self.session(), |_| Some(action));
+        let Reply::Changed(count) = audited(audit, self.call_queue(of, change)).await? else {
             return Err(WRONG_REPLY);
         };
         Ok(count)
@@ -380,10 +376,7 @@ impl BrokerSession {
         action: QueueAction,
     ) -> Result<(), Error> {
         let change = QueueChange { name: name.to_owned(), host: host.to_owned(), action: Some(action) };
-        let request = controller::Request::ChangeQueues(change);
-        let (audit, changed) =
-            (self.audit(&request, false), Box::pin(self.inner.change_metadata(&self.caller, request)));
-        self.count_if_error(super::audited(audit, changed).await).map(drop)
+        self.count_if_error(self.inner.change_queues(&self.caller, change).await)
     }
 
     pub(crate) async fn call_queue(&self, of: &QueuePartition, operation: Operation) -> Result<Reply, Error> {

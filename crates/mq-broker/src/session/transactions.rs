@@ -1,7 +1,8 @@
 //! The calls of transactional producers, and of operators who look after their transactions.
 
-use super::{BrokerSession, audited};
+use super::BrokerSession;
 use crate::api::{self, Error, ProducerState};
+use crate::audit::{self, audited};
 use crate::broker::{Produce, RETRY_SOON_MS, ResolvedPartition, WhenFull};
 use crate::forward::{Request, WRONG_REPLY};
 use crate::produce::{Confirmed, QueuedBatch};
@@ -257,8 +258,7 @@ impl BrokerSession {
     /// The partition has no leader, or the outcome is unknown.
     pub async fn abort_in(&self, partition: &ResolvedPartition, producer: Producer) -> Result<(), Error> {
         self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
-        let audit =
-            self.audit(format!("abort the transaction of producer {} in {partition}", producer.id), false);
+        let audit = self.inner.audit(self.session(), |_| Some(audit::abort(partition, producer.id)));
         let marker = Marker { producer, number: Marker::OF_OPERATOR, is_commit: false };
         audited(audit, self.call_leader(Request::Mark { quorum: partition.quorum, marker })).await.map(drop)
     }

@@ -236,7 +236,8 @@ impl fmt::Display for Change {
                 write!(f, "set the mode to {}", Mode::try_from(*mode).unwrap_or_default())
             }
             Change::CreateUser(create) => {
-                write!(f, "create user {} with roles {:?}", create.name, create.roles)
+                let password = if create.password.is_some() { "a" } else { "no" };
+                write!(f, "create user {} with roles {:?} and {password} password", create.name, create.roles)
             }
             Change::AlterUser(alter) => {
                 let password = match (&alter.password, alter.remove_password) {

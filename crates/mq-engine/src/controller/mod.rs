@@ -27,7 +27,6 @@ mod queue_change;
 mod queue_config;
 mod rejection;
 mod request;
-mod request_text;
 mod request_wire;
 mod silence;
 mod topic_config;

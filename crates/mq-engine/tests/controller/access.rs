@@ -170,7 +170,7 @@ fn commands_requests_and_snapshots_keep_their_bytes_and_never_print_a_key() {
         assert_eq!(Command::decode(&command.encode()).unwrap(), command);
         image.apply(&command, image.revision.next(), 0).unwrap();
         assert_eq!(Image::decode(&image.encode()).unwrap(), image);
-        assert!(!format!("{request} {request:?} {image:?}").contains("_key"));
+        assert!(!format!("{request:?} {image:?}").contains("_key"));
         lines += &hex(&command.encode());
         lines += &if number == 7 { hex(&image.encode()) } else { String::new() };
     }

@@ -48,7 +48,7 @@ fn what_an_older_broker_would_refuse_or_misread_waits_for_the_level() {
     ];
     let mut operator = at_first_level();
     for request in requests.clone() {
-        assert!(operator.ask(request.clone()).unwrap_err().contains("needs level 2"), "{request}");
+        assert!(operator.ask(request.clone()).unwrap_err().contains("needs level 2"), "{request:?}");
     }
     operator.ask(set("max.message.bytes", "1024")).unwrap();
     raise(&mut operator);

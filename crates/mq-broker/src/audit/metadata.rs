@@ -1,0 +1,84 @@
+//! Requests to the controller in words.
+
+use super::arguments::{configs, cut, list, set_and_unset};
+use super::queues::{amqp_queue, queue_change};
+use mq_engine::controller::{BrokerConfigs, Image, Request};
+use mq_types::TopicId;
+
+/// What a request to the controller is about to do.
+pub(super) fn metadata_change(image: &Image, request: &Request) -> String {
+    match request {
+        Request::CreateTopic {
+            name, topic_id, partition_count, replication_factor, configs: set, ..
+        } => {
+            let or_default = |count: &Option<u32>| count.map_or("default".to_owned(), |it| it.to_string());
+            format!(
+                "create topic {} with id {topic_id}, partitions {}, replication factor {} and configs {}",
+                cut(name),
+                or_default(partition_count),
+                or_default(replication_factor),
+                configs(set)
+            )
+        }
+        Request::AlterTopicConfigs { name, set, unset, .. } => {
+            format!("alter {}: {}", topic(image, name), set_and_unset(set, unset))
+        }
+        Request::AddPartitions { name, partition_count, .. } => {
+            format!("raise {} to {partition_count} partitions", topic(image, name))
+        }
+        Request::Placed { request, placement } => {
+            format!("{}, on brokers {}", metadata_change(image, request), list(placement.iter().map(list)))
+        }
+        Request::DeleteTopic { name, topic_id, purge, .. } => {
+            let id = topic_id.filter(|_| name.is_empty());
+            let named = id.map_or_else(|| topic(image, name), |id| topic_with_id(image, id));
+            format!("{} {named}", if *purge { "purge" } else { "delete" })
+        }
+        Request::RestoreTopic { topic_id } => format!("restore {}", topic_with_id(image, *topic_id)),
+        Request::ReassignPartition { topic, partition, brokers, .. } => {
+            format!("move {}/{partition} to brokers {}", cut(topic), list(brokers))
+        }
+        Request::ConfigureBroker { change: BrokerConfigs { broker, set, unset }, .. } => {
+            let brokers = broker.map_or("all brokers".to_owned(), |broker| format!("broker {broker}"));
+            format!("configure {brokers}: {}", set_and_unset(set, unset))
+        }
+        Request::DrainBroker { broker, leaders_only, .. } => {
+            format!(
+                "drain broker {broker} of {}",
+                if *leaders_only { "leaders" } else { "leaders and replicas" }
+            )
+        }
+        Request::UndrainBroker { broker, .. } => format!("undrain broker {broker}"),
+        Request::RemoveBroker { broker, .. } => format!("remove broker {broker}"),
+        Request::Rebalance { .. } => "rebalance the cluster".to_owned(),
+        Request::RaiseLevel { level, .. } => {
+            let to = level.map_or("the newest that all brokers support".to_owned(), |it| it.to_string());
+            format!("raise the cluster's level from {} to {to}", image.level)
+        }
+        Request::ChangeAccess { change, .. } => change.to_string(),
+        Request::ChangeQueues(change) => queue_change(image, change),
+        Request::CreateCoordinators => "create the coordinators".to_owned(),
+        Request::AllocateProducerIds => "allocate producer ids".to_owned(),
+    }
+}
+
+/// The topic of an AMQP queue may have a name that nobody has chosen, so the queue is named too.
+fn topic(image: &Image, name: &str) -> String {
+    match image.topic(name).and_then(|topic| amqp_queue(topic)) {
+        Some(queue) => format!("topic {name} ({queue})"),
+        None => format!("topic {}", cut(name)),
+    }
+}
+
+/// Several topics in the trash may have one name.
+fn topic_with_id(image: &Image, id: TopicId) -> String {
+    match image.topics.get(&id) {
+        Some(topic) => format!("topic {} with id {id}", topic.name),
+        None => format!("topic {id}"),
+    }
+}
+
+/// The name of a topic, or its id if the image does not have it.
+pub(super) fn topic_name(image: &Image, id: TopicId) -> String {
+    image.topics.get(&id).map_or_else(|| id.to_string(), |topic| topic.name.clone())
+}

@@ -1,0 +1,117 @@
+//! Changes of queues, of their records, and of AMQP's exchanges and bindings in words.
+
+use super::arguments::{amqp_arguments, configs, list, quoted, set_and_unset};
+use crate::queueing::QueuePartition;
+use mq_engine::controller::{Binding, DeclaredQueue, Image, QueueAction, QueueChange, Topic};
+use mq_engine::queues::Operation;
+use mq_types::TopicId;
+
+pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
+    let QueueChange { name, host, .. } = change;
+    let Some(action) = &change.action else { return "change queues".to_owned() };
+    match action {
+        QueueAction::Configure(configure) => {
+            let topic = TopicId::from_slice(&configure.topic_id).and_then(|id| image.topics.get(&id));
+            let named = topic.map_or_else(|| format!("queue {}", quoted(name)), |topic| queue(topic, name));
+            if configure.only_if_new {
+                return format!("create {named} with configs {}", configs(&configure.set));
+            }
+            let exists = topic.is_some_and(|topic| topic.queues.contains_key(name));
+            let verb = if exists { "configure" } else { "create" };
+            format!("{verb} {named}: {}", set_and_unset(&configure.set, &configure.unset))
+        }
+        QueueAction::ConfigureGroup(change) => {
+            format!("configure group {}: {}", quoted(name), set_and_unset(&change.set, &change.unset))
+        }
+        QueueAction::Delete(id) => deletion(image, name, *id),
+        QueueAction::Declare(declare) => {
+            let queue = &declare.queue;
+            let flags = flags([
+                ("durable", queue.is_durable),
+                ("exclusive", queue.owner.is_some()),
+                ("auto-delete", queue.is_auto_delete),
+            ]);
+            format!(
+                "declare {} on the {} topic {}: flags {flags}, arguments {}",
+                in_host("queue", name, host),
+                if queue.has_adopted_topic { "existing" } else { "new" },
+                declare.topic,
+                amqp_arguments(&queue.arguments)
+            )
+        }
+        QueueAction::DeclareExchange(exchange) => {
+            let flags = flags([
+                ("durable", exchange.is_durable),
+                ("internal", exchange.is_internal),
+                ("auto-delete", exchange.is_auto_delete),
+            ]);
+            format!(
+                "declare {}: type {}, flags {flags}, arguments {}",
+                in_host("exchange", name, host),
+                quoted(&exchange.kind),
+                amqp_arguments(&exchange.arguments)
+            )
+        }
+        QueueAction::DeleteExchange(()) => format!("delete {}", in_host("exchange", name, host)),
+        QueueAction::Bind(it) => format!("bind {}", binding(it, "to", host)),
+        QueueAction::Unbind(it) => format!("unbind {}", binding(it, "from", host)),
+    }
+}
+
+/// What an operation does to the records of a queue. `None`: the operation only reads, or is a consumer's daily work.
+pub(crate) fn records_change(of: &QueuePartition, operation: &Operation) -> Option<String> {
+    let queue = || format!("{}/{}", queue(&of.queue.topic, &of.queue.group), of.partition);
+    Some(match operation {
+        Operation::Cancel(it) => format!("cancel records of {}: offsets {}", queue(), list(&it.offsets)),
+        Operation::Redrive(it) if it.offsets.is_empty() => format!("redrive {}: all dead letters", queue()),
+        Operation::Redrive(it) => format!("redrive {}: offsets {}", queue(), list(&it.offsets)),
+        Operation::Purge(true) => format!("purge {}: all dead letters", queue()),
+        Operation::Purge(false) => format!("purge {}: all waiting records", queue()),
+        Operation::Restart(offset) => format!("restart {} at offset {offset}", queue()),
+        Operation::Pull(_)
+        | Operation::Acknowledge(_)
+        | Operation::Describe(_)
+        | Operation::Peek(_)
+        | Operation::CountDiscards(_)
+        | Operation::SetPrefetch(_) => return None,
+    })
+}
+
+/// The AMQP queue on this topic, as its clients know it.
+pub(super) fn amqp_queue(topic: &Topic) -> Option<String> {
+    let info = topic.queues.get(DeclaredQueue::GROUP)?;
+    Some(in_host("queue", &info.amqp_name, info.amqp_host.as_ref()?))
+}
+
+/// Ends with the name of the topic.
+fn queue(topic: &Topic, group: &str) -> String {
+    let declared = amqp_queue(topic).filter(|_| group == DeclaredQueue::GROUP);
+    format!("{} of topic {}", declared.unwrap_or_else(|| format!("queue {}", quoted(group))), topic.name)
+}
+
+fn deletion(image: &Image, group: &str, id: u64) -> String {
+    let topic = image.topics.values().find(|topic| topic.queues.get(group).is_some_and(|it| it.id == id));
+    let Some(topic) = topic else { return format!("delete queue {} with id {id}", quoted(group)) };
+    let purges = group == DeclaredQueue::GROUP
+        && image.declared_queue(topic).is_some_and(|queue| !queue.has_adopted_topic);
+    format!("delete {}{}", queue(topic, group), if purges { ", and purge the topic" } else { "" })
+}
+
+fn binding(binding: &Binding, preposition: &str, host: &str) -> String {
+    format!(
+        "{} {} {preposition} {}: key {}, arguments {}",
+        if binding.is_to_exchange { "exchange" } else { "queue" },
+        quoted(&binding.destination),
+        in_host("exchange", &binding.source, host),
+        quoted(&binding.key),
+        amqp_arguments(&binding.arguments)
+    )
+}
+
+fn in_host(kind: &str, name: &str, host: &str) -> String {
+    format!("{kind} {} in vhost {}", quoted(name), quoted(host))
+}
+
+fn flags(flags: [(&str, bool); 3]) -> String {
+    list(flags.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)))
+}
