@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, env, fs, io, path::PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use clap::{Args, ValueHint};
 use serde::{Deserialize, Serialize};
 
-use crate::{exit::usage, suggest::nearest};
+use crate::{exit::usage, suggest::nearest, text_input::read_text};
 
 /// How to reach a cluster: given as options, or stored as a profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
@@ -58,11 +58,17 @@ impl Profiles {
     /// Reads the file. If there is none, there are no profiles.
     pub fn read() -> anyhow::Result<Profiles> {
         let Some(path) = Profiles::path() else { return Ok(Profiles::default()) };
-        let read = match fs::read(&path).and_then(|bytes| Ok(mq_types::text::decode(&bytes)?)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Profiles::default()),
-            read => read.map_err(anyhow::Error::from).and_then(|text| Ok(toml::from_str(&text)?)),
+        let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
+        let text = match read_text(&path) {
+            Err(error) if error.downcast_ref().is_some_and(is_missing) => return Ok(Profiles::default()),
+            read => read?,
         };
-        read.with_context(|| format!("could not read the profiles in {}", path.display()))
+        toml::from_str(&text).map_err(|error| {
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            let line = 1 + before.filter(|byte| *byte == b'\n').count();
+            let problem = error.message().replace('\n', ", ");
+            anyhow!("could not read the profiles in {}: line {line}: {problem}", path.display())
+        })
     }
 
     /// Replaces the file at once.

@@ -4,7 +4,7 @@
 //! The profile in use counts only if no brokers are named. Otherwise its password would go to another cluster.
 
 use std::{
-    env, fs,
+    env,
     io::{self, IsTerminal},
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -13,7 +13,6 @@ use std::{
 use anyhow::Context;
 use mq_client::{Credentials, Options, Tls};
 use mq_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE};
-use mq_types::text;
 
 use crate::{
     cli::Globals,
@@ -22,6 +21,7 @@ use crate::{
     output::print_message,
     profile::{Connection, Profiles},
     session::options,
+    text_input::read_secret,
 };
 
 /// Where to connect, and how.
@@ -162,12 +162,6 @@ fn credentials(login: &Connection, password_file: Option<&Path>) -> anyhow::Resu
         (None, None) => ask(&format!("Password of {user}: "), "give --password-file, or set MQ_PASSWORD")?,
     };
     Ok(Some(Credentials::password(user, &password)))
-}
-
-/// The one line of a file with a password or a token.
-pub(crate) fn read_secret(path: &Path) -> anyhow::Result<String> {
-    let line = fs::read(path).and_then(|bytes| Ok(text::decode_line(&bytes)?));
-    line.with_context(|| format!("could not read {}", path.display()))
 }
 
 /// The password in a file. Spaces at its ends count, and no editor shows them, so the user is told.

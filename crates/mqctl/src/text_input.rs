@@ -1,12 +1,33 @@
-//! The input of `produce` as editors and spreadsheets save it. JSON, and any format with `--text`, is decoded. Other
-//! input stays bytes, because scripts pipe binary records; there the user is told once what looks like a mistake.
+//! Files and the input of `produce` as editors and spreadsheets save them. Records in JSON, and in any format with
+//! `--text`, are decoded. Other records stay bytes, because scripts pipe binary ones; there the user is told once what
+//! looks like a mistake.
 
-use std::io::{self, BufRead, Read};
+use std::{
+    fs,
+    io::{self, BufRead, Read},
+    path::Path,
+};
 
+use anyhow::Context;
 use mq_client::ProducerRecord;
-use mq_types::text::{Decoder, Encoding, TextError};
+use mq_types::text::{self, Decoder, Encoding, TextError};
 
 const UTF8_BOM: &[u8] = "\u{feff}".as_bytes();
+
+/// The whole text of a file.
+pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
+    read_file(path, text::decode)
+}
+
+/// The one line of a file with a password or a token.
+pub(crate) fn read_secret(path: &Path) -> anyhow::Result<String> {
+    read_file(path, text::decode_line)
+}
+
+fn read_file(path: &Path, decode: fn(&[u8]) -> Result<String, TextError>) -> anyhow::Result<String> {
+    let text = fs::read(path).and_then(|bytes| Ok(decode(&bytes)?));
+    text.with_context(|| format!("could not read {}", path.display()))
+}
 
 /// Reads text in any form that [`Decoder`] knows as UTF-8 with `\n`.
 pub struct Decoded<R> {

@@ -25,6 +25,7 @@ use crate::{
     cli::{Globals, access::GenerateCerts},
     exit::{Exit, usage},
     output::print_message,
+    text_input::read_text,
 };
 
 const CA_KEY_FILE: &str = "ca.key";
@@ -91,7 +92,8 @@ pub(super) fn run(globals: &Globals, args: &GenerateCerts) -> anyhow::Result<Exi
         fs::set_permissions(&password, Permissions::from_mode(mode))?;
     }
     if !globals.quiet {
-        print_message(&format!("{}\nthe certificates are valid for {} days", lines.join("\n"), args.days));
+        lines.iter().for_each(|line| print_message(line));
+        print_message(&format!("the certificates are valid for {} days", args.days));
     }
     Ok(Exit::Ok)
 }
@@ -170,11 +172,6 @@ fn cluster_name(dir: &Path) -> anyhow::Result<String> {
         write_new(&path, &format!("{:016x}\n", rand::random::<u64>()), READABLE)?;
     }
     Ok(read_text(&path)?.trim().to_owned())
-}
-
-fn read_text(path: &Path) -> anyhow::Result<String> {
-    let text = fs::read(path).and_then(|bytes| Ok(mq_types::text::decode(&bytes)?));
-    text.with_context(|| format!("could not read {}", path.display()))
 }
 
 fn write_new(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {

@@ -10,7 +10,8 @@ use crate::{
     output::{Output, print_message, yes_or_no},
     profile::{Connection, Profiles},
     table::table,
-    target::{check_login, read_secret, tls, variable},
+    target::{check_login, tls, variable},
+    text_input::read_secret,
 };
 
 /// Checks the files that the profile names, but does not connect: the cluster need not run yet.

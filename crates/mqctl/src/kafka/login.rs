@@ -11,7 +11,7 @@ use super::{
     connection::Connection,
     scram::{self, Hash, Scram},
 };
-use crate::target::read_secret;
+use crate::text_input::read_secret;
 
 /// How a password is shown to Kafka.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

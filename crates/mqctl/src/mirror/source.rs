@@ -9,7 +9,8 @@ use crate::{
     exit::usage,
     kafka::{Kafka, KafkaError, Login, Security},
     session::Session,
-    target::{ask, is_loopback, read_password, read_secret, variable},
+    target::{ask, is_loopback, read_password, variable},
+    text_input::read_secret,
 };
 
 pub(crate) async fn connect(session: &Session, args: &Mirror) -> anyhow::Result<Kafka> {

@@ -1,6 +1,7 @@
 //! Everything that can be wrong with a configuration. Each message says where the problem is and what to write instead.
 
 use super::Source;
+use mq_types::printable::printable;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -21,7 +22,7 @@ pub(crate) enum Problem {
         source: io::Error,
     },
     /// The file is not TOML.
-    #[error("{}:{line}: this is not TOML: {}", .path.display(), printable(.message))]
+    #[error("{}:{line}: this is not TOML: {}", .path.display(), shown(.message))]
     NotToml {
         /// The file.
         path: PathBuf,
@@ -31,7 +32,7 @@ pub(crate) enum Problem {
         message: String,
     },
     /// The key does not exist.
-    #[error("{at}: unknown key \"{}\"{}", printable(.key), did_you_mean(.near))]
+    #[error("{at}: unknown key \"{}\"{}", shown(.key), did_you_mean(.near))]
     UnknownKey {
         /// The source of the key.
         at: Source,
@@ -61,7 +62,7 @@ pub(crate) enum Problem {
         section: String,
     },
     /// The environment variable has our prefix, but belongs to no key.
-    #[error("unknown environment variable {}{}", printable(.name), did_you_mean(.near.as_slice()))]
+    #[error("unknown environment variable {}{}", shown(.name), did_you_mean(.near.as_slice()))]
     UnknownVariable {
         /// The name of the variable.
         name: String,
@@ -75,7 +76,7 @@ pub(crate) enum Problem {
         name: String,
     },
     /// The value has the wrong type, is malformed or out of range.
-    #[error("{at}: {key} is {}; expected {expected}", printable(.value))]
+    #[error("{at}: {key} is {}; expected {expected}", shown(.value))]
     BadValue {
         /// The source of the value.
         at: Source,
@@ -155,7 +156,7 @@ pub(crate) enum Problem {
     #[error(
         "{at}: broker.data_dir is {}, which has no broker's data, while the image's {} has; remove the line to go on \
          with that data, or pass --data-dir to start an empty broker",
-        printable(&.configured.to_string_lossy()), printable(&.of_image.to_string_lossy())
+        shown(&.configured.to_string_lossy()), shown(&.of_image.to_string_lossy())
     )]
     DataLeftBehind {
         /// The line of the file.
@@ -198,16 +199,11 @@ impl fmt::Display for InvalidConfig {
 }
 
 /// Prepares a user's text for a message: escapes control characters, and cuts long text.
-fn printable(text: &str) -> String {
-    let mut shown = String::new();
-    for (number, character) in text.chars().enumerate() {
-        match character {
-            _ if number == SHOWN_CHARS_MAX_COUNT => return shown + "…",
-            _ if mq_types::printable::is_unprintable(character) => shown.extend(character.escape_default()),
-            _ => shown.push(character),
-        }
+fn shown(text: &str) -> String {
+    match text.char_indices().nth(SHOWN_CHARS_MAX_COUNT) {
+        Some((end, _)) => format!("{}…", printable(&text[..end])),
+        None => printable(text).into_owned(),
     }
-    shown
 }
 
 fn did_you_mean<'a>(near: impl IntoIterator<Item = &'a String>) -> String {
