@@ -39,6 +39,7 @@ pub struct Output {
 
 impl Output {
     /// Prints `value` as JSON, or else the text made by `for_people`, whose argument says whether to use the wide form.
+    /// Line feeds are kept, so a client's text outside of a table must go through [`printable`].
     pub fn print<T: Serialize>(
         self,
         value: &T,
@@ -68,10 +69,10 @@ impl Output {
     }
 }
 
-/// Prints a message on stderr. Errors are ignored: where nobody reads stderr any more (`2>&1 | head`), `eprintln!`
-/// would panic and leave the work half done.
+/// Prints one line on stderr. A line feed in the message is escaped, or a client's text could forge a line. Errors are
+/// ignored: where nobody reads stderr any more (`2>&1 | head`), `eprintln!` would panic and leave the work half done.
 pub(crate) fn print_message(message: &str) {
-    let _ = writeln!(io::stderr(), "{}", printable_except(message, &['\n']));
+    let _ = writeln!(io::stderr(), "{}", printable(message));
 }
 
 /// Escapes unprintable characters, but for line ends and, if `has_colours`, the sequences that colour a cell.

@@ -67,7 +67,7 @@ impl Session {
         Ok(Session { client, given_endpoints, output, quiet: globals.quiet, verbose: globals.verbose })
     }
 
-    /// Prints a message on stderr, unless `-q` is given.
+    /// Prints one line on stderr, unless `-q` is given.
     pub fn say(&self, message: &str) {
         if !self.quiet {
             print_message(message);

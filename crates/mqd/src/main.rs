@@ -19,6 +19,7 @@ mod signals;
 mod telemetry;
 
 use clap::Parser;
+use mq_types::printable::printable_except;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -48,7 +49,8 @@ fn main() -> ExitCode {
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("mqd: {error:#}");
+            // An error of the configuration has a line for each problem.
+            eprintln!("mqd: {}", printable_except(&format!("{error:#}"), &['\n']));
             ExitCode::FAILURE
         }
     }

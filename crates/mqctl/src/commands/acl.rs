@@ -1,6 +1,7 @@
 //! `mqctl acl`.
 
 use mq_client::v1;
+use mq_types::printable::printable;
 
 use super::auth::{call, report};
 use crate::{
@@ -81,8 +82,9 @@ pub(super) async fn explain(session: &Session, args: AclExplain) -> anyhow::Resu
     let v1::ExplainAccessResponse { allowed, rule } =
         call(session, session.client.explain_access(request)).await?;
     session.output.print(&json::Explanation { allowed, rule: rule.clone().map(json::Rule::from) }, |_| {
-        let why =
-            rule.map_or("no rule allows it".to_owned(), |rule| format!("by the rule {}", rule_text(rule)));
+        let why = rule.map_or("no rule allows it".to_owned(), |rule| {
+            format!("by the rule {}", printable(&rule_text(rule)))
+        });
         format!("{} {} {what}: {why}", args.name, if allowed { "may" } else { "may not" })
     })?;
     Ok(Exit::Ok)

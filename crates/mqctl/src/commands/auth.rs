@@ -4,6 +4,7 @@ use mq_client::{
     ClientError,
     v1::{ErrorReason, Mode, SetModeRequest},
 };
+use mq_types::printable::printable;
 
 use crate::{
     cli::access::Change,
@@ -20,8 +21,10 @@ pub(super) async fn status(session: &Session) -> anyhow::Result<Exit> {
     let status = json::Status::from(session.call(session.client.describe_session()).await?);
     session.output.print(&status, |_| {
         let who = match (&status.user, &status.method, &status.login_error) {
-            (Some(user), Some(method), _) => format!("{user}, by {method}\nroles  {}", listed(&status.roles)),
-            (_, _, Some(error)) => format!("not logged in: {error}"),
+            (Some(user), Some(method), _) => {
+                format!("{}, by {method}\nroles  {}", printable(user), printable(&listed(&status.roles)))
+            }
+            (_, _, Some(error)) => format!("not logged in: {}", printable(error)),
             _ => "not logged in".to_owned(),
         };
         let meaning = match status.mode.as_str() {
@@ -72,9 +75,10 @@ pub(super) async fn call<T>(
     Err(ErrorWithHint { error, hint }.into())
 }
 
-/// Reports a change that has succeeded, or would.
+/// Reports a change that has succeeded, or would. The texts may have several lines, so they quote only the user's arguments.
 pub(super) fn report(session: &Session, change: Change, done: &str, would: &str) -> anyhow::Result<Exit> {
-    session.say(if change.dry_run { would } else { done });
+    let text = if change.dry_run { would } else { done };
+    text.lines().for_each(|line| session.say(line));
     session.output.print_json(&json::Changed { dry_run: change.dry_run, password: None })?;
     Ok(Exit::Ok)
 }

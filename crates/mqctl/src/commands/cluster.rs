@@ -9,7 +9,7 @@ use anyhow::Context;
 use comfy_table::Color;
 use jiff::Timestamp;
 use mq_client::v1::ListPartitionsRequest;
-use mq_types::FindingCode;
+use mq_types::{FindingCode, printable::printable};
 
 use crate::{
     exit::Exit,
@@ -28,6 +28,7 @@ pub(super) async fn info(session: &Session) -> anyhow::Result<Exit> {
     if !session.output.is_json() {
         let json::Cluster { cluster_id, metadata_revision, level, features, .. } = &cluster;
         let features = if features.is_empty() { "none".to_owned() } else { features.join(", ") };
+        let (cluster_id, features) = (printable(cluster_id), printable(&features));
         let controller =
             cluster.controller_leader_id.map_or("no leader".to_owned(), |id| format!("broker {id}"));
         let head = format!(
@@ -75,7 +76,8 @@ async fn watch_health(session: &Session, health: &mut json::Health) -> anyhow::R
         let now = check(session).await.unwrap_or_else(|error| no_answer(&error));
         if now != *health {
             *health = now;
-            session.say(&format!("\n{:.0}", Timestamp::now()));
+            session.say("");
+            session.say(&format!("{:.0}", Timestamp::now()));
             print_health(session, health)?;
         }
     }

@@ -7,6 +7,7 @@ use mq_client::{
     ClientError,
     v1::{ErrorReason, PeekRequest, QueuedRecord, RecordState},
 };
+use mq_types::printable::printable;
 
 use super::{
     cluster::age_text,
@@ -113,11 +114,12 @@ pub(super) async fn list(session: &Session, args: QueueList) -> anyhow::Result<E
 pub(super) async fn describe(session: &Session, args: OneQueue) -> anyhow::Result<Exit> {
     let found = find(session, &args).await?;
     session.output.print(&found, |wide| {
-        let mut parts = vec![format!("topic  {}\ngroup  {}", found.summary.topic, found.summary.group)];
+        let mut parts =
+            vec![format!("topic  {}\ngroup  {}", found.summary.topic, printable(&found.summary.group))];
         parts.push(partitions_text(&found.partitions, wide));
         let notes = found.partitions.iter().filter_map(|of| {
             let note = of.error.as_ref().or(of.obstacle.as_ref())?;
-            Some(format!("partition {} delivers nothing: {note}", of.partition))
+            Some(format!("partition {} delivers nothing: {}", of.partition, printable(note)))
         });
         parts.extend(notes.reduce(|all, next| format!("{all}\n{next}")));
         parts.extend(consumers_text(&found.partitions));

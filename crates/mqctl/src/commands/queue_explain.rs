@@ -1,7 +1,7 @@
 //! `mqctl explain queue`: why nothing is delivered, who holds what, and which records pin the log.
 
 use mq_client::v1::{ErrorReason, PeekRequest, QueuedRecord};
-use mq_types::FindingCode;
+use mq_types::{FindingCode, printable::printable};
 
 use super::{
     cluster::findings_text,
@@ -30,7 +30,7 @@ pub(super) async fn run(session: &Session, args: OneQueue) -> anyhow::Result<Exi
     let explained = Explanation { health, partitions: &found.partitions, oldest_records };
     session.output.print(&explained, |wide| {
         let mut parts = vec![match explained.health.findings.as_slice() {
-            [] => format!("nothing is in the way of the queue of {group} on {topic}"),
+            [] => format!("nothing is in the way of the queue of {} on {topic}", printable(group)),
             findings => findings_text(findings),
         }];
         parts.extend(consumers_text(&found.partitions));

@@ -7,6 +7,7 @@ use mqctl::{
     units::config_value,
 };
 use serde_json::json;
+use tokio::process::Command;
 
 use crate::{
     broker::broker_after,
@@ -129,6 +130,16 @@ async fn no_result_or_message_has_a_bidirectional_character_raw() {
     }
     assert!(mqctl.ok("queue list -o json").await.contains(r"a\u202eb"));
     assert_eq!(mqctl.json("queue list").await[0]["group"], "a\u{202e}b");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_line_feed_in_a_message_begins_no_line() {
+    let (mqctl, _data) = broker_after(&["topic create t -p 1"]).await;
+    let running =
+        mqctl.spawn(Command::new(env!("CARGO_BIN_EXE_mqctl")).args(["produce", "t", "--file", "a\nforged"]));
+    let ran = running.finish().await;
+    let (code, _, said) = outcome(&ran);
+    assert!(code != 0 && said.contains(r"a\nforged") && !said.contains("\nforged"), "{said}");
 }
 
 #[test]
