@@ -3,7 +3,7 @@
 //! Pulls and replies may be lost, and leaders may change. Neither leaves a record locked for a consumer that does not
 //! know of it, and a consumer that is quick keeps its records across a change of the leader.
 
-use super::{Ack, ConsumerId, Presence, Pulled, Role, Token, Tokens, Verdict};
+use super::{Ack, ConsumerId, LOCKS_SEARCHED_PER_MS_COUNT, Presence, Pulled, Role, Token, Tokens, Verdict};
 use std::collections::BTreeMap;
 
 /// One consumer in one partition. Only one pull may be awaited at a time.
@@ -18,6 +18,8 @@ pub struct Holder {
     /// The records and bytes of `held` that use up the consumer's credit.
     used: (u64, u64),
     next_expiry_ms: u64,
+    /// The locks are not searched for expired ones before this time.
+    next_search_ms: u64,
 }
 
 #[derive(Debug)]
@@ -41,6 +43,7 @@ impl Holder {
             held,
             used,
             next_expiry_ms: u64::MAX,
+            next_search_ms: 0,
         }
     }
 
@@ -92,18 +95,19 @@ impl Holder {
 
     /// Forgets the locks that have expired.
     pub fn expire(&mut self, now_ms: u64) {
-        if now_ms < self.next_expiry_ms || mq_types::planted!("credit_lost_when_a_lock_expires") {
+        if now_ms < self.next_expiry_ms() || mq_types::planted!("credit_lost_when_a_lock_expires") {
             return;
         }
+        self.next_search_ms = now_ms + self.held.len() as u64 / LOCKS_SEARCHED_PER_MS_COUNT;
         for (_, mut held) in self.held.extract_if(.., |_, held| held.expires_ms <= now_ms) {
             give_back(&mut self.used, &mut held);
         }
         self.next_expiry_ms = self.held.values().map(|held| held.expires_ms).min().unwrap_or(u64::MAX);
     }
 
-    /// No lock expires before this time.
+    /// [`Holder::expire`] does nothing before this time.
     pub fn next_expiry_ms(&self) -> u64 {
-        self.next_expiry_ms
+        self.next_expiry_ms.max(self.next_search_ms)
     }
 
     /// How many records, and how many bytes, use up the consumer's credit.

@@ -48,3 +48,7 @@ pub const LOCK_SECRETS: Feature = Feature { name: "a lock that cannot be guessed
 pub const PREFETCH_CHANGES: Feature = Feature { name: "a change of prefetch", level: Level::SECOND };
 /// [`Delivery::returns_count`]. An older replica would not count.
 const RETURNS_COUNT: Feature = Feature { name: "the count of a record's returns", level: Level::SECOND };
+
+/// After a search for expired locks, the next one waits a ms for each so many locks. Otherwise locks that expire one by one
+/// would cost the square of their number.
+const LOCKS_SEARCHED_PER_MS_COUNT: u64 = 1_024;

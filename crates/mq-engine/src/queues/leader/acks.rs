@@ -6,7 +6,7 @@
 
 use super::Surroundings;
 use super::queue::Queue;
-use super::taken::{Hold, Lock};
+use super::taken::{Hold, Lock, Outcome, TakenRecord};
 use crate::api::Error;
 use crate::queues::backlog::{END, Status};
 use crate::queues::order::{Change, Deferral};
@@ -55,7 +55,7 @@ impl Queue {
             None => Some(Lock::new(token, 0, 0)).filter(|lock| self.claim(*lock, around)),
         };
         let status = lock.is_none().then(|| backlog.status(offset)).flatten();
-        let is_being_settled = matches!(taken.map(|it| it.hold), Some(Hold::Changing { settles: true, .. }));
+        let is_being_settled = taken.as_ref().and_then(TakenRecord::outcome) == Some(Outcome::Settled);
         match (verdict, lock) {
             (Verdict::Accept | Verdict::Reject, None)
                 if status.is_some_and(|status| !self.takes_late_acks(offset, status)) =>
@@ -99,12 +99,9 @@ impl Queue {
 
     /// Whether a worker may have a token for this record, which is not locked.
     fn takes_late_acks(&self, offset: u64, status: &Status) -> bool {
-        let hold = self.taken.get(offset).map(|taken| taken.hold);
+        let outcome = self.taken.get(offset).and_then(TakenRecord::outcome);
         status.was_delivered
-            || matches!(
-                hold,
-                Some(Hold::Changing { settles: true, .. } | Hold::Changing { ends_delivery: true, .. })
-            )
+            || outcome.is_some_and(Outcome::takes_late_acks)
             || (offset < self.inherited_mark && status.due_ms.is_none())
             || mq_types::planted!("ack_without_a_delivery_counts")
     }
@@ -179,7 +176,7 @@ impl Queue {
         let (mut from, mut count) = (0, 0);
         for (offset, taken) in self.taken.iter() {
             match taken.hold {
-                Hold::Changing { returns: true, .. } => continue,
+                Hold::Changing { outcome: Outcome::Ready { .. }, .. } => continue,
                 // The record may be about to be parked. It is not counted, since most such records are about to end.
                 Hold::Changing { .. } => {
                     around.orders.add(self.id, Change::Purge(only_dead), offset..offset + 1);

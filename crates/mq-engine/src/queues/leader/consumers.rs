@@ -3,8 +3,10 @@
 use super::taken::HeldChange;
 use crate::queues::{ConsumerId, LEASE_MS, Prefetch, Role, Token};
 use mq_types::BrokerId;
+use rangemap::RangeSet;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 pub(super) struct Consumer {
     /// Stands for the consumer in its locks. Never 0.
@@ -20,7 +22,9 @@ pub(super) struct Consumer {
     prefetch: Prefetch,
     /// How many records its waiting pull asks for.
     asked_count: u64,
-    held_count: u64,
+    /// The offsets of its locks.
+    held: RangeSet<u64>,
+    pub(super) held_count: u64,
     held_bytes: u64,
 }
 
@@ -47,6 +51,24 @@ pub(super) enum Receivers {
     Nobody,
 }
 
+/// The credit of the consumers above a priority, summed up while the priorities are served from the highest down.
+pub(super) struct CreditAbove {
+    priority: i32,
+    sum: u64,
+}
+
+impl CreditAbove {
+    pub(super) const HIGHEST: CreditAbove = CreditAbove { priority: i32::MAX, sum: 0 };
+
+    /// Goes down to this priority, and returns the sum. The credit of those that were passed must not have changed.
+    pub(super) fn descend_to(&mut self, priority: i32, consumers: &Consumers) -> u64 {
+        let passed = consumers.credit.range((Bound::Excluded(priority), Bound::Included(self.priority)));
+        self.sum += passed.map(|(_, credit)| credit).sum::<u64>();
+        self.priority = priority;
+        self.sum
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Consumers {
     pub(super) all: BTreeMap<ConsumerId, Consumer>,
@@ -57,6 +79,7 @@ pub(super) struct Consumers {
     subscribers: BTreeSet<(Reverse<i32>, ConsumerId)>,
     /// The sum of the consumers' credit, for each priority that has any.
     credit: BTreeMap<i32, u64>,
+    total_credit: u64,
     /// The subscriber that gets all records if the queue has a single consumer.
     active: Option<ConsumerId>,
     /// The predecessors of that subscriber, which may yet give records back.
@@ -93,6 +116,7 @@ impl Consumers {
                 lease_ends_ms: 0,
                 prefetch: Prefetch::default(),
                 asked_count: 0,
+                held: RangeSet::new(),
                 held_count: 0,
                 held_bytes: 0,
             }
@@ -117,14 +141,18 @@ impl Consumers {
         self.exclusive = self.exclusive.or((role == Role::Exclusive).then_some(id));
     }
 
-    /// Removes a consumer whose pull has ended, and returns its seat.
-    pub(super) fn remove(&mut self, id: ConsumerId) -> u64 {
+    /// Removes a consumer whose pull has ended, and returns the offsets of its locks.
+    pub(super) fn remove(&mut self, id: ConsumerId) -> RangeSet<u64> {
         self.set_role(id, Role::Gone);
         let consumer = self.all.remove(&id).expect("it has just got a role");
         assert_eq!(consumer.credit(), 0, "a consumer that has gone leaves no credit behind");
         self.seats.remove(&consumer.seat);
         self.finishing.remove(&id);
-        consumer.seat
+        consumer.held
+    }
+
+    pub(super) fn in_seat(&self, seat: u64) -> Option<&Consumer> {
+        self.all.get(self.seats.get(&seat)?)
     }
 
     /// Changes a consumer, and keeps the sums of credit in step.
@@ -132,6 +160,7 @@ impl Consumers {
         let Some(consumer) = self.all.get_mut(&id) else { return };
         let before = consumer.credit();
         change(consumer);
+        self.total_credit = self.total_credit + consumer.credit() - before;
         let sum = self.credit.entry(consumer.priority).or_default();
         *sum = *sum + consumer.credit() - before;
         if *sum == 0 {
@@ -159,22 +188,25 @@ impl Consumers {
         self.change(id, |consumer| consumer.asked_count = count.into());
     }
 
-    pub(super) fn count_held(&mut self, HeldChange { seat, count, bytes }: HeldChange) {
+    pub(super) fn count_held(&mut self, HeldChange { seat, offsets, size_bytes, is_gain }: HeldChange) {
         let Some(id) = self.seats.get(&seat).copied() else { return };
         self.change(id, |consumer| {
-            consumer.held_count = consumer.held_count.strict_add_signed(count);
-            consumer.held_bytes = consumer.held_bytes.strict_add_signed(bytes);
+            let count = offsets.end - offsets.start;
+            if is_gain {
+                consumer.held_count += count;
+                consumer.held_bytes += size_bytes;
+                consumer.held.insert(offsets);
+            } else {
+                consumer.held_count = consumer.held_count.strict_sub(count);
+                consumer.held_bytes = consumer.held_bytes.strict_sub(size_bytes);
+                consumer.held.remove(offsets);
+            }
         });
     }
 
     /// How many more records all consumers together could take.
     pub(super) fn credit(&self) -> u64 {
-        self.credit.values().sum()
-    }
-
-    /// The same for those whose priority is higher than this.
-    pub(super) fn credit_above(&self, priority: i32) -> u64 {
-        self.credit.range(priority..).filter(|(own, _)| **own > priority).map(|(_, credit)| credit).sum()
+        self.total_credit
     }
 
     /// Ends the leases of the consumers that are connected to this broker.

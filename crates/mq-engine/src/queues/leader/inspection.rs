@@ -4,7 +4,7 @@ use super::queue::Queue;
 use super::{LOCKS_MAX_COUNT, Surroundings};
 use crate::queues::backlog::Status;
 use crate::queues::{ConsumerSummary, Item, LEASE_MS, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Summary};
-use std::collections::{BTreeMap, BTreeSet};
+
 use std::ops::Range;
 
 /// The most consumers that a description lists.
@@ -49,14 +49,12 @@ impl Queue {
             self.used_at_ms = around.now_ms();
             return self.summary(around);
         }
-        let mut counts = BTreeMap::<u64, u64>::new();
-        self.taken.locks().for_each(|lock| *counts.entry(lock.seat).or_default() += 1);
-        let waiting = BTreeSet::from_iter(self.pulls.iter().filter_map(|pull| pull.consumer));
+        self.count_held();
         let consumers = self.consumers.all.iter().take(CONSUMERS_LISTED_MAX_COUNT).map(|(id, consumer)| {
             ConsumerSummary {
                 label: consumer.label.clone(),
-                locked_count: counts.get(&consumer.seat).copied().unwrap_or(0),
-                is_waiting: waiting.contains(id),
+                locked_count: consumer.held_count,
+                is_waiting: self.pulls.oldest_of(Some(*id)).is_some(),
             }
         });
         let summary = Summary { consumers: consumers.collect(), ..self.summary(around) };
@@ -105,7 +103,7 @@ impl Queue {
             u64::MAX
         });
         let runs = around.backlog(self.id).within(peek.from..end);
-        let labels = BTreeMap::from_iter(self.consumers.all.values().map(|it| (it.seat, it.label.as_str())));
+        let label = |seat| self.consumers.in_seat(seat).map(|it| it.label.clone()).unwrap_or_default();
         let selected = runs.flat_map(|(run, status)| {
             self.select(run, status, selection, around).map(move |at| (at, status))
         });
@@ -117,7 +115,7 @@ impl Queue {
                 attempts: status.attempts,
                 due_ms: status.due_ms,
                 death: status.death.as_deref().cloned(),
-                holder: lock.map(|lock| labels.get(&lock.seat).copied().unwrap_or_default().to_owned()),
+                holder: lock.map(|lock| label(lock.seat)),
             }
         });
         Peeked { items: items.collect() }

@@ -266,7 +266,7 @@ impl Lookahead {
 
     /// The oldest unread offset of a lane, or of all lanes.
     pub(super) fn first_unread(&self, level: Option<u32>) -> u64 {
-        let lanes = self.lanes.iter().filter(|(own, _)| level.is_none_or(|level| level == **own));
+        let lanes = self.lanes.range(level.map_or(0..=u32::MAX, |level| level..=level));
         lanes.map(|(_, lane)| lane.first_unread()).min().unwrap_or(u64::MAX)
     }
 

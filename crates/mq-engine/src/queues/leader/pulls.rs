@@ -3,7 +3,7 @@
 //! No record is delivered before a *mark* above it is committed. So the next leader knows which records may have been
 //! delivered, although locks are not logged.
 
-use super::consumers::Receivers;
+use super::consumers::{CreditAbove, Receivers};
 use super::credit::Moment;
 use super::limits::Later;
 use super::lookahead::{Head, Known};
@@ -19,7 +19,6 @@ use crate::queues::{
     ConsumerId, Delivery, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Reply, Role, Token,
 };
 use mq_types::Index;
-use std::collections::BTreeSet;
 
 /// How long a pull may wait beyond its time for records that are about to be known, in ms.
 const PREPARATION_MS_MAX: u64 = 1_500;
@@ -36,7 +35,7 @@ pub(super) struct WaitingPull {
     pub(super) consumer: Option<ConsumerId>,
     pub(super) priority: i32,
     /// Whether its consumer is no subscriber, and asks for each record. A single consumer does not keep it out.
-    is_of_holder: bool,
+    pub(super) is_of_holder: bool,
     /// That of the prefetch which it has come with.
     pub(super) revision: u64,
     pub(super) records_max: u32,
@@ -168,9 +167,12 @@ impl Queue {
             return;
         }
         consumers.iter().for_each(|consumer| self.end_pull(Some(*consumer), around));
-        let seats = BTreeSet::from_iter(consumers.iter().map(|id| self.consumers.remove(*id)));
-        let held = self.taken.locks().filter(|lock| seats.contains(&lock.seat)).map(|lock| lock.token);
-        for token in Vec::from_iter(held) {
+        self.count_held();
+        let mut held = Vec::from_iter(consumers.iter().flat_map(|id| self.consumers.remove(*id)));
+        held.sort_unstable_by_key(|run| run.start);
+        for offset in held.into_iter().flatten() {
+            let lock = self.taken.get(offset).and_then(|taken| taken.lock());
+            let token = lock.expect("a consumer's offsets are those of its locks").token;
             match have_failed {
                 true => self.fail(token, Some(0), around),
                 false => self.give_back(token.offset, around),
@@ -219,19 +221,24 @@ impl Queue {
         let last_return = if self.config.has_single_consumer { self.last_return } else { Index(0) };
         let is_held_back = now_ms < self.grace_ends_ms || around.applied < self.paused_until.max(last_return);
         let may_deliver = !is_held_back && !self.has_too_many_dead(backlog);
-        let overdue = self.pulls.overdue(now_ms);
-        if !(may_deliver && self.lookahead.available_count() > 0) && overdue.is_empty() {
+        // The pulls to look at even if no record is left for everybody. Idle consumers are not among them.
+        let mut listed = self.pulls.overdue(now_ms);
+        if !(may_deliver && self.lookahead.available_count() > 0) && listed.is_empty() {
             return;
         }
         let receivers = if may_deliver { self.receivers(now_ms) } else { Receivers::Nobody };
-        for (priority, count) in self.pulls.counts_by_priority() {
-            let mut left = self.count_for(priority, receivers, around);
-            let share = left.div_ceil(if receivers == Receivers::All { count } else { 1 });
+        if let Receivers::Only(active) = receivers {
+            listed.extend(self.pulls.beside_single(active));
+        }
+        let (is_for_all, mut above) = (receivers == Receivers::All, CreditAbove::HIGHEST);
+        let mut next = self.pulls.priority_from(Rank::before(i32::MAX));
+        while let Some(priority) = next {
+            let mut left = self.count_for(priority, &mut above, receivers, around);
+            let share = left.div_ceil(if is_for_all { self.pulls.count_of(priority) } else { 1 });
             let mut last = Rank::before(priority);
-            // When no record is left, only the pulls whose deadlines have come can be answered.
-            while let Some(rank) = match left {
-                0 => overdue.range(last.later()).next().copied(),
-                _ => self.pulls.next_after(last),
+            while let Some(rank) = match is_for_all && left > 0 {
+                true => self.pulls.next_after(last),
+                false => listed.range(last.later()).next().copied(),
             } {
                 last = rank;
                 let pull = *self.pulls.get(rank);
@@ -248,11 +255,22 @@ impl Queue {
                     self.answer(rank, pulled, around);
                 }
             }
+            // If this priority had no records and its credit is as it was, the lower ones have none either.
+            next = match is_for_all && last != Rank::before(priority) {
+                true => self.pulls.priority_from(Rank::behind(priority)),
+                false => listed.range(Rank::behind(priority)..).next().map(|rank| rank.priority()),
+            };
         }
     }
 
     /// How many records the pulls of this priority may get: those for which consumers of higher priority have no credit.
-    fn count_for(&mut self, priority: i32, receivers: Receivers, around: &Surroundings<'_>) -> u64 {
+    fn count_for(
+        &mut self,
+        priority: i32,
+        above: &mut CreditAbove,
+        receivers: Receivers,
+        around: &Surroundings<'_>,
+    ) -> u64 {
         let available_count = self.lookahead.available_count();
         match receivers {
             Receivers::Nobody => 0,
@@ -262,7 +280,7 @@ impl Queue {
                 if available_count == 0 {
                     return 0;
                 }
-                let credit = self.consumers.credit_above(priority);
+                let credit = above.descend_to(priority, &self.consumers);
                 let count = match self.config.has_key_order {
                     _ if credit == 0 || mq_types::planted!("priority_only_among_waiting_pulls") => {
                         return available_count;

@@ -5,7 +5,7 @@ use super::consumers::Consumers;
 use super::credit::FreeCredit;
 use super::death_times::DeathTimes;
 use super::lookahead::{Known, Lookahead};
-use super::taken::{Hold, TakenRecords};
+use super::taken::{Hold, Outcome, TakenRecords};
 use super::waiting_pulls::WaitingPulls;
 use crate::api::Error;
 use crate::controller::{QueueConfig, QueueOfTopic};
@@ -230,14 +230,7 @@ impl Queue {
 
     /// Orders a change of a record that is not settled, and takes the record until the order is applied.
     pub(super) fn change(&mut self, offset: u64, change: Change, around: &mut Surroundings<'_>) {
-        let returns = matches!(change, Change::Sort(_) | Change::Defer(Deferral { due_ms: None, .. }));
-        let settles = change == Change::Settle(());
-        let ends_delivery = match &change {
-            Change::Defer(deferral) => deferral.was_delivered,
-            Change::Bury(death) => death.cause().is_failure(),
-            _ => false,
-        };
-        self.hold(offset, Hold::Changing { entry: around.entry, returns, settles, ends_delivery }, around);
+        self.hold(offset, Hold::Changing { entry: around.entry, outcome: Outcome::of(&change) }, around);
         if matches!(change, Change::Defer(Deferral { due_ms: None, .. })) {
             self.last_return = around.entry;
         }

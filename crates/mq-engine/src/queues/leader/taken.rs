@@ -2,7 +2,8 @@
 //! that an order on its way will change.
 
 use super::lookahead::Known;
-use crate::queues::Token;
+use crate::queues::order::{Change, Deferral};
+use crate::queues::{LOCKS_SEARCHED_PER_MS_COUNT, Token};
 use mq_types::{BrokerId, Index};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -29,24 +30,60 @@ impl Lock {
     }
 }
 
-/// How many locks a consumer has got, or lost if that is negative, and the size of their records.
-#[derive(Clone, Copy)]
+/// Consecutive records whose locks a consumer has got or lost.
 pub(super) struct HeldChange {
     pub(super) seat: u64,
-    pub(super) count: i64,
-    pub(super) bytes: i64,
+    pub(super) offsets: Range<u64>,
+    pub(super) size_bytes: u64,
+    pub(super) is_gain: bool,
+}
+
+/// What an order that is not applied yet does to a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// The record will be ready, and counts as ready meanwhile.
+    Ready {
+        ends_delivery: bool,
+    },
+    ParkedOrDead {
+        ends_delivery: bool,
+    },
+    Settled,
+}
+
+impl Outcome {
+    pub(super) fn of(change: &Change) -> Outcome {
+        match *change {
+            Change::Settle(()) => Outcome::Settled,
+            Change::Sort(_) => Outcome::Ready { ends_delivery: false },
+            Change::Defer(Deferral { due_ms: None, was_delivered, .. }) => {
+                Outcome::Ready { ends_delivery: was_delivered }
+            }
+            Change::Defer(Deferral { was_delivered, .. }) => {
+                Outcome::ParkedOrDead { ends_delivery: was_delivered }
+            }
+            Change::Bury(ref death) => Outcome::ParkedOrDead { ends_delivery: death.cause().is_failure() },
+            _ => unreachable!("no other change takes its records"),
+        }
+    }
+
+    /// Whether an ack without a lock counts, whatever the record's status says so far.
+    pub(super) fn takes_late_acks(self) -> bool {
+        match self {
+            Outcome::Ready { ends_delivery } | Outcome::ParkedOrDead { ends_delivery } => ends_delivery,
+            Outcome::Settled => true,
+        }
+    }
 }
 
 /// Why a record is taken.
 #[derive(Clone, Copy)]
 pub(super) enum Hold {
     Locked(Lock),
-    /// Until this entry is applied. With `returns`, the record will be ready then, and counts as ready meanwhile.
+    /// Until this entry is applied.
     Changing {
         entry: Index,
-        returns: bool,
-        settles: bool,
-        ends_delivery: bool,
+        outcome: Outcome,
     },
 }
 
@@ -64,6 +101,8 @@ pub(super) struct TakenRecords {
     pub(super) returning_count: u64,
     /// No lock expires before this time.
     pub(super) next_expiry_ms: Option<u64>,
+    /// The locks are not searched for expired ones before this time.
+    next_search_ms: u64,
     /// What the consumers have not been told yet. Each turn tells them, which is cheaper than a lookup for each record.
     pub(super) held_changes: Vec<HeldChange>,
 }
@@ -95,7 +134,7 @@ impl TakenRecords {
         self.records.range(offsets).filter(|(_, record)| record.lock().is_some()).map(|(offset, _)| *offset)
     }
 
-    pub(super) fn locks(&self) -> impl Iterator<Item = &Lock> {
+    fn locks(&self) -> impl Iterator<Item = &Lock> {
         self.records.values().filter_map(TakenRecord::lock)
     }
 
@@ -136,36 +175,63 @@ impl TakenRecords {
 
     /// The locks that have expired.
     pub(super) fn expired(&mut self, now_ms: u64) -> Vec<Lock> {
-        if self.next_expiry_ms.is_none_or(|next_ms| now_ms < next_ms) {
+        if self.next_expiry_ms.is_none_or(|next_ms| now_ms < next_ms.max(self.next_search_ms)) {
             return Vec::new();
         }
+        self.next_search_ms = now_ms + self.locked_count / LOCKS_SEARCHED_PER_MS_COUNT;
         self.next_expiry_ms = self.locks().map(|lock| lock.expires_ms).filter(|at_ms| *at_ms > now_ms).min();
         self.locks().filter(|lock| lock.expires_ms <= now_ms).copied().collect()
     }
 
     fn count(&mut self, hold: Hold, sign: i64) {
         match hold {
-            Hold::Locked(Lock { seat, size_bytes, .. }) => {
+            Hold::Locked(Lock { seat, size_bytes, token: Token { offset, .. }, .. }) => {
                 self.locked_count = self.locked_count.strict_add_signed(sign);
-                let bytes = sign * i64::from(size_bytes);
+                let (size_bytes, is_gain) = (u64::from(size_bytes), sign > 0);
                 match self.held_changes.last_mut() {
-                    Some(last) if last.seat == seat => {
-                        last.count += sign;
-                        last.bytes += bytes;
+                    _ if seat == 0 => {}
+                    Some(last) if (last.seat, last.is_gain, last.offsets.end) == (seat, is_gain, offset) => {
+                        last.offsets.end += 1;
+                        last.size_bytes += size_bytes;
                     }
-                    _ => self.held_changes.push(HeldChange { seat, count: sign, bytes }),
+                    _ => self.held_changes.push(HeldChange {
+                        seat,
+                        offsets: offset..offset + 1,
+                        size_bytes,
+                        is_gain,
+                    }),
                 }
             }
-            Hold::Changing { returns: true, .. } => {
+            Hold::Changing { outcome: Outcome::Ready { .. }, .. } => {
                 self.returning_count = self.returning_count.strict_add_signed(sign);
             }
-            Hold::Changing { returns: false, .. } => {}
+            Hold::Changing { .. } => {}
         }
     }
 }
 
 impl TakenRecord {
+    pub(super) fn outcome(&self) -> Option<Outcome> {
+        if let Hold::Changing { outcome, .. } = self.hold { Some(outcome) } else { None }
+    }
+
     pub(super) fn lock(&self) -> Option<&Lock> {
         if let Hold::Locked(lock) = &self.hold { Some(lock) } else { None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn locks_that_expire_one_by_one_are_not_searched_for_each() {
+        let (mut taken, count) = (TakenRecords::default(), 8 * LOCKS_SEARCHED_PER_MS_COUNT);
+        for offset in 0..count {
+            let token = Token { offset, ..Token::default() };
+            taken.hold(offset, Hold::Locked(Lock::new(token, 0, offset)), || None);
+        }
+        let found = (0..=16).map(|now_ms| (now_ms, taken.expired(now_ms).len()));
+        assert_eq!(Vec::from_iter(found.filter(|(_, count)| *count > 0)), [(0, 1), (8, 9), (16, 17)]);
     }
 }

@@ -19,6 +19,15 @@ impl Rank {
         Rank { priority: Reverse(priority), arrival: 0 }
     }
 
+    /// A rank behind all pulls of this priority.
+    pub(super) fn behind(priority: i32) -> Rank {
+        Rank { priority: Reverse(priority), arrival: u64::MAX }
+    }
+
+    pub(super) fn priority(self) -> i32 {
+        self.priority.0
+    }
+
     /// The later ranks of the same priority.
     pub(super) fn later(self) -> RangeInclusive<Rank> {
         Rank { arrival: self.arrival + 1, ..self }..=Rank { arrival: u64::MAX, ..self }
@@ -30,6 +39,7 @@ pub(super) struct WaitingPulls {
     by_rank: BTreeMap<Rank, WaitingPull>,
     by_consumer: BTreeSet<(Option<ConsumerId>, Rank)>,
     by_deadline: BTreeSet<(u64, Rank)>,
+    of_holders: BTreeSet<Rank>,
     /// How many pulls have each priority. No count is 0.
     counts: BTreeMap<i32, u64>,
     anonymous_credit: u64,
@@ -58,6 +68,7 @@ impl WaitingPulls {
         let rank = Rank { priority: Reverse(pull.priority), arrival: self.last_arrival };
         self.by_consumer.insert((pull.consumer, rank));
         self.by_deadline.insert((pull.deadline_ms, rank));
+        self.of_holders.extend(pull.is_of_holder.then_some(rank));
         *self.counts.entry(pull.priority).or_default() += 1;
         self.anonymous_credit += pull.anonymous_credit;
         self.by_rank.insert(rank, pull);
@@ -67,6 +78,7 @@ impl WaitingPulls {
         let pull = self.by_rank.remove(&rank).expect("a rank is that of a waiting pull");
         self.by_consumer.remove(&(pull.consumer, rank));
         self.by_deadline.remove(&(pull.deadline_ms, rank));
+        self.of_holders.remove(&rank);
         let count = self.counts.get_mut(&pull.priority).expect("each pull is counted");
         *count -= 1;
         if *count == 0 {
@@ -92,9 +104,19 @@ impl WaitingPulls {
         self.by_deadline.iter().map_while(|&(at_ms, rank)| (at_ms <= now_ms).then_some(rank)).collect()
     }
 
-    /// Each priority with the number of its pulls, the highest first.
-    pub(super) fn counts_by_priority(&self) -> Vec<(i32, u64)> {
-        self.counts.iter().rev().map(|(priority, count)| (*priority, *count)).collect()
+    /// The pulls that may get records while this is the queue's single consumer.
+    pub(super) fn beside_single(&self, active: ConsumerId) -> impl Iterator<Item = Rank> {
+        self.of_holders.iter().copied().chain(self.oldest_of(Some(active)))
+    }
+
+    /// The priority of the first pull from this rank on.
+    pub(super) fn priority_from(&self, rank: Rank) -> Option<i32> {
+        self.by_rank.range(rank..).next().map(|(next, _)| next.priority())
+    }
+
+    /// How many pulls have this priority.
+    pub(super) fn count_of(&self, priority: i32) -> u64 {
+        self.counts.get(&priority).copied().unwrap_or(0)
     }
 
     /// The credit of the pulls without a consumer.

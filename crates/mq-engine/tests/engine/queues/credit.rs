@@ -244,3 +244,35 @@ fn a_holder_gets_records_beside_a_single_consumer_and_nobody_else_does() {
     let get = queue.wait(&mut holder, Role::Holder);
     assert_eq!(queue.got(&mut holder, get), Some(vec![0]));
 }
+
+#[test]
+fn the_credit_of_all_higher_priorities_adds_up_and_a_pull_below_them_ends_on_time() {
+    let mut queue = Queue::with(&[]);
+    let mut lowest = queue.subscribe(1, prefetch(100), -7);
+    let mut low = queue.subscribe(2, prefetch(100), 0);
+    for priority in [1, 2, i32::MAX] {
+        queue.subscribe(10 + priority as u64, prefetch(2), priority);
+    }
+    let (waiting, below) =
+        (queue.wait(&mut low, Role::Subscriber), queue.wait(&mut lowest, Role::Subscriber));
+    queue.send(&[PLAIN; 6]);
+    assert_eq!(queue.got(&mut low, waiting), None);
+    queue.send(&[PLAIN]);
+    assert_eq!((queue.got(&mut low, waiting), queue.got(&mut lowest, below)), (Some(vec![0]), None));
+    queue.broker.pass(3_100);
+    assert_eq!(queue.got(&mut lowest, below), Some(vec![]));
+}
+
+#[test]
+fn a_consumer_that_ends_gives_back_only_the_records_that_it_still_holds() {
+    let mut queue = Queue::with(&[]);
+    let (mut ending, mut other) = (queue.subscribe(1, prefetch(9), 0), queue.subscribe(2, prefetch(9), 0));
+    queue.send(&[PLAIN; 6]);
+    let held = queue.take(&mut ending, 5);
+    queue.ack(Verdict::Accept, &held[1..2]);
+    queue.ack(Verdict::Renew, &held[2..3]);
+    queue.ack(Verdict::Return, &held[3..4]);
+    assert_eq!(offsets(&queue.take(&mut other, 2)), [3, 5]);
+    queue.wait(&mut ending, Role::Gone);
+    assert_eq!(queue.pull_all(), [0, 2, 4]);
+}
