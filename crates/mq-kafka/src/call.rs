@@ -16,8 +16,9 @@ use mq_kafka_wire::{DecodeError, ErrorCode, Request, RequestHeader, Uuid, read_r
 use mq_port::{CallBudget, Connection, ResponsePermit};
 use mq_types::TopicId;
 use mq_types::name::check_topic_name;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Requests with so few elements (topics, partitions, …) need none of the memory that all connections share.
 const FEW_ELEMENTS_COUNT: usize = 16;
@@ -27,8 +28,8 @@ const ELEMENTS_MAX_COUNT: usize = 65_536;
 const ELEMENT_BYTES: usize = 256;
 /// Responses up to this size need none of the shared memory.
 const SMALL_RESPONSE_BYTES: usize = 64 << 10;
-/// When coordinators have replied with so much, the other groups of a request are refused for now.
-const GROUP_REPLIES_BYTES_MAX: usize = 8 << 20;
+/// When a request has gathered so much for its response, its other parts are refused for now.
+const GATHERED_BYTES_MAX: usize = 8 << 20;
 
 /// What the requests of one connection share.
 pub(crate) struct Client {
@@ -86,14 +87,21 @@ pub(crate) struct Call {
     pub(crate) header: RequestHeader,
     /// Permits that are handed over to this are held until the response is sent.
     pub(crate) budget: CallBudget,
-    group_replies_bytes: AtomicUsize,
+    gathered: Mutex<Gathered>,
+}
+
+/// What coordinators and leaders have replied to a request, which is kept while it asks for the next part.
+#[derive(Default)]
+struct Gathered {
+    size_bytes: usize,
+    memory: Option<OwnedSemaphorePermit>,
 }
 
 impl Call {
     pub(crate) fn new(client: Arc<Client>, broker: BrokerSession, header: RequestHeader) -> Call {
         let budget =
             CallBudget::new(Arc::clone(&client.server.pool.response_budget), Arc::clone(&client.connection));
-        Call { client, broker, header, budget, group_replies_bytes: AtomicUsize::new(0) }
+        Call { client, broker, header, budget, gathered: Mutex::default() }
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -122,6 +130,7 @@ impl Call {
     pub(crate) async fn encode<R: Request>(&self, response: R::Response) -> Result<Reply, Fault> {
         let frame = write_response::<R>(self.header.version, self.header.correlation_id, &response);
         drop(response);
+        *self.gathered() = Gathered::default();
         let mut permits = self.budget.take_handed_over();
         if permits.is_empty() && frame.remaining() > SMALL_RESPONSE_BYTES {
             let waiting_bytes = frame.remaining().min(WAITING_RESPONSES_BYTES_MAX) as u32;
@@ -162,15 +171,40 @@ impl Call {
 
     /// Calls a group's coordinator.
     pub(crate) async fn group(&self, request: groups::Request) -> Result<groups::Reply, Refusal> {
-        if self.group_replies_bytes.load(Ordering::Relaxed) > GROUP_REPLIES_BYTES_MAX {
-            return Err(Refusal::new(
-                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-                "ask for fewer groups at once",
-            ));
-        }
+        self.reserve_gathered(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
         let reply = self.broker.call_group(request).await.map_err(for_groups)?;
-        self.group_replies_bytes.fetch_add(reply.encoded_len(), Ordering::Relaxed);
+        self.add_gathered(reply.encoded_len());
         Ok(reply)
+    }
+
+    /// Notes that the request keeps so much more for its response.
+    pub(crate) fn add_gathered(&self, size_bytes: usize) {
+        self.gathered().size_bytes += size_bytes;
+    }
+
+    /// Takes memory for all that is gathered, before the request waits for another part. Without memory, that part is
+    /// refused with `code`: requests that waited for memory while they hold some would block each other.
+    pub(crate) fn reserve_gathered(&self, code: ErrorCode) -> Result<(), Refusal> {
+        let refusal = || Refusal::new(code, "there is no memory for a larger response; ask for less at once");
+        let mut gathered = self.gathered();
+        if gathered.size_bytes > GATHERED_BYTES_MAX {
+            return Err(refusal());
+        }
+        let held_bytes = gathered.memory.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let missing_bytes = gathered.size_bytes.saturating_sub(SMALL_RESPONSE_BYTES + held_bytes);
+        if missing_bytes > 0 {
+            let shared = Arc::clone(&self.client.server.gathered);
+            let more = shared.try_acquire_many_owned(missing_bytes as u32).map_err(|_| refusal())?;
+            match &mut gathered.memory {
+                Some(held) => held.merge(more),
+                None => gathered.memory = Some(more),
+            }
+        }
+        Ok(())
+    }
+
+    fn gathered(&self) -> MutexGuard<'_, Gathered> {
+        self.gathered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Who the client is, as the member of a group.

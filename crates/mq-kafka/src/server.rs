@@ -10,6 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 /// How much of responses that are built already may wait for room in the budget.
 pub(crate) const WAITING_RESPONSES_BYTES_MAX: usize = 64 << 20;
+/// How much of responses may be gathered by requests that wait for their next part.
+const GATHERED_BYTES_MAX: usize = 64 << 20;
 
 /// The options of the front end. The limits on connections and memory are those of its [`Pool`].
 #[derive(Clone, Debug)]
@@ -44,6 +46,8 @@ pub struct Server {
     pub(crate) options: Options,
     /// One permit for each byte of [`WAITING_RESPONSES_BYTES_MAX`].
     pub(crate) waiting_responses: Semaphore,
+    /// One permit for each byte of [`GATHERED_BYTES_MAX`].
+    pub(crate) gathered: Arc<Semaphore>,
     /// Cancelled when no more requests are to be read.
     pub(crate) stopping: CancellationToken,
 }
@@ -55,6 +59,7 @@ impl Server {
             pool,
             options,
             waiting_responses: Semaphore::new(WAITING_RESPONSES_BYTES_MAX),
+            gathered: Arc::new(Semaphore::new(GATHERED_BYTES_MAX)),
             stopping: CancellationToken::new(),
         }
     }

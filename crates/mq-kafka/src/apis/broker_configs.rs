@@ -41,7 +41,8 @@ pub(super) fn values_set(image: &Image, broker: Option<BrokerId>, name: &str) ->
 fn find_broker(image: &Image, name: &str) -> Result<Option<BrokerId>, Refusal> {
     match name.parse().map(BrokerId) {
         _ if name.is_empty() => Ok(None),
-        Ok(broker) if image.brokers.contains_key(&broker) => Ok(Some(broker)),
+        // One spelling only. With "01", "001" and so on, a request could have a broker described thousands of times.
+        Ok(broker) if image.brokers.contains_key(&broker) && broker.0.to_string() == name => Ok(Some(broker)),
         _ => Err(refused(format_args!("there is no broker {name:.64}"))),
     }
 }

@@ -31,6 +31,8 @@ const MAGIC_AT: usize = 16;
 const KIP_890_VERSION: i16 = 12;
 /// How many faulty records of a batch are named.
 const RECORD_ERRORS_MAX_COUNT: usize = 256;
+/// How many are named in one response. They are many times larger than the compressed batches that they are in.
+const RESPONSE_RECORD_ERRORS_MAX_COUNT: usize = 4 * RECORD_ERRORS_MAX_COUNT;
 /// Some clients send a timeout of 0, or less.
 const TIMEOUT_MS_MIN: u64 = 1_000;
 /// A batch is copied if its request is so many times larger. The broker counts only the batch, and may keep it long.
@@ -94,11 +96,12 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
     let (acks, throttle_time_ms) = (request.acks, whole_ms(pause.min(QUOTA_PAUSE_MAX)));
     let reply = Box::pin(async move {
         let mut responses = Vec::with_capacity(topics.len());
+        let mut errors_left = RESPONSE_RECORD_ERRORS_MAX_COUNT;
         for (mut response, batches) in topics {
             for (index, identity, submitted) in batches {
                 let resolved = submitted.as_ref().ok().map(|it| Arc::clone(&it.partition.topic));
                 let answer = match (&terms, submitted) {
-                    (Ok(terms), Ok(submitted)) => respond(&call, terms, submitted).await,
+                    (Ok(terms), Ok(submitted)) => respond(&call, terms, submitted, &mut errors_left).await,
                     (Err(refusal), _) => refused(refusal.clone()),
                     (_, Err(refusal)) => refused(refusal),
                 };
@@ -279,7 +282,13 @@ fn note_answer(call: &Call, batch: SentBatch<'_>, code: ErrorCode) {
     }
 }
 
-async fn respond(call: &Call, terms: &Terms, submitted: Submitted) -> PartitionProduceResponse {
+/// `errors_left` is how many more faulty records the response may name.
+async fn respond(
+    call: &Call,
+    terms: &Terms,
+    submitted: Submitted,
+    errors_left: &mut usize,
+) -> PartitionProduceResponse {
     use ErrorReason::{DuplicateSequence, OutOfOrderSequence, UnknownProducer};
     let Submitted { partition, queued, batch } = submitted;
     let mut record_errors = Vec::new();
@@ -289,7 +298,8 @@ async fn respond(call: &Call, terms: &Terms, submitted: Submitted) -> PartitionP
             Box::pin(resume(call, terms, &partition, &batch, error)).await
         }
         Err(error) => {
-            record_errors = records_without_key(&batch, &error);
+            record_errors = records_without_key(&batch, &error, RECORD_ERRORS_MAX_COUNT.min(*errors_left));
+            *errors_left -= record_errors.len();
             Err(refusal_of(error))
         }
     };
@@ -321,13 +331,13 @@ async fn respond(call: &Call, terms: &Terms, submitted: Submitted) -> PartitionP
 }
 
 /// Clients tell the application which records were at fault, and that the others can be sent again.
-fn records_without_key(batch: &Batch, error: &Error) -> Vec<BatchIndexAndErrorMessage> {
+fn records_without_key(batch: &Batch, error: &Error, count_max: usize) -> Vec<BatchIndexAndErrorMessage> {
     // Only a batch that has passed validation is refused for its keys, so its decompressed size is within the limit.
     let is_refused_for_keys = error.metadata().get("field").is_some_and(|field| field == "key");
     let records = is_refused_for_keys.then(|| batch.records(usize::MAX)).into_iter().flatten().flatten();
     let faulty = (0..).zip(records).filter(|(_, record)| record.as_ref().is_ok_and(|it| it.key.is_none()));
     let named = |(batch_index, _)| BatchIndexAndErrorMessage { batch_index, batch_index_error_message: None };
-    faulty.take(RECORD_ERRORS_MAX_COUNT).map(named).collect()
+    faulty.take(count_max).map(named).collect()
 }
 
 async fn append_time_ms(call: &Call, partition: &ResolvedPartition, offset: i64) -> i64 {

@@ -61,7 +61,9 @@ pub(super) async fn describe_producers(
     for asked in request.topics {
         let (topic, mut partitions) = (call.topic(&asked.name), Vec::new());
         for partition_index in asked.partition_indexes {
-            let found = match check_room(items_count).and_then(|()| partition_of(&topic, partition_index)) {
+            let room =
+                check_room(items_count).and_then(|()| call.reserve_gathered(ErrorCode::REQUEST_TIMED_OUT));
+            let found = match room.and_then(|()| partition_of(&topic, partition_index)) {
                 Ok(partition) => call.broker.describe_producers(&partition).await.map_err(Refusal::from),
                 Err(refusal) => Err(refusal),
             };
@@ -75,6 +77,7 @@ pub(super) async fn describe_producers(
                 current_txn_start_offset: it.open_from.map_or(-1, Offset::as_i64),
             }));
             items_count += active_producers.len();
+            call.add_gathered(size_of_val(active_producers.as_slice()));
             partitions.push(PartitionResponse {
                 partition_index,
                 error_code,
@@ -95,6 +98,7 @@ pub(super) async fn describe_transactions(
     for transactional_id in request.transactional_ids {
         let found = async {
             check_room(items_count)?;
+            call.reserve_gathered(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
             let found = call.broker.describe_transaction(&transactional_id).await.map_err(for_groups)?;
             found.ok_or_else(|| {
                 Refusal::new(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND, "there is no such transactional id")
@@ -104,6 +108,7 @@ pub(super) async fn describe_transactions(
         let (error_code, TransactionDescription { info, partitions, .. }) =
             (code_of(&found), found.unwrap_or_default());
         items_count += partitions.len();
+        call.add_gathered(size_of_val(partitions.as_slice()));
         let topics = partitions.chunk_by(|one, next| one.topic() == next.topic()).filter_map(|keys| {
             let topic = call.topic_by("", Uuid(keys[0].topic().0)).ok()?.name.clone();
             Some(TopicData { topic, partitions: keys.iter().map(|key| key.partition().0 as i32).collect() })

@@ -298,6 +298,15 @@ async fn a_compacted_topic_names_the_records_that_lack_a_key() {
     let response = running.connect().await.try_produce(&request).await;
     let named = Vec::from_iter(response.record_errors.iter().map(|error| error.batch_index));
     assert_eq!((response.error_code, named), (ErrorCode::INVALID_RECORD, vec![0, 2]));
+
+    // A response names 256 records of a batch, and 1,024 in all.
+    let mut request = produce_request(0, builder(b"x", &[1; 300]).finish(Compression::Zstd).to_bytes());
+    let batches = &mut request.topic_data[0].partition_data;
+    *batches = vec![batches[0].clone(); 6];
+    let answers = running.connect().await.call_in(12, &request).await.responses.remove(0).partition_responses;
+    assert!(answers.iter().all(|answer| answer.error_code == ErrorCode::INVALID_RECORD));
+    let named_counts = Vec::from_iter(answers.iter().map(|answer| answer.record_errors.len()));
+    assert_eq!(named_counts, [256, 256, 256, 256, 0, 0]);
 }
 
 #[tokio::test]
