@@ -8,7 +8,7 @@
 mod amqp;
 #[path = "../../../crates/mq-amqp/tests/amqp/client.rs"]
 #[allow(dead_code, clippy::unwrap_used, reason = "the tests of mq-amqp use all of it")]
-mod amqp_client;
+pub(crate) mod amqp_client;
 mod disks;
 mod final_logs;
 mod group;
@@ -16,7 +16,7 @@ mod history;
 mod judged;
 #[path = "../../../crates/mq-kafka/tests/port/client.rs"]
 #[allow(dead_code, reason = "the tests of mq-kafka use all of it")]
-mod kafka_client;
+pub(crate) mod kafka_client;
 mod links;
 mod numbered_lines;
 mod processes;

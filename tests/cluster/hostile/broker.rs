@@ -9,8 +9,8 @@ use mq_tests::process::{Mqd, command, free_address, scratch};
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 
-const MIB: u64 = 1 << 20;
-const KIB: u64 = 1 << 10;
+pub(crate) const MIB: u64 = 1 << 20;
+pub(crate) const KIB: u64 = 1 << 10;
 pub(crate) const REQUEST_BYTES_MAX: u64 = 4 * MIB;
 pub(crate) const DECOMPRESSED_BYTES_MAX: u64 = 16 * MIB;
 pub(crate) const CONNECTIONS_MAX: u64 = 100;
@@ -19,6 +19,16 @@ pub(crate) const FOLLOWED_PARTITIONS_MAX: u64 = 10_000;
 const PRODUCE_BYTES_MAX: u64 = 32 * MIB;
 const RESPONSES_BYTES_MAX: u64 = 32 * MIB;
 const WINDOWS_BYTES_MAX: u64 = 32 * MIB;
+pub(crate) const LIMITS: [(&str, u64); 8] = [
+    ("limits.request_bytes_max", REQUEST_BYTES_MAX),
+    ("limits.decompressed_bytes_max", DECOMPRESSED_BYTES_MAX),
+    ("limits.produce_inflight_bytes_max", PRODUCE_BYTES_MAX),
+    ("limits.responses_bytes_max", RESPONSES_BYTES_MAX),
+    ("limits.windows_bytes_max", WINDOWS_BYTES_MAX),
+    ("limits.connections_max", CONNECTIONS_MAX),
+    ("limits.calls_max", CALLS_MAX),
+    ("limits.followed_partitions_max", FOLLOWED_PARTITIONS_MAX),
+];
 /// Records that the topic has at the beginning.
 pub(crate) const LOG_RECORDS: u8 = 16;
 /// How long a well-behaved client may wait for a response during an attack. After 30 s, silent attackers lose their
@@ -28,7 +38,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(25);
 /// broker closes about five of at most twenty.
 const FETCH_ATTEMPTS_MAX: usize = 8;
 
-/// The most memory that clients can make the broker take, as docs/operate/sizing.md states it, without groups.
+/// The part of the bound in docs/operate/sizing.md that gRPC's producers and readers can use.
 fn bound_bytes() -> u64 {
     let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
     128 * MIB
@@ -48,49 +58,54 @@ pub(crate) struct Broker {
     pub(crate) mqd: Mqd,
     pub(crate) channel: Channel,
     produced: i64,
+    bound_bytes: u64,
     _dir: tempfile::TempDir,
 }
 
 impl Broker {
     /// Starts a broker whose topic "t" has 8 MiB of records.
     pub(crate) async fn start() -> Broker {
+        Broker::start_with(&LIMITS, bound_bytes(), &[("MQ__LIMITS__HANDSHAKE_TIMEOUT", "4s")]).await
+    }
+
+    /// As [`Broker::start`], with other limits, their bound, and further variables. Of two limits the later one holds.
+    pub(crate) async fn start_with(
+        limits: &[(&str, u64)],
+        bound_bytes: u64,
+        variables: &[(&str, &str)],
+    ) -> Broker {
         let dir = scratch();
         let data = dir.path().join("data");
         let (grpc, admin) = (free_address(), free_address());
         let mut command = command(&data, grpc, admin);
-        for (key, value) in [
-            ("REQUEST_BYTES_MAX", REQUEST_BYTES_MAX),
-            ("DECOMPRESSED_BYTES_MAX", DECOMPRESSED_BYTES_MAX),
-            ("PRODUCE_INFLIGHT_BYTES_MAX", PRODUCE_BYTES_MAX),
-            ("RESPONSES_BYTES_MAX", RESPONSES_BYTES_MAX),
-            ("WINDOWS_BYTES_MAX", WINDOWS_BYTES_MAX),
-            ("CONNECTIONS_MAX", CONNECTIONS_MAX),
-            ("CALLS_MAX", CALLS_MAX),
-            ("FOLLOWED_PARTITIONS_MAX", FOLLOWED_PARTITIONS_MAX),
-        ] {
-            command.env(format!("MQ__LIMITS__{key}"), value.to_string());
+        for (key, value) in limits {
+            command.env(format!("MQ__{}", key.replace('.', "__").to_uppercase()), value.to_string());
         }
-        command.env("MQ__LIMITS__HANDSHAKE_TIMEOUT", "4s");
+        command.envs(variables.iter().copied());
         let mqd = Mqd::start_by(command, &data, grpc, admin);
         let channel = mqd.channel().await;
-        let mut broker = Broker { mqd, channel, produced: 0, _dir: dir };
-        let request = v1::CreateTopicRequest { topic: "t".to_owned(), ..Default::default() };
-        broker.admin().create_topic(request).await.expect("the topic is created");
+        let mut broker = Broker { mqd, channel, produced: 0, bound_bytes, _dir: dir };
+        broker.create_topic("t", 1).await;
         for _ in 0..LOG_RECORDS {
             broker.produce(vec![7; 512 << 10]).await;
         }
         broker
     }
 
-    pub(crate) fn admin(&self) -> AdminServiceClient<Channel> {
+    pub(crate) async fn create_topic(&self, topic: &str, partition_count: i32) {
+        let request =
+            v1::CreateTopicRequest { topic: topic.to_owned(), partition_count, ..Default::default() };
         AdminServiceClient::new(self.channel.clone())
+            .create_topic(request)
+            .await
+            .expect("the topic is created");
     }
 
     pub(crate) fn producer(&self) -> ProducerServiceClient<Channel> {
         ProducerServiceClient::new(self.channel.clone())
     }
 
-    async fn produce(&mut self, value: Vec<u8>) {
+    pub(crate) async fn produce(&mut self, value: Vec<u8>) {
         let record = v1::Record { value: Some(value.into()), ..Default::default() };
         let response = self.answer(self.producer().produce(produce(vec![record]))).await;
         assert_eq!(response.expect("it is appended").into_inner().partitions[0].base_offset, self.produced);
@@ -130,7 +145,7 @@ impl Broker {
         let begun = Instant::now();
         self.produce(b"good".to_vec()).await;
         assert_eq!(self.fetch_last().await.value(), b"good", "{attack}");
-        let (peak, bound) = (self.mqd.memory_peak_bytes(), bound_bytes());
+        let (peak, bound) = (self.mqd.memory_peak_bytes(), self.bound_bytes);
         mq_tests::print_always(&format!(
             "{attack}: peak {} MiB of {} MiB, a good client waited {} ms",
             peak / MIB,

@@ -1,9 +1,17 @@
 //! Attacks from outside. Whatever a client sends or refuses to receive, the broker's memory stays below the bound that
 //! docs/operate/sizing.md states, and a well-behaved client is served.
+//!
+//! The tests in this file are for gRPC's transport, produce and fetch. `all_ports` adds Kafka, AMQP, groups and queues.
 
+mod all_ports;
+mod amqp;
 mod attacker;
 mod broker;
+mod groups;
+mod kafka;
+mod manual;
 mod payloads;
+mod queues;
 
 use attacker::{
     Attacker, CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS,

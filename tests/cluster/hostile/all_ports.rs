@@ -1,0 +1,198 @@
+//! Badly behaved clients on all three ports at once, against a broker whose memory the kernel caps at the stated bound.
+//!
+//! First the clients fill what the broker keeps: groups, queues and transactions. Then they add responses that nobody
+//! reads, requests that never end, and connections. That order is needed, since unfinished requests keep others out.
+//! Each load goes on until the broker refuses it, so one that has no limit ends at the cap.
+//!
+//! `MQ_HOSTILE_SCALE=32` fills all coordinators instead of one, and all locks of a partition.
+
+use super::attacker::Attacker;
+use super::broker::{Broker, LIMITS, LOG_RECORDS, MIB};
+use super::{amqp, groups, kafka, manual, queues, read_nothing, write_slowly};
+use crate::chaos::kafka_client;
+use mq_tests::print_always;
+use mq_tests::process::free_address;
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use std::any::Any;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+const CONNECTIONS_MAX: u64 = 256;
+pub(crate) const CALLS_MAX: u64 = 500;
+pub(crate) const FOLLOWED_PARTITIONS_MAX: u64 = 1_500;
+pub(crate) const MEMBERS_MAX: u64 = 50;
+const FURTHER_LIMITS: [(&str, u64); 5] = [
+    ("limits.connections_max", CONNECTIONS_MAX),
+    ("limits.calls_max", CALLS_MAX),
+    ("limits.followed_partitions_max", FOLLOWED_PARTITIONS_MAX),
+    ("groups.members_max", MEMBERS_MAX),
+    ("compaction.key_map_bytes", MIB),
+];
+/// How long a stage may take at scale 1. This only ends a hung test.
+const STAGE_TIME_MAX: Duration = Duration::from_secs(240);
+
+/// The broker as the clients see it.
+pub(crate) struct Target<'test> {
+    pub(crate) broker: &'test Broker,
+    pub(crate) kafka: SocketAddr,
+    pub(crate) amqp: SocketAddr,
+    pub(crate) scale: u32,
+}
+
+/// What badly behaved clients have done. Their connections stay open until this is dropped.
+#[derive(Default)]
+pub(crate) struct Load {
+    /// The bytes that they have sent, announced, or asked for and not read.
+    offered_bytes: u64,
+    clients: Vec<Box<dyn Any>>,
+}
+
+impl Load {
+    /// Prints what the clients have reached.
+    pub(crate) fn new(reached: &str, offered_bytes: u64, clients: impl Any) -> Load {
+        print_always(&format!("{reached} ({} MiB offered)", offered_bytes / MIB));
+        Load { offered_bytes, clients: vec![Box::new(clients)] }
+    }
+
+    pub(crate) fn and(mut self, mut other: Load) -> Load {
+        self.offered_bytes += other.offered_bytes;
+        self.clients.append(&mut other.clients);
+        self
+    }
+}
+
+/// A short pause between two looks at the broker.
+pub(crate) async fn pause() {
+    tokio::time::sleep(Duration::from_millis(50)).await;
+}
+
+impl Target<'_> {
+    async fn stage<T>(&self, what: &str, stage: impl Future<Output = T>) -> T {
+        let done = tokio::time::timeout(STAGE_TIME_MAX * self.scale, Box::pin(stage)).await;
+        let done = done.unwrap_or_else(|_| panic!("{what}: no end; log:\n{}", self.broker.mqd.log()));
+        print_always(&format!("{what}: peak {} MiB", self.broker.mqd.memory_peak_bytes() / MIB));
+        done
+    }
+
+    async fn fill_state(&self) -> Load {
+        // Receivers and consumers share the followed partitions, and the receivers are to reach the limit on calls.
+        let waiting = async { queues::waiting_receivers(self).await.and(amqp::many_consumers(self).await) };
+        let on_amqp = async {
+            let unacked = amqp::unacknowledged_deliveries(self).await;
+            unacked.and(amqp::open_transactions(self).await).and(amqp::announced_messages(self).await)
+        };
+        let on_kafka =
+            async { kafka::swelling_requests(self).await.and(kafka::swelling_batches(self).await) };
+        let in_groups =
+            async { groups::fill_coordinators(self).await.and(groups::repeated_offsets(self).await) };
+        let loads = tokio::join!(waiting, on_amqp, on_kafka, in_groups, queues::locks_and_delays(self));
+        <[Load; 5]>::from(loads).into_iter().fold(Load::default(), Load::and)
+    }
+
+    async fn read_nothing(&self) -> Load {
+        const CONNECTIONS: usize = 6;
+        const CALLS: usize = 15;
+        let mut readers = Vec::new();
+        for number in 0..CONNECTIONS {
+            readers.push(read_nothing(self.broker.mqd.grpc, [0, 1, (1 << 31) - 1][number % 3], CALLS).await);
+        }
+        let offered_bytes = (CONNECTIONS * CALLS) as u64 * u64::from(LOG_RECORDS) * MIB / 2;
+        let load = Load::new("gRPC: responses that are never read", offered_bytes, readers);
+        let load = load.and(kafka::unread_fetches(self).await).and(amqp::unread_deliveries(self).await);
+        while !self.broker.mqd.log().contains("it does not receive its responses") {
+            pause().await;
+        }
+        load
+    }
+
+    async fn finish_nothing(&self) -> Load {
+        let mut writers = Vec::new();
+        for _ in 0..4 {
+            writers.push(write_slowly(self.broker.mqd.grpc, 4).await);
+        }
+        let load = Load::new("gRPC: requests that never end", 4 * 4 * super::REQUEST_BYTES_MAX, writers);
+        load.and(amqp::unfinished_handshakes_and_messages(self).await)
+            .and(kafka::unfinished_requests(self).await)
+    }
+
+    async fn take_all_connections(&self) -> Load {
+        let mut open = Vec::new();
+        loop {
+            let (address, greeting) = match open.len() % 2 {
+                0 => (self.kafka, kafka::greeting()),
+                _ => (self.amqp, mq_amqp_wire::PROTOCOL_HEADER.to_vec()),
+            };
+            let mut client = Attacker::connect(address).await;
+            if !(client.send(&greeting).await && client.is_answered().await) {
+                return Load::new(&format!("{} more connections, then none", open.len()), 0, open);
+            }
+            open.push(client);
+            assert!(open.len() as u64 <= CONNECTIONS_MAX, "more connections than there are places");
+        }
+    }
+}
+
+/// Lets no allocation of the broker succeed beyond `bytes`, so that it aborts. The kernel counts all writable memory,
+/// resident or not.
+fn cap_memory(broker: &Broker, bytes: u64) {
+    let pid = Pid::from_raw(broker.mqd.id().cast_signed()).expect("a process id is not 0");
+    match prlimit(Some(pid), Resource::Data, Rlimit { current: Some(bytes), maximum: Some(bytes) }) {
+        Ok(_) => print_always(&format!("the broker's memory is capped at {} MiB", bytes / MIB)),
+        Err(error) => print_always(&format!("skipped: the cap on memory, since prlimit fails here: {error}")),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hostile_load_on_all_ports_stays_below_the_stated_bound_and_loses_nothing() {
+    let scale = std::env::var("MQ_HOSTILE_SCALE").map_or(1, |scale| scale.parse().expect("a whole number"));
+    let limits = [&LIMITS[..], &FURTHER_LIMITS].concat();
+    let coordinators_bytes = u64::from(groups::filled_count(scale)) * manual::COORDINATOR_BYTES;
+    let bound_bytes = manual::bound_bytes(&limits) + coordinators_bytes;
+    let (kafka, amqp) = (free_address(), free_address());
+    let (kafka_listen, amqp_listen) = (kafka.to_string(), amqp.to_string());
+    let variables = [
+        ("MQ__KAFKA__LISTEN", kafka_listen.as_str()),
+        ("MQ__AMQP__LISTEN", amqp_listen.as_str()),
+        ("MQ__LIMITS__HANDSHAKE_TIMEOUT", "5m"),
+        // The allocator would reserve a GiB at a time, which the cap counts as used.
+        ("MIMALLOC_ARENA_RESERVE", "64MiB"),
+    ];
+    let mut broker = Broker::start_with(&limits, bound_bytes, &variables).await;
+    cap_memory(&broker, bound_bytes);
+    broker.create_topic("orders", 1).await;
+    let (mut kafka_client, mut amqp_client) =
+        (kafka_client::Client::connect(kafka).await, amqp::open(amqp).await);
+
+    let target = Target { broker: &broker, kafka, amqp, scale };
+    target
+        .stage("well-behaved clients", async {
+            groups::commit_first_offsets(&target).await;
+            amqp::fill_stream(&mut amqp_client).await;
+        })
+        .await;
+    let load = target.stage("groups, queues and transactions", target.fill_state()).await;
+    let load = load.and(target.stage("unread responses", target.read_nothing()).await);
+    let load = load.and(target.stage("unfinished requests", target.finish_nothing()).await);
+    let load = load.and(target.stage("connections", target.take_all_connections()).await);
+    let offered_bytes = load.offered_bytes;
+    assert!(
+        offered_bytes >= 3 * bound_bytes,
+        "{offered_bytes} bytes are too little to test a bound of {bound_bytes}"
+    );
+
+    let batch = kafka_client::batch(b"meanwhile");
+    let offset = target.stage("a small request meanwhile", kafka_client.produce(0, &batch)).await;
+    broker.produce(b"meanwhile".to_vec()).await;
+    drop(load);
+
+    let target = Target { broker: &broker, kafka, amqp, scale };
+    target
+        .stage("afterwards", async {
+            kafka::check_kept(&mut kafka_client, offset, &batch).await;
+            amqp::check_kept(&target, &mut amqp_client).await;
+            groups::check_kept(&target).await;
+            queues::check_kept(&target).await;
+        })
+        .await;
+    broker.check_serves(&format!("all ports, {} MiB offered", offered_bytes / MIB)).await;
+}
