@@ -21,6 +21,11 @@ macro_rules! methods {
         }
 
         impl Method {
+            /// Every method, with empty fields.
+            pub fn all() -> Vec<Method> {
+                vec![$(Method::$variant { $($($field: <$kind>::default()),*)? }),*]
+            }
+
             /// The class, and the number in it.
             pub fn id(&self) -> (u16, u16) {
                 match self {

@@ -1,6 +1,8 @@
 //! Starts brokers in the process of a test, on the real disk and on loopback. A test adds the front end that it needs.
 //! Tests of whole processes use `mq-tests` instead.
 
+pub mod permissions;
+
 use futures::future::{LocalBoxFuture, join_all};
 use mq_broker::{Broker, Limits, Options, PartitionView, Session};
 use mq_types::{BrokerId, QuorumId};

@@ -9,6 +9,7 @@ mod connections;
 mod consuming;
 mod dead_letters;
 mod logins;
+mod permissions;
 mod prefetch;
 mod publishing;
 mod replies;

@@ -10,6 +10,7 @@ mod forgotten;
 mod group_tools;
 mod groups;
 mod logins;
+mod permissions;
 mod records;
 mod running;
 mod share_groups;
