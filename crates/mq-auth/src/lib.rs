@@ -5,6 +5,7 @@
 //! `certificate_rules`), `sasl` (the same for Kafka and AMQP), `connection` (remembers logins), `audit`, `quota`. The
 //! users and rules themselves are part of the cluster's metadata, in `mq-engine`.
 
+mod acting_user;
 mod address;
 mod audit;
 mod authority;

@@ -99,7 +99,10 @@ impl Policy {
                 Err("the key of its token was withdrawn")
             }
             (Proof::Token(token), _) => Ok(Rights { token: Some(token.load_full()), ..rights }),
-            (_, None) => Err("its user was deleted"),
+            (Proof::Recorded { token: Some(token), is_deleted: false }, _) => {
+                Ok(Rights { token: Some(Arc::clone(token)), ..rights })
+            }
+            (Proof::Recorded { is_deleted: true, .. }, _) | (_, None) => Err("its user was deleted"),
             (Proof::Password { salt }, Some(user)) if user.salt.as_ref() != Some(salt) => {
                 Err("its password was changed")
             }

@@ -49,6 +49,8 @@ pub(crate) enum Proof {
     Certificate { expires_at_ms: i64 },
     /// The newest token that the client has shown. All copies of its session see a renewal.
     Token(ArcSwap<Token>),
+    /// What was stored of an earlier login: see [`Session::acting_for`].
+    Recorded { token: Option<Arc<Token>>, is_deleted: bool },
 }
 
 /// What a verified token says.
@@ -65,7 +67,7 @@ impl Login {
     /// When the token or the certificate expires, in ms since the Unix epoch.
     pub(crate) fn expires_at_ms(&self) -> Option<i64> {
         match &self.proof {
-            Proof::Password { .. } => None,
+            Proof::Password { .. } | Proof::Recorded { .. } => None,
             Proof::Certificate { expires_at_ms } => Some(*expires_at_ms),
             Proof::Token(token) => Some(token.load().expires_at_ms),
         }
@@ -143,7 +145,7 @@ impl Session {
             (_, Some(Proof::Password { .. })) => Some("password"),
             (_, Some(Proof::Certificate { .. })) => Some("certificate"),
             (_, Some(Proof::Token(_))) => Some("token"),
-            (_, None) => None,
+            (_, Some(Proof::Recorded { .. }) | None) => None,
         }
     }
 

@@ -119,6 +119,7 @@ pub(crate) fn own_findings(inner: &Inner) -> Vec<Finding> {
     own.chain(inner.security.findings(broker))
         .chain(peers.filter_map(|peer| check_peer(broker, peer)))
         .chain(partitions)
+        .chain(inner.paused_dead_letter_findings(&image))
         .take(FINDINGS_MAX)
         .collect()
 }

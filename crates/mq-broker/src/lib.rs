@@ -73,8 +73,8 @@ pub use options::{FatalError, FatalHook, Limits, Options, Settings, StartError, 
 pub use peers::PeerStatus;
 pub use produce::QueuedBatch;
 pub use queueing::{
-    Credit, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SharedCredit, SubscribeOptions,
-    Subscription,
+    Credit, DeadLetterRoute, DeadLetterTarget, Locked, QueueDefaults, QueuePartition, ResolvedQueue,
+    SharedCredit, SubscribeOptions, Subscription,
 };
 pub use session::{BrokerSession, Enlisted, FoundRecord};
 pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};

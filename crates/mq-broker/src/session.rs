@@ -7,6 +7,7 @@
 //! returns a `Result` can therefore also fail with UNAUTHENTICATED, SESSION_EXPIRED or FORBIDDEN.
 
 mod access;
+mod dead_letters;
 mod groups;
 mod permissions;
 mod queues;

@@ -11,12 +11,12 @@ use std::time::Duration;
 type Arguments = Vec<(&'static str, Value)>;
 
 /// Dead letters go to this queue.
-fn to(queue: &str, more: &[(&'static str, Value)]) -> Arguments {
+pub(crate) fn to(queue: &str, more: &[(&'static str, Value)]) -> Arguments {
     let own = [("x-dead-letter-exchange", "".into()), ("x-dead-letter-routing-key", queue.into())];
     [&own, more].concat()
 }
 
-fn full(overflow: &str, length: i32) -> Arguments {
+pub(crate) fn full(overflow: &str, length: i32) -> Arguments {
     vec![("x-overflow", overflow.into()), ("x-max-length", Value::I32(length))]
 }
 
@@ -28,12 +28,12 @@ pub(crate) fn with_headers(headers: &[(&str, Value)]) -> Properties {
     Properties { headers: Some(headers.iter().cloned().collect()), ..Properties::default() }
 }
 
-async fn pause() {
+pub(crate) async fn pause() {
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
 
 /// Waits for a message, and gets it.
-async fn next(client: &mut Client, queue: &str) -> Delivery {
+pub(crate) async fn next(client: &mut Client, queue: &str) -> Delivery {
     within(async {
         while client.count(queue).await == 0 {
             pause().await;
@@ -101,6 +101,45 @@ async fn a_message_that_is_published_again_begins_a_new_history() {
     }
     client.send_message(&publish("", "work", false), &properties, b"job");
     assert_eq!(next(&mut client, "work").await.properties, properties);
+}
+
+async fn set_dead_letter_topic(running: &Running, queue: &str, target: &str) {
+    let set = [("dead.letter.topic".to_owned(), target.to_owned())];
+    running.local().configure_queue(queue, "amqp", set.into(), Vec::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_cycle_through_dead_letter_topics_ends_and_is_counted() {
+    let running = [start().await];
+    let mut client = running[0].connect().await;
+    let ttl = [("x-message-ttl", Value::U8(0))];
+    for queue in ["a", "b", "x", "z"] {
+        client.ok(&declare(queue, false, &ttl)).await;
+    }
+    client.ok(&declare("y", false, &to("z", &ttl))).await;
+    for (queue, target) in [("a", "b"), ("b", "a"), ("x", "y"), ("z", "x")] {
+        set_dead_letter_topic(&running[0], queue, target).await;
+    }
+    for (first, last) in [("a", "b"), ("x", "z"), ("z", "y")] {
+        client.publish(first, "job");
+        client.flush().await;
+        discarded(&running, last, "cycle", 1).await;
+    }
+}
+
+#[tokio::test]
+async fn a_rejected_record_goes_round_through_dead_letter_topics() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.ok(&declare("work", false, &[])).await;
+    client.ok(&declare("retry", false, &[("x-message-ttl", Value::U8(0))])).await;
+    set_dead_letter_topic(&running, "work", "retry").await;
+    set_dead_letter_topic(&running, "retry", "work").await;
+    client.publish("work", "job");
+    for _ in 0..3 {
+        reject_next(&mut client, "work").await;
+    }
+    assert_eq!(next(&mut client, "work").await.body, "job");
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use crate::fixture::{Fixture, client};
 use crate::provider::{AUDIENCE, ISSUER, SigningKey, claims, unsigned};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use mq_auth::{Credentials, OidcOptions, Options, Session};
+use mq_engine::controller::ActingUser;
 use mq_types::ErrorReason::{SessionExpired, Unauthenticated};
 use ring::hmac;
 use serde_json::{Value, json};
@@ -59,6 +60,20 @@ async fn a_token_brings_its_roles_and_is_never_a_user_with_a_password() {
     assert!(fixture.allows(&ada, "write topic:t") && !fixture.allows(&ada, "delete topic:t"));
     let namesake = log_in(&fixture, &key.sign(&with("sub", json!("admin")))).await;
     assert!(fixture.authority.authorize_administrator(&namesake).is_err());
+}
+
+#[tokio::test]
+async fn later_work_for_a_token_keeps_its_roles_and_its_address_and_follows_the_rules() {
+    let key = SigningKey::new("1");
+    let (mut fixture, file) = with_keys(&json!([key.jwk()])).await;
+    let user = fixture.authority.acting_user(&log_in(&fixture, &key.sign(&claims(600))).await);
+    replace_keys(&fixture, &file, &json!([SigningKey::new("2").jwk()])).await;
+    let session = Session::acting_for(&user);
+    assert!(fixture.allows(&session, "write topic:t") && !fixture.allows(&session, "delete topic:t"));
+    let deleted = Session::acting_for(&ActingUser { is_deleted: true, ..user });
+    assert_eq!(fixture.refusal(&deleted), Some(SessionExpired));
+    fixture.add(&["deny * write topic:t 10.0.0.1"]);
+    assert!(!fixture.allows(&session, "write topic:t"));
 }
 
 #[tokio::test]

@@ -4,12 +4,15 @@ use super::arguments::{self, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, OVERFLOW, Qu
 use super::message::Notes;
 use super::publishing::KEYS_MAX_COUNT;
 use super::storing::{Source, Target};
-use super::{Message, deaths, routing, stored};
+use super::{Message, deaths, routing, stored, topic_name};
 use crate::broker::Inner;
-use crate::queueing::Receipt;
+use crate::queueing::{DeadLetterTarget, Receipt};
+use bytes::Bytes;
 use mq_amqp_wire::Value;
+use mq_auth::Permission;
+use mq_engine::access::Operation::{Read, Write};
 use mq_engine::controller::{DeclaredQueue, Image, Topic};
-use mq_engine::queues::{Death, DiscardCause};
+use mq_engine::queues::{DEAD_PATH_HEADER, DeadPath, Death, DiscardCause};
 use mq_types::QuorumId;
 use mq_types::batch::Record;
 use std::collections::BTreeSet;
@@ -19,6 +22,7 @@ use std::sync::Arc;
 pub(crate) struct DeadLetterExchange {
     host: String,
     queue: String,
+    topic: String,
     stamp: Option<i64>,
     exchange: String,
     /// Replaces the routing keys of each dead letter.
@@ -34,6 +38,8 @@ pub(crate) struct DeadLetter<'a> {
     message: Message,
     source: Source<'a>,
     targets: Vec<Target<'a>>,
+    /// The path of a record that has passed a dead-letter topic. `x-death` knows nothing of those moves.
+    path: Option<DeadPath<'a>>,
 }
 
 impl DeadLetterExchange {
@@ -46,6 +52,7 @@ impl DeadLetterExchange {
         Some(DeadLetterExchange {
             host: info.amqp_host.clone()?,
             queue: info.amqp_name.clone(),
+            topic: topic.name.clone(),
             stamp: declared.stamp,
             exchange: text(DEAD_LETTER_EXCHANGE)?.to_owned(),
             key: text(DEAD_LETTER_KEY).map(str::to_owned),
@@ -56,6 +63,19 @@ impl DeadLetterExchange {
             takes_refused: text(OVERFLOW) == Some("reject-publish-dlx"),
         })
     }
+
+    pub(crate) fn target(&self) -> DeadLetterTarget {
+        DeadLetterTarget::Exchange { name: self.exchange.clone(), routing_key: self.key.clone() }
+    }
+
+    /// Calls `check` with each permission that a move needs: those of a consumer of the queue, and of a publisher.
+    pub(crate) fn check_rights<E>(&self, check: impl Fn(Permission<'_>) -> Result<(), E>) -> Result<(), E> {
+        check(Permission::topic(Read, &topic_name(&self.host, &self.queue)))?;
+        match (self.exchange.as_str(), self.key.as_deref()) {
+            ("", None) => check(Permission::all_topics(Write)),
+            ("", Some(name)) | (name, _) => check(Permission::topic(Write, &topic_name(&self.host, name))),
+        }
+    }
 }
 
 impl Inner {
@@ -63,7 +83,7 @@ impl Inner {
     pub(crate) async fn route_dead_letter<'a>(
         &self,
         image: &'a Image,
-        by: &DeadLetterExchange,
+        by: &'a DeadLetterExchange,
         death: &Death,
         record: &'a Record,
     ) -> Result<DeadLetter<'a>, DiscardCause> {
@@ -91,13 +111,17 @@ impl Inner {
         }
         let route = routing::route_by(host, &message, &keys).await;
         let onward = route.queues.iter().filter(|queue| !visited.contains(**queue));
-        let targets = Vec::from_iter(onward.clone().filter_map(|queue| self.target(image, &by.host, queue)));
+        let mut targets =
+            Vec::from_iter(onward.clone().filter_map(|queue| self.target(image, &by.host, queue)));
+        let has_path = record.headers.iter().any(|header| header.key == DEAD_PATH_HEADER);
+        let path = has_path.then(|| DeadPath::of(record, &by.topic, death.cause()));
+        let is_cycle = onward.count() < route.queues.len() || !targets.is_empty();
+        targets.retain(|target| !path.as_ref().is_some_and(|path| path.closes_cycle(&target.topic.name)));
         if targets.is_empty() {
-            let is_cycle = onward.count() < route.queues.len();
             return Err(if is_cycle { DiscardCause::Cycle } else { DiscardCause::NoRoute });
         }
         let source = Source { is_delayed: route.is_delayed, notes, dead: Some(record) };
-        Ok(DeadLetter { message, source, targets })
+        Ok(DeadLetter { message, source, targets, path })
     }
 
     /// Queues a copy of a dead letter for each of its queues but those in the partitions `except`.
@@ -110,7 +134,7 @@ impl Inner {
         for target in &letter.targets {
             if !target.topic.partitions.iter().any(|partition| except.contains(&partition.quorum)) {
                 self.prepare_to_store(target, &letter.message).await;
-                receipts.push(self.store(target, &letter.message, &letter.source));
+                receipts.push(self.store_dead_letter(target, letter));
             }
         }
         receipts
@@ -121,9 +145,22 @@ impl Inner {
         self: &Arc<Self>,
         letter: &DeadLetter<'_>,
     ) -> Vec<Option<Receipt>> {
-        let store = |target| {
-            self.queues.publisher.has_reserve().then(|| self.store(target, &letter.message, &letter.source))
-        };
+        let store =
+            |target| self.queues.publisher.has_reserve().then(|| self.store_dead_letter(target, letter));
         letter.targets.iter().map(store).collect()
+    }
+
+    fn store_dead_letter(self: &Arc<Self>, target: &Target<'_>, letter: &DeadLetter<'_>) -> Receipt {
+        let DeadLetter { message, source, path, .. } = letter;
+        let Some((path, record)) = path.as_ref().zip(source.dead) else {
+            return self.store(target, message, source);
+        };
+        let (mut record, value) = (record.clone(), Bytes::from(path.header_for(&target.topic.name)));
+        for header in record.headers.iter_mut().filter(|header| header.key == DEAD_PATH_HEADER) {
+            header.value = Some(value.clone());
+        }
+        let source =
+            Source { is_delayed: source.is_delayed, notes: source.notes.clone(), dead: Some(&record) };
+        self.store(target, message, &source)
     }
 }

@@ -144,7 +144,8 @@ impl VirtualHost {
             has_adopted_topic: adopted.is_some(),
             stamp: adopted.and_then(|_| user_ids::new_stamp(&image, self.session.session())),
         };
-        Ok(Declare { queue, topic, ..planned })
+        let acting_user = text(DEAD_LETTER_EXCHANGE).map(|_| self.session.acting_user());
+        Ok(Declare { queue, topic, acting_user, ..planned })
     }
 
     async fn create(&self, name: &str, declare: Declare) -> Result<(), Error> {
@@ -268,8 +269,11 @@ impl VirtualHost {
     pub async fn consumer_ended(&self, queue: &AmqpQueue, subscribers_left: u32) {
         if queue.is_auto_delete && subscribers_left == 0 {
             let caller = Caller::new(self.session.session().clone());
-            self.session.inner().wait_for_dead_letters(&caller, &queue.queue).await;
-            let _ = self.remove(&queue.queue).await;
+            let are_passed_on = self.session.inner().wait_for_dead_letters(&caller, &queue.queue).await;
+            // Dead letters may wait for their user's rights or quota. The leader deletes the queue when they have moved.
+            if are_passed_on || queue.queue.acting_user().is_none() {
+                let _ = self.remove(&queue.queue).await;
+            }
         }
     }
 

@@ -17,7 +17,11 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
                 return format!("create {named} with configs {}", configs(&configure.set));
             }
             let exists = topic.is_some_and(|topic| topic.queues.contains_key(name));
-            let verb = if exists { "configure" } else { "create" };
+            let verb = match (exists, configure.takes_over) {
+                (true, true) => "take over",
+                (true, false) => "configure",
+                (false, _) => "create",
+            };
             format!("{verb} {named}: {}", set_and_unset(&configure.set, &configure.unset))
         }
         QueueAction::ConfigureGroup(change) => {

@@ -1,7 +1,6 @@
 //! What the broker that leads a queue does unasked: passes dead letters on, appends records again that pin the log, and
 //! deletes queues that are abandoned.
 
-use super::dead_letters::passes_dead_letters_on;
 use super::{QueuePartition, ResolvedQueue, lock};
 use crate::api::{self, Error};
 use crate::broker::{Inner, WhenFull};
@@ -56,6 +55,13 @@ impl LedQueues {
     pub(crate) fn of(&self, quorum: QuorumId) -> Vec<Summary> {
         lock(&self.summaries).get(&quorum).cloned().unwrap_or_default()
     }
+
+    /// The partition and the id of each queue that has dead letters.
+    pub(super) fn with_dead_letters(&self) -> BTreeSet<(QuorumId, u64)> {
+        let summaries = lock(&self.summaries);
+        let queues = summaries.iter().flat_map(|(quorum, all)| all.iter().map(move |it| (*quorum, it)));
+        queues.filter(|(_, it)| it.dead_count > 0).map(|(quorum, it)| (quorum, it.queue)).collect()
+    }
 }
 
 impl Inner {
@@ -78,6 +84,7 @@ impl Inner {
                     let all = lock(&led.summaries);
                     let has_dead = |quorum| all.get(&quorum).is_some_and(|all| all.iter().any(|it| it.dead_count > 0));
                     self.queues.partly_passed.retain(has_dead);
+                    self.queues.quota_waits.retain(has_dead);
                     lock(&led.news).extend(all.iter().filter(|(_, all)| all.iter().any(may_have_chores)).map(|(quorum, _)| quorum));
                 }
             }
@@ -104,7 +111,7 @@ impl Inner {
     ) -> Result<(), Error> {
         let (caller, image) = (&Caller::new(Session::local("queues")), self.images.current());
         let Some(of) = find_queue(&image, quorum, summary.queue) else { return Ok(()) };
-        let passes_on = passes_dead_letters_on(&image, &of.queue);
+        let passes_on = of.queue.dead_letter_target(&image).is_some();
         let outcome = match summary.dead_count > 0 && passes_on {
             true => self.pass_dead_letters_on(caller, &of, steps).await,
             false => Ok(()),
@@ -122,8 +129,8 @@ impl Inner {
         outcome
     }
 
-    /// Waits a little until a queue that is about to end has passed its dead letters on.
-    pub(crate) async fn wait_for_dead_letters(&self, caller: &Caller, queue: &ResolvedQueue) {
+    /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.
+    pub(crate) async fn wait_for_dead_letters(&self, caller: &Caller, queue: &ResolvedQueue) -> bool {
         let waiting = async {
             for of in queue.partitions() {
                 while let Ok(Reply::Described(summary)) =
@@ -134,9 +141,8 @@ impl Inner {
                 }
             }
         };
-        if passes_dead_letters_on(&self.images.current(), queue) {
-            let _ = tokio::time::timeout(DEAD_LETTERS_WAIT, waiting).await;
-        }
+        queue.dead_letter_target(&self.images.current()).is_none()
+            || tokio::time::timeout(DEAD_LETTERS_WAIT, waiting).await.is_ok()
     }
 
     async fn delete_if_abandoned(

@@ -2,7 +2,7 @@
 //!
 //! A dead letter is settled only after its copies are stored. So a failure in between gives a second copy, and loses none.
 
-use super::chores::{DEAD_LETTERS_WAIT, with_new_record};
+use super::chores::{DEAD_LETTERS_WAIT, find_queue, with_new_record};
 use super::publisher::Shortfall;
 use super::{Oversize, QueuePartition, Receipt, ResolvedQueue, is_passing, lock};
 use crate::amqp::{DeadLetterExchange, without_unchecked_user_id};
@@ -10,10 +10,11 @@ use crate::api::Error;
 use crate::broker::Inner;
 use crate::clock;
 use crate::forward::Caller;
-use mq_engine::controller::{DeclaredQueue, Image, QueueConfig, Topic};
+use mq_auth::{Permission, Session};
+use mq_engine::controller::{DeclaredQueue, Image, QueueConfig, QueueInfo, Topic};
 use mq_engine::queues::{
-    APPENDED_AT_HEADER, COPY_OF_HEADER, Cause, DELIVER_AT_HEADER, Death, DiscardCause, Facts, Item,
-    Selection, TTL_HEADER,
+    APPENDED_AT_HEADER, COPY_OF_HEADER, Cause, DEAD_PATH_HEADER, DELIVER_AT_HEADER, DeadPath, Death,
+    DiscardCause, Facts, Item, Selection, TTL_HEADER,
 };
 use mq_types::batch::{Batch, Record};
 use mq_types::partitioner::partition_for_key;
@@ -40,7 +41,11 @@ struct Copies {
 
 /// Where a queue's dead letters go.
 enum Destination<'a> {
-    Topic(&'a Arc<Topic>),
+    Topic {
+        topic: &'a Arc<Topic>,
+        /// Whether one of its queues passes dead letters on too, so that it may be part of a cycle.
+        leads_on: bool,
+    },
     Exchange(DeadLetterExchange),
 }
 
@@ -63,12 +68,14 @@ impl Destination<'_> {
     /// `None`: dead letters stay in this queue.
     fn of<'a>(image: &'a Image, queue: &ResolvedQueue) -> Option<Result<Destination<'a>, Error>> {
         if let Some(name) = QueueConfig::dead_letter_topic(queue.configs()) {
-            let unknown = || Error::UnknownTopic { topic: name.to_owned() };
-            return Some(image.topic(name).map(Destination::Topic).ok_or_else(unknown));
+            let Some(topic) = image.topic(name) else {
+                return Some(Err(Error::UnknownTopic { topic: name.to_owned() }));
+            };
+            let mut queues = topic.queues.keys().filter_map(|group| ResolvedQueue::of(topic, group).ok());
+            let leads_on = queues.any(|queue| queue.dead_letter_target(image).is_some());
+            return Some(Ok(Destination::Topic { topic, leads_on }));
         }
-        let exchange =
-            DeadLetterExchange::of(image, &queue.topic).filter(|_| queue.group == DeclaredQueue::GROUP);
-        exchange.map(|exchange| Ok(Destination::Exchange(exchange)))
+        queue.dead_letter_exchange(image).map(|exchange| Ok(Destination::Exchange(exchange)))
     }
 
     fn is_at_least_once(&self) -> bool {
@@ -76,20 +83,21 @@ impl Destination<'_> {
     }
 }
 
-pub(super) fn passes_dead_letters_on(image: &Image, queue: &ResolvedQueue) -> bool {
-    Destination::of(image, queue).is_some()
-}
-
 impl Inner {
-    /// Tries each dead letter of a queue once. Each step takes one of `steps`.
+    /// Tries each dead letter of a queue once, while its user has the rights and the quota. Each step takes one of `steps`.
     pub(super) async fn pass_dead_letters_on(
         self: &Arc<Self>,
         caller: &Caller,
         of: &QueuePartition,
         steps: &Semaphore,
     ) -> Result<(), Error> {
-        let (mut from, mut staying_count) = (0, 0);
+        let (quorum, mut from, mut staying_count) = (of.resolved().quorum, 0, 0);
         loop {
+            let image = self.images.current();
+            let Some(of) = &find_queue(&image, quorum, of.queue.id) else { return Ok(()) };
+            if self.missing_right(&image, &of.queue).is_some() || !self.has_quota_for_step(of) {
+                return Ok(());
+            }
             let _step = steps.acquire().await;
             let mut dead = self.read_selected(caller, of, Selection::Dead, from).await?;
             let Some(until) = dead.last().map(|(item, _)| item.offset + 1) else { return Ok(()) };
@@ -104,6 +112,10 @@ impl Inner {
                 None => self.confirmed_image(caller).await?,
             };
             let Some(destination) = Destination::of(&image, &of.queue).transpose()? else { return Ok(()) };
+            // The right may have ended during the read, and a record that was written after that must not move.
+            if !self.authorize_move(&image, &of.queue) {
+                return Ok(());
+            }
             let ids = record_id(of, from)..record_id(of, until);
             let earlier = lock(&self.queues.partly_passed.0).extract_if(ids, |_, _| true).collect();
             staying_count += self.pass_on(caller, of, (&image, &destination), dead, earlier).await?;
@@ -131,9 +143,17 @@ impl Inner {
             let copies = copies.unwrap_or(Copies { died_at_ms: death.at_ms, stored_in: Vec::new() });
             let receipts = match (&record, destination) {
                 (None, _) => Ok(Vec::new()),
-                (Some(record), Destination::Topic(topic)) => {
+                (Some(record), Destination::Topic { topic, leads_on }) => {
+                    let path = DeadPath::of(record, &of.queue.topic.name, death.cause());
+                    let header = leads_on.then(|| path.header_for(&topic.name));
                     let record = without_unchecked_user_id(image, record, &of.queue.topic, topic);
-                    Ok(vec![self.publish_to_dead_letter_topic(of, item.offset, &death, &record, topic)])
+                    let to = (*topic, header.as_deref());
+                    match path.closes_cycle(&topic.name) {
+                        true => Err(DiscardCause::Cycle),
+                        false => {
+                            Ok(vec![self.publish_to_dead_letter_topic(of, item.offset, &death, &record, to)])
+                        }
+                    }
                 }
                 (Some(record), Destination::Exchange(exchange)) => {
                     match self.route_dead_letter(image, exchange, &death, record).await {
@@ -142,11 +162,18 @@ impl Inner {
                     }
                 }
             };
-            sent.push((item.offset, copies, receipts));
+            let size_bytes = record.as_ref().map_or(0, |record| Facts::of(record, 0).size_bytes as usize);
+            sent.push((item.offset, size_bytes, copies, receipts));
         }
         let (count, mut settled, mut discards) = (sent.len(), Vec::new(), Vec::new());
-        for (offset, mut copies, receipts) in sent {
-            match judge(receipts, &mut copies.stored_in, destination.is_at_least_once()).await {
+        let mut moved_bytes = 0;
+        for (offset, size_bytes, mut copies, receipts) in sent {
+            let verdict = judge(receipts, &mut copies.stored_in, destination.is_at_least_once()).await;
+            // A dead letter that stays is tried every second, which would use up the quota of the user's clients.
+            if !matches!(verdict, Verdict::Stays) {
+                moved_bytes += size_bytes;
+            }
+            match verdict {
                 Verdict::Passed => settled.push(offset),
                 Verdict::Discarded(cause) => {
                     settled.push(offset);
@@ -158,6 +185,7 @@ impl Inner {
                 }
             }
         }
+        self.charge_move(of.queue.acting_user(), moved_bytes);
         let staying_count = count - settled.len();
         self.settle(caller, of, settled).await?;
         let quorum = of.resolved().quorum;
@@ -171,7 +199,7 @@ impl Inner {
         offset: u64,
         death: &Death,
         record: &Record,
-        topic: &Arc<Topic>,
+        (topic, path): (&Arc<Topic>, Option<&str>),
     ) -> Receipt {
         let count = topic.partitions.len() as u32;
         let partition =
@@ -188,7 +216,8 @@ impl Inner {
         let mut changes = Vec::from(
             [DELIVER_AT_HEADER, TTL_HEADER, COPY_OF_HEADER, APPENDED_AT_HEADER].map(|key| (key, None)),
         );
-        let removals_count = changes.len();
+        changes.push((DEAD_PATH_HEADER, path));
+        let needed_count = changes.len();
         changes.extend([
             ("mq-dead-origin", Some(origin.as_str())),
             ("mq-dead-group", Some(of.queue.group.as_str())),
@@ -199,7 +228,7 @@ impl Inner {
         ]);
         let receipt = publish(&changes);
         // The record counts for more than the story of its death.
-        if receipt.size_error().is_some() { publish(&changes[..removals_count]) } else { receipt }
+        if receipt.size_error().is_some() { publish(&changes[..needed_count]) } else { receipt }
     }
 
     /// Makes dead letters of the records that a full queue has refused, if its overflow is `reject-publish-dlx`. Calls
@@ -217,32 +246,57 @@ impl Inner {
         let image = self.images.current();
         let found = image.topics.get(&topic).and_then(|topic| {
             let exchange = DeadLetterExchange::of(&image, topic).filter(|exchange| exchange.takes_refused)?;
-            let queue = topic.queues.get(DeclaredQueue::GROUP)?.id;
-            Some((exchange, topic.partitions.get(partition as usize)?.quorum, queue))
+            // A user who has chosen a dead-letter topic does not lend its rights to the exchange.
+            let has_topic = |info: &QueueInfo| QueueConfig::dead_letter_topic(&info.configs).is_some();
+            let info = topic.queues.get(DeclaredQueue::GROUP);
+            let info = info.filter(|info| info.acting_user.is_none() || !has_topic(info))?;
+            Some((
+                exchange,
+                topic.partitions.get(partition as usize)?.quorum,
+                info.id,
+                info.acting_user.clone(),
+            ))
         });
-        let Some((exchange, quorum, queue)) = found else { return answer(shortfall) };
-        // Records that cannot be read are refused and counted, as by a queue that makes no dead letters of them.
-        let Ok(Ok(records)) = batch.records(usize::MAX).map(Iterator::collect::<Result<Vec<_>, _>>) else {
-            return answer(shortfall);
-        };
+        let Some((exchange, quorum, queue, user)) = found else { return answer(shortfall) };
+        // Nothing can pause here, as no queue has the records. Without the rights they are refused and counted, as by a
+        // queue that makes no dead letters of them. So are records that cannot be read.
+        let may_move = user.as_ref().map(Session::acting_for).is_none_or(|session| {
+            let authorize =
+                |permission: Permission<'_>| self.security.authority.authorize(&session, permission);
+            exchange.check_rights(authorize).is_ok()
+        });
+        let records =
+            batch.records(usize::MAX).ok().filter(|all| may_move && all.clone().all(|it| it.is_ok()));
+        let Some(records) = records else { return answer(shortfall) };
         let image = self.confirmed_image(caller).await.unwrap_or(image);
         let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: clock::wall_ms() };
-        let mut receipts = Vec::new();
-        for record in records.iter().skip(shortfall.stored_count as usize) {
-            match self.route_dead_letter(&image, &exchange, &death, record).await {
-                Ok(letter) => receipts.extend(self.publish_dead_letter_at_once(&letter)),
-                Err(cause) => self.queues.discards.add(quorum, queue, cause),
+        let (mut receipts, mut moved_bytes) = (Vec::new(), 0);
+        for record in records.flatten().skip(shortfall.stored_count as usize) {
+            moved_bytes += Facts::of(&record, 0).size_bytes as usize;
+            let copies = match self.route_dead_letter(&image, &exchange, &death, &record).await {
+                Ok(letter) => self.publish_dead_letter_at_once(&letter),
+                Err(cause) => {
+                    self.queues.discards.add(quorum, queue, cause);
+                    continue;
+                }
+            };
+            // Only the receipts of queued copies are kept, so the publisher's reserve bounds them.
+            for copy in copies {
+                match copy.filter(|receipt| receipt.size_error().is_none()) {
+                    Some(receipt) => receipts.push(receipt),
+                    None => self.queues.discards.add(quorum, queue, DiscardCause::TargetRefused),
+                }
             }
         }
+        self.charge_move(user.as_ref(), moved_bytes);
         let inner = Arc::clone(self);
         tokio::spawn(async move {
-            let stored = futures::future::join_all(receipts.iter().flatten().map(Receipt::outcome));
+            let stored = futures::future::join_all(receipts.iter().map(Receipt::outcome));
             let _ = tokio::time::timeout(DEAD_LETTERS_WAIT, stored).await;
             answer(Shortfall { are_dead_letters: true, ..shortfall });
             for receipt in receipts {
-                match receipt {
-                    Some(receipt) if receipt.outcome_of_dead_letter().await.is_ok() => {}
-                    _ => inner.queues.discards.add(quorum, queue, DiscardCause::TargetRefused),
+                if receipt.outcome_of_dead_letter().await.is_err() {
+                    inner.queues.discards.add(quorum, queue, DiscardCause::TargetRefused);
                 }
             }
         });

@@ -4,10 +4,11 @@
 //! other reader, so no record passes through an engine, and no reply of a leader is large.
 //!
 //! Reading order: `cache` and `reading`, `subscription` (a consumer), `publisher` (records that the broker appends
-//! itself), `chores` (what the leader of a queue does unasked), `dead_letters`, `discards`.
+//! itself), `chores` (what the leader of a queue does unasked), `dead_letter_route` and `dead_letters`, `discards`.
 
 mod cache;
 mod chores;
+mod dead_letter_route;
 mod dead_letters;
 mod discards;
 mod publisher;
@@ -16,6 +17,7 @@ mod subscription;
 
 pub(crate) use cache::RecordCache;
 pub(crate) use chores::LedQueues;
+pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
 pub(crate) use publisher::{Oversize, Publisher, Receipt};
 pub(crate) use reading::ScanReader;
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
@@ -182,6 +184,7 @@ pub(crate) struct Queues {
     pub(crate) cache: Arc<RecordCache>,
     pub(crate) publisher: Publisher,
     partly_passed: dead_letters::PartlyPassed,
+    quota_waits: dead_letter_route::QuotaWaits,
     discards: discards::UnreportedDiscards,
     last_number: AtomicU64,
     /// Whether the broker is about to stop, so that consumers which end have not failed.
@@ -191,7 +194,7 @@ pub(crate) struct Queues {
 impl Default for Queues {
     fn default() -> Queues {
         let permits = || Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize));
-        let (cache, publisher, partly_passed, discards, last_number) = Default::default();
+        let (cache, publisher, partly_passed, quota_waits, discards, last_number) = Default::default();
         Queues {
             pull_bytes: permits(),
             anonymous_pull_bytes: permits(),
@@ -199,6 +202,7 @@ impl Default for Queues {
             cache,
             publisher,
             partly_passed,
+            quota_waits,
             discards,
             last_number,
             is_stop_expected: AtomicBool::new(false),

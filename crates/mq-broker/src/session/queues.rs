@@ -90,9 +90,19 @@ impl BrokerSession {
         set: BTreeMap<String, String>,
         unset: Vec<String>,
     ) -> Result<ResolvedQueue, Error> {
+        self.alter_queue(topic, group, Configure { set, unset, ..Configure::default() }).await
+    }
+
+    pub(super) async fn alter_queue(
+        &self,
+        topic: &str,
+        group: &str,
+        configure: Configure,
+    ) -> Result<ResolvedQueue, Error> {
+        let set = &configure.set;
         self.count_if_error(self.authorize_queue((AlterConfigs, topic), (Alter, group)))?;
         // The broker will read the one and write to the other on this client's behalf.
-        if let Some(target) = QueueConfig::dead_letter_topic(&set) {
+        if let Some(target) = QueueConfig::dead_letter_topic(set) {
             self.count_if_error(
                 self.authorize_topic(Read, topic).and_then(|()| self.authorize_topic(Write, target)),
             )?;
@@ -102,7 +112,8 @@ impl BrokerSession {
         {
             self.count_if_error(self.authorize_topic(Delete, topic))?;
         }
-        self.configure(topic, group, Configure { set, unset, ..Configure::default() }).await
+        self.configure(topic, group, Configure { acting_user: Some(self.acting_user().into()), ..configure })
+            .await
     }
 
     /// The configs that are set on a group.

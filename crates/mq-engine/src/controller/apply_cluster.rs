@@ -37,6 +37,9 @@ impl Image {
             ClusterCommand::ConfigureBroker(change) => self.configure_broker(change),
             ClusterCommand::ChangeAccess(change) => {
                 self.access = self.access.changed(change).map_err(Rejection::Access)?.into();
+                if let crate::access::Change::DeleteUser(name) = change {
+                    self.mark_acting_user_deleted(name);
+                }
                 Ok(Reply::Done)
             }
         }

@@ -2,6 +2,7 @@
 //!
 //! The modules here know neither the Raft log nor who leads it: `controller_driver` hands the committed commands over.
 
+mod acting_user;
 mod apply;
 mod apply_cluster;
 mod assignment;
@@ -34,6 +35,7 @@ mod topology;
 mod upkeep;
 mod wire;
 
+pub use acting_user::ActingUser;
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use broker_configs::BrokerConfigs;
 pub use command::{ClusterCommand, Command, PlannedMove};

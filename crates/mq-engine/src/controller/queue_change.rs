@@ -6,7 +6,10 @@
 use super::plan::{check_partition_count, invalid};
 use super::topology::{Binding, DeclaredQueue, Exchange, Host};
 use super::wire::{brokers_from_wire, brokers_to_wire};
-use super::{GroupConfigs, Image, LeaderView, Options, QueueConfig, Rejection, Reply, Topic, place_replicas};
+use super::{
+    ActingUser, GroupConfigs, Image, LeaderView, Options, QueueConfig, Rejection, Reply, Topic,
+    place_replicas,
+};
 use crate::api::Error;
 use bytes::Bytes;
 use mq_types::name::{check_group_name, check_topic_name};
@@ -40,6 +43,9 @@ pub struct QueueInfo {
     /// Partitions with this quorum id or a higher one are newer than the queue, so it skips none of their records.
     #[prost(uint64, tag = "5")]
     pub later_quorums_from: u64,
+    /// The user for whom its dead letters are passed on. `None`: that needs no rights.
+    #[prost(message, optional, tag = "6")]
+    pub acting_user: Option<ActingUser>,
 }
 
 /// A queue as the partitions of its topic need it.
@@ -109,6 +115,12 @@ pub struct Configure {
     /// Leave a queue that exists as it is.
     #[prost(bool, tag = "4")]
     pub only_if_new: bool,
+    /// The client. It becomes [`QueueInfo::acting_user`] if it changes `dead.letter.topic`, or with `takes_over`.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub acting_user: Option<Box<ActingUser>>,
+    /// See `acting_user`.
+    #[prost(bool, tag = "6")]
+    pub takes_over: bool,
 }
 
 /// See [`QueueAction::Declare`].
@@ -132,6 +144,9 @@ pub struct Declare {
     /// How many replicas a new topic should have. In a request this is a wish, and 0 is none.
     #[prost(uint32, tag = "6")]
     pub replication_factor: u32,
+    /// The client, if the queue has a dead-letter exchange.
+    #[prost(message, optional, tag = "7")]
+    pub acting_user: Option<ActingUser>,
 }
 
 impl QueueChange {
@@ -162,6 +177,7 @@ impl QueueChange {
             );
             return Err(invalid("arguments", problem));
         }
+        self.action.iter_mut().try_for_each(|action| action.plan_acting_user(image))?;
         match &mut self.action {
             None => return Err(Error::Unimplemented { what: "this change of queues".to_owned() }),
             Some(QueueAction::Configure(configure)) => check_configure(image, &self.name, configure)?,
@@ -266,6 +282,7 @@ impl Image {
                         &change.placement(),
                     )?;
                 }
+                let acting_user = declare.acting_user.as_ref().and_then(|user| user.to_store(&self.access));
                 let queues = &mut self.live_topic_mut(queue.topic())?.queues;
                 if !queues.contains_key(DeclaredQueue::GROUP) {
                     let (amqp_host, amqp_name) = (Some(host.clone()), name.clone());
@@ -277,6 +294,7 @@ impl Image {
                             amqp_host,
                             amqp_name,
                             later_quorums_from: 0,
+                            acting_user,
                         },
                     );
                     self.change_host(host, |host| drop(host.queues.insert(name.clone(), queue.clone())));
@@ -301,14 +319,15 @@ impl Image {
 
     fn configure_queue(&mut self, group: &str, id: u64, configure: &Configure) -> Result<(), Rejection> {
         let later_quorums_from = self.next_quorum;
-        let Configure { topic_id, set, unset, only_if_new } = configure;
-        let configs = self.configs_of_group(group);
+        let Configure { topic_id, set, unset, only_if_new, .. } = configure;
+        let (configs, access) = (self.configs_of_group(group), Arc::clone(&self.access));
         let topic = self.live_topic_mut(TopicId::from_slice(topic_id).unwrap_or(Topic::COORDINATORS_ID))?;
         // With `only_if_new`, `set` has a consumer's defaults, and the group's configs count before those.
         let mut new = QueueInfo { id, configs: set.clone(), later_quorums_from, ..QueueInfo::default() };
         new.configs.extend(configs);
         let queue = topic.queues.entry(group.to_owned()).or_insert(new);
         if !only_if_new {
+            queue.follow_acting_user(configure, &access);
             queue.configs.retain(|key, _| !unset.contains(key));
             queue.configs.extend(set.clone());
         }

@@ -25,7 +25,7 @@ const BACKOFF_MS: ConfigDef = ConfigDef {
     value_type: ValueType::Number { default: 1_000, smallest: 0, largest: i32::MAX as i64 },
     documentation: "The wait after the first failed attempt, in milliseconds. It doubles with each further one.",
 };
-const DEAD_LETTER_TOPIC: ConfigDef = ConfigDef {
+pub(super) const DEAD_LETTER_TOPIC: ConfigDef = ConfigDef {
     name: "dead.letter.topic",
     value_type: ValueType::Topic,
     documentation: "A topic to which dead letters are moved. Without one they stay, until they are redriven or purged.",

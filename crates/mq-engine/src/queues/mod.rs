@@ -15,6 +15,7 @@
 //! queues), `leader`. Both shells use `scan` and `holder`.
 
 mod backlog;
+mod dead_path;
 mod discards;
 mod holder;
 mod leader;
@@ -27,6 +28,7 @@ mod state;
 
 use crate::controller::Feature;
 pub use backlog::{Cause, Death};
+pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use discards::{DiscardCause, Discards};
 pub use holder::Holder;
 use mq_types::Level;

@@ -29,7 +29,7 @@ fn they_count_before_the_defaults_of_a_consumer_and_after_what_is_set_on_the_que
         change(
             &mut operator,
             "g",
-            QueueAction::Configure(Configure { topic_id, set, unset: Vec::new(), only_if_new }),
+            QueueAction::Configure(Configure { topic_id, set, only_if_new, ..Configure::default() }),
         )
         .unwrap();
         let in_force = |operator: &Operator| operator.image().topic("a").unwrap().queues["g"].configs.clone();

@@ -3,6 +3,7 @@
 
 mod copies;
 mod credit;
+mod dead_paths;
 mod discards;
 mod headers;
 mod limits;

@@ -179,7 +179,7 @@ impl QueueService for Queue {
                 queue: Some(messages::queue(queue)),
                 configs: messages::configs(queue),
                 partitions: described.buffered(PARTITIONS_CONCURRENT_MAX_COUNT).collect().await,
-                dead_letter_route: None,
+                dead_letter_route: broker.dead_letter_route(queue).map(messages::dead_letter_route),
             })
         })
         .await
@@ -192,9 +192,12 @@ impl QueueService for Queue {
         let _admitted =
             self.waiting.admit(&request, request.get_ref().set.len() + request.get_ref().unset.len())?;
         let broker = Call::of(request.extensions()).broker;
-        let v1::ConfigureQueueRequest { topic, group, set, unset, .. } = request.into_inner();
-        let queue =
-            broker.configure_queue(&topic, &group, set, unset).await.map_err(|error| status(&error))?;
+        let v1::ConfigureQueueRequest { topic, group, set, unset, take_over } = request.into_inner();
+        let configured = match take_over {
+            true => broker.take_over_queue(&find(&broker, &topic, &group)?, set, unset).await,
+            false => broker.configure_queue(&topic, &group, set, unset).await,
+        };
+        let queue = configured.map_err(|error| status(&error))?;
         let (queue, configs) = (Some(messages::queue(&queue)), messages::configs(&queue));
         Ok(Response::new(v1::ConfigureQueueResponse { queue, configs }))
     }

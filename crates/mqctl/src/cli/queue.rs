@@ -23,6 +23,9 @@ pub enum Queue {
     /// Make dead letters ready again
     #[command(after_help = examples::REDRIVE)]
     Redrive(QueueRedrive),
+    /// Pass a queue's dead letters on with your rights and quota
+    #[command(after_help = examples::TAKE_OVER)]
+    TakeOver(OneQueue),
     /// Settle single records, so that they are not delivered
     #[command(after_help = examples::CANCEL)]
     Cancel(QueueCancel),

@@ -137,6 +137,7 @@ async fn queue(globals: &Globals, before: Option<OutputFormat>, command: Queue) 
         Queue::Peek(args) => queue::peek(&open(args.queue.output).await?, args).await,
         Queue::Alter(args) => queue_change::alter(&open(args.queue.output).await?, args).await,
         Queue::Redrive(args) => queue_change::redrive(&open(args.queue.output).await?, args).await,
+        Queue::TakeOver(args) => queue_change::take_over(&open(args.output).await?, args).await,
         Queue::Cancel(args) => queue_change::cancel(&open(args.queue.output).await?, args).await,
         Queue::Purge(args) => queue_change::purge(&open(args.delete.queue.output).await?, args).await,
         Queue::Delete(args) => queue_change::delete(&open(args.queue.output).await?, args).await,

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     cli::queue::{OneQueue, QueueList, QueuePeek, State},
     exit::{Exit, usage},
-    json::queue::{Counts, Description, Partition, Queued},
+    json::queue::{Counts, DeadLetterRoute, Description, Partition, Queued},
     output::{counted, yes_or_no},
     session::{ErrorWithHint, Session},
     suggest::nearest,
@@ -122,11 +122,28 @@ pub(super) async fn describe(session: &Session, args: OneQueue) -> anyhow::Resul
             Some(format!("partition {} delivers nothing: {}", of.partition, printable(note)))
         });
         parts.extend(notes.reduce(|all, next| format!("{all}\n{next}")));
+        if let Some(route) = &found.dead_letter_route {
+            parts.push(format!("dead letters go {}", route_text(route)));
+            parts.extend(route.obstacle.clone());
+        }
         parts.extend(consumers_text(&found.partitions));
         parts.push(config_table(&found.effective_configs, wide).trim_fmt());
         parts.join("\n\n")
     })?;
     Ok(Exit::Ok)
+}
+
+/// Where dead letters go, and for whom: `to topic failed, for user "ada"`.
+pub(super) fn route_text(route: &DeadLetterRoute) -> String {
+    let target = match (&route.exchange, &route.routing_key) {
+        (Some(exchange), Some(key)) => format!("exchange {exchange:?} with the routing key {key:?}"),
+        (Some(exchange), None) => format!("exchange {exchange:?}"),
+        (None, _) => format!("topic {}", route.topic.as_deref().unwrap_or_default()),
+    };
+    match &route.user {
+        Some(user) => format!("to {target}, for user {user:?}"),
+        None => format!("to {target}"),
+    }
 }
 
 /// `queue peek`: lists the records of one partition after the other.

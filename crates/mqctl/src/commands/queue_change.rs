@@ -1,18 +1,18 @@
-//! `mqctl queue alter`, `redrive`, `cancel`, `purge` and `delete`.
+//! `mqctl queue alter`, `redrive`, `take-over`, `cancel`, `purge` and `delete`.
 
 use anyhow::bail;
 use mq_client::v1::{CancelRequest, ConfigureQueueRequest, PurgeRequest, RedriveRequest};
 
 use super::{
-    queue::{find, group_of, groups_on, warn_of_similar_queue},
+    queue::{find, group_of, groups_on, route_text, warn_of_similar_queue},
     topic::config_table,
 };
 use crate::{
-    cli::queue::{OnlyPartition, QueueAlter, QueueCancel, QueueDelete, QueuePurge, QueueRedrive},
+    cli::queue::{OneQueue, OnlyPartition, QueueAlter, QueueCancel, QueueDelete, QueuePurge, QueueRedrive},
     exit::{Exit, usage},
     json::{
         Config,
-        queue::{Altered, Change, Counts, Summary, config},
+        queue::{Altered, Change, Counts, Summary, TakenOver, config},
     },
     output::counted,
     session::{Session, confirm},
@@ -55,6 +55,30 @@ pub(super) async fn redrive(session: &Session, args: QueueRedrive) -> anyhow::Re
     let request = RedriveRequest { topic, group, partition, offsets: args.offsets };
     let count = session.call(session.client.redrive(request)).await?;
     report(session, &queue, false, count, &format!("made {} ready again", counted(count, "dead letter")))
+}
+
+/// `queue take-over`.
+pub(super) async fn take_over(session: &Session, args: OneQueue) -> anyhow::Result<Exit> {
+    let before = find(session, &args).await?;
+    let Summary { topic, group, .. } = &before.summary;
+    if before.dead_letter_route.is_none() {
+        bail!(
+            "the queue of {group} on {topic} passes no dead letters on for a user, so nothing was taken over"
+        );
+    }
+    let request = ConfigureQueueRequest {
+        topic: topic.clone(),
+        group: group.clone(),
+        take_over: true,
+        ..Default::default()
+    };
+    session.call(session.client.configure_queue(request)).await?;
+    let route = find(session, &args).await?.dead_letter_route;
+    if let Some(route) = &route {
+        session.say(&format!("the dead letters of {group} on {topic} go {}", route_text(route)));
+    }
+    session.output.print_json(&TakenOver { topic, group, dead_letter_route: route })?;
+    Ok(Exit::Ok)
 }
 
 /// `queue cancel`.

@@ -21,9 +21,17 @@ use crate::{
 pub(super) async fn run(session: &Session, args: OneQueue) -> anyhow::Result<Exit> {
     let found = find(session, &args).await?;
     let (topic, group) = (&found.summary.topic, &found.summary.group);
-    let mut findings: Vec<_> = found.partitions.iter().flat_map(|of| findings(topic, of)).collect();
-    findings.sort_by_key(|finding| finding.severity != "error");
-    let health = Health { healthy: found.summary.unavailable_partition_count == 0, findings };
+    let obstacle = found.dead_letter_route.as_ref().and_then(|route| route.obstacle.clone());
+    let mut all = Vec::from_iter(obstacle.map(|message| Finding {
+        severity: "warning",
+        code: FindingCode::DeadLettersPaused.name().to_owned(),
+        subject: topic.clone(),
+        message,
+        since_ms: None,
+    }));
+    all.extend(found.partitions.iter().flat_map(|of| findings(topic, of)));
+    all.sort_by_key(|finding| finding.severity != "error");
+    let health = Health { healthy: found.summary.unavailable_partition_count == 0, findings: all };
     let oldest = oldest_records(session, &found).await?;
     let oldest_records =
         oldest.iter().map(|(partition, record)| Queued::new(topic, *partition, record)).collect();
@@ -98,7 +106,7 @@ fn discards_text(of: &Partition) -> String {
         let meaning = match cause.as_str() {
             "rejected" | "delivery_limit" | "expired" | "maxlen" => " (the queue keeps no dead letters)",
             "no_route" => " (its dead-letter exchange is missing, or has no binding for them)",
-            "cycle" => " (its dead-letter exchange leads back to a queue in which they have died)",
+            "cycle" => " (its dead-letter topic or exchange leads back to a queue in which they have died)",
             "target_refused" => {
                 " (a queue behind its dead-letter exchange was full, or they were too large for it)"
             }

@@ -48,6 +48,15 @@ Examples:
 
 The records get all their attempts again. mqctl queue peek --state dead lists them.";
 
+pub(crate) const TAKE_OVER: &str = "\
+Examples:
+  mqctl queue take-over jobs
+  mqctl queue take-over jobs workers
+  mqctl queue take-over jobs workers -o json
+
+Dead letters move with the rights of the user who chose where they go, and pause when that user lacks one.
+Look at the target first, with mqctl queue describe: whoever may read it gets the dead letters.";
+
 pub(crate) const CANCEL: &str = "\
 Examples:
   mqctl queue cancel jobs workers --offset 17

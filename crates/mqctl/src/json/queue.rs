@@ -41,6 +41,19 @@ pub struct Description {
     pub summary: Summary,
     pub partitions: Vec<Partition>,
     pub effective_configs: Vec<Config>,
+    /// Null if the queue passes no dead letters on.
+    pub dead_letter_route: Option<DeadLetterRoute>,
+}
+
+/// Where a queue's dead letters go, and for whom. Either `topic` or `exchange` is null.
+#[derive(Debug, Serialize)]
+pub struct DeadLetterRoute {
+    pub topic: Option<String>,
+    pub exchange: Option<String>,
+    pub routing_key: Option<String>,
+    pub user: Option<String>,
+    /// Why the moves are paused.
+    pub obstacle: Option<String>,
 }
 
 /// A queue in one partition.
@@ -106,6 +119,14 @@ pub struct Altered {
     pub configs: BTreeMap<String, String>,
 }
 
+/// `queue take-over`.
+#[derive(Debug, Serialize)]
+pub struct TakenOver<'a> {
+    pub topic: &'a str,
+    pub group: &'a str,
+    pub dead_letter_route: Option<DeadLetterRoute>,
+}
+
 /// `queue redrive`, `cancel`, `purge` and `delete`.
 #[derive(Debug, Serialize)]
 pub struct Change<'a> {
@@ -158,7 +179,16 @@ impl From<v1::DescribeQueueResponse> for Description {
             summary,
             partitions,
             effective_configs: described.configs.into_iter().map(config).collect(),
+            dead_letter_route: described.dead_letter_route.map(DeadLetterRoute::from),
         }
+    }
+}
+
+impl From<v1::DeadLetterRoute> for DeadLetterRoute {
+    fn from(route: v1::DeadLetterRoute) -> DeadLetterRoute {
+        let v1::DeadLetterRoute { topic, exchange, routing_key, user, obstacle } = route;
+        let [topic, user, obstacle] = [topic, user, obstacle].map(|text| (!text.is_empty()).then_some(text));
+        DeadLetterRoute { topic, exchange, routing_key, user, obstacle }
     }
 }
 

@@ -8,7 +8,7 @@ use crate::status::item_error;
 use mq_broker::api::Error;
 use mq_broker::controller::QueueConfig;
 use mq_broker::queues::{Cause, Delivery, DiscardCause, Item, Selection, Summary};
-use mq_broker::{Locked, ResolvedQueue};
+use mq_broker::{DeadLetterRoute, DeadLetterTarget, Locked, ResolvedQueue};
 use mq_port::COPIES;
 use mq_proto::v1;
 use mq_types::batch::Record;
@@ -103,6 +103,15 @@ pub(super) fn queue(queue: &ResolvedQueue) -> v1::Queue {
         partition_count: saturated(queue.topic.partitions.len()),
         configs: queue.configs().clone(),
     }
+}
+
+pub(super) fn dead_letter_route(route: DeadLetterRoute) -> v1::DeadLetterRoute {
+    let (topic, exchange, routing_key) = match route.target {
+        DeadLetterTarget::Topic(topic) => (topic, None, None),
+        DeadLetterTarget::Exchange { name, routing_key } => (String::new(), Some(name), routing_key),
+    };
+    let (user, obstacle) = (route.user.unwrap_or_default(), route.obstacle.unwrap_or_default());
+    v1::DeadLetterRoute { topic, exchange, routing_key, user, obstacle }
 }
 
 pub(super) fn configs(queue: &ResolvedQueue) -> Vec<v1::Config> {

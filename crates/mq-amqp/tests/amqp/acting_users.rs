@@ -1,0 +1,209 @@
+//! Dead letters move with the present rights and the quota of the user who has chosen where they go.
+
+use crate::client::{Client, consume, declare, within};
+use crate::dead_letters::{full, next, pause, to};
+use crate::logins::start_secured;
+use crate::running::Running;
+use crate::user_ids::{create_topic, produce};
+use mq_amqp_wire::{Method, Value};
+use mq_broker::access::{
+    Change, CreateUser, Operation, Quota, Resource, ResourceType, Rule, Rules, SetQuota,
+};
+use mq_broker::auth::{Credentials, Meter};
+use mq_broker::{BrokerSession, ResolvedQueue, Session};
+use mq_types::batch::NewRecord;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const EXPIRES: [(&str, Value); 1] = [("x-message-ttl", Value::U8(0))];
+
+/// A rule for ada.
+fn rule(deny: bool, operation: Operation, kind: ResourceType, prefix: &str) -> Rules {
+    let resource = Resource { kind: kind.into(), name: prefix.to_owned(), is_prefix: true };
+    let subject = "ada".to_owned();
+    Rules { rules: vec![Rule { subject, resource, operation: operation.into(), deny, ..Default::default() }] }
+}
+
+async fn change(running: &Running, change: Change) {
+    running.local().change_access(change, false).await.unwrap();
+}
+
+async fn allow_all(running: &Running) {
+    for kind in [ResourceType::Topic, ResourceType::Group] {
+        change(running, Change::AddRules(rule(false, Operation::All, kind, ""))).await;
+    }
+}
+
+async fn connect(running: &Running, user: &str) -> Client {
+    let response = format!("\0{user}\0correct horse");
+    Client::connect(running.address).await.log_in("PLAIN", response.as_bytes()).await.unwrap()
+}
+
+async fn log_in(running: &Running, user: &str) -> BrokerSession {
+    let (session, credentials) =
+        (Session::anonymous(running.address, "test"), Credentials::from_password(user, "correct horse"));
+    running.broker.with_session(running.broker.authority().log_in(&session, credentials).await)
+}
+
+/// A broker on which ada may do everything, and the administrator's connection, which has declared the queue "dead".
+async fn start() -> (Running, Client) {
+    let running = start_secured(None).await;
+    allow_all(&running).await;
+    let mut admin = connect(&running, "admin").await;
+    admin.ok(&declare("dead", false, &[])).await;
+    (running, admin)
+}
+
+/// The queue "workers" of ada on the topic "jobs", whose records die at once and go to "dead".
+async fn queue_of_ada(running: &Running) -> ResolvedQueue {
+    create_topic(&running.local(), "jobs", 1).await;
+    let set =
+        [("dead.letter.topic", "dead"), ("ttl.ms", "0")].map(|(key, it)| (key.to_owned(), it.to_owned()));
+    log_in(running, "ada").await.configure_queue("jobs", "workers", set.into(), Vec::new()).await.unwrap()
+}
+
+async fn produce_job(running: &Running, value: &[u8]) {
+    produce(&running.local(), "jobs", &NewRecord { value: Some(value), ..NewRecord::default() })
+        .await
+        .unwrap();
+}
+
+/// Waits until health says that dead letters are paused, and returns why.
+async fn paused(running: &Running) -> String {
+    within(async {
+        loop {
+            match running.broker.health().into_iter().find(|it| it.code == "DEAD_LETTERS_PAUSED") {
+                Some(finding) => return finding.message,
+                None => pause().await,
+            }
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn dead_letters_wait_while_their_user_lacks_a_right() {
+    let (running, mut admin) = start().await;
+    connect(&running, "ada").await.ok(&declare("payroll", false, &to("dead", &EXPIRES))).await;
+    admin.ok(&declare("payroll", false, &to("dead", &EXPIRES))).await;
+    for (operation, topic) in [(Operation::Read, "payroll"), (Operation::Write, "dead")] {
+        let deny = rule(true, operation, ResourceType::Topic, topic);
+        change(&running, Change::AddRules(deny.clone())).await;
+        admin.publish("payroll", topic);
+        admin.flush().await;
+        let why = paused(&running).await;
+        assert!(why.contains(&format!("user \"ada\", who may not {operation} ")), "{why}");
+        assert!(why.contains("`mqctl queue take-over payroll amqp`"), "{why}");
+        assert_eq!(admin.count("dead").await, 0);
+
+        change(&running, Change::RemoveRules(deny)).await;
+        assert_eq!(next(&mut admin, "dead").await.body, topic);
+        let of = running.local().queue("payroll", "amqp").unwrap().partition(0).unwrap();
+        within(async {
+            while running.local().describe_queue(&of).await.unwrap().dead_count > 0 {
+                pause().await;
+            }
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn the_dead_letters_of_a_deleted_user_wait_until_they_are_taken_over() {
+    let (running, mut admin) = start().await;
+    queue_of_ada(&running).await;
+    change(&running, Change::DeleteUser("ada".to_owned())).await;
+    let namesake = CreateUser { name: "ada".to_owned(), ..CreateUser::default() };
+    change(&running, Change::CreateUser(namesake.into())).await;
+    allow_all(&running).await;
+    produce_job(&running, b"job").await;
+    assert!(paused(&running).await.contains("user \"ada\", who was deleted"));
+    assert_eq!(admin.count("dead").await, 0);
+
+    let session = log_in(&running, "admin").await;
+    let queue = session.queue("jobs", "workers").unwrap();
+    let queue = session.take_over_queue(&queue, BTreeMap::new(), Vec::new()).await.unwrap();
+    let route = session.dead_letter_route(&queue).unwrap();
+    assert_eq!((route.user.as_deref(), route.obstacle), (Some("admin"), None));
+    assert_eq!(next(&mut admin, "dead").await.body, "job");
+}
+
+#[tokio::test]
+async fn nobody_takes_over_what_it_could_not_move() {
+    let (running, _admin) = start().await;
+    let queue = queue_of_ada(&running).await;
+    change(&running, Change::AddRules(rule(true, Operation::Write, ResourceType::Topic, "dead"))).await;
+    let taken = log_in(&running, "ada").await.take_over_queue(&queue, BTreeMap::new(), Vec::new()).await;
+    assert!(taken.unwrap_err().to_string().contains("write topic:dead"));
+}
+
+#[tokio::test]
+async fn dead_letters_count_against_the_quota_and_wait_for_it() {
+    let (running, mut admin) = start().await;
+    let of = queue_of_ada(&running).await.partition(0).unwrap();
+    let set_quota = |quota| Change::SetQuota(SetQuota { user: "ada".to_owned(), quota });
+    change(&running, set_quota(Some(Quota { bytes_in_per_second: 1, ..Quota::default() }))).await;
+    produce_job(&running, &[0; 10_000]).await;
+    next(&mut admin, "dead").await;
+    let (ada, local) = (log_in(&running, "ada").await, running.local());
+    let dead_count = async || local.describe_queue(&of).await.unwrap().dead_count;
+    within(async {
+        while dead_count().await > 0 {
+            pause().await;
+        }
+    })
+    .await;
+    assert!(ada.charge(Meter::BytesIn, 0) > Duration::from_secs(9_000));
+
+    produce_job(&running, b"second").await;
+    within(async {
+        while dead_count().await == 0 {
+            pause().await;
+        }
+    })
+    .await;
+    assert_eq!(admin.count("dead").await, 0);
+    change(&running, set_quota(None)).await;
+    assert_eq!(next(&mut admin, "dead").await.body, "second");
+}
+
+#[tokio::test]
+async fn a_full_queue_makes_no_dead_letter_of_what_it_refuses_without_the_right() {
+    let (running, mut admin) = start().await;
+    let arguments = to("dead", &full("reject-publish-dlx", 1));
+    connect(&running, "ada").await.ok(&declare("payroll", false, &arguments)).await;
+    admin.ok(&Method::ConfirmSelect { no_wait: false }).await;
+    admin.publish("payroll", "fits");
+    assert!(matches!(admin.method().await, Method::BasicAck { .. }));
+    admin.publish("payroll", "allowed");
+    assert!(matches!(admin.method().await, Method::BasicNack { .. }));
+    assert_eq!(next(&mut admin, "dead").await.body, "allowed");
+
+    change(&running, Change::AddRules(rule(true, Operation::Read, ResourceType::Topic, "payroll"))).await;
+    admin.publish("payroll", "denied");
+    assert!(matches!(admin.method().await, Method::BasicNack { .. }));
+    assert_eq!(admin.count("dead").await, 0);
+}
+
+#[tokio::test]
+async fn a_queue_that_ends_with_its_consumer_waits_for_its_paused_dead_letters() {
+    let (running, mut admin) = start().await;
+    let mut declaration = declare("brief", false, &to("dead", &[]));
+    if let Method::QueueDeclare { auto_delete, .. } = &mut declaration {
+        *auto_delete = true;
+    }
+    connect(&running, "ada").await.ok(&declaration).await;
+    let deny = rule(true, Operation::Write, ResourceType::Topic, "dead");
+    change(&running, Change::AddRules(deny.clone())).await;
+    admin.publish("brief", "job");
+    admin.ok(&consume("brief", false, &[])).await;
+    let delivery_tag = admin.delivery().await.tag;
+    admin.send(&Method::BasicReject { delivery_tag, requeue: false });
+    admin.flush().await;
+    paused(&running).await;
+
+    let host = running.local().virtual_host("/");
+    host.consumer_ended(&host.queue("brief").await.unwrap(), 0).await;
+    change(&running, Change::RemoveRules(deny)).await;
+    assert_eq!(next(&mut connect(&running, "admin").await, "dead").await.body, "job");
+}

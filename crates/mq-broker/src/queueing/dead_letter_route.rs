@@ -1,0 +1,174 @@
+//! Where a queue's dead letters go, and whether the user for whom they are moved has the rights and the quota for that.
+//!
+//! A queue without such a user needs no rights: it is older than level 3, or its client had not logged in.
+
+use super::chores::find_queue;
+use super::{QueuePartition, ResolvedQueue, lock};
+use crate::amqp::DeadLetterExchange;
+use crate::broker::Inner;
+use crate::health::{Finding, Severity};
+use mq_auth::{Meter, Permission, Session};
+use mq_engine::access::Operation::{Read, Write};
+use mq_engine::controller::{ActingUser, DeclaredQueue, Image, QueueConfig};
+use mq_types::{FindingCode, QuorumId};
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+/// Where the broker moves a queue's dead letters, and for whom.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetterRoute {
+    /// Where they go.
+    pub target: DeadLetterTarget,
+    /// The user whose rights each move needs, and whose quota it counts against.
+    pub user: Option<String>,
+    /// Why the moves are paused, and what to do.
+    pub obstacle: Option<String>,
+}
+
+/// Where dead letters go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DeadLetterTarget {
+    /// To the topic with this name.
+    Topic(String),
+    /// To an exchange of the queue's virtual host.
+    Exchange {
+        /// Its name; empty: the default exchange.
+        name: String,
+        /// Replaces the routing keys of each dead letter.
+        routing_key: Option<String>,
+    },
+}
+
+/// The queues whose users were over their quota: since when each waits, and for how long it must.
+#[derive(Default)]
+pub(crate) struct QuotaWaits(Mutex<HashMap<(QuorumId, u64), QuotaWait>>);
+
+struct QuotaWait {
+    since: Instant,
+    pause: Duration,
+}
+
+impl QuotaWaits {
+    /// Forgets all other partitions.
+    pub(super) fn retain(&self, has_dead_letters: impl Fn(QuorumId) -> bool) {
+        lock(&self.0).retain(|(quorum, _), _| has_dead_letters(*quorum));
+    }
+}
+
+impl fmt::Display for DeadLetterTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            DeadLetterTarget::Topic(name) => write!(f, "topic {name}"),
+            DeadLetterTarget::Exchange { name, routing_key: None } => write!(f, "exchange {name:?}"),
+            DeadLetterTarget::Exchange { name, routing_key: Some(key) } => {
+                write!(f, "exchange {name:?} with the routing key {key:?}")
+            }
+        }
+    }
+}
+
+impl ResolvedQueue {
+    pub(crate) fn acting_user(&self) -> Option<&ActingUser> {
+        self.topic.queues.get(&self.group)?.acting_user.as_ref()
+    }
+
+    /// The queue's dead-letter exchange, whether or not `dead.letter.topic` takes its place.
+    pub(super) fn dead_letter_exchange(&self, image: &Image) -> Option<DeadLetterExchange> {
+        (self.group == DeclaredQueue::GROUP).then(|| DeadLetterExchange::of(image, &self.topic))?
+    }
+
+    /// `None`: dead letters stay in the queue.
+    pub(crate) fn dead_letter_target(&self, image: &Image) -> Option<DeadLetterTarget> {
+        match QueueConfig::dead_letter_topic(self.configs()) {
+            Some(name) => Some(DeadLetterTarget::Topic(name.to_owned())),
+            None => self.dead_letter_exchange(image).map(|exchange| exchange.target()),
+        }
+    }
+
+    /// Calls `check` with each permission that a move of the queue's dead letters needs.
+    pub(crate) fn check_dead_letter_rights<E>(
+        &self,
+        image: &Image,
+        check: impl Fn(Permission<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        match QueueConfig::dead_letter_topic(self.configs()) {
+            Some(target) => {
+                check(Permission::topic(Read, &self.topic.name))?;
+                check(Permission::topic(Write, target))
+            }
+            None => self.dead_letter_exchange(image).map_or(Ok(()), |exchange| exchange.check_rights(check)),
+        }
+    }
+}
+
+impl Inner {
+    pub(crate) fn dead_letter_route(&self, image: &Image, queue: &ResolvedQueue) -> Option<DeadLetterRoute> {
+        let (target, user) = (queue.dead_letter_target(image)?, queue.acting_user());
+        let obstacle = user.zip(self.missing_right(image, queue)).map(|(user, permission)| {
+            let (name, topic, group) = (&user.name, &queue.topic.name, &queue.group);
+            let why = match user.is_deleted {
+                true => "who was deleted;".to_owned(),
+                false => format!(
+                    "who may not {permission}; they move again when a rule allows that (see `mqctl acl list`), or"
+                ),
+            };
+            format!(
+                "dead letters stay in the queue: they go to {target} for user {name:?}, {why} \
+                 `mqctl queue take-over {topic} {group}` moves them with your rights, for whoever reads the target"
+            )
+        });
+        Some(DeadLetterRoute { target, user: user.map(|user| user.name.clone()), obstacle })
+    }
+
+    /// The first permission that the queue's user lacks for a move. Nothing is audited, since this is asked every second.
+    pub(super) fn missing_right(&self, image: &Image, queue: &ResolvedQueue) -> Option<String> {
+        let session = Session::acting_for(queue.acting_user()?);
+        let check = |permission: Permission<'_>| match self.security.authority.allows(&session, permission) {
+            true => Ok(()),
+            false => Err(permission.to_string()),
+        };
+        queue.check_dead_letter_rights(image, check).err()
+    }
+
+    /// Whether the queue's user has the rights for a move that is about to be made. In the mode `observe`, the audit log
+    /// names a right that it lacks.
+    pub(super) fn authorize_move(&self, image: &Image, queue: &ResolvedQueue) -> bool {
+        let Some(session) = queue.acting_user().map(Session::acting_for) else { return true };
+        queue.check_dead_letter_rights(image, |it| self.security.authority.authorize(&session, it)).is_ok()
+    }
+
+    /// Counts records as read and as written by a queue's user. Returns the pause that is due.
+    pub(super) fn charge_move(&self, user: Option<&ActingUser>, size_bytes: usize) -> Duration {
+        let Some(session) = user.map(Session::acting_for) else { return Duration::ZERO };
+        let charge = |meter| self.security.authority.charge(&session, meter, size_bytes);
+        charge(Meter::BytesOut).max(charge(Meter::BytesIn))
+    }
+
+    /// Whether the user's quota allows the next step of moves. This does not wait, since the chores of the partition's
+    /// other queues would wait too.
+    ///
+    /// A queue waits only for the debt that it has found. Otherwise the user's busy clients would keep it out for ever.
+    pub(super) fn has_quota_for_step(&self, of: &QueuePartition) -> bool {
+        let pause = self.charge_move(of.queue.acting_user(), 0);
+        let (key, mut waits) = ((of.resolved().quorum, of.queue.id), lock(&self.queues.quota_waits.0));
+        let wait = waits.entry(key).or_insert(QuotaWait { since: Instant::now(), pause });
+        let is_over = pause.is_zero() || wait.since.elapsed() >= wait.pause;
+        if is_over {
+            waits.remove(&key);
+        }
+        is_over
+    }
+
+    /// A finding for each queue that this broker leads, and in which dead letters wait for a right.
+    pub(crate) fn paused_dead_letter_findings(&self, image: &Image) -> Vec<Finding> {
+        let finding = |(quorum, id)| {
+            let of = find_queue(image, quorum, id)?;
+            let obstacle = self.dead_letter_route(image, &of.queue)?.obstacle?;
+            let subject = format!("{}/{}", of.queue.topic.name, of.partition);
+            Some(Finding::new(Severity::Warning, FindingCode::DeadLettersPaused, subject, obstacle))
+        };
+        self.views.queues.with_dead_letters().into_iter().filter_map(finding).collect()
+    }
+}
