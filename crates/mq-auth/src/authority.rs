@@ -141,6 +141,15 @@ impl Authority {
         }
     }
 
+    /// The client's user, if it gets only a share of the limits that all users have together. Administrators get the
+    /// whole, and so does everybody while rules are not enforced.
+    pub fn user_with_share<'session>(&self, session: &'session Session) -> Option<&'session str> {
+        let (user, policy) = (session.logged_in_user()?, self.policy.load());
+        let has_share = self.mode_under(&policy) == Mode::Enforce
+            && !rights(&policy, session).is_ok_and(|rights| rights.is_administrator());
+        has_share.then_some(user)
+    }
+
     /// Completes when `check` fails. It is called now, and after each change of the rules.
     pub async fn until_refused(&self, check: impl Fn() -> Result<(), Error>) -> Error {
         let mut changes = self.changes.subscribe();

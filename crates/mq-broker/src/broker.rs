@@ -229,6 +229,7 @@ pub(crate) struct Inner {
     pub(crate) surveys: Semaphore,
     pub(crate) forwarding: Forwarding,
     pub(crate) coordinators: Coordinators,
+    pub(crate) connections: crate::Connections,
     pub(crate) owners: crate::amqp::Owners,
     pub(crate) mailboxes: crate::amqp::Mailboxes,
     pub(crate) queues: crate::queueing::Queues,

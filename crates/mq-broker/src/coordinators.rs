@@ -132,8 +132,9 @@ impl Inner {
             }
             false => None,
         };
+        let charged_to = self.charged_user(caller).unwrap_or_default().to_owned();
         let outcome = tokio::select! {
-            outcome = self.call_leader(caller, Request::Group { quorum, request }) => outcome,
+            outcome = self.call_leader(caller, Request::Group { quorum, charged_to, request }) => outcome,
             () = self.stopping.cancelled(), if may_be_held => Err(NO_LEADER),
         };
         let Reply::Group(mut reply) = outcome? else { return Err(WRONG_REPLY) };
@@ -151,6 +152,7 @@ impl Inner {
     pub(crate) async fn call_coordinator_here(
         &self,
         quorum: QuorumId,
+        charged_to: String,
         request: groups::Request,
         term: Term,
     ) -> Result<groups::Reply, Error> {
@@ -166,7 +168,7 @@ impl Inner {
         let permits =
             Permits { _request: acquire(budget, bytes, WhenFull::Refuse, problem).await?, _bytes: None };
         let is_repeatable = is_repeatable(&request);
-        let submit = || self.submit(quorum, api::Request::Group { quorum, request }, permits);
+        let submit = || self.submit(quorum, api::Request::Group { quorum, charged_to, request }, permits);
         let outcome = self.wait_for_outcome(self.views.until_term(quorum, term, submit).ok_or(NO_LEADER)?);
         match outcome.await {
             Ok(api::Reply::Group(reply)) => Ok(reply),

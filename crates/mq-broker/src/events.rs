@@ -52,6 +52,10 @@ pub(crate) fn log(event: &Event, image: &Image) {
         Event::MessageRefused { quorum, from, problem } => {
             tracing::warn!(partition = name(quorum), %quorum, %from, problem, "refused a peer's message");
         }
+        Event::LimitsNear { .. } => {} // `shared_limits` logs the new ones
+        Event::CoordinatorFull { quorum, problem } => {
+            tracing::warn!(partition = name(quorum), %quorum, "a coordinator refuses requests: {problem}");
+        }
         #[cfg(mq_next_level)]
         Event::NextLevelUsed => tracing::info!("the next level is in use"),
         Event::ClockJumped { ahead_ms, pause_ms } => {

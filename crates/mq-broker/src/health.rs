@@ -118,6 +118,7 @@ pub(crate) fn own_findings(inner: &Inner) -> Vec<Finding> {
     let own = [full, check_open_files(inner), jump, skew, controller].into_iter().flatten();
     own.chain(inner.security.findings(broker))
         .chain(peers.filter_map(|peer| check_peer(broker, peer)))
+        .chain(crate::shared_limits::findings(inner))
         .chain(partitions)
         .chain(inner.paused_dead_letter_findings(&image))
         .take(FINDINGS_MAX)

@@ -41,6 +41,7 @@ mod scrub;
 mod security;
 mod session;
 mod shard;
+mod shared_limits;
 mod shutdown;
 mod space;
 mod start;
@@ -77,6 +78,7 @@ pub use queueing::{
     SharedCredit, SubscribeOptions, Subscription,
 };
 pub use session::{BrokerSession, Enlisted, FoundRecord};
+pub use shared_limits::{Connections, CountedConnection};
 pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 pub use unsent_records::FetchedRecords;
 

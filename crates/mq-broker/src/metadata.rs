@@ -28,8 +28,13 @@ impl Inner {
         request.feature().map(|feature| self.images.current().require(feature)).transpose()?;
         crate::amqp::check_added_partitions(&self.images.current(), &request)?;
         let creates_partitions = creates_partitions(&request);
-        let (reply, revision) = match self.call_leader(caller, Request::ChangeMetadata(request.clone())).await
-        {
+        let charged = match self.charged_user(caller) {
+            Some(user) => {
+                controller::Request::Charged { user: user.to_owned(), request: Box::new(request.clone()) }
+            }
+            None => request.clone(),
+        };
+        let (reply, revision) = match self.call_leader(caller, Request::ChangeMetadata(charged)).await {
             Ok(Reply::Changed { reply, revision }) => (reply, revision),
             Ok(_) => return Err(WRONG_REPLY),
             Err(error) => {

@@ -184,6 +184,9 @@ impl Shard {
                 Effect::NoteClock(note) => self.clock.store(note),
                 Effect::Event(Event::MessageRefused { from, .. })
                     if !self.peers.refused_message(from.broker()) => {}
+                Effect::Event(Event::LimitsNear { quorum, warnings }) => {
+                    self.views.near_limits.set(quorum, warnings)
+                }
                 Effect::Event(event) => {
                     if matches!(event, Event::BecameLeader { .. }) {
                         self.metrics.count_leader_change();

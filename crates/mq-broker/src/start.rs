@@ -253,6 +253,7 @@ async fn assemble(
         surveys: Semaphore::new(crate::survey::SURVEYS_MAX),
         forwarding: Forwarding::new(&limits),
         coordinators: Default::default(),
+        connections: Default::default(),
         queues: Default::default(),
         owners: Default::default(),
         mailboxes: Default::default(),

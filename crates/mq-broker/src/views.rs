@@ -16,6 +16,7 @@ pub(crate) struct Views {
     /// Changes when the first view of a quorum is published, and when a quorum's replica is deleted.
     quorum_changes: watch::Sender<u64>,
     pub(crate) queues: crate::queueing::LedQueues,
+    pub(crate) near_limits: crate::shared_limits::NearLimits,
     pub(crate) timestamps: crate::timestamp_index::TimestampIndexes,
 }
 
@@ -26,6 +27,7 @@ impl Views {
             readers: RwLock::default(),
             quorum_changes: watch::Sender::new(0),
             queues: Default::default(),
+            near_limits: Default::default(),
             timestamps: Default::default(),
         }
     }
@@ -54,6 +56,7 @@ impl Views {
     pub(crate) fn remove(&self, quorum: QuorumId) {
         self.views.write().unwrap_or_else(PoisonError::into_inner).remove(&quorum);
         self.readers.write().unwrap_or_else(PoisonError::into_inner).remove(&quorum);
+        self.near_limits.set(quorum, Vec::new());
         self.quorum_changes.send_modify(|changes| *changes += 1);
     }
 

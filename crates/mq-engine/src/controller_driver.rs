@@ -5,6 +5,7 @@ use crate::api::{self, Error};
 use crate::controller::{self, Command, Controller, LeaderView, Plan, RecoverError, Request, Silence};
 use crate::fetch::RETRY_SOON_MS;
 use crate::replica::{EntryBuilder, ReplicaStatus};
+use crate::shares::Watch;
 use crate::state_machine::StateMachine;
 use crate::turn::Turn;
 use crate::writes::Writes;
@@ -43,6 +44,9 @@ pub(crate) struct ControllerDriver {
     is_current: bool,
     /// The revision of the image that was published last.
     published_revision: Option<Index>,
+    watch: Watch,
+    /// The revision of the image whose shared limits were measured last.
+    watched_revision: Option<Index>,
 }
 
 impl ControllerDriver {
@@ -59,6 +63,8 @@ impl ControllerDriver {
             upkeep_inputs: None,
             is_current: false,
             published_revision: None,
+            watch: Watch::default(),
+            watched_revision: None,
         }
     }
 
@@ -132,6 +138,7 @@ impl ControllerDriver {
     /// checked the limit against the image alone, which many requests at the same time would all pass.
     fn admit(&self, command: &Command, turn: &Turn) -> Result<Vec<Vec<BrokerId>>, Error> {
         let placement = match command {
+            Command::Charged { command, .. } => return self.admit(command, turn),
             Command::CreateTopic { placement, .. } | Command::AddPartitions { placement, .. } => {
                 placement.clone()
             }
@@ -201,6 +208,9 @@ impl StateMachine for ControllerDriver {
                         let index = builder.push(Body::Command(command.encode()));
                         self.to_propose.push((id, index));
                         self.view.proposed.insert(index, placement);
+                        if let Command::Charged { user, command } = &command {
+                            self.view.claims.insert(index, self.controller.image().claims(user, command));
+                        }
                     }
                     Err(error) => turn.reply(id, Err(error)),
                 },
@@ -222,6 +232,7 @@ impl StateMachine for ControllerDriver {
                 self.controller.add_pending(id, index, status.leadership.term);
             } else {
                 self.view.proposed.remove(&index);
+                self.view.claims.remove(&index);
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
             }
         }
@@ -247,6 +258,7 @@ impl StateMachine for ControllerDriver {
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
             }
         }
+        self.view.claims.remove(&meta.index);
         let bytes = command_bytes(body);
         if let Some((id, outcome)) = self.controller.apply(meta, bytes) {
             self.view.proposed.remove(&meta.index);
@@ -272,6 +284,15 @@ impl StateMachine for ControllerDriver {
         // `check_payload` refused snapshots that do not decode.
         self.controller = Controller::recover(&snapshot, turn.options.controller)
             .expect("an install snapshot of the controller holds an image");
+    }
+
+    fn tick(&mut self, turn: &mut Turn) -> Vec<u64> {
+        if self.watched_revision != self.published_revision && self.watch.is_due(turn.now.monotonic_ms) {
+            self.watched_revision = self.published_revision;
+            let warnings = self.controller.image().near_limits(&turn.options.controller);
+            self.watch.tell(QuorumId::CONTROLLER, warnings, turn);
+        }
+        Vec::new()
     }
 
     fn oldest_pending_term(&self) -> Option<Term> {

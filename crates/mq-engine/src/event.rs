@@ -105,6 +105,20 @@ pub enum Event {
         /// What is wrong with the message.
         problem: String,
     },
+    /// The shared limits of a quorum that are near have changed, or their numbers have.
+    LimitsNear {
+        /// The controller, or a coordinator.
+        quorum: QuorumId,
+        /// All that are near now.
+        warnings: Vec<crate::shares::Warning>,
+    },
+    /// A coordinator has refused a request for lack of room. Reported at most once a minute.
+    CoordinatorFull {
+        /// The coordinator.
+        quorum: QuorumId,
+        /// What the client was told, if its protocol has room for a text.
+        problem: String,
+    },
     /// See `next_level`.
     #[cfg(mq_next_level)]
     NextLevelUsed,

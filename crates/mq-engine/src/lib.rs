@@ -31,6 +31,7 @@ mod recovery;
 mod replica;
 mod replicas;
 mod segments;
+pub mod shares;
 mod state_machine;
 mod turn;
 mod writes;

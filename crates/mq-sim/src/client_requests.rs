@@ -46,7 +46,7 @@ impl Broker {
                 self.request_engine(quorum, request, (call, ReplyTo::Client), context);
             }
             ClientRequest::Group { quorum, request } => {
-                let request = Request::Group { quorum, request: *request };
+                let request = Request::Group { quorum, charged_to: String::new(), request: *request };
                 self.request_engine(quorum, request, (call, ReplyTo::Client), context);
             }
             ClientRequest::Mark { quorum, marker } => {

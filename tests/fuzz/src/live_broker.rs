@@ -156,6 +156,7 @@ fn image() -> Arc<Image> {
         replication_factor: 3,
         partitions: vec![partition],
         deleted_at_ms: None,
+        charged_to: String::new(),
         queues: Default::default(),
     };
     let info = |broker| (BrokerId(broker), BrokerInfo::default());

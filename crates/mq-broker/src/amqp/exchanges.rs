@@ -40,8 +40,14 @@ impl VirtualHost {
             }
             let ExchangeDeclaration { kind, is_durable, is_auto_delete, is_internal, arguments } =
                 declared.clone();
-            let exchange =
-                Exchange { kind, is_durable, is_auto_delete, is_internal, arguments: arguments.to_bytes() };
+            let exchange = Exchange {
+                kind,
+                is_durable,
+                is_auto_delete,
+                is_internal,
+                arguments: arguments.to_bytes(),
+                charged_to: String::new(),
+            };
             self.session.change_queues(&self.name, name, QueueAction::DeclareExchange(exchange)).await?;
         }
         // An exchange that another client has deleted at once was as declared.
@@ -121,6 +127,7 @@ impl VirtualHost {
             destination,
             is_to_exchange: kind == "exchange",
             arguments: canonical(arguments),
+            charged_to: String::new(),
         };
         let image = self.image();
         let known = image

@@ -136,6 +136,7 @@ impl VirtualHost {
             topic = format!("{topic:.210}-{new_id}");
         }
         let queue = DeclaredQueue {
+            charged_to: String::new(),
             topic_id: adopted.map_or(new_id, |topic| topic.id).0.to_vec().into(),
             is_durable: declared.is_durable,
             is_auto_delete: declared.is_auto_delete,

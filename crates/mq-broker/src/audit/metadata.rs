@@ -29,6 +29,7 @@ pub(super) fn metadata_change(image: &Image, request: &Request) -> String {
         Request::Placed { request, placement } => {
             format!("{}, on brokers {}", metadata_change(image, request), list(placement.iter().map(list)))
         }
+        Request::Charged { request, .. } => metadata_change(image, request),
         Request::DeleteTopic { name, topic_id, purge, .. } => {
             let id = topic_id.filter(|_| name.is_empty());
             let named = id.map_or_else(|| topic(image, name), |id| topic_with_id(image, id));

@@ -33,6 +33,7 @@ fn image() -> Image {
         [(ORDERS, "orders", "packers", packers), (BILLS, "shop.bills-1", "amqp", bills)]
     {
         let topic = Topic {
+            charged_to: String::new(),
             id,
             name: name.into(),
             configs: BTreeMap::new(),
@@ -184,7 +185,8 @@ fn changes_of_queues_name_the_queue_as_its_clients_know_it() {
         &in_shop("new", configure(ORDERS, true)),
         r#"create queue "new" of topic orders with configs {"lock.ms": "9"}"#,
     );
-    let of_group = QueueAction::ConfigureGroup(GroupConfigs { set: set("lock.ms", "9"), unset: Vec::new() });
+    let of_group =
+        QueueAction::ConfigureGroup(GroupConfigs { set: set("lock.ms", "9"), ..Default::default() });
     check(&in_shop("packers", of_group), &format!(r#"configure group "packers": {change}"#));
     check(&in_shop("packers", QueueAction::Delete(7)), r#"delete queue "packers" of topic orders"#);
     check(&in_shop("amqp", QueueAction::Delete(8)), &format!("delete {bills}, and purge the topic"));

@@ -33,6 +33,7 @@ fn cluster(brokers: u32, partitions: u32) -> Survey {
         replication_factor: 3,
         partitions: (0..partitions).map(partition).collect(),
         deleted_at_ms: None,
+        charged_to: String::new(),
         queues: Default::default(),
     };
     let member =

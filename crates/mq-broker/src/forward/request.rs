@@ -51,6 +51,8 @@ pub(crate) enum Request {
     Report(ReportRequest),
     Group {
         quorum: QuorumId,
+        /// See [`Inner::charged_user`].
+        charged_to: String,
         request: groups::Request,
     },
     Tails(BTreeSet<Position>),
@@ -182,8 +184,8 @@ impl Inner {
                 self.views.view(quorum).as_ref().and_then(Leader::of).map(Reply::Leader).ok_or(NO_LEADER)
             }
             Request::Report(request) => Ok(Reply::Report(self.report(&request))),
-            Request::Group { quorum, request } => {
-                self.call_coordinator_here(quorum, request, term).await.map(Reply::Group)
+            Request::Group { quorum, charged_to, request } => {
+                self.call_coordinator_here(quorum, charged_to, request, term).await.map(Reply::Group)
             }
             Request::Mark { quorum, marker } => self
                 .submit_and_wait(quorum, api::Request::Mark { quorum, marker })

@@ -130,7 +130,7 @@ impl Inner {
     async fn led_page(&self, quorum: QuorumId, after: String, with_details: bool) -> Option<GroupPage> {
         let term = self.views.view(quorum).filter(|view| view.serving)?.term;
         let request = groups::Request::List(groups::List { after, with_details, ..Default::default() });
-        match self.call_coordinator_here(quorum, request, term).await {
+        match self.call_coordinator_here(quorum, String::new(), request, term).await {
             Ok(groups::Reply::Groups(page)) => Some(page),
             _ => None,
         }

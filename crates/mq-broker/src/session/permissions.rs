@@ -87,7 +87,7 @@ impl BrokerSession {
         use controller::Request::*;
         match request {
             CreateTopic { name, .. } => self.authorize(Permission::topic(Create, name)),
-            Placed { request, .. } => self.authorize_change(request),
+            Placed { request, .. } | Charged { request, .. } => self.authorize_change(request),
             RestoreTopic { topic_id } => self.authorize_topic_id(Create, *topic_id),
             AlterTopicConfigs { name, .. } => self.authorize_topic(AlterConfigs, name),
             AddPartitions { name, topic_id, .. } => self.authorize_name_or_id(Alter, name, *topic_id),

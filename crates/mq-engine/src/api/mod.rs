@@ -100,6 +100,8 @@ pub enum Request {
     Group {
         /// The coordinator's quorum.
         quorum: QuorumId,
+        /// The user whose share of the coordinator the request takes; empty: none.
+        charged_to: String,
         /// The request.
         request: groups::Request,
     },

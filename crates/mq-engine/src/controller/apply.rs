@@ -56,6 +56,9 @@ impl Image {
             }
             Command::ReplicaDeleted { quorum, replica } => self.replica_deleted(*quorum, *replica),
             Command::Cluster(command) => self.change_cluster(command),
+            Command::Charged { user, command } => {
+                self.apply(command, index, at_ms).inspect(|_| self.store_charge(user, command))
+            }
         };
         self.revision = index;
         assert!(
@@ -93,6 +96,7 @@ impl Image {
             replication_factor,
             partitions: self.allocate_partitions(0, replication_factor, placement),
             deleted_at_ms: None,
+            charged_to: String::new(),
             queues: Default::default(),
         });
         self.names.insert(name.to_owned(), topic_id);

@@ -160,6 +160,13 @@ pub enum Command {
     },
     /// Change brokers, or the cluster as a whole.
     Cluster(ClusterCommand),
+    /// Apply a command, and charge what it creates to a user. Needs [`crate::shares::SHARES`].
+    Charged {
+        /// The user; not empty.
+        user: String,
+        /// A command of another kind.
+        command: Box<Command>,
+    },
 }
 
 /// A change of brokers, or of the cluster as a whole.

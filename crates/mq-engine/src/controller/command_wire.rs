@@ -16,7 +16,10 @@ use std::collections::BTreeMap;
 impl Command {
     /// The command as the bytes of a log entry.
     pub fn encode(&self) -> Bytes {
-        CommandWire { version: FORMAT_VERSION, change: Some(Change::from(self)) }.encode_to_vec().into()
+        let charged_to = if let Command::Charged { user, .. } = self { user.clone() } else { String::new() };
+        CommandWire { version: FORMAT_VERSION, change: Some(Change::from(self)), charged_to }
+            .encode_to_vec()
+            .into()
     }
 
     /// Decodes the bytes of [`Command::encode`].
@@ -26,7 +29,9 @@ impl Command {
     pub fn decode(bytes: &[u8]) -> Result<Command, DecodeError> {
         let wire = CommandWire::decode(bytes)?;
         check_version(wire.version)?;
-        wire.change.ok_or(DecodeError::Missing { field: "the change" })?.try_into()
+        let command = Command::try_from(wire.change.ok_or(DecodeError::Missing { field: "the change" })?)?;
+        let user = wire.charged_to;
+        Ok(if user.is_empty() { command } else { Command::Charged { user, command: Box::new(command) } })
     }
 }
 
@@ -36,6 +41,9 @@ struct CommandWire {
     version: u32,
     #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 30")]
     change: Option<Change>,
+    /// If not empty, the command is the [`Command::Charged`] of the change.
+    #[prost(string, tag = "31")]
+    charged_to: String,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -248,6 +256,7 @@ impl From<&Command> for Change {
                 Change::CreateCluster(CreateCluster::new(&cluster_id, first_replica, level))
             }
             Command::Cluster(command) => Change::Cluster((&command).into()),
+            Command::Charged { command, .. } => Change::from(&*command),
             Command::JoinBroker { broker, info, seed, replaces } => {
                 let replaces = replaces.map(|replica| replica.0);
                 Change::JoinBroker(JoinBroker {

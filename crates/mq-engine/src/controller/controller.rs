@@ -43,6 +43,8 @@ pub struct Options {
     pub partitions_per_topic_max: u32,
     /// How many partitions all topics together may have, topics in the trash included.
     pub partitions_per_cluster_max: u32,
+    /// How large AMQP's topology may grow, in bytes. Each change copies it.
+    pub topology_bytes_max: usize,
     /// The largest request that a broker accepts, in bytes: no topic may allow larger batches.
     pub request_bytes_max: u64,
 }
@@ -58,6 +60,7 @@ impl Default for Options {
             rebalance_on_join: false,
             partitions_per_topic_max: 1_000,
             partitions_per_cluster_max: 10_000,
+            topology_bytes_max: 8 << 20,
             request_bytes_max: 16 << 20,
         }
     }

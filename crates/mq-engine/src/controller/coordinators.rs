@@ -52,6 +52,7 @@ impl Image {
             replication_factor: REPLICATION_FACTOR,
             partitions: partitions.collect(),
             deleted_at_ms: None,
+            charged_to: String::new(),
             queues: Default::default(),
         }));
         Ok(Reply::Done)

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How many groups may have configs. Each change copies those of all.
-const GROUPS_MAX_COUNT: usize = 10_000;
+pub(super) const GROUPS_MAX_COUNT: usize = 10_000;
 /// The configs that a group can have. Setting them needs no right to the topics, so none of them affects a topic's
 /// producers or its other groups.
 const KEYS: [&str; 3] = ["attempts.max", "lock.ms", "start"];
@@ -23,6 +23,9 @@ pub struct GroupConfigs {
     /// In a change, configs to return to their default.
     #[prost(string, repeated, tag = "2")]
     pub unset: Vec<String>,
+    /// In the image, the user whose share of the groups with configs this takes; empty: none.
+    #[prost(string, tag = "15")]
+    pub charged_to: String,
 }
 
 impl GroupConfigs {

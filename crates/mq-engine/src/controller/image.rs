@@ -108,6 +108,8 @@ pub struct Topic {
     pub deleted_at_ms: Option<i64>,
     /// The topic's queues, by their groups.
     pub queues: BTreeMap<String, super::QueueInfo>,
+    /// The user whose share of the cluster's partitions the topic takes: the last who added any. Empty: none.
+    pub charged_to: String,
 }
 
 /// A partition of a topic.

@@ -98,6 +98,8 @@ pub(super) struct TopicWire {
     deleted_at_ms: Option<i64>,
     #[prost(btree_map = "string, message", tag = "7")]
     queues: BTreeMap<String, super::QueueInfo>,
+    #[prost(string, tag = "15")]
+    charged_to: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -293,6 +295,7 @@ impl From<&Topic> for TopicWire {
             partitions: topic.partitions.iter().map(partition).collect(),
             deleted_at_ms: topic.deleted_at_ms,
             queues: topic.queues.clone(),
+            charged_to: topic.charged_to.clone(),
         }
     }
 }
@@ -316,6 +319,7 @@ impl TryFrom<TopicWire> for Topic {
             partitions,
             deleted_at_ms: wire.deleted_at_ms,
             queues: wire.queues,
+            charged_to: wire.charged_to,
         })
     }
 }

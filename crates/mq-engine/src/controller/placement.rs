@@ -3,7 +3,7 @@
 //! The leader does this before it proposes a command, and the command carries the result. So brokers that apply the
 //! command need not agree on which brokers answer.
 
-use super::{Drain, Image};
+use super::{Claim, Drain, Image};
 use mq_types::{BrokerId, Index};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,8 @@ pub struct LeaderView {
     pub silent: BTreeSet<BrokerId>,
     /// The placements of new partitions that are proposed and not applied yet, by the index of their command.
     pub proposed: BTreeMap<Index, Vec<Vec<BrokerId>>>,
+    /// What such commands take of their users' shares, by the same index.
+    pub claims: BTreeMap<Index, Vec<Claim>>,
 }
 
 /// Why a broker should get no new replica.

@@ -8,7 +8,7 @@ use super::plan_configs::{check_configs, check_min_insync_replicas};
 use super::rejection::{fewer_partitions, not_in_trash};
 use super::{
     ClusterCommand, Command, Image, LeaderView, Options, Reply, Request, TooFewBrokers, Topic, TopicConfig,
-    coordinators, place_replicas, plan_cluster,
+    coordinators, place_replicas, plan_cluster, shares,
 };
 use crate::api;
 use mq_types::name::check_topic_name;
@@ -47,9 +47,26 @@ pub(super) fn plan(
     request: Request,
 ) -> Result<Plan, api::Error> {
     let validate_only = request.is_validate_only();
+    let planned = plan_request(image, view, options, request)?;
+    let Plan::Propose(command) = planned else { return Ok(planned) };
+    // Apply the command to a copy of the image first, so that a command that would be refused is not even proposed.
+    let reply = image.clone().apply(&command, image.revision.next(), now_wall_ms)?;
+    Ok(if validate_only { Plan::Reply(reply) } else { Plan::Propose(command) })
+}
+
+fn plan_request(
+    image: &Image,
+    view: &LeaderView,
+    options: &Options,
+    request: Request,
+) -> Result<Plan, api::Error> {
     let propose = |command| Plan::Propose(Command::Cluster(command));
     request.feature().map(|feature| image.require(feature)).transpose()?;
-    let planned = match request {
+    Ok(match request {
+        Request::Charged { user, request } => match plan_request(image, view, options, *request)? {
+            Plan::Propose(command) => Plan::Propose(shares::charge(image, view, options, &user, command)?),
+            reply @ Plan::Reply(_) => reply,
+        },
         Request::CreateTopic { .. } | Request::AddPartitions { .. } => {
             plan_partitions(image, view, options, request, None)?
         }
@@ -94,11 +111,7 @@ pub(super) fn plan(
             propose(ClusterCommand::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK_COUNT })
         }
         Request::RaiseLevel { level, .. } => propose(plan_cluster::raise_level(image, view, level)?),
-    };
-    let Plan::Propose(command) = planned else { return Ok(planned) };
-    // Apply the command to a copy of the image first, so that a command that would be refused is not even proposed.
-    let reply = image.clone().apply(&command, image.revision.next(), now_wall_ms)?;
-    Ok(if validate_only { Plan::Reply(reply) } else { Plan::Propose(command) })
+    })
 }
 
 impl From<TooFewBrokers> for api::Error {

@@ -19,9 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How many queues a topic may have. The leader of each partition looks at all of them in each turn.
-const QUEUES_PER_TOPIC_MAX_COUNT: usize = 256;
-/// How large AMQP's topology may grow, in bytes. Each change copies it.
-const TOPOLOGY_BYTES_MAX: usize = 8 << 20;
+pub(super) const QUEUES_PER_TOPIC_MAX_COUNT: usize = 256;
 /// What a batch has besides the body of an AMQP message, at most, in bytes.
 const MESSAGE_OVERHEAD_BYTES: u64 = 256 << 10;
 
@@ -46,6 +44,9 @@ pub struct QueueInfo {
     /// The user for whom its dead letters are passed on. `None`: that needs no rights.
     #[prost(message, optional, tag = "6")]
     pub acting_user: Option<ActingUser>,
+    /// The user whose share of the topic's queues it takes; empty: none.
+    #[prost(string, tag = "15")]
+    pub charged_to: String,
 }
 
 /// A queue as the partitions of its topic need it.
@@ -171,10 +172,10 @@ impl QueueChange {
             self.action,
             Some(QueueAction::Declare(_) | QueueAction::DeclareExchange(_) | QueueAction::Bind(_))
         );
-        if grows && image.topology.encoded_len() + self.encoded_len() > TOPOLOGY_BYTES_MAX {
-            let problem = format_args!(
-                "exchanges, queues and bindings may have {TOPOLOGY_BYTES_MAX} bytes in all; delete some"
-            );
+        let bytes_max = options.topology_bytes_max;
+        if grows && image.topology.encoded_len() + self.encoded_len() > bytes_max {
+            let problem =
+                format_args!("exchanges, queues and bindings may have {bytes_max} bytes in all; delete some");
             return Err(invalid("arguments", problem));
         }
         self.action.iter_mut().try_for_each(|action| action.plan_acting_user(image))?;
@@ -295,6 +296,7 @@ impl Image {
                             amqp_name,
                             later_quorums_from: 0,
                             acting_user,
+                            charged_to: String::new(),
                         },
                     );
                     self.change_host(host, |host| drop(host.queues.insert(name.clone(), queue.clone())));

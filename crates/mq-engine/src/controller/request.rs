@@ -2,6 +2,7 @@
 
 use super::{BrokerConfigs, Feature, Topic};
 use crate::access;
+use crate::shares::SHARES;
 use mq_types::{BrokerId, Level, TopicId};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -57,6 +58,13 @@ pub enum Request {
         request: Box<Request>,
         /// The brokers of each new partition's replicas, the preferred leader first.
         placement: Vec<Vec<BrokerId>>,
+    },
+    /// Carry out a request within a user's share of the limits that all users have together.
+    Charged {
+        /// The user; not empty.
+        user: String,
+        /// A request of another kind.
+        request: Box<Request>,
     },
     /// Move a topic to the trash, or delete it for good.
     DeleteTopic {
@@ -160,7 +168,7 @@ impl Request {
             | Request::ChangeAccess { validate_only, .. }
             | Request::ConfigureBroker { validate_only, .. }
             | Request::RaiseLevel { validate_only, .. } => *validate_only,
-            Request::Placed { request, .. } => request.is_validate_only(),
+            Request::Placed { request, .. } | Request::Charged { request, .. } => request.is_validate_only(),
             Request::RestoreTopic { .. }
             | Request::ChangeQueues(_)
             | Request::AllocateProducerIds
@@ -172,6 +180,7 @@ impl Request {
     pub fn feature(&self) -> Option<Feature> {
         match self {
             Request::Placed { .. } => Some(PLACED),
+            Request::Charged { .. } => Some(SHARES),
             Request::ConfigureBroker { .. } => Some(BrokerConfigs::FEATURE),
             _ => None,
         }
@@ -179,6 +188,9 @@ impl Request {
 
     /// Whether the request would be refused for good, or be planned wrongly, if a working broker counted as silent.
     pub(crate) fn depends_on_silence(&self) -> bool {
+        if let Request::Charged { request, .. } = self {
+            return request.depends_on_silence();
+        }
         matches!(
             self,
             Request::ReassignPartition { .. }

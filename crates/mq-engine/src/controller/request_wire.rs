@@ -52,6 +52,9 @@ struct RequestWire {
     /// If there is one, the request is the [`Request::Placed`] of what the other fields say.
     #[prost(message, optional, tag = "18")]
     placement: Option<PlacementWire>,
+    /// If not empty, the request is the [`Request::Charged`] of what the other fields say.
+    #[prost(string, tag = "31")]
+    charged_to: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -142,6 +145,7 @@ impl Request {
                 let placement = PlacementWire { partitions: placement_to_wire(&placement) };
                 RequestWire { placement: Some(placement), ..request.to_wire() }
             }
+            Request::Charged { user, request } => RequestWire { charged_to: user, ..request.to_wire() },
             Request::Rebalance { .. } => of(Kind::Rebalance),
             Request::RaiseLevel { level, .. } => {
                 RequestWire { level: level.map(|level| level.0), ..of(Kind::RaiseLevel) }
@@ -156,11 +160,12 @@ impl Request {
     pub fn decode(bytes: &[u8]) -> Result<Request, DecodeError> {
         let mut wire = RequestWire::decode(bytes)?;
         let placement = wire.placement.take().map(|placement| placement_from_wire(placement.partitions));
-        let request = Request::from_wire(wire)?;
-        Ok(match placement {
-            Some(placement) => Request::Placed { request: Box::new(request), placement },
-            None => request,
-        })
+        let user = std::mem::take(&mut wire.charged_to);
+        let mut request = Request::from_wire(wire)?;
+        if let Some(placement) = placement {
+            request = Request::Placed { request: Box::new(request), placement };
+        }
+        Ok(if user.is_empty() { request } else { Request::Charged { user, request: Box::new(request) } })
     }
 
     fn from_wire(wire: RequestWire) -> Result<Request, DecodeError> {

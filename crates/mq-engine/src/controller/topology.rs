@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use mq_types::TopicId;
 use prost::Message;
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Everything that AMQP's clients have declared.
@@ -45,6 +46,9 @@ pub struct Exchange {
     /// Its arguments.
     #[prost(bytes = "bytes", tag = "5")]
     pub arguments: Bytes,
+    /// The user whose share of the topology it takes; empty: none.
+    #[prost(string, tag = "15")]
+    pub charged_to: String,
 }
 
 /// A queue, as it was declared. It is the queue of the group [`DeclaredQueue::GROUP`] on its topic.
@@ -72,10 +76,13 @@ pub struct DeclaredQueue {
     /// to show that theirs was checked. `None`: every `user_id` counts.
     #[prost(sfixed64, optional, tag = "7")]
     pub stamp: Option<i64>,
+    /// The user whose share of the topology it takes; empty: none.
+    #[prost(string, tag = "15")]
+    pub charged_to: String,
 }
 
-/// A binding of a queue or an exchange to an exchange.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+/// A binding of a queue or an exchange to an exchange. Comparisons ignore whom it is charged to.
+#[derive(Clone, Message)]
 pub struct Binding {
     /// The exchange whose messages it takes.
     #[prost(string, tag = "1")]
@@ -92,6 +99,35 @@ pub struct Binding {
     /// Its arguments, sorted by name.
     #[prost(bytes = "bytes", tag = "5")]
     pub arguments: Bytes,
+    /// The user whose share of the topology it takes; empty: none.
+    #[prost(string, tag = "15")]
+    pub charged_to: String,
+}
+
+impl Binding {
+    fn identity(&self) -> (&str, &str, &str, bool, &Bytes) {
+        (&self.source, &self.key, &self.destination, self.is_to_exchange, &self.arguments)
+    }
+}
+
+impl PartialEq for Binding {
+    fn eq(&self, other: &Binding) -> bool {
+        self.identity() == other.identity()
+    }
+}
+
+impl Eq for Binding {}
+
+impl PartialOrd for Binding {
+    fn partial_cmp(&self, other: &Binding) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Binding {
+    fn cmp(&self, other: &Binding) -> Ordering {
+        self.identity().cmp(&other.identity())
+    }
 }
 
 impl DeclaredQueue {
@@ -133,6 +169,19 @@ impl Host {
             |it: &Binding| it.source.as_str().cmp(source).then(it.key.as_str().cmp(key.unwrap_or(&it.key)));
         let rest = &self.bindings[self.bindings.partition_point(|it| order(it).is_lt())..];
         &rest[..rest.partition_point(|it| order(it).is_eq())]
+    }
+
+    /// For each exchange, queue and binding: the user that it is charged to, and its size in bytes.
+    pub(super) fn charges(&self) -> impl Iterator<Item = (&str, usize)> {
+        let exchanges =
+            self.exchanges.iter().map(|(name, it)| (&*it.charged_to, name.len() + it.encoded_len()));
+        let queues = self.queues.iter().map(|(name, it)| (&*it.charged_to, name.len() + it.encoded_len()));
+        exchanges.chain(queues).chain(self.bindings.iter().map(|it| (&*it.charged_to, it.encoded_len())))
+    }
+
+    pub(super) fn binding_charged_to_mut(&mut self, binding: &Binding) -> Option<&mut String> {
+        let at = self.bindings.binary_search(binding).ok()?;
+        Some(&mut self.bindings[at].charged_to)
     }
 
     /// Adds a binding, unless one of its ends is missing.

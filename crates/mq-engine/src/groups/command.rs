@@ -39,7 +39,10 @@ pub(super) struct GroupFacts {
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct FactField {
-    #[prost(oneof = "Fact", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 32, 33, 34, 35, 36")]
+    #[prost(
+        oneof = "Fact",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 32, 33, 34, 35, 36"
+    )]
     fact: Option<Fact>,
 }
 
@@ -81,6 +84,9 @@ pub(super) enum Fact {
     /// The offsets of these partitions are gone, with their histories.
     #[prost(message, tag = "13")]
     OffsetsDeleted(Partitions),
+    /// The group or transactional id takes of this user's share. Needs [`crate::shares::SHARES`].
+    #[prost(string, tag = "14")]
+    Charged(String),
     /// All members of a classic group are in this generation, and have no assignments yet.
     #[prost(message, tag = "16")]
     Generation(Generation),

@@ -8,14 +8,15 @@ use super::command::Command;
 use super::leader::{Answer, Decisions, Leader};
 use super::state::State;
 use super::{Reply, Request};
-use crate::RequestId;
 use crate::api::{self, Error};
 use crate::controller::DecodeError;
 use crate::fetch::RETRY_SOON_MS;
 use crate::replica::{EntryBuilder, ReplicaStatus};
+use crate::shares::Watch;
 use crate::state_machine::StateMachine;
 use crate::turn::{NO_LEADER_RETRY_MS, Turn};
 use crate::writes::Writes;
+use crate::{Event, RequestId};
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot};
 use mq_types::{Body, EntryMeta, Index, Message, QuorumId, Term};
@@ -25,6 +26,8 @@ use std::collections::VecDeque;
 const PENDING_BYTES_MAX: usize = 8 << 20;
 /// What an entry costs in the log and in memory besides its body, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
+/// How often the log says at most that requests are refused for lack of room, in ms.
+const REFUSAL_LOG_INTERVAL_MS: u64 = 60_000;
 
 /// The snapshot that a new replica begins with.
 pub(crate) fn empty_snapshot(index: Index) -> Snapshot {
@@ -38,8 +41,11 @@ pub(crate) struct Coordinator {
     committed: State,
     /// `None` unless this replica serves.
     leader: Option<Leader>,
-    /// Requests of this turn that are not judged yet.
-    requests: Vec<(RequestId, Request)>,
+    /// Requests of this turn that are not judged yet, each with the user that it is charged to.
+    requests: Vec<(RequestId, String, Request)>,
+    watch: Watch,
+    /// When the log may next say that a request was refused, on the monotonic clock.
+    next_refusal_ms: u64,
     is_tick_due: bool,
     /// The time by which retention is to judge in this turn.
     retention_due_ms: Option<i64>,
@@ -126,10 +132,10 @@ impl Coordinator {
         let leader = self.leader.as_mut().expect("only a leader decides");
         leader.begin_turn(turn);
         let pending_bytes: usize = self.pending.iter().map(|pending| pending.size_bytes).sum();
-        for (id, request) in std::mem::take(&mut self.requests) {
+        for (id, charged_to, request) in std::mem::take(&mut self.requests) {
             let waiting_bytes = pending_bytes + leader.decided_bytes();
             if waiting_bytes < PENDING_BYTES_MAX {
-                leader.judge(id, request);
+                leader.judge(id, charged_to, request);
                 continue;
             }
             match &request {
@@ -153,6 +159,18 @@ impl Coordinator {
         }
         leader.take_decisions()
     }
+
+    /// Tells the operator of limits that are near or reached. Kafka's clients get no text with a refusal, and retry.
+    fn report_limits(&mut self, quorum: QuorumId, turn: &mut Turn) {
+        let (Some(leader), now_ms) = (&mut self.leader, turn.now.monotonic_ms) else { return };
+        if self.watch.is_due(now_ms) {
+            self.watch.tell(quorum, leader.near_limits(quorum), turn);
+        }
+        if let Some(problem) = leader.refusal.take().filter(|_| now_ms >= self.next_refusal_ms) {
+            self.next_refusal_ms = now_ms + REFUSAL_LOG_INTERVAL_MS;
+            turn.event(Event::CoordinatorFull { quorum, problem });
+        }
+    }
 }
 
 impl StateMachine for Coordinator {
@@ -170,7 +188,7 @@ impl StateMachine for Coordinator {
             api::Request::Group { .. } if turn.admission.stopping && status.serving => {
                 turn.reply(id, Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS }));
             }
-            api::Request::Group { request, .. } => self.requests.push((id, request)),
+            api::Request::Group { charged_to, request, .. } => self.requests.push((id, charged_to, request)),
             _ => turn.reply(id, Err(Error::MISROUTED)),
         }
     }
@@ -183,12 +201,13 @@ impl StateMachine for Coordinator {
         self.follow_leadership(status, turn);
         let is_tick_due = std::mem::take(&mut self.is_tick_due);
         let Some(builder) = builder.as_mut().filter(|_| status.serving) else {
-            for (id, _) in self.requests.drain(..) {
+            for (id, ..) in self.requests.drain(..) {
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
             }
             return;
         };
         let decided = self.decide(is_tick_due, turn);
+        self.report_limits(status.quorum, turn);
         // Raft silently drops a read index whose messages are lost, so each tick asks again.
         let may_ask = is_tick_due || !decided.is_empty();
         for Decisions { entry, mut answers, size_bytes } in decided {

@@ -131,8 +131,9 @@ impl Group {
             }
             Fact::Place(place) => self.places.restore(place.clone()),
             Fact::BeforeSeek(replaced) => self.places.keep_for_undo(replaced.clone()),
-            // `Transactions` stores these.
-            Fact::Transaction(_)
+            // `Charges` and `Transactions` store these.
+            Fact::Charged(_)
+            | Fact::Transaction(_)
             | Fact::Enlisted(_)
             | Fact::TransactionExpired(())
             | Fact::Staged(_)

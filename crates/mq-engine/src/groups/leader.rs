@@ -12,11 +12,12 @@ mod mixed;
 mod offsets;
 mod queries;
 mod rebalance;
+mod room;
 mod staging;
 mod transactions;
 
 use super::command::{Command, Fact, GroupFacts, GroupInfo};
-use super::group::{GROUP_BYTES, Group, MemberState};
+use super::group::{Group, MemberState};
 use super::state::State;
 use super::validate::check_request;
 use super::{Options, Reply, Request, STATE_BYTES_MAX};
@@ -30,6 +31,7 @@ use heartbeats::Sessions;
 use mq_types::Term;
 use prost::Message;
 use rebalance::Schedule;
+use room::Payer;
 use std::sync::Arc;
 
 /// How far the leader's clock advances from one turn to the next at most, in ms. During a longer gap the broker was
@@ -71,6 +73,9 @@ pub(super) struct Leader {
     sessions: Sessions,
     schedule: Schedule,
     barriers: Barriers,
+    payer: Payer,
+    /// Why a request was last refused for lack of room, until `coordinator` takes it for the log.
+    pub(super) refusal: Option<String>,
     /// The facts and answers for the next entry.
     facts: Vec<GroupFacts>,
     facts_bytes: usize,
@@ -95,6 +100,8 @@ impl Leader {
             sessions: Sessions::of(committed),
             schedule: Schedule::default(),
             barriers: Barriers::of(committed),
+            payer: Payer::default(),
+            refusal: None,
             facts: Vec::new(),
             facts_bytes: 0,
             answers: Vec::new(),
@@ -113,9 +120,14 @@ impl Leader {
         self.image = Arc::clone(&turn.image);
     }
 
-    pub(super) fn judge(&mut self, id: RequestId, request: Request) {
+    pub(super) fn judge(&mut self, id: RequestId, charged_to: String, request: Request) {
         let facts_bytes = self.facts_bytes;
+        self.begin_charge(charged_to, &request);
         let outcome = check_request(&request, &self.options).and_then(|()| self.decide(id, request));
+        self.end_charge();
+        if let Err(Error::Overloaded { problem, retry_after_ms: FULL_RETRY_MS }) = &outcome {
+            self.refusal = Some(problem.clone());
+        }
         let has_facts = self.facts_bytes > facts_bytes;
         assert!(outcome.is_ok() || !has_facts, "a refused request has changed a group: {outcome:?}");
         if let Some(outcome) = outcome.transpose() {
@@ -237,32 +249,6 @@ impl Leader {
 
     fn check_image(&self) -> Result<(), Error> {
         self.is_image_current().then_some(()).ok_or(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS })
-    }
-
-    /// Checks that there is room for the group, and for it to grow by so many bytes.
-    fn admit(&self, group: &str, growth_bytes: usize) -> Result<(), Error> {
-        self.admit_bytes(growth_bytes + if self.draft.groups.contains_key(group) { 0 } else { GROUP_BYTES })
-    }
-
-    fn admit_bytes(&self, needed_bytes: usize) -> Result<(), Error> {
-        self.admit_within(needed_bytes, self.options.state_bytes_max / 4 * 3)
-    }
-
-    /// Like [`Leader::admit_bytes`], with the memory that is kept for assignments.
-    fn admit_assignments(&self, needed_bytes: usize) -> Result<(), Error> {
-        self.admit_within(needed_bytes, self.options.state_bytes_max)
-    }
-
-    fn admit_within(&self, needed_bytes: usize, bytes_max: usize) -> Result<(), Error> {
-        let used_bytes = self.draft.size_bytes();
-        if needed_bytes == 0 || used_bytes + needed_bytes <= bytes_max {
-            return Ok(());
-        }
-        let problem = format!(
-            "the request needs {needed_bytes} bytes, and the groups of its coordinator take {used_bytes} of \
-             {bytes_max}; delete groups that are no longer used"
-        );
-        Err(Error::Overloaded { problem, retry_after_ms: FULL_RETRY_MS })
     }
 }
 

@@ -1,11 +1,12 @@
 //! Consumer groups and their committed offsets. Each group belongs to one *coordinator*, a state machine on a quorum.
 //!
 //! - `leader` has the rules. It judges requests on a draft of the state, and records what it decides as facts.
-//! - `command` is the format of the facts; `state`, `group` and `places` store them, on every replica.
+//! - `command` is the format of the facts; `state`, `group`, `places` and `charges` store them, on every replica.
 //! - Coordinators also decide transactions: `transaction` has their requests, and `transactions` their state.
 //! - `coordinator` runs all that on the Raft log, and holds back each reply until what it rests on is committed.
 
 mod assignor;
+mod charges;
 mod classic;
 mod classic_consumer;
 mod command;

@@ -21,8 +21,9 @@ pub struct Options {
     pub transaction_timeout_ms_max: u32,
     /// How many members a group may have.
     pub members_max: u32,
-    /// How large the groups of one coordinator may be, in bytes. From half of this on histories are shortened, and from
-    /// three quarters on new groups, members and offsets are refused. The rest is kept for assignments.
+    /// How large the groups of one coordinator may be, in bytes. From half of this on histories are shortened. One user,
+    /// or all clients without one, get three quarters for groups, members and offsets. The rest is kept for assignments
+    /// and for other users.
     pub state_bytes_max: usize,
     /// After how many bytes of log a snapshot is taken, unless the last snapshot is larger than that.
     pub snapshot_interval_bytes: usize,

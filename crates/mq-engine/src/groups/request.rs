@@ -67,6 +67,9 @@ pub enum Request {
 struct Envelope {
     #[prost(oneof = "Request", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
     request: Option<Request>,
+    /// The user whose share the request takes; empty: none.
+    #[prost(string, tag = "31")]
+    charged_to: String,
 }
 
 impl Request {
@@ -119,19 +122,21 @@ impl Request {
         )
     }
 
-    /// The request as it is forwarded to another broker.
-    pub fn to_bytes(&self) -> Bytes {
-        let mut bytes = Vec::with_capacity(self.encoded_len());
+    /// The request as it is forwarded to another broker, with the user that it is charged to; empty: none.
+    pub fn to_bytes(&self, charged_to: &str) -> Bytes {
+        let mut bytes = Envelope { request: None, charged_to: charged_to.to_owned() }.encode_to_vec();
+        bytes.reserve(self.encoded_len());
         self.encode(&mut bytes);
         bytes.into()
     }
 
-    /// Reads a forwarded request.
+    /// Reads a forwarded request, and the user that it is charged to.
     ///
     /// # Errors
     /// The bytes are not a request that this version knows.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Request, DecodeError> {
-        Envelope::decode(bytes)?.request.ok_or(DecodeError::Missing { field: "the request" })
+    pub fn from_bytes(bytes: &[u8]) -> Result<(Request, String), DecodeError> {
+        let Envelope { request, charged_to } = Envelope::decode(bytes)?;
+        Ok((request.ok_or(DecodeError::Missing { field: "the request" })?, charged_to))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The replicated state of a coordinator: its groups, as the facts in the log have made them.
 
+use super::charges::Charges;
 use super::command::{Command, Fact, GroupFacts};
 use super::group::Group;
 use super::transactions::Transactions;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 pub(super) struct State {
     pub(super) groups: BTreeMap<String, Arc<Group>>,
     pub(super) transactions: Transactions,
+    pub(super) charges: Charges,
     /// The revision of the newest image that any fact rests on. What an older image lacks may be new, not deleted.
     pub(super) metadata_seen: u64,
     size_bytes: usize,
@@ -21,7 +23,12 @@ pub(super) struct State {
 impl State {
     /// About how much memory the groups and transactions take, and more than their snapshot does.
     pub(super) fn size_bytes(&self) -> usize {
-        self.size_bytes + self.transactions.size_bytes
+        self.size_bytes + self.transactions.size_bytes + self.charges.size_bytes
+    }
+
+    /// The memory of the group and of the transactional id with this name.
+    pub(super) fn size_bytes_of(&self, name: &str) -> usize {
+        self.groups.get(name).map_or(0, |group| group.size_bytes()) + self.transactions.size_bytes_of(name)
     }
 
     pub(super) fn apply_command(&mut self, command: &Command) {
@@ -33,6 +40,18 @@ impl State {
 
     /// Stores a fact. Any facts in any order give a valid state, so bytes that decode cannot stop a replica.
     pub(super) fn apply(&mut self, name: &str, fact: &Fact) {
+        if let Fact::Charged(user) = fact {
+            let named_bytes = self.size_bytes_of(name);
+            self.charges.set(name, user, named_bytes);
+            return;
+        }
+        let before_bytes = self.size_bytes();
+        self.store(name, fact);
+        let after_bytes = self.size_bytes();
+        self.charges.resize(name, before_bytes, after_bytes);
+    }
+
+    fn store(&mut self, name: &str, fact: &Fact) {
         if self.transactions.apply(name, fact) {
             return;
         }
@@ -56,8 +75,8 @@ impl State {
         let mut bytes = Command::new(self.metadata_seen, Vec::new()).encode_to_vec();
         // Protobuf messages that follow each other read as one. So only one group at a time is copied.
         let groups = self.groups.iter().map(|(name, group)| GroupFacts::new(name, group.facts()));
-        for facts in groups.chain(self.transactions.facts().map(|(name, facts)| GroupFacts::new(name, facts)))
-        {
+        let others = self.transactions.facts().chain(self.charges.facts());
+        for facts in groups.chain(others.map(|(name, facts)| GroupFacts::new(name, facts))) {
             bytes.extend(Command { groups: vec![facts], ..Command::default() }.encode_to_vec());
         }
         bytes.into()

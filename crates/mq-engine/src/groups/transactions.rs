@@ -104,6 +104,13 @@ impl Transactions {
         of_group.map(|(_, staged)| &**staged).filter(|staged| !staged.has_ended)
     }
 
+    /// The memory of the transactional id with this name, and of what is staged in the group with this name.
+    pub(super) fn size_bytes_of(&self, name: &str) -> usize {
+        let staged = self.staged.range((name.to_owned(), i64::MIN)..=(name.to_owned(), i64::MAX));
+        let staged_bytes: usize = staged.map(|(_, staged)| staged.size_bytes(name)).sum();
+        staged_bytes + self.by_id.get(name).map_or(0, |transaction| transaction.size_bytes(name))
+    }
+
     fn change(&mut self, id: &str, change: impl FnOnce(&mut Transaction)) {
         let mut transaction = self.take(id).unwrap_or_default();
         change(Arc::make_mut(&mut transaction));

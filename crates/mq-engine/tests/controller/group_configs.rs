@@ -16,6 +16,7 @@ fn of_group(set: &[(&str, &str)], unset: &[&str]) -> QueueAction {
     QueueAction::ConfigureGroup(GroupConfigs {
         set: configs(set),
         unset: unset.iter().map(|it| (*it).to_owned()).collect(),
+        ..GroupConfigs::default()
     })
 }
 

@@ -18,4 +18,5 @@ mod placement;
 mod properties;
 mod requests;
 mod second_level;
+mod shares;
 mod topic_config;

@@ -194,6 +194,7 @@ impl Step {
             | Command::RegisterBroker { .. }
             | Command::JoinBroker { .. }
             | Command::Cluster(_)
+            | Command::Charged { .. }
             | Command::CreateTopic { .. } => {}
         }
         command

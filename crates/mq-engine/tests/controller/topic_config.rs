@@ -13,6 +13,7 @@ fn topic(pairs: &[(&str, &str)]) -> Topic {
         replication_factor: 1,
         partitions: Vec::new(),
         deleted_at_ms: None,
+        charged_to: String::new(),
         queues: Default::default(),
     }
 }

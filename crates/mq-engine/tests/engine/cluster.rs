@@ -49,6 +49,7 @@ impl Cluster {
             replication_factor: 3,
             partitions: vec![partition],
             deleted_at_ms: None,
+            charged_to: String::new(),
             queues: Default::default(),
         };
         let info = |broker: u32| {

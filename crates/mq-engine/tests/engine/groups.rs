@@ -7,6 +7,7 @@ mod limits;
 mod members;
 mod migration;
 mod offsets;
+mod shares;
 mod topics;
 mod transactions;
 
@@ -26,6 +27,8 @@ const QUORUM: QuorumId = QuorumId(1);
 
 struct Groups {
     cluster: Cluster,
+    /// The user that the next requests are charged to.
+    user: &'static str,
 }
 
 /// A request that was sent: the broker's position, and the request's id there.
@@ -56,7 +59,7 @@ impl Groups {
         }
         cluster.pass(5_000);
         cluster.control(&controller::Request::CreateCoordinators).expect("there are brokers");
-        let mut groups = Groups { cluster };
+        let mut groups = Groups { cluster, user: "" };
         groups.create_topic("a", 1, 2);
         groups.pass(1_000);
         groups
@@ -86,8 +89,12 @@ impl Groups {
     }
 
     fn ask_at(&mut self, at: usize, request: Request) -> Asked {
-        assert_eq!(Request::from_bytes(&request.to_bytes()).as_ref(), Ok(&request));
-        (at, self.cluster.brokers[at].ask(api::Request::Group { quorum: QUORUM, request }))
+        let charged_to = self.user.to_owned();
+        assert_eq!(
+            Request::from_bytes(&request.to_bytes(self.user)),
+            Ok((request.clone(), charged_to.clone()))
+        );
+        (at, self.cluster.brokers[at].ask(api::Request::Group { quorum: QUORUM, charged_to, request }))
     }
 
     fn ask(&mut self, request: Request) -> Asked {

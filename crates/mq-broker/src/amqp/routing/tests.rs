@@ -160,6 +160,7 @@ fn random_host(random: &mut StdRng) -> Host {
             },
             is_to_exchange,
             arguments: canonical(&arguments),
+            ..Binding::default()
         }
     }));
     for name in &EXCHANGES[1..4] {

@@ -29,6 +29,7 @@ fn a_member_is_stuck_only_if_it_has_had_records_and_time_to_commit_them() {
         replication_factor: 1,
         partitions: Vec::new(),
         deleted_at_ms: None,
+        charged_to: String::new(),
         queues: Default::default(),
     };
     let partition = ResolvedPartition { topic: topic.into(), partition: 0, quorum: QuorumId(1_024) };

@@ -62,8 +62,8 @@ pub(crate) fn encode_call(id: u64, Call { session, term, request }: Call) -> Fra
         Request::ChangeMetadata(change) => Wire::ChangeMetadata(change.encode().into()),
         Request::AwaitRevision(revision) => Wire::AwaitRevision(revision.0),
         Request::FindLeader(quorum) => Wire::FindLeader(quorum.0),
-        Request::Group { quorum, request } => {
-            Wire::Group(call::Group { quorum: quorum.0, request: request.to_bytes().into() })
+        Request::Group { quorum, charged_to, request } => {
+            Wire::Group(call::Group { quorum: quorum.0, request: request.to_bytes(&charged_to).into() })
         }
         Request::Mark { quorum, marker: Marker { producer, number, is_commit } } => {
             let Producer { id: producer_id, epoch: producer_epoch } = producer;
@@ -169,10 +169,11 @@ fn decode_request(
         Wire::ChangeMetadata(bytes) => Request::ChangeMetadata(controller::Request::decode(&bytes).ok()?),
         Wire::AwaitRevision(revision) => Request::AwaitRevision(Index(revision)),
         Wire::FindLeader(quorum) => Request::FindLeader(QuorumId(quorum)),
-        Wire::Group(call::Group { quorum, request }) => Request::Group {
-            quorum: Some(QuorumId(quorum)).filter(|quorum| quorum.is_coordinator())?,
-            request: groups::Request::from_bytes(&request).ok()?,
-        },
+        Wire::Group(call::Group { quorum, request }) => {
+            let quorum = Some(QuorumId(quorum)).filter(|quorum| quorum.is_coordinator())?;
+            let (request, charged_to) = groups::Request::from_bytes(&request).ok()?;
+            Request::Group { quorum, charged_to, request }
+        }
         Wire::Mark(call::Mark { quorum, producer_id: id, producer_epoch: epoch, number, is_commit }) => {
             Request::Mark {
                 quorum: QuorumId(quorum),

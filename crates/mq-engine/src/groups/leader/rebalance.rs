@@ -123,7 +123,7 @@ impl Leader {
         for holding in group.holdings.values().filter(|holding| !wanted.contains(&holding.partition)) {
             plan.retarget(holding, "");
         }
-        let mut room_bytes = self.options.state_bytes_max.saturating_sub(self.draft.size_bytes());
+        let mut room_bytes = self.rebalance_room_bytes(name);
         for (subscribed, info, member) in targets(group, &topics, &self.image) {
             let partition = TopicPartition::new(subscribed.topic.id, info.id);
             if let Some(holding) = group.holdings.get(&partition) {

@@ -20,8 +20,8 @@ use std::sync::Arc;
 const UNUSED_ID_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
 /// How many transactional ids a coordinator keeps. Some programs make a new one for each transaction, and must not take
 /// the memory of groups. Beyond this, the older half is forgotten of those that have been idle for `IDLE_MS_MIN`.
-const IDS_MAX_COUNT: usize = 8_192;
-const IDLE_MS_MIN: u64 = 10 * 60 * 1_000;
+pub(super) const IDS_MAX_COUNT: usize = 8_192;
+pub(super) const IDLE_MS_MIN: u64 = 10 * 60 * 1_000;
 /// For how long a decided transaction is left to the broker that its producer has called, in ms.
 const ENDING_MS_MAX: u64 = 1_000;
 /// A page ends at so many transactions, or with the one that takes it beyond this size.
@@ -98,13 +98,15 @@ impl Leader {
     /// Makes room for a new transactional id.
     fn admit_id(&mut self, id: &str) -> Result<(), Error> {
         self.admit_bytes(TRANSACTION_BYTES + id.len())?;
-        if self.draft.transactions.by_id.len() < IDS_MAX_COUNT {
+        if self.has_room_for_id() {
             return Ok(());
         }
         let mut unused = self.unused_ids(self.wall_ms, IDLE_MS_MIN);
         if unused.is_empty() {
             let problem = format!(
-                "the coordinator has {IDS_MAX_COUNT} transactional ids in use; reuse those that you have"
+                "the coordinator has {} transactional ids in use, and keeps what is left of {IDS_MAX_COUNT} for other \
+                 users; reuse those that you have",
+                self.draft.transactions.by_id.len()
             );
             return Err(Error::Overloaded { problem, retry_after_ms: FULL_RETRY_MS });
         }
@@ -218,7 +220,7 @@ impl Leader {
     }
 
     /// The ids that have been idle for so long, each with the time of its last change.
-    fn unused_ids(&self, wall_ms: i64, idle_ms: u64) -> Vec<(i64, String)> {
+    pub(super) fn unused_ids(&self, wall_ms: i64, idle_ms: u64) -> Vec<(i64, String)> {
         let all = self.draft.transactions.by_id.iter().map(|(id, transaction)| (id, &transaction.info));
         let unused = all.filter(|(_, info)| {
             info.phase() == Idle && info.changed_at_ms.saturating_add_unsigned(idle_ms) <= wall_ms

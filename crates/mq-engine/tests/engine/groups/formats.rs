@@ -53,7 +53,7 @@ fn classic_lines() -> Vec<String> {
     let (mut groups, mut lines) = (Groups::single(), Vec::new());
     groups.ok(commit("", 0, &[(0, 7)]));
     for request in [delete_offsets(&[0]), enter("X"), sync("X", 1, &[("X", "0")]), enter("Y"), describe()] {
-        lines.push(format!("request {}", hex(&request.to_bytes())));
+        lines.push(format!("request {}", hex(&request.to_bytes(""))));
         lines.push(format!("reply {}", hex(&groups.ok(request).to_bytes())));
         groups.pass(200);
     }
@@ -70,7 +70,7 @@ fn entries_snapshots_requests_and_replies_have_these_bytes() {
     let mut lines = Vec::new();
     let mut groups = example(1 << 20);
     for request in [held("x", 2), fetch(&[1]), history(Some(9), 2), describe(), example_commit()] {
-        lines.push(format!("request {}", hex(&request.to_bytes())));
+        lines.push(format!("request {}", hex(&request.to_bytes(""))));
         lines.push(format!("reply {}", hex(&groups.ok(request).to_bytes())));
     }
     super::topics::delete_a(&mut groups, true);

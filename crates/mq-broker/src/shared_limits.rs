@@ -1,0 +1,174 @@
+//! The limits that all users share, as this broker sees them: those that its engines call near, and its connections.
+//!
+//! The log says once that a limit is near, and health says so for as long as it is. The rule for each user's share is in
+//! [`mq_engine::shares`].
+
+use crate::api::Error;
+use crate::broker::{Broker, Inner};
+use crate::forward::Caller;
+use crate::health::{Finding, Severity, broker_subject};
+use mq_engine::shares::{SHARES, Warning, is_near, room};
+use mq_types::{FindingCode, QuorumId};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// When a client should try again whose user has its share of the connections, in ms.
+const CONNECTION_RETRY_MS: u32 = 1_000;
+
+/// The warnings that the engines have last given, by quorum.
+#[derive(Default)]
+pub(crate) struct NearLimits(Mutex<BTreeMap<QuorumId, Vec<Warning>>>);
+
+impl NearLimits {
+    /// Replaces the warnings of a quorum, and logs the new ones.
+    pub(crate) fn set(&self, quorum: QuorumId, warnings: Vec<Warning>) {
+        let mut all = lock(&self.0);
+        let old = all.remove(&quorum).unwrap_or_default();
+        for Warning { subject, message } in &warnings {
+            if old.iter().all(|known| known.subject != *subject) {
+                tracing::warn!(limit = subject, "a limit that all users share is near: {message}");
+            }
+        }
+        if !warnings.is_empty() {
+            all.insert(quorum, warnings);
+        }
+    }
+}
+
+/// Counts the connections of clients, on all ports together.
+#[derive(Clone, Debug, Default)]
+pub struct Connections(Arc<Mutex<Counts>>);
+
+#[derive(Debug, Default)]
+struct Counts {
+    open_max_count: usize,
+    open: usize,
+    /// The sum of `by_user`. Strangers give way to new connections, so their places count as free for a share.
+    logged_in: usize,
+    /// The connections on which somebody has logged in. Those without a share are under "". No entry is 0.
+    by_user: BTreeMap<String, usize>,
+}
+
+/// A connection that is counted until this is dropped.
+#[derive(Debug)]
+pub struct CountedConnection {
+    counts: Connections,
+    /// The key in `Counts::by_user`; `None`: nobody has logged in.
+    user: Option<String>,
+}
+
+impl Broker {
+    /// The count of the clients' connections, which the ports keep.
+    pub fn connections(&self) -> &Connections {
+        &self.inner.connections
+    }
+}
+
+impl Inner {
+    /// The user whose share a caller's changes take; `None`: the caller has the whole of each limit.
+    pub(crate) fn charged_user<'caller>(&self, caller: &'caller Caller) -> Option<&'caller str> {
+        self.security.authority.user_with_share(&caller.session).filter(|_| self.images.current().has(SHARES))
+    }
+}
+
+impl Connections {
+    /// Counts a new connection, of which `max_count` may be open.
+    pub fn open(&self, max_count: usize) -> CountedConnection {
+        let mut counts = lock(&self.0);
+        counts.open_max_count = max_count;
+        counts.open += 1;
+        CountedConnection { counts: self.clone(), user: None }
+    }
+
+    fn warning(&self, subject: String) -> Option<Warning> {
+        let counts = lock(&self.0);
+        is_near(counts.open, counts.open_max_count).then(|| {
+            let usage = format!("{} of {} connections are open", counts.open, counts.open_max_count);
+            let by_user = counts.by_user.iter().map(|(user, count)| (user.as_str(), *count));
+            let advice = "close idle clients, or raise limits.connections_max and the limit on open files";
+            Warning::new(subject, &usage, by_user, advice)
+        })
+    }
+}
+
+impl CountedConnection {
+    /// Charges the connection to the first user who logs in on it. `None`: somebody without a share.
+    ///
+    /// # Errors
+    /// The user has its share of the connections.
+    pub fn charge(&mut self, user: Option<&str>) -> Result<(), Error> {
+        if self.user.is_some() {
+            return Ok(());
+        }
+        let mut counts = lock(&self.counts.0);
+        let held = user.and_then(|user| counts.by_user.get(user)).copied().unwrap_or(0);
+        if let Some(user) = user
+            && room(held, counts.open_max_count.saturating_sub(counts.logged_in)) == 0
+        {
+            let problem = format!(
+                "user {user:?} has {held} of this broker's {} connections, and the rest is kept for others; close \
+                 some, or raise limits.connections_max",
+                counts.open_max_count
+            );
+            return Err(Error::Overloaded { problem, retry_after_ms: CONNECTION_RETRY_MS });
+        }
+        let user = user.unwrap_or_default().to_owned();
+        counts.logged_in += 1;
+        *counts.by_user.entry(user.clone()).or_default() += 1;
+        self.user = Some(user);
+        Ok(())
+    }
+}
+
+impl Drop for CountedConnection {
+    fn drop(&mut self) {
+        let mut counts = lock(&self.counts.0);
+        counts.open -= 1;
+        let Some(user) = &self.user else { return };
+        counts.logged_in -= 1;
+        match counts.by_user.get_mut(user) {
+            Some(count @ 2..) => *count -= 1,
+            _ => _ = counts.by_user.remove(user),
+        }
+    }
+}
+
+/// The limits that are near: this broker's connections, and those of the quorums that it leads.
+pub(crate) fn findings(inner: &Inner) -> Vec<Finding> {
+    let by_quorum = lock(&inner.views.near_limits.0).clone();
+    let led =
+        by_quorum.into_iter().filter(|(quorum, _)| inner.views.view(*quorum).is_some_and(|it| it.serving));
+    let connections = inner.connections.warning(broker_subject(inner.meta.broker_id));
+    let warnings = connections.into_iter().chain(led.flat_map(|(_, warnings)| warnings));
+    Vec::from_iter(warnings.map(|Warning { subject, message }| {
+        Finding::new(Severity::Warning, FindingCode::SharedLimitNear, subject, message)
+    }))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_user_leaves_connections_for_the_next_and_gets_more_when_it_closes_some() {
+        let connections = Connections::default();
+        let log_in = |user| {
+            let mut connection = connections.open(100);
+            connection.charge(user).map(|()| connection)
+        };
+        let mut of_eve = Vec::from_iter((0..79).map(|_| log_in(Some("eve")).unwrap()));
+        assert_eq!(connections.warning(String::new()), None);
+        of_eve.extend(std::iter::from_fn(|| log_in(Some("eve")).ok()));
+        assert_eq!(of_eve.len(), 90);
+        let warning = connections.warning(String::new()).unwrap().message;
+        assert!(warning.starts_with("90 of 100 connections are open, and no user holds more than \"eve\""));
+        let of_bob = Vec::from_iter(std::iter::from_fn(|| log_in(Some("bob")).ok()));
+        assert_eq!(of_bob.len(), 9);
+        drop((log_in(None).unwrap(), of_bob, of_eve.pop()));
+        log_in(Some("eve")).unwrap();
+    }
+}
