@@ -75,13 +75,14 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
         Box::pin(shake_hands(&server, connection, certificate, &mut socket.input, &socket.outbox));
     let ending = match in_time(&server, connection, handshake).await {
         Ok((broker, terms)) => {
+            let host = broker.virtual_host(&terms.virtual_host);
             let client = Client {
                 pool: Arc::clone(pool),
                 connection: Arc::clone(connection),
                 budget: CallBudget::new(Arc::clone(&pool.response_budget), Arc::clone(connection)),
                 transaction_budget: TransactionBudget::new(Arc::clone(&server.transaction_bytes)),
-                host: broker.virtual_host(&terms.virtual_host),
-                broker,
+                broker: host.session().clone(),
+                host,
                 terms,
                 outbox: Arc::clone(&socket.outbox),
                 is_told_blocked: AtomicBool::new(false),

@@ -39,6 +39,8 @@ pub struct Options {
     pub certificate_rules: CertificateRules,
     /// `None`: tokens are not accepted.
     pub oidc: Option<OidcOptions>,
+    /// AMQP's virtual hosts. A rule for one of them matches no other.
+    pub virtual_hosts: Vec<String>,
 }
 
 /// Logs clients in, and decides what they may do.
@@ -84,6 +86,11 @@ impl Authority {
     /// The mode in force on this broker.
     pub fn mode(&self) -> Mode {
         self.mode_under(&self.policy.load())
+    }
+
+    /// See [`Options::virtual_hosts`].
+    pub fn virtual_hosts(&self) -> &[String] {
+        &self.options.virtual_hosts
     }
 
     /// Checks that the client of a new call is logged in. `name` is for the audit log, and may be a stranger's text.
@@ -134,11 +141,12 @@ impl Authority {
 
     /// Whether [`Authority::authorize`] would succeed. Nothing is audited: this is for leaving things out of lists.
     pub fn allows(&self, session: &Session, permission: Permission<'_>) -> bool {
-        let policy = self.policy.load();
-        match (&session.principal, self.mode_under(&policy)) {
-            (Principal::Local, _) | (_, Mode::Open | Mode::Observe) => true,
-            _ => rights(&policy, session).is_ok_and(|rights| rights.allows(permission)),
-        }
+        self.mode() != Mode::Enforce || self.grants(session, permission)
+    }
+
+    /// What [`Authority::allows`] would say if rules were enforced.
+    pub fn grants(&self, session: &Session, permission: Permission<'_>) -> bool {
+        session.is_local() || rights(&self.policy.load(), session).is_ok_and(|it| it.allows(permission))
     }
 
     /// The client's user, if it gets only a share of the limits that all users have together. Administrators get the

@@ -7,6 +7,7 @@
 
 mod acting_user;
 mod address;
+mod amqp_name;
 mod audit;
 mod authority;
 mod certificate_rules;
@@ -24,13 +25,14 @@ mod session;
 mod token;
 
 pub use address::choose_eviction;
+pub use amqp_name::{AmqpName, after_host, in_topic_name};
 pub use audit::{AUDIT_TARGET, AuditedChange, audit_cluster_change};
 pub use authority::{Authority, Options};
 pub use certificate_rules::{CertificateRules, InvalidRule};
 pub use connection::ConnectionLogins;
 pub use login::Credentials;
 pub use password::{Hash, Password, yield_to_clients};
-pub use permission::Permission;
+pub use permission::{Need, Permission};
 pub use quota::Meter;
 pub use session::Session;
 pub use token::OidcOptions;

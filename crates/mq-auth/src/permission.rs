@@ -1,5 +1,6 @@
 //! What a call needs to be allowed.
 
+use crate::AmqpName;
 use mq_engine::access::{Operation, Resource, ResourceType};
 use regex_syntax::hir::literal::Extractor;
 use std::fmt;
@@ -11,12 +12,38 @@ pub struct Permission<'name> {
     pub(crate) kind: ResourceType,
     pub(crate) name: &'name str,
     pub(crate) is_prefix: bool,
+    /// The queue or exchange whose topic `name` is.
+    pub(crate) amqp: Option<&'name AmqpName<'name>>,
+    pub(crate) need: Need,
+}
+
+/// What it takes to have a permission. A rule that denies it always wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Need {
+    /// A rule that allows it.
+    Rule,
+    /// Only a login.
+    NoDenial,
+    /// The role `admin`, because the resource is an exclusive queue of somebody else.
+    Administrator,
 }
 
 impl<'name> Permission<'name> {
     /// For the topic of this name.
     pub fn topic(operation: Operation, name: &'name str) -> Permission<'name> {
-        Permission { operation, kind: ResourceType::Topic, name, is_prefix: false }
+        Permission {
+            operation,
+            kind: ResourceType::Topic,
+            name,
+            is_prefix: false,
+            amqp: None,
+            need: Need::Rule,
+        }
+    }
+
+    /// For a queue or an exchange of AMQP.
+    pub fn amqp(operation: Operation, name: &'name AmqpName<'name>) -> Permission<'name> {
+        Permission { amqp: Some(name), ..Permission::topic(operation, &name.topic) }
     }
 
     /// For every topic that could exist.
@@ -41,7 +68,20 @@ impl<'name> Permission<'name> {
 
     /// For a resource as rules name it.
     pub fn on(operation: Operation, resource: &'name Resource) -> Permission<'name> {
-        Permission { operation, kind: resource.kind(), name: &resource.name, is_prefix: resource.is_prefix }
+        let named = Permission::topic(operation, &resource.name);
+        Permission { kind: resource.kind(), is_prefix: resource.is_prefix, ..named }
+    }
+
+    /// The same permission, for which it takes something else than a rule.
+    #[must_use]
+    pub fn needing(self, need: Need) -> Permission<'name> {
+        Permission { need, ..self }
+    }
+
+    /// The operation and the name, if the permission is a [`Permission::topic`].
+    pub fn on_topic(self) -> Option<(Operation, &'name str)> {
+        let is_one = self.kind == ResourceType::Topic && !self.is_prefix && self.amqp.is_none();
+        is_one.then_some((self.operation, self.name))
     }
 
     /// Names and prefixes that cover every topic that a pattern for whole names could match, now or later.
@@ -66,6 +106,13 @@ impl fmt::Display for Permission<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let resource =
             Resource { kind: self.kind.into(), name: self.name.to_owned(), is_prefix: self.is_prefix };
-        write!(f, "{} {resource}", self.operation)
+        match self.amqp {
+            Some(name) => write!(f, "{} {name}", self.operation)?,
+            None => write!(f, "{} {resource}", self.operation)?,
+        }
+        match self.need {
+            Need::Administrator => f.write_str(", an exclusive queue, without the role admin"),
+            Need::Rule | Need::NoDenial => Ok(()),
+        }
     }
 }

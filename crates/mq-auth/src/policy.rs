@@ -1,11 +1,13 @@
 //! The rules, compiled into hash tables. A check looks up the resource's name, and one prefix for each length that
 //! occurs in the rules of the user, of its roles and of everybody. It does not depend on the number of rules.
 
-use crate::permission::Permission;
+use crate::permission::{Need, Permission};
 use crate::session::{Login, Proof, Session, Token};
 use foldhash::HashMap;
 use ipnet::IpNet;
-use mq_engine::access::{ADMIN_ROLE, Access, Operation, Quota, ResourceType, Rule, Subject, built_in_rules};
+use mq_engine::access::{
+    ADMIN_ROLE, Access, DEFAULT_HOST, Operation, Quota, ResourceType, Rule, Subject, built_in_rules,
+};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -28,9 +30,13 @@ pub(crate) struct CompiledUser {
     quota: Option<Quota>,
 }
 
-/// The rules of one subject, by the type of their resource.
+/// The rules of one subject.
 #[derive(Default)]
-struct RuleSet([RulesByName; 4]);
+struct RuleSet {
+    /// Those that name no virtual host, by the type of their resource.
+    by_type: [RulesByName; 4],
+    by_host: HashMap<String, RulesByName>,
+}
 
 #[derive(Default)]
 struct RulesByName {
@@ -126,14 +132,17 @@ impl<'policy> Rights<'policy> {
     }
 
     pub(crate) fn allows(&self, permission: Permission<'_>) -> bool {
-        self.deciding_rule(permission).is_some_and(|rule| !rule.deny)
+        match (self.deciding_rule(permission), permission.need) {
+            (None, need) => need == Need::NoDenial,
+            (Some(rule), need) => !rule.deny && (need != Need::Administrator || self.is_administrator()),
+        }
     }
 
     /// A rule that denies the permission, or else one that allows it.
     pub(crate) fn deciding_rule(&self, permission: Permission<'_>) -> Option<&'policy Rule> {
         let mut deciding: Option<&Rule> = None;
         for rule_set in self.rule_sets() {
-            rule_set.0[permission.kind as usize].visit(permission, |compiled| {
+            rule_set.visit(permission, |compiled| {
                 if compiled.applies(permission.operation, self.ip) && deciding.is_none_or(|rule| !rule.deny) {
                     deciding = Some(&compiled.rule);
                 }
@@ -150,7 +159,10 @@ impl<'policy> Rights<'policy> {
 
     /// Whether a rule allows the operation on some topic, even if another one denies it.
     pub(crate) fn allows_some_topic(&self, operation: Operation) -> bool {
-        let mut rules = self.rule_sets().flat_map(|rule_set| rule_set.0[ResourceType::Topic as usize].all());
+        let tables = self.rule_sets().flat_map(|rule_set| {
+            rule_set.by_host.values().chain([&rule_set.by_type[ResourceType::Topic as usize]])
+        });
+        let mut rules = tables.flat_map(RulesByName::all);
         rules.any(|compiled| !compiled.rule.deny && compiled.applies(operation, self.ip))
     }
 
@@ -168,31 +180,56 @@ impl<'policy> Rights<'policy> {
 
 impl RuleSet {
     fn add(&mut self, rule: Rule) {
-        let by_name = &mut self.0[rule.resource.kind() as usize];
-        let name = rule.resource.name.clone();
+        let (by_name, name) = match rule.resource.host_and_name() {
+            Some((host, name)) => (self.by_host.entry(host).or_default(), name),
+            None => (&mut self.by_type[rule.resource.kind() as usize], rule.resource.name.clone()),
+        };
         if rule.resource.is_prefix && !by_name.prefix_lengths.contains(&name.len()) {
             by_name.prefix_lengths.push(name.len());
         }
         let table = if rule.resource.is_prefix { &mut by_name.prefixes } else { &mut by_name.exact };
         table.entry(name).or_default().push(CompiledRule { network: rule.network(), rule });
     }
+
+    /// Visits the rules that match a permission's resource under any of its names.
+    fn visit<'rules>(&'rules self, permission: Permission<'_>, mut visit: impl FnMut(&'rules CompiledRule)) {
+        let Permission { kind, name, is_prefix, amqp, .. } = permission;
+        let of_type = &self.by_type[kind as usize];
+        let is_foreign = |rule: &Rule| amqp.is_some_and(|amqp| amqp.is_for_other_host(rule));
+        of_type.matching(name, is_prefix).filter(|it| !is_foreign(&it.rule)).for_each(&mut visit);
+        if let Some(dotted) = amqp.and_then(|amqp| amqp.dotted.as_deref()) {
+            let denials = of_type.matching(dotted, false).filter(|it| it.rule.deny);
+            denials.filter(|it| !is_foreign(&it.rule)).for_each(&mut visit);
+        }
+        if kind != ResourceType::Topic || self.by_host.is_empty() {
+            return;
+        }
+        if is_prefix && name.is_empty() {
+            // No rule for one host allows all topics.
+            self.by_host.values().flat_map(RulesByName::all).filter(|it| it.rule.deny).for_each(visit);
+            return;
+        }
+        let (host, name) = amqp.map_or((DEFAULT_HOST, name), |amqp| (amqp.host, amqp.name));
+        if let Some(of_host) = self.by_host.get(host) {
+            of_host.matching(name, is_prefix).for_each(visit);
+        }
+    }
 }
 
 impl RulesByName {
-    /// Visits the rules whose resource includes all that the permission is about. For a prefix, also those that deny
-    /// any part of it.
-    fn visit<'rules>(&'rules self, permission: Permission<'_>, mut visit: impl FnMut(&'rules CompiledRule)) {
-        let name = permission.name;
-        for length in &self.prefix_lengths {
-            let rules = name.get(..*length).and_then(|prefix| self.prefixes.get(prefix));
-            rules.into_iter().flatten().for_each(&mut visit);
-        }
-        if permission.is_prefix {
-            let denies_part = |rule: &Rule| rule.deny && rule.resource.name.starts_with(name);
-            self.all().filter(|compiled| denies_part(&compiled.rule)).for_each(visit);
-        } else {
-            self.exact.get(name).into_iter().flatten().for_each(visit);
-        }
+    /// The rules whose resource includes a name, or all names with a prefix. For a prefix, also those that deny any part
+    /// of it.
+    fn matching<'rules>(
+        &'rules self,
+        name: &str,
+        is_prefix: bool,
+    ) -> impl Iterator<Item = &'rules CompiledRule> {
+        let lengths = self.prefix_lengths.iter();
+        let including = lengths.filter_map(move |length| self.prefixes.get(name.get(..*length)?));
+        let exact = if is_prefix { None } else { self.exact.get(name) };
+        let all = is_prefix.then(|| self.exact.iter().chain(&self.prefixes)).into_iter().flatten();
+        let parts = all.filter(move |(part, _)| part.starts_with(name)).flat_map(|(_, rules)| rules);
+        including.chain(exact).flatten().chain(parts.filter(|compiled| compiled.rule.deny))
     }
 
     fn all(&self) -> impl Iterator<Item = &CompiledRule> {

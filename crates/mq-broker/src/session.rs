@@ -7,6 +7,7 @@
 //! returns a `Result` can therefore also fail with UNAUTHENTICATED, SESSION_EXPIRED or FORBIDDEN.
 
 mod access;
+mod amqp_rules;
 mod dead_letters;
 mod groups;
 mod permissions;
@@ -53,6 +54,8 @@ pub(crate) fn count_error(session: &Session, metrics: &Metrics, error: &Error) {
 pub struct BrokerSession {
     inner: Arc<Inner>,
     caller: Caller,
+    /// The AMQP connection that calls, as its exclusive queues name it.
+    owner: Option<mq_engine::queues::ConsumerId>,
     _end: Arc<EndOnDrop>,
 }
 
@@ -62,6 +65,7 @@ impl Broker {
         BrokerSession {
             inner: Arc::clone(&self.inner),
             caller: Caller::new(session),
+            owner: None,
             _end: Arc::clone(&self.end),
         }
     }
@@ -194,7 +198,12 @@ impl BrokerSession {
     /// As for [`BrokerSession::resolve`].
     pub fn resolve_quorum(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
         self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
-        self.count_if_error(routing::resolve_quorum(&self.inner.images.current(), to))
+        let image = self.inner.images.current();
+        let resolved = self.count_if_error(routing::resolve_quorum(&image, to))?;
+        if image.is_exclusive(&resolved.topic) {
+            self.count_if_error(self.authorize_named(Describe, to))?;
+        }
+        Ok(resolved)
     }
 
     /// The newest published view of a partition. `None`: this broker holds no replica of it.
@@ -415,13 +424,15 @@ impl BrokerSession {
     /// The problems of the whole cluster, the worst first, and what to do about each.
     ///
     /// # Errors
-    /// The client may not describe the cluster. If it may, it sees the names of all topics here and in the metrics.
+    /// The client may not describe the cluster. If it may, it sees the names of all topics but exclusive queues.
     pub async fn cluster_health(&self) -> Result<Vec<Finding>, Error> {
         self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
         let image = self.inner.images.current();
         let quorums =
             image.partitions().map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
-        Ok(self.inner.survey(self.session(), image, ReportRequest { quorums, findings: true }).await.health())
+        let survey =
+            self.inner.survey(self.session(), image, ReportRequest { quorums, findings: true }).await;
+        Ok(self.hide_exclusive_in(survey.health()))
     }
 
     /// Why a partition is stuck or at risk, since when, and what to do. Empty if it is neither.

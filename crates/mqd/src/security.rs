@@ -36,6 +36,7 @@ impl Security {
             always_enforces: is_exposed && !config.allow_insecure_listeners,
             certificate_rules: config.tls_user_rules.parse().context("tls.user_rules")?,
             oidc: oidc(config)?,
+            virtual_hosts: config.amqp.vhosts.clone(),
         };
         Ok(Security { tls: tls.transpose()?, auth })
     }

@@ -3,8 +3,9 @@
 use super::arguments::{self, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, OVERFLOW, QueueType};
 use super::message::Notes;
 use super::publishing::KEYS_MAX_COUNT;
+use super::server_named::queue_permission;
 use super::storing::{Source, Target};
-use super::{Message, deaths, routing, stored, topic_name};
+use super::{Message, deaths, routing, stored};
 use crate::broker::Inner;
 use crate::queueing::{DeadLetterTarget, Receipt};
 use bytes::Bytes;
@@ -69,11 +70,17 @@ impl DeadLetterExchange {
     }
 
     /// Calls `check` with each permission that a move needs: those of a consumer of the queue, and of a publisher.
-    pub(crate) fn check_rights<E>(&self, check: impl Fn(Permission<'_>) -> Result<(), E>) -> Result<(), E> {
-        check(Permission::topic(Read, &topic_name(&self.host, &self.queue)))?;
+    pub(crate) fn check_rights<E>(
+        &self,
+        inner: &Inner,
+        image: &Image,
+        check: impl Fn(Permission<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        check(queue_permission(Read, &inner.amqp_name(image, &self.host, &self.queue)))?;
         match (self.exchange.as_str(), self.key.as_deref()) {
             ("", None) => check(Permission::all_topics(Write)),
-            ("", Some(name)) | (name, _) => check(Permission::topic(Write, &topic_name(&self.host, name))),
+            ("", Some(queue)) => check(queue_permission(Write, &inner.amqp_name(image, &self.host, queue))),
+            (exchange, _) => check(Permission::amqp(Write, &inner.amqp_name(image, &self.host, exchange))),
         }
     }
 }

@@ -4,7 +4,8 @@
 //! controller.
 
 use super::arguments::{self, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, QueueType};
-use super::{AmqpQueue, Counts, QueueDeclaration, Refusal, stored, topic_name, user_ids};
+use super::names::topic_name;
+use super::{AmqpQueue, Counts, QueueDeclaration, Refusal, server_named, stored, user_ids};
 use crate::api::Error;
 use crate::forward::{Caller, WRONG_REPLY};
 use crate::{BrokerSession, ResolvedQueue};
@@ -44,7 +45,7 @@ impl BrokerSession {
         self.inner().owners.add(owner);
         let (has_exclusive_queues, caught_up_at) = Default::default();
         VirtualHost {
-            session: self.clone(),
+            session: self.owning(owner),
             name: name.to_owned(),
             owner,
             has_exclusive_queues,
@@ -54,6 +55,11 @@ impl BrokerSession {
 }
 
 impl VirtualHost {
+    /// The handle for the connection's other calls. No other may read its exclusive queues.
+    pub fn session(&self) -> &BrokerSession {
+        &self.session
+    }
+
     /// Declares a queue, or with `None` only looks at it. Returns its name, which is made up if it was empty.
     ///
     /// # Errors
@@ -68,11 +74,8 @@ impl VirtualHost {
             return Ok((name.to_owned(), self.counts(&self.existing(name).await?.queue).await?));
         };
         let is_reserved = name.starts_with("amq.");
-        let name = if name.is_empty() {
-            format!("amq.gen-{}", uuid::Uuid::new_v4().simple())
-        } else {
-            name.to_owned()
-        };
+        let name =
+            if name.is_empty() { server_named::new_name(declared.is_exclusive) } else { name.to_owned() };
         self.authorize(Describe, "queue", &name)?;
         let mut refusal = Refusal::precondition_failed(format_args!(
             "{} is being created and deleted",
@@ -93,13 +96,17 @@ impl VirtualHost {
                         "queue name '{name}' contains reserved prefix 'amq.*'"
                     )));
                 }
-                None => match self.create(&name, self.plan(&name, &declared)?).await {
-                    Err(error) if is_gone(&error) || error.reason() == ErrorReason::TopicExists => {
-                        refusal = error.into();
-                        self.catch_up().await?;
+                None => {
+                    let mut declare = self.plan(&name, &declared)?;
+                    let _counted = self.apply_quota(&name, &mut declare)?;
+                    match self.create(&name, declare).await {
+                        Err(error) if is_gone(&error) || error.reason() == ErrorReason::TopicExists => {
+                            refusal = error.into();
+                            self.catch_up().await?;
+                        }
+                        created => created?,
                     }
-                    created => created?,
-                },
+                }
             }
         }
         Err(refusal)
@@ -119,6 +126,8 @@ impl VirtualHost {
         let (namesake, new_id) = (image.topic(&topic), self.session.new_topic_id());
         let adopted =
             namesake.filter(|it| !declared.is_exclusive && !it.queues.contains_key(DeclaredQueue::GROUP));
+        let named_for = self.session.inner().named_by_checksum(&image, &topic);
+        let adopted = adopted.filter(|_| named_for.is_none_or(|(host, _)| host == self.name));
         if let Some(adopted) = adopted {
             let count = adopted.partitions.len();
             if count > 1 && QueueType::of(&declared.arguments) == QueueType::Stream {
@@ -238,6 +247,7 @@ impl VirtualHost {
             Err(refusal) if refusal.code == 404 => return Ok(0),
             found => found?.queue,
         };
+        self.session.authorize_group_on(&queue.topic.name, Delete, &queue.group)?;
         let counts = match self.counts(&queue).await {
             Err(error) if is_gone(&error) || !(if_unused || if_empty) => Counts::default(),
             counts => counts?,
@@ -254,7 +264,7 @@ impl VirtualHost {
     /// Settles all messages that no consumer holds, and returns how many these were.
     ///
     /// # Errors
-    /// As for [`VirtualHost::queue`].
+    /// As for [`VirtualHost::queue`], or the client may only read the queue.
     pub async fn purge_queue(&self, name: &str) -> Result<u32, Refusal> {
         let (queue, mut count) = (self.queue(name).await?, 0);
         if queue.is_stream {
@@ -346,7 +356,12 @@ impl VirtualHost {
     }
 
     pub(super) fn authorize(&self, right: Right, kind: &str, name: &str) -> Result<(), Refusal> {
-        self.session.authorize(Permission::topic(right, &topic_name(&self.name, name))).map_err(|error| {
+        let known_as = self.session.inner().amqp_name(&self.image(), &self.name, name);
+        let permission = match kind {
+            "queue" => server_named::queue_permission(right, &known_as),
+            _ => Permission::amqp(right, &known_as),
+        };
+        self.session.authorize(permission).map_err(|error| {
             self.session.count_rejection(&error);
             Refusal::access_refused(format_args!("access to {} refused: {error}", self.named(kind, name)))
         })

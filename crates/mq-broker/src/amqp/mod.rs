@@ -5,7 +5,7 @@
 //!
 //! Reading order: `host` and `exchanges` (what a client can declare), `arguments`, `publishing`, `routing` and `storing`,
 //! `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues), `replies`, `streams`,
-//! `user_ids`.
+//! `names` (queues as topics), `server_named`, `user_ids`.
 
 mod arguments;
 mod dead_letters;
@@ -13,10 +13,12 @@ mod deaths;
 mod exchanges;
 mod host;
 mod message;
+mod names;
 mod owners;
 mod publishing;
 mod replies;
 mod routing;
+mod server_named;
 mod storing;
 mod streams;
 mod user_ids;
@@ -29,6 +31,7 @@ pub(crate) use owners::Owners;
 pub use publishing::{Published, Routed};
 pub(crate) use replies::Mailboxes;
 pub use replies::{REPLY_ADDRESS_PREFIX, ReplyAddress};
+pub(crate) use server_named::needs_no_rule;
 pub(crate) use streams::{check_added_partitions, correct_for_stream};
 pub(crate) use user_ids::without_unchecked_user_id;
 
@@ -36,12 +39,7 @@ use crate::ResolvedQueue;
 use crate::api::Error;
 use mq_amqp_wire::Table;
 use mq_types::ErrorReason;
-use mq_types::name::check_topic_name;
-use std::borrow::Cow;
 use std::fmt::Display;
-
-/// How many bytes of a name or a virtual host go into the name of a topic.
-const NAME_PART_BYTES_MAX: usize = 110;
 
 /// Why a method is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -154,22 +152,6 @@ impl From<Error> for Refusal {
             _ => Refusal::new(541, "INTERNAL_ERROR", error),
         }
     }
-}
-
-/// The name of a queue's topic, and the name by which rules know a queue or an exchange. It is the name itself if a
-/// topic can have that and the virtual host is `/`. Otherwise it is `HOST.NAME-CHECKSUM`, so rules can name prefixes.
-fn topic_name<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
-    if host == "/" && check_topic_name(name).is_ok() {
-        return name.into();
-    }
-    let legal = |text: &str| {
-        let byte =
-            |it: u8| if it.is_ascii_alphanumeric() || b".-".contains(&it) { char::from(it) } else { '_' };
-        String::from_iter(text.bytes().take(NAME_PART_BYTES_MAX).map(byte))
-    };
-    let prefix = if host == "/" { String::new() } else { legal(host) + "." };
-    let checksum = crc32fast::hash(format!("{host}\0{name}").as_bytes());
-    format!("{prefix}{}-{checksum:08x}", legal(name)).into()
 }
 
 /// Arguments that the image holds. They were encoded by a broker.

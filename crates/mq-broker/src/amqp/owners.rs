@@ -1,6 +1,7 @@
 //! The connections that own exclusive queues. Such a queue counts as gone as soon as its connection or its broker is, and
 //! is deleted soon after.
 
+use super::server_named::QueuesWithoutRule;
 use crate::ResolvedQueue;
 use crate::broker::Inner;
 use crate::forward::Caller;
@@ -28,6 +29,7 @@ pub(crate) struct Owners {
     open: Mutex<BTreeSet<ConsumerId>>,
     /// Since when each sweep has found no connection to these brokers.
     absent_since: Mutex<BTreeMap<BrokerId, Instant>>,
+    pub(super) without_rule: QueuesWithoutRule,
 }
 
 impl Owners {

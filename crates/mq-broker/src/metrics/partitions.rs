@@ -40,6 +40,8 @@ struct LocalReplica<'a> {
     labels: ByPartition,
     partition: &'a PartitionInfo,
     view: &'a PartitionView,
+    /// Whether it is an exclusive AMQP queue, whose name is private.
+    is_exclusive: bool,
 }
 
 // A gauge's name, its help text, and its value in a view. The registry adds a period to the help texts of its own
@@ -61,7 +63,7 @@ impl Collector for Partitions {
         let replicas = Vec::from_iter(live.filter_map(|(topic, partition)| {
             let view = views.get(&partition.quorum)?;
             let labels = ByPartition { topic: topic.name.clone(), partition: partition.id.0 };
-            Some(LocalReplica { labels, partition, view })
+            Some(LocalReplica { labels, partition, view, is_exclusive: image.is_exclusive(topic) })
         }));
         encode_counts(&mut encoder, &image, &replicas, views.get(&QuorumId::CONTROLLER))?;
         encode_follower_lag(&mut encoder, views.values())?;
@@ -73,7 +75,7 @@ impl Collector for Partitions {
 
         for (name, help, value) in PARTITION_GAUGES {
             let mut family = encoder.encode_descriptor(name, help, None, Gauge)?;
-            for replica in replicas.iter().take(self.partitions_max) {
+            for replica in replicas.iter().filter(|it| !it.is_exclusive).take(self.partitions_max) {
                 family.encode_family(&replica.labels)?.encode_gauge(&value(replica.view))?;
             }
         }

@@ -90,15 +90,19 @@ impl ResolvedQueue {
     /// Calls `check` with each permission that a move of the queue's dead letters needs.
     pub(crate) fn check_dead_letter_rights<E>(
         &self,
+        inner: &Inner,
         image: &Image,
+        session: &Session,
         check: impl Fn(Permission<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         match QueueConfig::dead_letter_topic(self.configs()) {
             Some(target) => {
-                check(Permission::topic(Read, &self.topic.name))?;
-                check(Permission::topic(Write, target))
+                inner.judge(session, None, Permission::topic(Read, &self.topic.name), &check)?;
+                inner.judge(session, None, Permission::topic(Write, target), &check)
             }
-            None => self.dead_letter_exchange(image).map_or(Ok(()), |exchange| exchange.check_rights(check)),
+            None => {
+                self.dead_letter_exchange(image).map_or(Ok(()), |it| it.check_rights(inner, image, check))
+            }
         }
     }
 }
@@ -129,14 +133,18 @@ impl Inner {
             true => Ok(()),
             false => Err(permission.to_string()),
         };
-        queue.check_dead_letter_rights(image, check).err()
+        queue.check_dead_letter_rights(self, image, &session, check).err()
     }
 
     /// Whether the queue's user has the rights for a move that is about to be made. In the mode `observe`, the audit log
     /// names a right that it lacks.
     pub(super) fn authorize_move(&self, image: &Image, queue: &ResolvedQueue) -> bool {
         let Some(session) = queue.acting_user().map(Session::acting_for) else { return true };
-        queue.check_dead_letter_rights(image, |it| self.security.authority.authorize(&session, it)).is_ok()
+        queue
+            .check_dead_letter_rights(self, image, &session, |it| {
+                self.security.authority.authorize(&session, it)
+            })
+            .is_ok()
     }
 
     /// Counts records as read and as written by a queue's user. Returns the pause that is due.

@@ -263,7 +263,7 @@ impl Inner {
         let may_move = user.as_ref().map(Session::acting_for).is_none_or(|session| {
             let authorize =
                 |permission: Permission<'_>| self.security.authority.authorize(&session, permission);
-            exchange.check_rights(authorize).is_ok()
+            exchange.check_rights(self, &image, authorize).is_ok()
         });
         let records =
             batch.records(usize::MAX).ok().filter(|all| may_move && all.clone().all(|it| it.is_ok()));

@@ -79,12 +79,23 @@ impl BrokerSession {
     ) -> Result<Option<Rule>, Error> {
         let access = self.access()?;
         self.count_if_error(check_user_name(user).and_then(|()| resource.validate(operation)))?;
+        let explain = |permission: Permission<'_>| self.authority().explain(user, ip, permission);
         self.count_if_error(match operation {
             _ if !access.users.contains_key(user) => Err(Error::UnknownUser { user: user.to_owned() }),
             Operation::All => {
                 Err(Error::InvalidRequest { field: "operation", problem: "ask for one at a time".to_owned() })
             }
-            _ => Ok(self.authority().explain(user, ip, Permission::on(operation, resource))),
+            _ if resource.is_prefix && resource.host_and_name().is_some() => Err(Error::InvalidRequest {
+                field: "resource",
+                problem: "in a virtual host, ask for one name at a time".to_owned(),
+            }),
+            _ => Ok(match resource.host_and_name() {
+                Some((host, name)) => {
+                    let name = self.inner.amqp_name(&self.inner.images.current(), &host, &name);
+                    explain(Permission::amqp(operation, &name))
+                }
+                None => self.judge(Permission::on(operation, resource), explain),
+            }),
         })
     }
 

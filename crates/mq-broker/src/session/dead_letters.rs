@@ -26,7 +26,9 @@ impl BrokerSession {
         // A new topic is checked as in any change of it.
         if QueueConfig::dead_letter_topic(&set).is_none() {
             let image = self.inner.images.current();
-            self.count_if_error(queue.check_dead_letter_rights(&image, |it| self.authorize(it)))?;
+            let allowed =
+                queue.check_dead_letter_rights(&self.inner, &image, self.session(), |it| self.authorize(it));
+            self.count_if_error(allowed)?;
         }
         let configure = Configure { set, unset, takes_over: true, ..Configure::default() };
         self.alter_queue(&queue.topic.name, &queue.group, configure).await

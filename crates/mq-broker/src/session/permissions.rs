@@ -7,7 +7,7 @@ use super::BrokerSession;
 use crate::api::Error;
 use crate::broker::{ResolvedPartition, TopicPartition};
 use crate::classic_members::redact_members;
-use mq_auth::Permission;
+use mq_auth::{Need, Permission};
 use mq_engine::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
 use mq_engine::controller::{self, Image};
 use mq_engine::groups::{self, GroupDescription, PartitionOffset, Subscription};
@@ -23,12 +23,12 @@ impl BrokerSession {
     /// # Errors
     /// As for [`Authority::authorize`](crate::auth::Authority::authorize).
     pub fn authorize(&self, permission: Permission<'_>) -> Result<(), Error> {
-        self.authority().authorize(self.session(), permission)
+        self.judge(permission, |permission| self.authority().authorize(self.session(), permission))
     }
 
     /// Whether the caller has this permission.
     pub fn allows(&self, permission: Permission<'_>) -> bool {
-        self.authority().allows(self.session(), permission)
+        self.judge(permission, |permission| self.authority().allows(self.session(), permission))
     }
 
     pub(super) fn authorize_topic(&self, operation: Operation, name: &str) -> Result<(), Error> {
@@ -166,21 +166,23 @@ impl BrokerSession {
         topics.iter().try_for_each(|topic| self.authorize(Permission::topic(Read, topic)))?;
         match pattern.len() {
             0 => Ok(()),
-            1..=PATTERN_BYTES_MAX => Permission::topics_matching(pattern)
-                .iter()
-                .try_for_each(|topics| self.authorize(Permission::on(Read, topics))),
+            1..=PATTERN_BYTES_MAX => Permission::topics_matching(pattern).iter().try_for_each(|topics| {
+                self.authorize(Permission::on(Read, topics))?;
+                if topics.is_prefix { self.authorize_queues_under(&topics.name) } else { Ok(()) }
+            }),
             _ => self.authorize(Permission::all_topics(Read)),
         }
     }
 
-    /// The image without the topics that the client may not describe.
+    /// The image without the topics that the client may not describe, and without the exclusive queues of others.
     pub(super) fn visible(&self, image: Arc<Image>) -> Arc<Image> {
         let sees_cluster = self.allows(Permission::cluster(Describe));
-        if sees_cluster && self.allows(Permission::all_topics(Describe)) {
+        let need = if image.topology.hosts.is_empty() { Need::Rule } else { Need::Administrator };
+        if sees_cluster && self.allows(Permission::all_topics(Describe).needing(need)) {
             return image;
         }
-        let mut image = Arc::unwrap_or_clone(image);
-        image.topics.retain(|_, topic| self.allows(Permission::topic(Describe, &topic.name)));
+        let (whole, mut image) = (&image, Image::clone(&image));
+        image.topics.retain(|_, topic| self.lists(whole, topic));
         image.names.retain(|_, id| image.topics.contains_key(id));
         image.coordinators_topic.take_if(|_| !sees_cluster);
         Arc::new(image)

@@ -1,6 +1,6 @@
 //! The calls about queues.
 //!
-//! A consumer must be allowed to read the topic and the group. AMQP has no groups, so for its queues the topic decides.
+//! A consumer must be allowed to read the topic and the group. `amqp_rules` has what differs for AMQP's queues.
 
 use super::BrokerSession;
 use crate::api::Error;
@@ -12,7 +12,7 @@ use crate::queueing::{
 };
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use mq_auth::Permission;
+use mq_auth::{Need, Permission};
 use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, Describe, Read, Write};
 use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueChange, QueueConfig};
 use mq_engine::queues::{
@@ -36,7 +36,7 @@ impl BrokerSession {
     /// There is no such topic or queue.
     pub fn queue(&self, topic: &str, group: &str) -> Result<ResolvedQueue, Error> {
         let topic = self.topic(topic)?;
-        self.authorize_group(Describe, group)?;
+        self.authorize_group_on(&topic.name, Describe, group)?;
         ResolvedQueue::of(&topic, group)
     }
 
@@ -45,11 +45,12 @@ impl BrokerSession {
         let image = self.inner.images.current();
         let topics =
             image.names.values().map(|id| &image.topics[id]).filter(|topic| !topic.queues.is_empty());
-        let topics = topics.filter(|topic| self.allows(Permission::topic(Describe, &topic.name)));
+        let topics = topics.filter(|topic| self.lists(&image, topic));
         let all = topics
             .flat_map(|topic| topic.queues.keys().filter_map(|group| ResolvedQueue::of(topic, group).ok()));
         all.filter(|queue| {
-            queue.group == DeclaredQueue::GROUP || self.allows(Permission::group(Describe, &queue.group))
+            let need = if queue.group == DeclaredQueue::GROUP { Need::NoDenial } else { Need::Rule };
+            self.allows(Permission::group(Describe, &queue.group).needing(need))
         })
         .collect()
     }
@@ -121,7 +122,7 @@ impl BrokerSession {
     /// # Errors
     /// The client may not describe the group.
     pub fn group_configs(&self, group: &str) -> Result<BTreeMap<String, String>, Error> {
-        self.count_if_error(self.authorize_group(Describe, group))?;
+        self.count_if_error(self.authorize(Permission::group(Describe, group)))?;
         Ok(self.inner.images.current().configs_of_group(group))
     }
 
@@ -130,7 +131,7 @@ impl BrokerSession {
     /// # Errors
     /// A config is not valid for a group, or the controller has no leader.
     pub async fn configure_group(&self, group: &str, change: controller::GroupConfigs) -> Result<(), Error> {
-        self.count_if_error(self.authorize_group(AlterConfigs, group))?;
+        self.count_if_error(self.authorize(Permission::group(AlterConfigs, group)))?;
         self.change_queues("", group, QueueAction::ConfigureGroup(change)).await
     }
 
@@ -405,10 +406,7 @@ impl BrokerSession {
     }
 
     fn authorize_queue(&self, topic: (Right, &str), group: (Right, &str)) -> Result<(), Error> {
-        self.authorize_topic(topic.0, topic.1).and_then(|()| self.authorize_group(group.0, group.1))
-    }
-
-    fn authorize_group(&self, right: Right, group: &str) -> Result<(), Error> {
-        if group == DeclaredQueue::GROUP { Ok(()) } else { self.authorize(Permission::group(right, group)) }
+        self.authorize_topic(topic.0, topic.1)
+            .and_then(|()| self.authorize_group_on(topic.1, group.0, group.1))
     }
 }

@@ -5,10 +5,12 @@
 mod change;
 mod rule;
 mod validate;
+mod virtual_host;
 
 pub use change::{AlterUser, Change, CreateUser, Rules, SetQuota};
 pub use rule::{Operation, Resource, ResourceType, Rule, Subject, built_in_rules};
 pub use validate::{KAFKA_OPERATIONS, check_role_name, check_user_name};
+pub use virtual_host::DEFAULT_HOST;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,6 +1,7 @@
 //! What clients may ask for. The controller's leader checks this once, before it proposes a change.
 
 use super::rule::{EVERYBODY, ROLE_PREFIX};
+use super::virtual_host::HOST_RULES;
 use super::{Access, Change, Mode, Operation, Resource, ResourceType, Rule, Rules};
 use crate::api::Error;
 use crate::controller::{Feature, Image};
@@ -92,7 +93,9 @@ impl Access {
 impl Change {
     /// Checks that all brokers would understand the change.
     pub(crate) fn check_level(&self, image: &Image) -> Result<(), Error> {
+        let names_host = |rule: &Rule| rule.resource.host_and_name().is_some();
         match self {
+            Change::AddRules(Rules { rules }) if rules.iter().any(names_host) => image.require(HOST_RULES),
             Change::AddRules(Rules { rules }) if rules.iter().any(Rule::is_of_second_level) => {
                 image.require(KAFKA_OPERATIONS)
             }
@@ -119,6 +122,9 @@ impl Resource {
             ResourceType::Cluster if name.is_empty() && !self.is_prefix => Ok(()),
             ResourceType::Cluster => return invalid("resource", "the cluster has no name and no prefix"),
             _ if name.is_empty() && self.is_prefix => Ok(()),
+            ResourceType::Topic if name.contains('/') => {
+                return self.check_host_and_name().or_else(|problem| invalid("resource", problem));
+            }
             ResourceType::Topic => check_topic_name(name),
             ResourceType::Group | ResourceType::Transaction => check_group_name(name),
         };

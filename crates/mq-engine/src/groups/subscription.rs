@@ -87,7 +87,10 @@ impl Group {
     ) -> BTreeMap<&'image str, SubscribedTopic<'image>> {
         let matching = |pattern| {
             let regex = compile(pattern).ok()?;
-            Some((pattern, image.names.keys().filter(|name| regex.is_match(name.as_bytes())).collect()))
+            // No member could read an exclusive queue, which belongs to an AMQP connection.
+            let matched = image.names.iter().filter(|(name, _)| regex.is_match(name.as_bytes()));
+            let shared = matched.filter(|(_, id)| !image.is_exclusive(&image.topics[*id]));
+            Some((pattern, shared.map(|(name, _)| name).collect()))
         };
         let matches: BTreeMap<&str, Vec<&String>> =
             self.patterns().into_iter().filter_map(matching).collect();

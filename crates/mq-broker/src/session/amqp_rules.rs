@@ -1,0 +1,149 @@
+//! What is different about the permissions on the topics of AMQP's queues, through whichever port they are reached.
+//!
+//! Rules know such a topic by its queue's name and virtual host. That of an exclusive queue belongs to one connection.
+
+use super::BrokerSession;
+use crate::amqp::needs_no_rule;
+use crate::api::Error;
+use crate::broker::Inner;
+use crate::health::Finding;
+use mq_auth::{Need, Permission, Session};
+use mq_engine::access::Operation::{self, Create, Delete, Describe, Read, Write};
+use mq_engine::access::{DEFAULT_HOST, Mode};
+use mq_engine::controller::{DeclaredQueue, Image, Topic};
+use mq_engine::queues::ConsumerId;
+use std::ops::Bound;
+
+/// What health calls an exclusive queue, for those who may not know its name.
+const HIDDEN_NAME: &str = "(exclusive)";
+
+impl Inner {
+    /// Calls `judge` with what a permission comes to, which differs from it if it is for the topic of an AMQP queue.
+    /// `connection`: the AMQP connection that asks.
+    pub(crate) fn judge<T>(
+        &self,
+        session: &Session,
+        connection: Option<ConsumerId>,
+        permission: Permission<'_>,
+        judge: impl FnOnce(Permission<'_>) -> T,
+    ) -> T {
+        let Some((operation, topic)) = permission.on_topic() else { return judge(permission) };
+        // An open cluster looks at rules only to explain them to an administrator, who has logged in or is local.
+        if self.security.authority.mode() == Mode::Open && session.method().is_none() {
+            return judge(permission);
+        }
+        let image = self.images.current();
+        let Some((name, declared)) = self.queue_of_topic(&image, topic) else {
+            return judge(permission);
+        };
+        let may_write = || self.security.authority.grants(session, Permission::amqp(Write, &name));
+        let need = match (declared.and_then(|queue| queue.owner), operation) {
+            (None, _) => Need::Rule,
+            (owner, _) if owner == connection && needs_no_rule(name.name()) => Need::NoDenial,
+            (owner, _) if owner == connection => Need::Rule,
+            (_, Write | Create) => Need::Rule,
+            // A producer looks a topic up before it writes.
+            (_, Describe) if may_write() => Need::Rule,
+            _ => Need::Administrator,
+        };
+        judge(Permission::amqp(operation, &name).needing(need))
+    }
+}
+
+impl BrokerSession {
+    /// The handle for the AMQP connection that owns exclusive queues under this id.
+    pub(crate) fn owning(&self, owner: ConsumerId) -> BrokerSession {
+        BrokerSession { owner: Some(owner), ..self.clone() }
+    }
+
+    /// See [`Inner::judge`].
+    pub(super) fn judge<T>(&self, permission: Permission<'_>, judge: impl FnOnce(Permission<'_>) -> T) -> T {
+        self.inner.judge(self.session(), self.owner, permission, judge)
+    }
+
+    /// Whether lists show this topic to the client.
+    pub(super) fn lists(&self, image: &Image, topic: &Topic) -> bool {
+        let operation = if image.is_exclusive(topic) { Read } else { Describe };
+        self.allows(Permission::topic(operation, &topic.name))
+    }
+
+    /// Checks a right on the group of a queue. AMQP's clients know no groups, so for their queues the topic's rules do
+    /// instead: whoever may delete the topic may also change the queue. A rule that denies wins all the same.
+    pub(crate) fn authorize_group_on(&self, topic: &str, right: Operation, group: &str) -> Result<(), Error> {
+        let may_delete = || {
+            let grants = |delete: Permission<'_>| self.authority().grants(self.session(), delete);
+            self.judge(Permission::topic(Delete, topic), grants)
+        };
+        let is_implied = group == DeclaredQueue::GROUP && (matches!(right, Describe | Read) || may_delete());
+        let need = if is_implied { Need::NoDenial } else { Need::Rule };
+        self.authorize(Permission::group(right, group).needing(need))
+    }
+
+    /// Checks that a member may read the AMQP queues whose topics begin with a prefix. A rule that covers the prefix
+    /// may be for another virtual host than theirs.
+    pub(super) fn authorize_queues_under(&self, prefix: &str) -> Result<(), Error> {
+        let image = self.inner.images.current();
+        if prefix.is_empty() || self.inner.virtual_hosts(&image).all(|host| host == DEFAULT_HOST) {
+            return Ok(());
+        }
+        let names = image.names.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        let topics = names.take_while(|(name, _)| name.starts_with(prefix)).map(|(_, id)| &image.topics[id]);
+        let mut matched = topics.filter(|topic| !image.is_exclusive(topic));
+        if matched.all(|topic| self.allows(Permission::topic(Read, &topic.name))) {
+            return Ok(());
+        }
+        let permission = format!("read topic:{prefix}* in every virtual host");
+        Err(Error::Forbidden { user: self.session().user().to_owned(), permission })
+    }
+
+    /// Takes the names of other connections' exclusive queues out of findings. Such a queue has one partition.
+    pub(super) fn hide_exclusive_in(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
+        let image = self.inner.images.current();
+        let is_hidden = |name: &&str| {
+            image.topic(name).is_some_and(|it| image.is_exclusive(it) && !self.lists(&image, it))
+        };
+        for finding in &mut findings {
+            hide_names(finding, |partition| partition.strip_suffix("/0").filter(is_hidden));
+        }
+        findings
+    }
+}
+
+/// `hidden_topic` finds the name to hide in a word that may be a partition. A bare name is hidden only in a finding about
+/// its queue: a client could name one like a word of any other message.
+fn hide_names(finding: &mut Finding, hidden_topic: impl Fn(&str) -> Option<&str>) {
+    let own = hidden_topic(&finding.subject).map(str::to_owned);
+    let hide = |word: &str| {
+        let bare = word.trim_matches([',', ':', ';', '`']);
+        let named = own.as_deref().filter(|own| bare.rsplit([':', '/']).next() == Some(*own));
+        hidden_topic(bare).or(named).map_or_else(|| word.to_owned(), |name| word.replace(name, HIDDEN_NAME))
+    };
+    for text in [&mut finding.subject, &mut finding.message] {
+        *text = Vec::from_iter(text.split(' ').map(hide)).join(" ");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::Severity;
+    use mq_types::FindingCode;
+
+    #[test]
+    fn findings_lose_the_names_of_hidden_queues_and_nothing_else() {
+        let hidden = |subject: &str, message: &str| {
+            let mut finding =
+                Finding::new(Severity::Error, FindingCode::LeaderlessPartition, subject, message);
+            hide_names(&mut finding, |word| word.strip_suffix("/0").filter(|name| *name == "log"));
+            format!("{} | {}", finding.subject, finding.message)
+        };
+        assert_eq!(
+            hidden("2 partitions", "blog/0, log/0: see the log"),
+            "2 partitions | blog/0, (exclusive)/0: see the log"
+        );
+        assert_eq!(
+            hidden("log/0", "may not read topic:log; `take-over log amqp`"),
+            "(exclusive)/0 | may not read topic:(exclusive); `take-over (exclusive) amqp`"
+        );
+    }
+}
