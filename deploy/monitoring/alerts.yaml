@@ -128,7 +128,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.group }} on {{ $labels.topic }} discards dead letters: {{ $labels.cause }}."
-          description: Its dead-letter exchange does not get them into a queue. mqctl explain queue says why.
+          description: Its dead-letter topic or exchange has no place for them. mqctl explain queue says why.
 
       - alert: MqCertificateExpires
         expr: mq_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
