@@ -135,3 +135,13 @@ async fn explain_says_why_records_were_discarded() {
     assert_eq!(explained["findings"][0]["code"], "DISCARDED_RECORDS");
     assert!(explained["findings"][0]["message"].as_str().unwrap().contains("2 maxlen"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn describe_and_take_over_say_where_dead_letters_go() {
+    let (mqctl, _directory) =
+        broker_after(&["topic create t failed -p 1", "queue alter t g --set lock.ms=5"]).await;
+    assert!(mqctl.fails(1, "queue take-over t").await.contains("nothing was taken over"));
+    mqctl.ok("queue alter t g --set dead.letter.topic=failed").await;
+    assert!(mqctl.ok("queue describe t").await.contains("dead letters go to topic failed\n"));
+    assert!(mqctl.says("queue take-over t").await.contains("the dead letters of g on t go to topic failed"));
+}

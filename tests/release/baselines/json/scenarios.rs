@@ -123,7 +123,14 @@ fn queues(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
     runs.until("queue list", &["/0/oldest_appended_at_ms"]);
     runs.ok(&["queue peek jobs q", "queue cancel jobs q --offset 1"]);
     runtime.block_on(worker.close()).expect("it stops");
-    runs.ok(&["queue redrive jobs q", "queue purge jobs q --yes", "queue delete jobs q --yes"]);
+    runs.ok(&[
+        "queue redrive jobs q",
+        "queue purge jobs q --yes",
+        "queue alter jobs q --set dead.letter.topic=t",
+        "queue describe jobs q",
+        "queue take-over jobs q",
+        "queue delete jobs q --yes",
+    ]);
 }
 
 fn benches(runs: &mut Runs) {
