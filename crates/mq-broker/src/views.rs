@@ -116,7 +116,10 @@ impl Views {
         let before = watched.as_ref().map(|watched| leadership(&watched.borrow()));
         async move {
             match watched {
-                Some(mut watched) => drop(watched.wait_for(|view| Some(leadership(view)) != before).await),
+                // Boxed, because every call carries this future, and few poll it.
+                Some(mut watched) => {
+                    drop(Box::pin(watched.wait_for(|view| Some(leadership(view)) != before)).await);
+                }
                 None => std::future::pending().await,
             }
         }

@@ -95,64 +95,82 @@ pub(crate) fn is_not_leading(error: &Error) -> bool {
 impl Inner {
     /// Has the leader of a request's quorum carry it out. While the leader is changing, tries again for
     /// as long as the caller waits.
-    pub(crate) async fn call_leader(&self, caller: &Caller, mut request: Request) -> Outcome {
+    ///
+    /// Each idle consumer of a queue waits in this future. So it boxes what a pull at this broker does not need, and is no
+    /// `async fn`, which would hold the request twice.
+    pub(crate) fn call_leader(&self, caller: &Caller, mut request: Request) -> impl Future<Output = Outcome> {
         let quorum = request.quorum();
-        let deadline = match &request {
-            Request::Produce(append) => append.deadline,
-            _ => caller.waits_until.unwrap_or_else(|| Instant::now() + self.limits.leaders_wait()),
-        };
-        let mut pause = PAUSE_MIN;
-        loop {
-            self.check_running()?;
-            let changed = self.views.leader_changed(quorum);
-            // Boxed, so that the future of a call is small while it waits.
-            match Box::pin(self.try_leader(caller, quorum, request.clone())).await {
-                Err(error) if caller.follows_leader() && is_not_leading(&error) => {}
-                outcome => return outcome,
+        async move {
+            let deadline = match &request {
+                Request::Produce(append) => append.deadline,
+                _ => caller.waits_until.unwrap_or_else(|| Instant::now() + self.limits.leaders_wait()),
+            };
+            let mut pause = PAUSE_MIN;
+            loop {
+                self.check_running()?;
+                let changed = self.views.leader_changed(quorum);
+                match self.try_leader(caller, quorum, &request).await {
+                    Err(error) if caller.follows_leader() && is_not_leading(&error) => {}
+                    outcome => return outcome,
+                }
+                // The member's lease has been running out since it sent the heartbeat, so the next leader answers at once.
+                if let Request::Group { request: groups::Request::Heartbeat(heartbeat), .. } = &mut request {
+                    heartbeat.max_wait_ms = 0;
+                }
+                // An attempt at the last moment would turn a certain refusal into an unknown outcome.
+                if Instant::now() + 2 * pause >= deadline {
+                    return Err(NO_LEADER);
+                }
+                let _ = timeout_at(Instant::now() + pause, changed).await;
+                pause = PAUSE_MAX.min(2 * pause);
             }
-            // The member's lease has been running out since it sent the heartbeat, so the next leader answers at once.
-            if let Request::Group { request: groups::Request::Heartbeat(heartbeat), .. } = &mut request {
-                heartbeat.max_wait_ms = 0;
-            }
-            // An attempt at the last moment would turn a certain refusal into an unknown outcome.
-            if Instant::now() + 2 * pause >= deadline {
-                return Err(NO_LEADER);
-            }
-            let _ = timeout_at(Instant::now() + pause, changed).await;
-            pause = PAUSE_MAX.min(2 * pause);
         }
     }
 
-    async fn try_leader(&self, caller: &Caller, quorum: QuorumId, request: Request) -> Outcome {
+    async fn try_leader(&self, caller: &Caller, quorum: QuorumId, request: &Request) -> Outcome {
         let changed = self.views.leader_changed(quorum);
         let leader = self.leader_for(caller, quorum, request.partition()).await?;
-        let outcome = if leader.broker == self.meta.broker_id {
-            self.execute(request, leader.term).await
+        let outcome = if leader.broker != self.meta.broker_id {
+            Box::pin(self.forward_to(leader, caller, request, changed)).await
+        } else if let Request::Queue { partition, request } = request {
+            self.call_queue_here(partition, request.clone()).await.map(Reply::Queue)
         } else {
-            let (is_repeatable, is_of_group) = (request.is_repeatable(), quorum.is_coordinator());
-            let is_pull = matches!(&request, Request::Queue { request, .. } if request.is_pull());
-            let answered = async { self.forwarding.send(leader, &caller.session, request).await?.await };
-            // A leader whose disk hangs does not notice that it was replaced.
-            let replaced = async {
-                changed.await;
-                if is_repeatable {
-                    return NO_LEADER;
-                }
-                if is_pull {
-                    return Error::OutcomeUnknown {
-                        why: "the leader was replaced before it answered a pull",
-                    };
-                }
-                sleep(REPLACED_WAIT).await;
-                Error::OutcomeUnknown { why: "the coordinator's leader was replaced before it answered" }
-            };
-            tokio::select! {
-                outcome = answered => outcome,
-                error = replaced, if is_repeatable || is_of_group || is_pull => Err(error),
-            }
+            Box::pin(self.execute(request.clone(), leader.term)).await
         };
         self.forwarding.leaders.note(quorum, leader, &outcome);
         outcome
+    }
+
+    /// Calls another broker. `changed` completes when this broker sees another leader.
+    async fn forward_to(
+        &self,
+        leader: Leader,
+        caller: &Caller,
+        request: &Request,
+        changed: impl Future<Output = ()>,
+    ) -> Outcome {
+        let (is_repeatable, is_of_group) = (request.is_repeatable(), request.quorum().is_coordinator());
+        let is_pull = matches!(request, Request::Queue { request, .. } if request.is_pull());
+        let answered = async {
+            let outcome = Box::pin(self.forwarding.send(leader, &caller.session, request.clone())).await?;
+            outcome.await
+        };
+        // A leader whose disk hangs does not notice that it was replaced.
+        let replaced = async {
+            changed.await;
+            if is_repeatable {
+                return NO_LEADER;
+            }
+            if is_pull {
+                return Error::OutcomeUnknown { why: "the leader was replaced before it answered a pull" };
+            }
+            sleep(REPLACED_WAIT).await;
+            Error::OutcomeUnknown { why: "the coordinator's leader was replaced before it answered" }
+        };
+        tokio::select! {
+            outcome = answered => outcome,
+            error = replaced, if is_repeatable || is_of_group || is_pull => Err(error),
+        }
     }
 
     /// The leader to give this caller's request to. `partition` is that of `quorum`, if the request names one.
@@ -172,7 +190,10 @@ impl Inner {
         };
         let leader = match self.views.view(quorum).filter(knows_its_leader) {
             Some(view) => Leader::of(&view).map(|leader| self.forwarding.leaders.learn(quorum, leader)),
-            None => self.find_leader(caller, quorum, assignment.ids().map(ReplicaId::broker).collect()).await,
+            None => {
+                let brokers = assignment.ids().map(ReplicaId::broker).collect();
+                Box::pin(self.find_leader(caller, quorum, brokers)).await
+            }
         };
         match leader.ok_or_else(|| why_no_leader(assignment))? {
             Leader { broker, term } if caller.only_leader.is_some_and(|only| only != broker) => {

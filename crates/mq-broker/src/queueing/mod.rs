@@ -24,17 +24,18 @@ pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
 
 use crate::api::{self, Error};
 use crate::audit::audited;
-use crate::broker::{Inner, NO_LEADER, ResolvedPartition, WhenFull, acquire};
+use crate::broker::{Inner, NO_LEADER, RETRY_SOON_MS, ResolvedPartition};
 use crate::clock;
 use crate::forward::{self, Caller, WRONG_REPLY};
 use crate::inbox::Permits;
+use futures::FutureExt;
 use mq_engine::controller::{self, QueueChange, QueueConfig, Topic};
 use mq_engine::queues::{ConsumerId, Delivery, LOCK_SECRETS, Operation, Pull, Pulled, Reply, Request};
 use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 /// How many bytes of each kind of request about queues may wait in the engines of one broker.
 const IN_FLIGHT_BYTES_MAX: u32 = 32 << 20;
@@ -255,50 +256,61 @@ impl Inner {
         }
     }
 
-    pub(crate) async fn pull(
+    /// No `async fn`, which would hold two more copies of the pull for as long as an idle consumer waits.
+    pub(crate) fn pull(
         &self,
         caller: &Caller,
         from: &QueuePartition,
         mut pull: Pull,
-    ) -> Result<Pulled, Error> {
+    ) -> impl Future<Output = Result<Pulled, Error>> {
         if pull.records_max > 0 && self.images.current().has(LOCK_SECRETS) {
             pull.secret = rand::random();
         }
         pull.broker = pull.presence.is_none().then_some(self.meta.broker_id.0);
-        match self.call_queue(caller, from, Operation::Pull(pull)).await? {
+        self.call_queue(caller, from, Operation::Pull(pull)).map(|reply| match reply? {
             Reply::Pulled(pulled) => Ok(pulled),
             _ => Err(WRONG_REPLY),
-        }
+        })
     }
 
-    /// Hands a request to this broker's replica of a partition.
-    pub(crate) async fn call_queue_here(
+    /// Hands a request to this broker's replica of a partition. The future only waits for the reply.
+    pub(crate) fn call_queue_here(
         &self,
         partition: &ResolvedPartition,
         request: Request,
-    ) -> Result<Reply, Error> {
+    ) -> impl Future<Output = Result<Reply, Error>> {
+        let is_repeatable = request.is_repeatable();
+        let submitted = self.submit_to_queue(partition, request);
+        async move {
+            let outcome = submitted?;
+            match self.wait_for_outcome(outcome).await {
+                Ok(api::Reply::Queue(reply)) => Ok(reply),
+                Ok(_) => Err(WRONG_REPLY),
+                Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
+                Err(error) => Err(error),
+            }
+        }
+    }
+
+    fn submit_to_queue(
+        &self,
+        partition: &ResolvedPartition,
+        request: Request,
+    ) -> Result<oneshot::Receiver<api::Outcome>, Error> {
         self.live_view(partition)?;
         let budget = match &request.operation {
             Some(Operation::Pull(Pull { presence: None, .. })) => &self.queues.anonymous_pull_bytes,
             Some(Operation::Pull(_)) => &self.queues.pull_bytes,
             _ => &self.queues.request_bytes,
         };
-        let problem =
-            || format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of requests about queues may be in flight");
-        let permit =
-            acquire(budget, request_bytes(&request, IN_FLIGHT_BYTES_MAX), WhenFull::Refuse, problem).await?;
-        let (quorum, is_repeatable) = (partition.quorum, request.is_repeatable());
-        let outcome = self.submit(
-            quorum,
-            api::Request::Queue { quorum, request },
-            Permits { _request: permit, _bytes: None },
-        );
-        match self.wait_for_outcome(outcome).await {
-            Ok(api::Reply::Queue(reply)) => Ok(reply),
-            Ok(_) => Err(WRONG_REPLY),
-            Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
-            Err(error) => Err(error),
-        }
+        let size_bytes = request_bytes(&request, IN_FLIGHT_BYTES_MAX);
+        let permit = Arc::clone(budget).try_acquire_many_owned(size_bytes).map_err(|_| {
+            let problem =
+                format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of requests about queues may be in flight");
+            Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }
+        })?;
+        let (quorum, permits) = (partition.quorum, Permits { _request: permit, _bytes: None });
+        Ok(self.submit(quorum, api::Request::Queue { quorum, request }, permits))
     }
 }
 

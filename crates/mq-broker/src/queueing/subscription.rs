@@ -20,7 +20,7 @@ use mq_types::batch::Record;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -80,7 +80,7 @@ struct Shared {
     started_at: Instant,
     state: Mutex<State>,
     /// Wakes all who wait for the state to change.
-    changed: watch::Sender<()>,
+    changed: Notify,
     /// Ends the pulls for records.
     cancelled: CancellationToken,
     /// Ends the tasks of the feeds.
@@ -177,7 +177,7 @@ impl Subscription {
             runtime: Handle::current(),
             started_at: Instant::now(),
             state: Mutex::new(state),
-            changed: watch::Sender::default(),
+            changed: Notify::new(),
             cancelled: CancellationToken::new(),
             closed: CancellationToken::new(),
         });
@@ -208,7 +208,7 @@ impl Subscription {
             None => state.failure.clone().filter(|_| !self.shared.cancelled.is_cancelled()).map(Err),
         };
         let next = self.shared.wait_for(next).await;
-        self.shared.changed.send_replace(());
+        self.shared.changed.notify_waiters();
         next
     }
 
@@ -315,19 +315,18 @@ impl Shared {
 
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let result = change(&mut lock(&self.state));
-        self.changed.send_replace(());
+        self.changed.notify_waiters();
         result
     }
 
     /// Changes the credit, and tells the leaders.
     fn revise_credit(self: &Arc<Self>, change: impl FnOnce(&mut State)) {
-        let prefetch = self.change(|state| {
+        self.change(|state| {
             change(state);
             state.revision += 1;
             state.asked_at_ms = self.now_ms();
-            state.prefetch()
         });
-        self.feeds().into_iter().for_each(|feed| feed.tell_prefetch(self, prefetch));
+        self.feeds().into_iter().for_each(|feed| feed.tell_prefetch(self));
     }
 
     /// What a pull that asks for nothing tells the leaders.
@@ -347,16 +346,18 @@ impl Shared {
 
     /// Waits until `take` finds something in the state.
     async fn wait_for<T>(&self, mut take: impl FnMut(&mut State) -> Option<T>) -> T {
-        let mut changes = self.changed.subscribe();
-        let mut freed = lock(&self.state).shared_credit.as_ref().map(SharedCredit::watch);
+        let shared_credit = lock(&self.state).shared_credit.clone();
         loop {
+            // Made before the state is looked at, so that no change is missed.
+            let changed = self.changed.notified();
+            let freed = OptionFuture::from(shared_credit.as_ref().map(SharedCredit::freed));
             if let Some(found) = take(&mut lock(&self.state)) {
                 return found;
             }
             tokio::select! {
                 biased;
-                _ = changes.changed() => {} // `self` has the sender
-                Some(Ok(())) = OptionFuture::from(freed.as_mut().map(watch::Receiver::changed)) => {}
+                () = changed => {}
+                Some(()) = freed => {}
             }
         }
     }
@@ -383,7 +384,7 @@ impl Shared {
         self.change(|state| {
             state.role = if state.role == Role::Gone { Role::Gone } else { role };
             if let Some(shared) = state.shared_credit.take_if(|_| role == Role::Gone) {
-                shared.change_use(state.used.0, 0);
+                shared.leave(self.id, state.used.0);
             }
         });
         let left =

@@ -10,8 +10,8 @@ use crate::forward::{Caller, WRONG_REPLY};
 use crate::queueing::{
     Credit, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions, Subscription, is_passing,
 };
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use mq_auth::{Need, Permission};
 use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, Describe, Read, Write};
 use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueChange, QueueConfig};
@@ -368,16 +368,21 @@ impl BrokerSession {
     }
 
     /// A consumer that leaves needs no permission: its rules may be gone.
-    pub(crate) async fn pull_for(
+    pub(crate) fn pull_for(
         &self,
         from: &QueuePartition,
         pull: Pull,
         role: Role,
-    ) -> Result<Pulled, Error> {
-        if role != Role::Gone {
-            self.authorize_on(from, Read, Read)?;
+    ) -> impl Future<Output = Result<Pulled, Error>> {
+        if role != Role::Gone
+            && let Err(error) = self.authorize_on(from, Read, Read)
+        {
+            return std::future::ready(Err(error)).left_future();
         }
-        self.count_if_error(self.inner.pull(&self.caller, from, pull).await)
+        self.inner
+            .pull(&self.caller, from, pull)
+            .map(move |pulled| self.count_if_error(pulled))
+            .right_future()
     }
 
     /// Makes a change whose permission is checked already.

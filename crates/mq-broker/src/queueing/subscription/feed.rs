@@ -5,7 +5,7 @@ use crate::api::Error;
 use crate::broker::NO_LEADER;
 use crate::queueing::{Credit, Locked, PULL_BYTES_MAX, QueuePartition, ResolvedQueue, is_passing, lock};
 use mq_engine::queues::{
-    Ack, Holder, LEASE_MS, Operation, PREFETCH_CHANGES, PULL_WAIT_MS_MAX, Prefetch, PrefetchChange,
+    Ack, Holder, LEASE_MS, Operation, PREFETCH_CHANGES, PULL_WAIT_MS_MAX, PrefetchChange,
 };
 use mq_engine::queues::{Presence, Pull, Pulled, Role, Token, Verdict};
 use std::collections::BTreeSet;
@@ -40,6 +40,8 @@ pub(super) struct Feed {
     pulling: tokio::sync::Mutex<()>,
     /// Whether the last pull has failed or was dropped. It may have locked records, which only the next one frees.
     is_unanswered: AtomicBool,
+    /// Whether a task tells the leader of a new prefetch.
+    is_telling_prefetch: AtomicBool,
     /// The acks that wait for the request in flight; `None`: there is no such request.
     acks: Mutex<Option<Vec<WaitingAck>>>,
     /// How many unanswered acks make records ready at once. No pull is sent meanwhile: it could get there first, and
@@ -74,6 +76,7 @@ impl Feed {
             holder,
             pulling: tokio::sync::Mutex::default(),
             is_unanswered: AtomicBool::new(false),
+            is_telling_prefetch: AtomicBool::new(false),
             acks: Mutex::default(),
         }
     }
@@ -148,14 +151,14 @@ impl Feed {
         let (pull, _reserved) = tokio::select! {
             biased;
             demanded = demand => demanded,
-            () = self.until_lease_is_due(shared) => return self.renew_lease(shared).await,
+            () = self.until_lease_is_due(shared) => return Box::pin(self.renew_lease(shared)).await,
         };
-        Ok(Some(self.pull(shared, pull, true).await?.has_more))
+        Ok(Some(self.pull(shared, &pull, true).await?.has_more))
     }
 
     async fn keep_lease(&self, shared: &Shared) -> Result<Option<bool>, Error> {
         self.until_lease_is_due(shared).await;
-        self.renew_lease(shared).await
+        Box::pin(self.renew_lease(shared)).await
     }
 
     /// Waits until the leader should hear of the consumer, or a lock expires and frees credit.
@@ -185,24 +188,38 @@ impl Feed {
     /// Tells the leader the consumer's role, and asks for nothing.
     pub(super) async fn announce(&self, shared: &Shared) -> Result<Pulled, Error> {
         let pull = Pull { prefetch: Some(shared.idle_prefetch()), ..Credit::NONE.pull(0, shared.lock_ms) };
-        self.pull(shared, pull, false).await
+        self.pull(shared, &pull, false).await
     }
 
-    /// Tells the leader a new prefetch in the background. If that fails, the next pull tells it.
-    pub(super) fn tell_prefetch(self: Arc<Self>, shared: &Shared, prefetch: Prefetch) {
-        if !shared.cancelled.is_cancelled() && shared.session.inner().images.current().has(PREFETCH_CHANGES) {
-            let (session, change) =
-                (shared.session.clone(), PrefetchChange { consumer: shared.id, prefetch });
-            shared.runtime.spawn(async move {
-                drop(session.call_queue(&self.of, Operation::SetPrefetch(change)).await);
-            });
+    /// Tells the leader a new prefetch in the background. If that fails, the next pull tells it. One request is in flight
+    /// at a time, or a client could fill the memory by changing its prefetch.
+    pub(super) fn tell_prefetch(self: Arc<Self>, shared: &Arc<Shared>) {
+        if !shared.cancelled.is_cancelled()
+            && shared.session.inner().images.current().has(PREFETCH_CHANGES)
+            && !self.is_telling_prefetch.swap(true, Ordering::Relaxed)
+        {
+            shared.runtime.spawn(self.send_prefetches(Arc::clone(shared)));
+        }
+    }
+
+    async fn send_prefetches(self: Arc<Self>, shared: Arc<Shared>) {
+        loop {
+            let prefetch = lock(&shared.state).prefetch();
+            let change = PrefetchChange { consumer: shared.id, prefetch };
+            drop(shared.session.call_queue(&self.of, Operation::SetPrefetch(change)).await);
+            // Locked until the flag is cleared, so that a later change starts a task of its own.
+            let state = lock(&shared.state);
+            if state.revision == prefetch.revision || shared.cancelled.is_cancelled() {
+                self.is_telling_prefetch.store(false, Ordering::Relaxed);
+                return;
+            }
         }
     }
 
     pub(super) async fn get(&self, shared: &Shared) -> Result<Option<Locked>, Error> {
         let one = Credit { records: 1, bytes: PULL_BYTES_MAX };
         for _ in 0..GET_PULLS_MAX_COUNT {
-            let pulled = self.pull(shared, one.pull(0, shared.lock_ms), false).await?;
+            let pulled = self.pull(shared, &one.pull(0, shared.lock_ms), false).await?;
             if !pulled.is_inconclusive {
                 return Ok(Locked::new(&self.of, pulled));
             }
@@ -213,7 +230,7 @@ impl Feed {
 
     /// With `queues_records`, the records go to those who call [`Subscription::next`](super::Subscription::next). If the
     /// future is dropped, the next pull makes the leader take them back.
-    async fn pull(&self, shared: &Shared, pull: Pull, queues_records: bool) -> Result<Pulled, Error> {
+    async fn pull(&self, shared: &Shared, pull: &Pull, queues_records: bool) -> Result<Pulled, Error> {
         let _pulling = self.pulling.lock().await;
         // A leader that does not know the consumer is told its locks by the second pull.
         for _ in 0..3 {

@@ -2,8 +2,11 @@
 
 use super::Shared;
 use crate::queueing::lock;
+use mq_engine::queues::ConsumerId;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
-use tokio::sync::watch;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 /// A limit on the records that some consumers hold together. At first there is none.
 #[derive(Clone, Debug, Default)]
@@ -14,7 +17,7 @@ struct Pool {
     /// Locked after the state of a member, never before it.
     state: Mutex<PoolState>,
     /// Wakes the members when a limit has room again.
-    freed: watch::Sender<()>,
+    freed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -22,7 +25,7 @@ struct PoolState {
     records_max: Option<u64>,
     /// The records that the members hold, or that their pulls in flight may bring.
     used_count: u64,
-    members: Vec<Weak<Shared>>,
+    members: BTreeMap<ConsumerId, Weak<Shared>>,
 }
 
 impl SharedCredit {
@@ -35,17 +38,17 @@ impl SharedCredit {
             }
             state.members.clone()
         };
-        members.iter().filter_map(Weak::upgrade).for_each(|member| member.revise_credit(|_| {}));
+        members.values().filter_map(Weak::upgrade).for_each(|member| member.revise_credit(|_| {}));
     }
 
     pub(super) fn join(&self, member: &Arc<Shared>) {
-        let members = &mut lock(&self.0.state).members;
-        // Ended members are removed only when the list is full, or each join would look at all members.
-        if members.len() == members.capacity() {
-            members.retain(|other| other.strong_count() > 0);
-            members.reserve(members.len());
-        }
-        members.push(Arc::downgrade(member));
+        lock(&self.0.state).members.insert(member.id, Arc::downgrade(member));
+    }
+
+    /// Removes a member that has used so many records of the credit.
+    pub(super) fn leave(&self, member: ConsumerId, used_count: u64) {
+        lock(&self.0.state).members.remove(&member);
+        self.change_use(used_count, 0);
     }
 
     pub(super) fn records_max(&self) -> Option<u64> {
@@ -69,12 +72,12 @@ impl SharedCredit {
         let mut state = lock(&self.0.state);
         state.used_count = state.used_count + after - before;
         if after < before && state.records_max.is_some() {
-            self.0.freed.send_replace(());
+            self.0.freed.notify_waiters();
         }
     }
 
-    pub(super) fn watch(&self) -> watch::Receiver<()> {
-        self.0.freed.subscribe()
+    pub(super) fn freed(&self) -> Notified<'_> {
+        self.0.freed.notified()
     }
 }
 
