@@ -8,7 +8,7 @@ use crate::refusal::{Ending, FRAME_ERROR, PRECONDITION_FAILED, RESOURCE_ERROR, U
 use bytes::{Bytes, BytesMut};
 use mq_amqp_wire::Properties;
 use mq_broker::amqp::{Message, Refusal};
-use mq_port::RequestPermit;
+use mq_port::{RequestPermit, StatePermit};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -17,6 +17,10 @@ use tokio::time::timeout;
 const BODY_BYTES_MAX: usize = 16 << 20;
 /// Up to this size they need no permit: they are hardly more than the buffer that they are read into.
 const UNCHARGED_BYTES_MAX: usize = 128 << 10;
+/// So many messages may be unfinished before they count against the memory for channels.
+const UNCOUNTED_MAX_COUNT: usize = 8;
+/// The exchanges and routing keys of all unfinished messages together: 128 bytes for each possible channel.
+const NAMES_BYTES_MAX: usize = 256 << 10;
 /// How long a message may hold shared memory while it arrives.
 const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -26,6 +30,9 @@ pub(crate) struct Arrivals {
     by_channel: BTreeMap<u16, Arrival>,
     /// Their sizes, as their headers have announced them.
     size_bytes: usize,
+    names_bytes: usize,
+    /// How many of them have a permit of the request budget.
+    permits_count: usize,
 }
 
 /// A message that is arriving, or has arrived.
@@ -41,11 +48,16 @@ pub(crate) struct Arrival {
     pub(crate) permit: Option<RequestPermit>,
     /// For how long it was awaited with a permit. Time in which the socket was not read does not count.
     awaited: Duration,
+    _memory: Option<StatePermit>,
 }
 
 impl Arrival {
     pub(crate) fn size_bytes(&self) -> usize {
         self.header.as_ref().map_or(0, |(properties, body_bytes)| properties.len() + body_bytes)
+    }
+
+    fn names_bytes(&self) -> usize {
+        self.exchange.len() + self.routing_key.len()
     }
 
     pub(crate) fn into_message(self) -> Result<Message, Ending> {
@@ -64,9 +76,29 @@ impl Arrivals {
         }
     }
 
-    pub(crate) fn begin(&mut self, channel: u16, exchange: String, routing_key: String, is_mandatory: bool) {
-        self.by_channel
-            .insert(channel, Arrival { exchange, routing_key, is_mandatory, ..Arrival::default() });
+    /// Takes a `basic.publish`.
+    pub(crate) fn begin(
+        &mut self,
+        channel: u16,
+        (exchange, routing_key): (String, String),
+        is_mandatory: bool,
+        client: &Client,
+    ) -> Result<(), Refusal> {
+        let mut arrival = Arrival { exchange, routing_key, is_mandatory, ..Arrival::default() };
+        if self.names_bytes + arrival.names_bytes() > NAMES_BYTES_MAX {
+            return Err(RESOURCE_ERROR.because(format_args!(
+                "the exchanges and routing keys of unfinished messages may have {NAMES_BYTES_MAX} bytes; \
+                 send the content of a message before the next begins"
+            )));
+        }
+        if self.by_channel.len() >= UNCOUNTED_MAX_COUNT {
+            // The nodes of a map may be half empty.
+            let size_bytes = 2 * size_of::<Arrival>() + arrival.names_bytes();
+            arrival._memory = Some(client.memory.for_object("an unfinished message", size_bytes)?);
+        }
+        self.names_bytes += arrival.names_bytes();
+        self.by_channel.insert(channel, arrival);
+        Ok(())
     }
 
     /// Takes a content header. Returns the message if it has no body.
@@ -75,12 +107,14 @@ impl Arrivals {
         channel: u16,
         body_bytes: u64,
         properties: &[u8],
+        client: &Client,
     ) -> Result<Option<Arrival>, Refusal> {
         let arrival = self.by_channel.get_mut(&channel).filter(|arrival| arrival.header.is_none());
         let arrival = arrival.ok_or_else(|| UNEXPECTED_FRAME.because("a content header was not expected"))?;
-        if body_bytes > BODY_BYTES_MAX as u64 {
-            let why =
-                format!("message size {body_bytes} is larger than configured max size {BODY_BYTES_MAX}");
+        // No permit is larger than the largest request.
+        let bytes_max = BODY_BYTES_MAX.min(client.pool.request_budget.message_bytes_max());
+        if body_bytes > bytes_max as u64 {
+            let why = format!("message size {body_bytes} is larger than configured max size {bytes_max}");
             return Err(PRECONDITION_FAILED.because(why));
         }
         // Copied, because a slice would keep the whole buffer of its read for as long as the body takes.
@@ -108,6 +142,8 @@ impl Arrivals {
         if piece.len() == *body_bytes {
             *body = piece;
         } else {
+            // All at once, as it is counted: a buffer that doubles could take twice as much.
+            pieces.reserve(*body_bytes - pieces.len());
             pieces.extend_from_slice(&piece);
             if pieces.len() < *body_bytes {
                 return Ok(None);
@@ -121,6 +157,8 @@ impl Arrivals {
     pub(crate) fn forget(&mut self, channel: u16) -> Option<Arrival> {
         let arrival = self.by_channel.remove(&channel)?;
         self.size_bytes -= arrival.size_bytes();
+        self.names_bytes -= arrival.names_bytes();
+        self.permits_count -= usize::from(arrival.permit.is_some());
         Some(arrival)
     }
 
@@ -136,13 +174,17 @@ impl Arrivals {
                 "the unfinished messages of all channels have more than {share_bytes} bytes"
             )));
         }
-        // Connections that each wait for a second permit could wait for each other for ever.
-        let permit =
-            timeout(ARRIVAL_TIME_MAX, budget.acquire(&client.connection, arrival.size_bytes())).await;
-        arrival.permit = Some(
-            permit.map_err(|_| RESOURCE_ERROR.because("there was no memory for a large message in time"))?,
-        );
+        arrival.permit = Some(acquire_in_time(client, arrival.size_bytes()).await?);
+        self.permits_count += 1;
         Ok(())
+    }
+
+    /// Waits for the permit of a message that has arrived without one.
+    pub(crate) async fn acquire(&self, client: &Client, size_bytes: usize) -> Result<RequestPermit, Refusal> {
+        match self.permits_count {
+            0 => Ok(client.pool.request_budget.acquire(&client.connection, size_bytes).await),
+            _ => acquire_in_time(client, size_bytes).await,
+        }
     }
 
     /// Notes that the rest was awaited for so much longer. Fails if that is too long.
@@ -157,4 +199,11 @@ impl Arrivals {
         }
         Ok(())
     }
+}
+
+/// Connections that each wait for a second permit could wait for each other, or for themselves, for ever.
+async fn acquire_in_time(client: &Client, size_bytes: usize) -> Result<RequestPermit, Refusal> {
+    let permit = client.pool.request_budget.acquire(&client.connection, size_bytes);
+    let permit = timeout(ARRIVAL_TIME_MAX, permit).await;
+    permit.map_err(|_| RESOURCE_ERROR.because("there was no memory for a message in time"))
 }

@@ -12,6 +12,7 @@ use mq_amqp_wire::Method;
 use mq_broker::SharedCredit;
 use mq_broker::amqp::Refusal;
 use mq_broker::queues::Verdict;
+use mq_port::StatePermit;
 use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ use tokio::time::Instant;
 /// An open channel.
 pub(crate) struct Channel {
     pub(crate) ledger: Arc<Ledger>,
-    /// By their tags.
-    pub(crate) consumers: BTreeMap<String, Consumer>,
+    /// By their tags. Boxed, because a node of the map has room for eleven, and most channels have one.
+    pub(crate) consumers: BTreeMap<String, Box<Consumer>>,
     /// The tag of the latest consumer of direct replies, which may have ended.
     pub(crate) reply_tag: Option<String>,
     /// What holds the locks of `basic.get`, by the ids of the topic and the queue.
@@ -37,11 +38,11 @@ pub(crate) struct Channel {
     pub(crate) shared_prefetch: u16,
     /// What the consumers with acks draw that prefetch from.
     pub(crate) shared_credit: SharedCredit,
-    pub(crate) is_flowing: bool,
+    _memory: StatePermit,
 }
 
 impl Channel {
-    pub(crate) fn new(number: u16, client: Arc<Client>) -> Channel {
+    pub(crate) fn new(number: u16, client: Arc<Client>, memory: StatePermit) -> Channel {
         Channel {
             ledger: Arc::new(Ledger::new(number, client)),
             consumers: BTreeMap::new(),
@@ -53,7 +54,7 @@ impl Channel {
             prefetch: Prefetch::default(),
             shared_prefetch: 0,
             shared_credit: SharedCredit::default(),
-            is_flowing: true,
+            _memory: memory,
         }
     }
 
@@ -62,7 +63,7 @@ impl Channel {
         Ok(match *request {
             Method::ChannelOpen => return Err(CHANNEL_ERROR.because("second 'channel.open' seen")),
             Method::ChannelFlow { active } => {
-                if std::mem::replace(&mut self.is_flowing, active) != active {
+                if self.ledger.set_flowing(active) {
                     self.update_credit();
                 }
                 Some(Method::ChannelFlowOk { active })
@@ -129,7 +130,7 @@ impl Channel {
     /// consumers would cost the square of their number.
     pub(crate) fn update_credit(&self) {
         for consumer in self.consumers.values() {
-            consumer.allow(self.is_flowing, self.prefetch.of_running(consumer.wishes.prefetch));
+            consumer.allow(self.ledger.is_flowing(), self.prefetch.of_running(consumer.wishes.prefetch));
         }
     }
 
@@ -141,7 +142,7 @@ impl Channel {
 
     /// Ends the consumers, and gives back what the client has not acknowledged.
     pub(crate) async fn release(&mut self, client: &Client) {
-        let consumed = join_all(std::mem::take(&mut self.consumers).into_values().map(Consumer::stop)).await;
+        let consumed = join_all(std::mem::take(&mut self.consumers).into_values().map(|it| it.stop())).await;
         if let Some(transaction) = &self.transaction {
             transaction.until_committed().await;
         }

@@ -3,14 +3,15 @@
 //! A channel is closed only after [`Confirms::until_done`], so no confirm reaches a later channel with its number.
 
 use crate::connection::Client;
+use crate::memory::CONFIRMER_BYTES;
 use mq_amqp_wire::Method;
 use mq_broker::amqp::Published;
 use mq_broker::api::Error;
-use mq_port::RequestPermit;
+use mq_port::{RequestPermit, StatePermit};
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -27,6 +28,8 @@ pub(crate) struct Pending {
     pub(crate) published: Published,
     /// The message's number in its channel; `None`: the client wants no confirm.
     pub(crate) confirm: Option<u64>,
+    /// `None`: there was none, and the dispatcher waits for this message.
+    pub(crate) memory: Option<StatePermit>,
     pub(crate) _permit: RequestPermit,
 }
 
@@ -39,7 +42,7 @@ enum Item {
 /// The dispatcher's side.
 pub(crate) struct Confirms {
     client: Arc<Client>,
-    /// Of the channels that have published. Each has its own, so a queue without a leader delays no other channel.
+    /// Of the channels that have published lately. Each has its own, so a queue without a leader delays no other channel.
     confirmers: BTreeMap<u16, Handle>,
     has_pending: bool,
     /// Why a message without a confirm was not stored. Closing the connection is the only way to say so.
@@ -49,15 +52,28 @@ pub(crate) struct Confirms {
 struct Handle {
     queue: mpsc::Sender<Item>,
     has_pending: bool,
+    /// The messages that the confirmer has not finished with.
+    open_count: Arc<AtomicUsize>,
+    /// `None`: there was none, and the confirmer ends after its first message.
+    memory: Option<StatePermit>,
     _task: JoinSet<()>,
 }
 
 /// Room for one message.
-pub(crate) struct Slot<'a>(mpsc::Permit<'a, Item>);
+pub(crate) struct Slot<'a> {
+    place: mpsc::Permit<'a, Item>,
+    handle: &'a Handle,
+}
 
 impl Slot<'_> {
+    /// Whether the memory of the channel's confirmer is counted.
+    pub(crate) fn is_counted(&self) -> bool {
+        self.handle.memory.is_some()
+    }
+
     pub(crate) fn fill(self, pending: Pending) {
-        self.0.send(Item::Message(pending));
+        self.handle.open_count.fetch_add(1, Ordering::Relaxed);
+        self.place.send(Item::Message(pending));
     }
 }
 
@@ -75,13 +91,30 @@ impl Confirms {
         let handle = self.confirmers.entry(channel).or_insert_with(|| {
             let (queue, items) = mpsc::channel(PENDING_MAX_COUNT);
             let (client, failure) = (Arc::clone(&self.client), self.failure.clone());
-            let mut task = JoinSet::new();
-            task.spawn(Confirmer { client, channel, failure, unsent: None }.run(items));
-            Handle { queue, has_pending: false, _task: task }
+            let (mut task, open_count) = (JoinSet::new(), Arc::<AtomicUsize>::default());
+            let confirmer = Confirmer { client, channel, failure, unsent: None };
+            task.spawn(confirmer.run(items, Arc::clone(&open_count)));
+            let memory = self.client.memory.for_unconfirmed(CONFIRMER_BYTES);
+            Handle { queue, has_pending: false, open_count, memory, _task: task }
         });
         self.has_pending = true;
         handle.has_pending = true;
-        Slot(handle.queue.reserve().await.expect("the confirmer lives as long as its queue"))
+        let handle = &*handle;
+        Slot {
+            place: handle.queue.reserve().await.expect("the confirmer lives as long as its queue"),
+            handle,
+        }
+    }
+
+    /// Ends the confirmers that have nothing to do. Each takes several times the memory of its channel.
+    pub(crate) fn end_idle(&mut self) {
+        self.confirmers.retain(|_, handle| handle.open_count.load(Ordering::Acquire) > 0);
+    }
+
+    /// Waits for the outcomes of all messages, and ends the confirmers. [`Confirms::failure`] reports a lost message.
+    pub(crate) async fn free_memory(&mut self) {
+        self.until_done().await;
+        self.confirmers.clear();
     }
 
     /// Waits until the confirms of all messages so far are in the outbox. Returns the same as [`Confirms::failure`].
@@ -141,12 +174,12 @@ struct Confirmer {
     client: Arc<Client>,
     channel: u16,
     failure: watch::Sender<Option<String>>,
-    /// The ack for the stored messages that are not confirmed yet.
-    unsent: Option<Method>,
+    /// The ack for the stored messages that are not confirmed yet, and the memory of the last.
+    unsent: Option<(Method, Option<StatePermit>)>,
 }
 
 impl Confirmer {
-    async fn run(mut self, mut items: mpsc::Receiver<Item>) {
+    async fn run(mut self, mut items: mpsc::Receiver<Item>, open_count: Arc<AtomicUsize>) {
         while let Some(item) = items.recv().await {
             match item {
                 Item::Message(pending) => {
@@ -157,28 +190,31 @@ impl Confirmer {
                     if outcome.is_err() && pending.confirm.is_none() {
                         self.client.host.count_refused(&pending.published);
                     }
-                    self.report(pending.confirm, outcome);
+                    self.report(pending, outcome);
+                    if items.is_empty() {
+                        self.send_ack();
+                    }
+                    // After the ack: a confirmer without open messages may be ended.
+                    open_count.fetch_sub(1, Ordering::Release);
                 }
                 Item::Mark(mark) => {
                     self.send_ack();
                     drop(mark);
                 }
             }
-            if items.is_empty() {
-                self.send_ack();
-            }
         }
     }
 
-    fn report(&mut self, confirm: Option<u64>, outcome: Result<(), Error>) {
+    fn report(&mut self, Pending { confirm, memory, .. }: Pending, outcome: Result<(), Error>) {
         match (confirm, outcome) {
             (Some(delivery_tag), Ok(())) => {
-                self.unsent = Some(Method::BasicAck { delivery_tag, multiple: self.unsent.is_some() });
+                let ack = Method::BasicAck { delivery_tag, multiple: self.unsent.is_some() };
+                self.unsent = Some((ack, memory));
             }
             (Some(delivery_tag), Err(_)) => {
                 self.send_ack();
                 let nack = Method::BasicNack { delivery_tag, multiple: false, requeue: false };
-                self.client.outbox.send(self.channel, &nack);
+                self.client.outbox.send_confirm(self.channel, &nack, memory);
             }
             // A queue that refuses messages when it is full was declared to lose them.
             (None, Err(error)) if error.reason() != ErrorReason::QueueFull => {
@@ -189,8 +225,8 @@ impl Confirmer {
     }
 
     fn send_ack(&mut self) {
-        if let Some(ack) = self.unsent.take() {
-            self.client.outbox.send(self.channel, &ack);
+        if let Some((ack, memory)) = self.unsent.take() {
+            self.client.outbox.send_confirm(self.channel, &ack, memory);
         }
     }
 }

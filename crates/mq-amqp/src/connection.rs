@@ -3,10 +3,10 @@
 use crate::dispatcher::Dispatcher;
 use crate::handshake::{Terms, shake_hands};
 use crate::input::Input;
+use crate::memory::Memory;
 use crate::outbox::Outbox;
 use crate::refusal::{CONNECTION_FORCED, Ending};
 use crate::server::Server;
-use crate::transaction::TransactionBudget;
 use mq_broker::BrokerSession;
 use mq_broker::amqp::VirtualHost;
 use mq_broker::tls::{self, Accepted, Port, Stream};
@@ -30,7 +30,7 @@ pub(crate) struct Client {
     pub(crate) pool: Arc<Pool>,
     pub(crate) connection: Arc<Connection>,
     pub(crate) budget: CallBudget,
-    pub(crate) transaction_budget: TransactionBudget,
+    pub(crate) memory: Memory,
     pub(crate) broker: BrokerSession,
     pub(crate) host: VirtualHost,
     pub(crate) terms: Terms,
@@ -80,7 +80,7 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
                 pool: Arc::clone(pool),
                 connection: Arc::clone(connection),
                 budget: CallBudget::new(Arc::clone(&pool.response_budget), Arc::clone(connection)),
-                transaction_budget: TransactionBudget::new(Arc::clone(&server.transaction_bytes)),
+                memory: server.budgets.open_accounts(),
                 broker: host.session().clone(),
                 host,
                 terms,

@@ -1,7 +1,8 @@
 //! A consumer: a task that reads the records of a queue or a stream, and puts them into the outbox.
 
 use crate::connection::Client;
-use crate::ledger::{DELIVERY_OVERHEAD_BYTES, Ledger, Occasion, Source};
+use crate::ledger::{Ledger, Occasion, Source, overhead_bytes};
+use crate::memory::DELIVERY_BYTES;
 use crate::outbox::Charge;
 use crate::stream::Cursor;
 use mq_broker::amqp::ReplyAddress;
@@ -9,10 +10,10 @@ use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::{Ack, Delivery, Verdict};
 use mq_broker::{Credit, Locked};
-use mq_port::{COPIES, ResponsePermit};
+use mq_port::{COPIES, ResponsePermit, StatePermit};
 use mq_types::batch::Record;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -37,6 +38,10 @@ impl Wishes {
     pub(crate) fn held_max(&self) -> u16 {
         held_max(self.prefetch)
     }
+
+    pub(crate) fn names_bytes(&self) -> usize {
+        self.tag.len() + self.queue.len()
+    }
 }
 
 pub(crate) fn held_max(prefetch: u16) -> u16 {
@@ -55,8 +60,8 @@ pub(crate) fn credit(is_flowing: bool, no_ack: bool, prefetch: u16) -> Credit {
 /// Where a consumer's records come from.
 pub(crate) enum Feed {
     Queue(Arc<Source>),
-    Stream(Cursor),
-    Replies(ReplyAddress),
+    Stream(Box<Cursor>),
+    Replies(ReplyAddress, StatePermit),
 }
 
 /// A consumer that has ended by itself.
@@ -74,7 +79,7 @@ pub(crate) struct Consumer {
     /// `None` for a stream, and for replies.
     source: Option<Arc<Source>>,
     /// Closed when the task has ended.
-    is_flowing: watch::Sender<bool>,
+    ended: oneshot::Receiver<()>,
     stop: CancellationToken,
 }
 
@@ -82,29 +87,28 @@ pub(crate) struct Consumer {
 pub(crate) struct Task {
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) wishes: Wishes,
-    is_flowing: watch::Receiver<bool>,
     turns: Arc<Semaphore>,
+    _ended: oneshot::Sender<()>,
 }
 
 impl Consumer {
-    /// Nothing is delivered before [`Consumer::allow`].
+    /// Starts the consumer's task.
     pub(crate) fn start(
         ledger: Arc<Ledger>,
         feed: Feed,
         wishes: Wishes,
         tasks: &mut JoinSet<Option<Ended>>,
     ) -> Consumer {
-        let (is_flowing, stop) = (watch::Sender::new(false), CancellationToken::new());
+        let ((ends, ended), stop) = (oneshot::channel(), CancellationToken::new());
         let source = if let Feed::Queue(source) = &feed { Some(Arc::clone(source)) } else { None };
         let turns = Arc::new(Semaphore::new(UNWRITTEN_PULLS_MAX_COUNT));
-        let task = Task { ledger, wishes: wishes.clone(), is_flowing: is_flowing.subscribe(), turns };
+        let task = Task { ledger, wishes: wishes.clone(), turns, _ended: ends };
         tasks.spawn(task.run(feed, stop.clone()));
-        Consumer { wishes, source, is_flowing, stop }
+        Consumer { wishes, source, ended, stop }
     }
 
     /// Lets the consumer go on with this prefetch, or pauses it.
     pub(crate) fn allow(&self, is_flowing: bool, prefetch: u16) {
-        self.is_flowing.send_replace(is_flowing);
         if let Some(source) = &self.source {
             source.subscription.set_credit(credit(is_flowing, self.wishes.no_ack, prefetch));
         }
@@ -118,7 +122,7 @@ impl Consumer {
     /// Returns when nothing more is delivered. The queue still counts the consumer.
     pub(crate) async fn stop(self) -> Option<Arc<Source>> {
         self.stop.cancel();
-        self.is_flowing.closed().await;
+        let _ = self.ended.await;
         self.source
     }
 
@@ -132,11 +136,11 @@ impl Consumer {
 }
 
 impl Task {
-    async fn run(mut self, feed: Feed, stop: CancellationToken) -> Option<Ended> {
+    async fn run(self, feed: Feed, stop: CancellationToken) -> Option<Ended> {
         // Boxed, or each consumer would take the memory of the largest kind, twice.
         let error = match feed {
-            Feed::Stream(cursor) => stop.run_until_cancelled(Box::pin(cursor.deliver(&mut self))).await?,
-            Feed::Replies(address) => {
+            Feed::Stream(cursor) => stop.run_until_cancelled(Box::pin(cursor.deliver(&self))).await?,
+            Feed::Replies(address, _memory) => {
                 stop.run_until_cancelled(Box::pin(self.deliver_replies(&address))).await?
             }
             Feed::Queue(source) => {
@@ -154,22 +158,33 @@ impl Task {
     }
 
     /// Delivers until the subscription fails. If this is cancelled, `in_hand` has what is locked and not sent.
-    async fn deliver(&mut self, source: &Arc<Source>, in_hand: &mut Option<Locked>) -> Error {
+    async fn deliver(&self, source: &Arc<Source>, in_hand: &mut Option<Locked>) -> Error {
         loop {
             let turn = self.next_turn().await;
-            let locked = match source.subscription.next().await {
-                Ok(locked) => in_hand.insert(locked),
-                Err(error) => return error,
+            let locked = match in_hand {
+                Some(rest) => rest,
+                None => match source.subscription.next().await {
+                    Ok(locked) => in_hand.insert(locked),
+                    Err(error) => return error,
+                },
             };
-            // Before the memory is taken: the dispatcher may need it to get to the frame that ends the pause.
-            self.until_flowing().await;
             // Boxed, so that an idle consumer does not keep the memory for a read.
-            let (records, memory) = Box::pin(read(&self.ledger.client, source, locked)).await;
-            let (occasion, no_ack) = (Occasion::Consumer(&self.wishes.tag), self.wishes.no_ack);
-            let charge = Charge { _memory: memory, _turn: Some(turn) };
-            self.ledger.send_locked(occasion, (source, locked), &records, no_ack, charge);
-            *in_hand = None;
+            Box::pin(self.send_some(source, locked, turn)).await;
+            in_hand.take_if(|rest| rest.deliveries.is_empty());
         }
+    }
+
+    /// Sends as many of the records as there is memory for, and removes them from `locked`.
+    async fn send_some(&self, source: &Arc<Source>, locked: &mut Locked, turn: OwnedSemaphorePermit) {
+        // Before the response's memory is taken: the dispatcher may need that to get to the frame that ends the wait.
+        let (count, unacknowledged) = self.wait_for_room(locked.deliveries.len()).await;
+        let deliveries = locked.deliveries[..count].to_vec();
+        let part = Locked { from: locked.from.clone(), deliveries, ..*locked };
+        let (records, memory) = read(&self.ledger.client, source, &part, &self.wishes.tag).await;
+        let (occasion, charge) =
+            (Occasion::Consumer(&self.wishes.tag), Charge { _memory: memory, _turn: Some(turn) });
+        self.ledger.send_locked(occasion, (source, &part), &records, unacknowledged, charge);
+        locked.deliveries.drain(..count);
     }
 
     /// Waits until the client has read enough, and is within its quota.
@@ -179,10 +194,19 @@ impl Task {
         turn
     }
 
-    /// Waits while the client has paused the channel.
-    pub(crate) async fn until_flowing(&mut self) {
-        if self.is_flowing.wait_for(|is_flowing| *is_flowing).await.is_err() {
-            std::future::pending::<()>().await;
+    /// Waits until the channel is not paused, and may have more deliveries. Returns how many, from 1 to `wanted_count`,
+    /// and their memory if the client acknowledges them.
+    pub(crate) async fn wait_for_room(&self, wanted_count: usize) -> (usize, Option<StatePermit>) {
+        let Client { memory, pool, .. } = &*self.ledger.client;
+        loop {
+            self.ledger.until_flowing().await;
+            if self.wishes.no_ack {
+                return (wanted_count, None);
+            }
+            let permit = memory.for_deliveries(wanted_count, pool).await;
+            if self.ledger.is_flowing() {
+                return (permit.size_bytes() / DELIVERY_BYTES, Some(permit));
+            }
         }
     }
 }
@@ -192,8 +216,9 @@ pub(crate) async fn read(
     client: &Client,
     source: &Source,
     locked: &Locked,
+    tag: &str,
 ) -> (Vec<(Delivery, Record)>, ResponsePermit) {
-    let size_bytes = locked.size_bytes() + locked.deliveries.len() * DELIVERY_OVERHEAD_BYTES;
+    let size_bytes = locked.size_bytes() + locked.deliveries.len() * overhead_bytes(tag, &source.queue.name);
     let memory = client.budget.acquire(size_bytes * COPIES).await;
     let records = source.subscription.read(locked).await;
     client.broker.charge(Meter::BytesOut, locked.size_bytes());

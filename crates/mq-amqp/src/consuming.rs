@@ -14,7 +14,7 @@ use mq_broker::amqp::{AmqpQueue, Refusal};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::Role;
-use mq_port::FollowedPartitions;
+use mq_port::{FollowedPartitions, StatePermit};
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -51,7 +51,7 @@ impl Channel {
         let mut wishes =
             Wishes { tag: tag.clone(), queue, no_ack, prefetch: self.prefetch.of_new(), is_for_replies };
         let feed = match address {
-            Some(address) => Feed::Replies(address),
+            Some(address) => Feed::Replies(address, client.memory.for_consumer(1, wishes.names_bytes())?),
             None => self.open_feed(client, &wishes, exclusive, &arguments).await?,
         };
         // A stream locks nothing, so it cannot draw on the shared credit.
@@ -74,12 +74,12 @@ impl Channel {
             None if had_common_prefetch => self.update_credit(),
             None => {}
         }
-        consumer.allow(self.is_flowing, consumer.wishes.prefetch);
+        consumer.allow(self.ledger.is_flowing(), consumer.wishes.prefetch);
         let tag = consumer.wishes.tag.clone();
         if consumer.wishes.is_for_replies {
             self.reply_tag = Some(tag.clone());
         }
-        self.consumers.insert(tag, consumer);
+        self.consumers.insert(tag, Box::new(consumer));
     }
 
     async fn open_feed(
@@ -91,12 +91,13 @@ impl Channel {
     ) -> Result<Feed, Refusal> {
         let queue = client.host.queue(&wishes.queue).await?;
         client.host.check_consumer(&queue, is_exclusive, arguments)?;
+        let memory = client.memory.for_consumer(queue.queue.topic.partitions.len(), wishes.names_bytes())?;
         if queue.is_stream {
-            return Ok(Feed::Stream(Cursor::open(client, &queue, arguments).await?));
+            return Ok(Feed::Stream(Box::new(Cursor::open(client, &queue, arguments, memory).await?)));
         }
         let options = SubscribeOptions {
             // Known to the leader before the client has its answer, or a message that cannot wait would be dropped.
-            credit: credit(self.is_flowing, wishes.no_ack, wishes.prefetch),
+            credit: credit(self.ledger.is_flowing(), wishes.no_ack, wishes.prefetch),
             lock_ms: lock_ms(arguments)?,
             role: if is_exclusive { Role::Exclusive } else { Role::Subscriber },
             label: wishes.tag.clone(),
@@ -104,7 +105,7 @@ impl Channel {
             is_auto_ack: wishes.no_ack,
             shared_credit: (!wishes.no_ack).then(|| self.shared_credit.clone()),
         };
-        let source = subscribe(client, queue, options).await;
+        let source = subscribe(client, queue, options, memory).await;
         Ok(Feed::Queue(source.map_err(|error| of_consumer(&error, &client.describe(&wishes.queue)))?))
     }
 
@@ -125,30 +126,42 @@ impl Channel {
                 NOT_IMPLEMENTED.because(format_args!("basic.get not supported by stream queues {queue}"))
             );
         }
-        self.get_from(client, queue, no_ack)
-            .await
-            .map_err(|error| of_consumer(&error, &client.describe(&name)))
+        let unacknowledged = (!no_ack).then(|| client.memory.for_get()).transpose()?;
+        let source = self.holder(client, queue).await?;
+        let got = self.get_from(client, &source, unacknowledged).await;
+        got.map_err(|error| of_consumer(&error, &client.describe(&name)))
     }
 
-    async fn get_from(&mut self, client: &Client, queue: AmqpQueue, no_ack: bool) -> Result<(), Error> {
-        let source = &*match self.holders.entry((queue.queue.topic.id, queue.queue.id)) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                let options = SubscribeOptions {
-                    role: Role::Holder,
-                    label: "basic.get".to_owned(),
-                    ..SubscribeOptions::default()
-                };
-                new.insert(subscribe(client, queue, options).await?)
-            }
+    /// What holds the locks of this channel's gets from a queue.
+    async fn holder(&mut self, client: &Client, queue: AmqpQueue) -> Result<Arc<Source>, Refusal> {
+        let new = match self.holders.entry((queue.queue.topic.id, queue.queue.id)) {
+            Entry::Occupied(known) => return Ok(Arc::clone(known.get())),
+            Entry::Vacant(new) => new,
         };
+        let memory = client.memory.for_consumer(queue.queue.topic.partitions.len(), queue.name.len())?;
+        let options = SubscribeOptions {
+            role: Role::Holder,
+            label: "basic.get".to_owned(),
+            ..SubscribeOptions::default()
+        };
+        let described = client.describe(&queue.name);
+        let source = subscribe(client, queue, options, memory).await;
+        Ok(Arc::clone(new.insert(source.map_err(|error| of_consumer(&error, &described))?)))
+    }
+
+    async fn get_from(
+        &self,
+        client: &Client,
+        source: &Arc<Source>,
+        unacknowledged: Option<StatePermit>,
+    ) -> Result<(), Error> {
         client.broker.wait_for_quota(Meter::BytesOut).await;
         if let Some(locked) = source.subscription.get().await? {
-            let (records, memory) = read(client, source, &locked).await;
+            let (records, memory) = read(client, source, &locked, "").await;
             if !records.is_empty() {
                 let left = Occasion::Get(locked.ready_count.try_into().unwrap_or(u32::MAX));
                 let charge = Charge { _memory: memory, _turn: None };
-                self.ledger.send_locked(left, (source, &locked), &records, no_ack, charge);
+                self.ledger.send_locked(left, (source, &locked), &records, unacknowledged, charge);
                 return Ok(());
             }
         }
@@ -158,7 +171,7 @@ impl Channel {
 
     /// The channel is about to be closed.
     pub(crate) fn halt_consumers(&self) {
-        self.consumers.values().for_each(crate::consumer::Consumer::halt);
+        self.consumers.values().for_each(|consumer| consumer.halt());
     }
 }
 
@@ -180,9 +193,10 @@ async fn subscribe(
     client: &Client,
     queue: AmqpQueue,
     options: SubscribeOptions,
+    memory: StatePermit,
 ) -> Result<Arc<Source>, Error> {
     let mut followed = FollowedPartitions::default();
     client.budget.follow(queue.queue.topic.partitions.len(), &mut followed)?;
     let subscription = client.broker.subscribe(vec![queue.queue.clone()], options).await?;
-    Ok(Arc::new(Source { subscription, queue, _followed: followed }))
+    Ok(Arc::new(Source { subscription, queue, _followed: followed, _memory: memory }))
 }

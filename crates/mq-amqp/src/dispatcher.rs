@@ -11,6 +11,7 @@ use crate::connection::Client;
 use crate::consumer::Ended;
 use crate::declarations;
 use crate::input::Input;
+use crate::memory::{CHANNEL_BYTES, table_bytes, table_of};
 use crate::refusal::{BASIC_PUBLISH, CHANNEL_ERROR, Ending, INTERNAL_ERROR, MethodId, UPDATE_SECRET};
 use crate::refusal::{NO_METHOD, NOT_ALLOWED, NOT_IMPLEMENTED, is_deleted, is_soft, of_consumer, unexpected};
 use futures::future::{OptionFuture, join_all};
@@ -35,7 +36,7 @@ const NOT_READING_TIME_MAX: Duration = Duration::from_secs(30);
 /// The state of an open connection.
 pub(crate) struct Dispatcher {
     pub(crate) client: Arc<Client>,
-    pub(crate) channels: BTreeMap<u16, Channel>,
+    pub(crate) channels: BTreeMap<u16, Box<Channel>>,
     /// Channels that the broker has closed. Their frames are discarded until the client agrees.
     closing: BTreeSet<u16>,
     pub(crate) arrivals: Arrivals,
@@ -121,13 +122,23 @@ impl Dispatcher {
     }
 
     async fn handle(&mut self, Frame { channel: number, payload }: Frame) -> Result<(), Ending> {
+        let _table = match &payload {
+            Payload::Method(method) => {
+                let memory = self.client.memory.for_table(table_of(method).map_or(0, table_bytes));
+                memory.map_err(|refusal| Ending::Refused(refusal, method.id()))?
+            }
+            _ => None,
+        };
+        if let Payload::Method(Method::BasicConsume { .. } | Method::TxCommit) = payload {
+            Box::pin(self.join_ended_tasks()).await?;
+        }
         if !self.commits.is_empty() {
             Box::pin(self.finish_commit(number)).await?;
         }
         let (id, handled) = match payload {
             Payload::Heartbeat => return Ok(()),
             Payload::Method(Method::ConnectionClose { .. }) if number == 0 => {
-                self.channels.values().for_each(Channel::halt_consumers);
+                self.channels.values().for_each(|channel| channel.halt_consumers());
                 self.catch_up().await?;
                 return Err(Ending::Asked);
             }
@@ -143,7 +154,7 @@ impl Dispatcher {
                 (method.id(), self.handle_method(number, method).await?)
             }
             Payload::Header { body_bytes, properties } => {
-                let begun = self.arrivals.header(number, body_bytes, &properties);
+                let begun = self.arrivals.header(number, body_bytes, &properties, &self.client);
                 (BASIC_PUBLISH, self.content_arrived(number, begun).await?)
             }
             Payload::Body(piece) => {
@@ -155,6 +166,17 @@ impl Dispatcher {
             Ok(()) => Ok(()),
             Err(refusal) => Box::pin(self.refuse(number, refusal, id)).await,
         }
+    }
+
+    /// A task keeps its memory until it is joined, and a client that never pauses starts them faster than `run` joins them.
+    async fn join_ended_tasks(&mut self) -> Result<(), Ending> {
+        while let Some(ended) = self.consumers.try_join_next() {
+            self.consumer_ended(ended.map_err(|error| INTERNAL_ERROR.ends(error))?).await?;
+        }
+        while let Some(number) = self.commits.try_join_next() {
+            self.check_commit(number.map_err(|error| INTERNAL_ERROR.ends(error))?).await?;
+        }
+        Ok(())
     }
 
     async fn update_secret(&mut self, secret: &[u8]) -> Result<(), Ending> {
@@ -198,8 +220,7 @@ impl Dispatcher {
             }
             Method::BasicPublish { immediate: true, .. } => Err(NOT_IMPLEMENTED.because("immediate=true")),
             Method::BasicPublish { exchange, routing_key, mandatory, .. } => {
-                self.arrivals.begin(number, exchange, routing_key, mandatory);
-                Ok(())
+                self.arrivals.begin(number, (exchange, routing_key), mandatory, &self.client)
             }
             request => Box::pin(self.answer(number, request)).await?,
         })
@@ -212,7 +233,9 @@ impl Dispatcher {
             Method::ChannelOpen if number > most => Err(NOT_ALLOWED
                 .because(format_args!("channel {number} is above the negotiated channel_max ({most})"))),
             Method::ChannelOpen => {
-                self.channels.insert(number, Channel::new(number, Arc::clone(&self.client)));
+                let memory = self.client.memory.for_object("a channel", CHANNEL_BYTES)?;
+                self.channels
+                    .insert(number, Box::new(Channel::new(number, Arc::clone(&self.client), memory)));
                 self.client.outbox.send(number, &Method::ChannelOpenOk);
                 Ok(())
             }
@@ -226,6 +249,8 @@ impl Dispatcher {
     async fn answer(&mut self, number: u16, request: Method) -> Result<Result<(), Refusal>, Ending> {
         self.used.0 += 1;
         self.acks.send();
+        // The answers to one read can be many times its size.
+        self.until_answers_are_read().await?;
         if let Method::ChannelClose { .. } = request {
             self.channels[&number].halt_consumers();
         }
@@ -295,6 +320,7 @@ impl Dispatcher {
         }
         // Or the client would take messages for lost that are stored.
         self.catch_up().await?;
+        self.until_answers_are_read().await?;
         self.close_channel(number).await;
         self.closing.insert(number);
         let (Refusal { code, text }, (class, method)) = (refusal, id);
@@ -324,7 +350,7 @@ impl Dispatcher {
         if self.client.terms.hears_cancel {
             self.client.outbox.send(number, &Method::BasicCancel { consumer_tag: tag, no_wait: true });
         }
-        Ok(())
+        self.until_answers_are_read().await
     }
 
     async fn check_deadlines(&mut self, silent_since: Instant) -> Result<(), Ending> {
@@ -335,11 +361,12 @@ impl Dispatcher {
             )));
         }
         self.arrivals.tick(TICK)?;
+        self.confirms.end_idle();
         // A client that has heard it publishes nothing, so no message of its own would bring the news of the end.
         if self.client.is_told_blocked.load(Ordering::Relaxed) {
             self.client.tell_blocked();
         }
-        let late = |(number, channel): (&u16, &mut Channel)| Some((*number, channel.tick().err()?));
+        let late = |(number, channel): (&u16, &mut Box<Channel>)| Some((*number, channel.tick().err()?));
         for (number, refusal) in Vec::from_iter(self.channels.iter_mut().filter_map(late)) {
             self.refuse(number, refusal, NO_METHOD).await?;
         }
@@ -348,13 +375,18 @@ impl Dispatcher {
 
     /// Waits before the next read if the client is over a quota, or does not read its answers.
     async fn hold_back(&mut self) -> Result<(), Ending> {
-        let (Client { broker, outbox, .. }, used) = (&*self.client, std::mem::take(&mut self.used));
+        let (Client { broker, .. }, used) = (&*self.client, std::mem::take(&mut self.used));
         if used != (0, 0) {
             let pause = broker.charge(Meter::Requests, used.0).max(broker.charge(Meter::BytesIn, used.1));
             if !pause.is_zero() {
                 sleep(pause).await;
             }
         }
+        self.until_answers_are_read().await
+    }
+
+    async fn until_answers_are_read(&mut self) -> Result<(), Ending> {
+        let outbox = &self.client.outbox;
         if outbox.is_full() && timeout(NOT_READING_TIME_MAX, outbox.until_not_full()).await.is_err() {
             return Err(Ending::Dropped("it does not read its answers".to_owned()));
         }

@@ -28,7 +28,15 @@ impl<R: AsyncRead + Unpin> Input<R> {
 
     /// Reads once. Cancel-safe.
     pub(crate) async fn fill(&mut self) -> io::Result<()> {
-        self.buffer.reserve(if self.is_busy { BUSY_READ_BYTES } else { QUIET_READ_BYTES });
+        let room_bytes = if self.is_busy { BUSY_READ_BYTES } else { QUIET_READ_BYTES };
+        // Not `reserve`, which doubles the buffer beyond what one frame and one read need.
+        if !self.buffer.try_reclaim(room_bytes) {
+            // With room to spare, or a frame that arrives byte by byte would be copied for each.
+            let size_bytes = self.buffer.len() + (2 * room_bytes).min(BUSY_READ_BYTES + QUIET_READ_BYTES);
+            let mut larger = BytesMut::with_capacity(size_bytes);
+            larger.extend_from_slice(&self.buffer);
+            self.buffer = larger;
+        }
         if self.socket.read_buf(&mut self.buffer).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

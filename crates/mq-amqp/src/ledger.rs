@@ -2,27 +2,35 @@
 
 use crate::acks::Acks;
 use crate::connection::Client;
+use crate::memory::DELIVERY_BYTES;
 use crate::outbox::Charge;
 use crate::refusal::PRECONDITION_FAILED;
 use mq_amqp_wire::{Method, Table, Value, write_content, write_method};
 use mq_broker::amqp::{AmqpQueue, Message, Refusal};
 use mq_broker::queues::{Ack, Delivery, Token, Verdict};
 use mq_broker::{Locked, QueuePartition, Subscription};
-use mq_port::FollowedPartitions;
+use mq_port::{FollowedPartitions, StatePermit};
 use mq_types::batch::Record;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 /// About what the frames of a delivery take besides its record.
-pub(crate) const DELIVERY_OVERHEAD_BYTES: usize = 128;
+const DELIVERY_OVERHEAD_BYTES: usize = 128;
+
+/// About what a delivery takes besides its record. The queue's name is the routing key of a record without a key.
+pub(crate) fn overhead_bytes(tag: &str, queue: &str) -> usize {
+    DELIVERY_OVERHEAD_BYTES + tag.len() + queue.len()
+}
 
 /// What holds locks in a queue for this channel. It outlives its consumer until all deliveries are acknowledged.
 pub(crate) struct Source {
     pub(crate) subscription: Subscription,
     pub(crate) queue: AmqpQueue,
     pub(crate) _followed: FollowedPartitions,
+    pub(crate) _memory: StatePermit,
 }
 
 impl Source {
@@ -71,6 +79,9 @@ pub(crate) struct Ledger {
     pub(crate) channel: u16,
     pub(crate) client: Arc<Client>,
     entries: Mutex<Entries>,
+    /// False while the client has paused the channel.
+    is_flowing: AtomicBool,
+    resumed: Notify,
 }
 
 #[derive(Default)]
@@ -81,6 +92,8 @@ struct Entries {
     uncommitted: Option<Vec<Judged>>,
     /// No lock expires before this.
     check_at: Option<Instant>,
+    /// For the deliveries in `held` and `uncommitted`.
+    memory: Option<StatePermit>,
 }
 
 /// A delivery with the client's verdict.
@@ -91,6 +104,14 @@ struct Judged {
 }
 
 impl Entries {
+    /// Gives back the memory of the deliveries that are settled.
+    fn release_memory(&mut self) {
+        let held_count = self.held.len() + self.uncommitted.as_ref().map_or(0, Vec::len);
+        if let Some(memory) = &mut self.memory {
+            memory.shrink(held_count * DELIVERY_BYTES);
+        }
+    }
+
     /// Where the locks are from that the channel holds.
     fn origins(&self) -> impl Iterator<Item = &Origin> {
         let uncommitted = self.uncommitted.iter().flatten().map(|judged| &judged.held);
@@ -100,18 +121,44 @@ impl Entries {
 
 impl Ledger {
     pub(crate) fn new(channel: u16, client: Arc<Client>) -> Ledger {
-        Ledger { channel, client, entries: Mutex::default() }
+        let (entries, resumed) = Default::default();
+        Ledger { channel, client, entries, is_flowing: AtomicBool::new(true), resumed }
     }
 
-    /// Sends the records of a pull. With `no_ack`, that settles them.
+    pub(crate) fn is_flowing(&self) -> bool {
+        self.is_flowing.load(Ordering::SeqCst)
+    }
+
+    /// Pauses the deliveries to consumers, or lets them go on. Returns whether that is a change.
+    pub(crate) fn set_flowing(&self, is_flowing: bool) -> bool {
+        let was_flowing = self.is_flowing.swap(is_flowing, Ordering::SeqCst);
+        if is_flowing {
+            self.resumed.notify_waiters();
+        }
+        was_flowing != is_flowing
+    }
+
+    /// Waits while the client has paused the channel.
+    pub(crate) async fn until_flowing(&self) {
+        while !self.is_flowing() {
+            let resumed = self.resumed.notified();
+            if !self.is_flowing() {
+                resumed.await;
+            }
+        }
+    }
+
+    /// Sends the records of a pull. `unacknowledged` is their memory until the client's acks; `None`: it sends none, and
+    /// the records are settled.
     pub(crate) fn send_locked(
         &self,
         occasion: Occasion<'_>,
         (source, locked): (&Arc<Source>, &Locked),
         records: &[(Delivery, Record)],
-        no_ack: bool,
+        unacknowledged: Option<StatePermit>,
         charge: Charge,
     ) {
+        let no_ack = unacknowledged.is_none();
         let Locked { ref from, lock_ms, .. } = *locked;
         let expires_at = Instant::now() + Duration::from_millis(lock_ms.into());
         let origin = Arc::new(Origin { source: Arc::clone(source), from: from.clone(), lock_ms, expires_at });
@@ -123,7 +170,7 @@ impl Ledger {
             let held = (!no_ack).then(|| Held::Lock(Arc::clone(&origin), delivery.token));
             Outgoing { message, is_redelivered: delivery.is_redelivered, held }
         });
-        self.send(occasion, outgoing, locked.size_bytes(), charge);
+        self.send(occasion, outgoing, locked.size_bytes(), unacknowledged, charge);
         if no_ack {
             let tokens = records.iter().map(|(delivery, _)| delivery.token).collect();
             drop(source.subscription.acknowledge(from, Ack::new(Verdict::Accept, tokens)));
@@ -133,12 +180,13 @@ impl Ledger {
         }
     }
 
-    /// Sends messages that have about `size_bytes` together.
+    /// Sends messages that have about `size_bytes` together. `unacknowledged` is the memory of those that are held.
     pub(crate) fn send(
         &self,
         occasion: Occasion<'_>,
         outgoing: impl ExactSizeIterator<Item = Outgoing>,
         size_bytes: usize,
+        unacknowledged: Option<StatePermit>,
         charge: Charge,
     ) {
         // Locked throughout, so that tags go out in their order.
@@ -169,6 +217,13 @@ impl Ledger {
                 entries.held.extend(held.map(|held| (delivery_tag, held)));
             }
         });
+        if let Some(more) = unacknowledged {
+            match &mut entries.memory {
+                Some(memory) => memory.merge(more),
+                None => entries.memory = Some(more),
+            }
+            entries.release_memory();
+        }
     }
 
     /// Passes the client's verdict on, or keeps it for the commit. With `multiple` it is for all deliveries up to the
@@ -180,7 +235,8 @@ impl Ledger {
         verdict: Verdict,
         acks: &mut Acks,
     ) -> Result<(), Refusal> {
-        let Entries { held, uncommitted, .. } = &mut *self.lock();
+        let mut entries = self.lock();
+        let Entries { held, uncommitted, .. } = &mut *entries;
         let mut add = |(tag, held): (u64, Held)| match uncommitted {
             Some(uncommitted) => uncommitted.push(Judged { tag, held, verdict }),
             None => held.settle(verdict, acks),
@@ -192,12 +248,15 @@ impl Ledger {
                 .remove_entry(&tag)
                 .ok_or_else(|| PRECONDITION_FAILED.because(format_args!("unknown delivery tag {tag}")))?),
         }
+        entries.release_memory();
         Ok(())
     }
 
     /// Gives back all deliveries without a verdict. That is no part of a transaction.
     pub(crate) fn recover(&self, verdict: Verdict, acks: &mut Acks) {
-        std::mem::take(&mut self.lock().held).into_values().for_each(|held| held.settle(verdict, acks));
+        let mut entries = self.lock();
+        std::mem::take(&mut entries.held).into_values().for_each(|held| held.settle(verdict, acks));
+        entries.release_memory();
     }
 
     /// From now on, verdicts wait for [`Ledger::commit`].
@@ -207,21 +266,17 @@ impl Ledger {
 
     /// Passes on the verdicts of the open transaction.
     pub(crate) fn commit(&self, acks: &mut Acks) {
-        for Judged { held, verdict, .. } in self.lock().uncommitted.iter_mut().flat_map(std::mem::take) {
+        let mut entries = self.lock();
+        for Judged { held, verdict, .. } in entries.uncommitted.iter_mut().flat_map(std::mem::take) {
             held.settle(verdict, acks);
         }
+        entries.release_memory();
     }
 
     /// Forgets the verdicts of the open transaction. Their deliveries stay with the client.
     pub(crate) fn roll_back(&self) {
         let Entries { held, uncommitted, .. } = &mut *self.lock();
         held.extend(uncommitted.iter_mut().flat_map(std::mem::take).map(|it| (it.tag, it.held)));
-    }
-
-    /// How many deliveries the client has yet to acknowledge.
-    pub(crate) fn held_count(&self) -> usize {
-        let entries = self.lock();
-        entries.held.len() + entries.uncommitted.as_ref().map_or(0, Vec::len)
     }
 
     /// Fails if a lock has expired. Its record goes to other consumers, and closing the channel is how AMQP says so.

@@ -13,7 +13,8 @@
 //!
 //! Reading order: `server`, `connection` (from the first byte to the last), `handshake`, `input`, `outbox`, `dispatcher`
 //! (which function handles which method), `channel`, `declarations`, `arrivals` and `publishing` and `confirms` (messages
-//! in), `consuming` and `consumer` and `stream` and `replies` (messages out), `prefetch`, `ledger` and `acks`, `transaction`, `refusal`.
+//! in), `consuming` and `consumer` and `stream` and `replies` (messages out), `prefetch`, `ledger` and `acks`, `transaction`,
+//! `memory` (what all this may hold), `refusal`.
 
 mod acks;
 mod arrivals;
@@ -27,6 +28,7 @@ mod dispatcher;
 mod handshake;
 mod input;
 mod ledger;
+mod memory;
 mod outbox;
 mod prefetch;
 mod publishing;

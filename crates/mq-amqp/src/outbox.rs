@@ -5,7 +5,7 @@
 
 use bytes::BytesMut;
 use mq_amqp_wire::{Method, write_heartbeat, write_method};
-use mq_port::ResponsePermit;
+use mq_port::{ResponsePermit, StatePermit};
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,8 +13,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::timeout;
 
-/// How much of answers and confirms may wait for a client that does not read.
-const UNCHARGED_BYTES_MAX: usize = 256 << 10;
+/// How much of answers and confirms may wait for a client that does not read. As much again may be in a write.
+const UNCHARGED_BYTES_MAX: usize = 128 << 10;
 
 /// What messages hold until they are written.
 pub(crate) struct Charge {
@@ -35,6 +35,8 @@ pub(crate) struct Outbox {
 struct Waiting {
     bytes: BytesMut,
     charges: Vec<Charge>,
+    /// The memory of the messages whose confirms have come while the outbox was full.
+    confirmed: Option<StatePermit>,
     uncharged_bytes: usize,
     /// `None`: no heartbeats are sent.
     silence_max: Option<Duration>,
@@ -51,6 +53,22 @@ impl Outbox {
             let before = waiting.bytes.len();
             write(&mut waiting.bytes);
             waiting.uncharged_bytes += waiting.bytes.len() - before;
+        });
+    }
+
+    /// Sends a confirm. Those of all open messages come although the dispatcher has stopped reading, so in a full outbox
+    /// a confirm keeps the memory of its message.
+    pub(crate) fn send_confirm(&self, channel: u16, confirm: &Method, memory: Option<StatePermit>) {
+        self.change(|waiting| {
+            let before = waiting.bytes.len();
+            write_method(&mut waiting.bytes, channel, confirm);
+            waiting.uncharged_bytes += waiting.bytes.len() - before;
+            if let Some(memory) = memory.filter(|_| waiting.uncharged_bytes > UNCHARGED_BYTES_MAX) {
+                match &mut waiting.confirmed {
+                    Some(confirmed) => confirmed.merge(memory),
+                    None => waiting.confirmed = Some(memory),
+                }
+            }
         });
     }
 
@@ -89,13 +107,13 @@ impl Outbox {
     /// Writes until the outbox is finished.
     pub(crate) async fn write_to(&self, mut socket: impl AsyncWrite + Unpin) -> io::Result<()> {
         loop {
-            let Waiting { bytes, charges, silence_max, is_finished, .. } = self.take();
+            let Waiting { bytes, charges, confirmed, silence_max, is_finished, .. } = self.take();
             if !bytes.is_empty() {
                 self.emptied.notify_one();
                 socket.write_all(&bytes).await?;
                 socket.flush().await?;
             }
-            drop((bytes, charges));
+            drop((bytes, charges, confirmed));
             if is_finished {
                 return socket.shutdown().await;
             }

@@ -4,6 +4,7 @@ use crate::arrivals::Arrival;
 use crate::confirms::Pending;
 use crate::connection::Client;
 use crate::dispatcher::Dispatcher;
+use crate::memory::table_bytes;
 use crate::outbox::Charge;
 use crate::refusal::{Ending, PRECONDITION_FAILED};
 use crate::replies::DIRECT_REPLY_TO;
@@ -52,6 +53,8 @@ impl Dispatcher {
             message.properties.reply_to = Some(address.to_owned().into());
         }
         self.used.1 += size_bytes;
+        let headers_bytes = message.properties.headers.as_ref().map_or(0, table_bytes);
+        let _headers = client.memory.for_table(headers_bytes)?;
         if let Some(transaction) = &mut channel.transaction {
             let routed = Box::pin(client.host.route(&message, self.received_at)).await?;
             return transaction.add(client, message, routed, is_mandatory);
@@ -61,7 +64,7 @@ impl Dispatcher {
         let slot = self.confirms.reserve(number).await;
         let mut permit = match permit {
             Some(permit) => permit,
-            None => client.pool.request_budget.acquire(&client.connection, size_bytes).await,
+            None => self.arrivals.acquire(client, size_bytes).await?,
         };
         let published = client.host.publish(&message, self.received_at).await?;
         // The broker bounds what it has taken. While a disk is full that stays, and must not keep out other requests.
@@ -75,7 +78,13 @@ impl Dispatcher {
             *count += 1;
             *count
         });
-        slot.fill(Pending { published, confirm, _permit: permit });
+        let memory = client.memory.for_unconfirmed(MESSAGE_OVERHEAD_BYTES + published.size_bytes());
+        let is_counted = slot.is_counted() && memory.is_some();
+        slot.fill(Pending { published, confirm, memory, _permit: permit });
+        if !is_counted {
+            self.acks.send();
+            Box::pin(self.confirms.free_memory()).await;
+        }
         Ok(())
     }
 }

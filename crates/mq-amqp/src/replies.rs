@@ -44,14 +44,14 @@ pub(crate) async fn declare_reply_queue(client: &Client) -> Result<String, Refus
 
 impl Task {
     /// Delivers replies until their address ends.
-    pub(crate) async fn deliver_replies(&mut self, address: &ReplyAddress) -> Error {
+    pub(crate) async fn deliver_replies(&self, address: &ReplyAddress) -> Error {
         loop {
             let turn = self.next_turn().await;
             let size_bytes = match address.next_size_bytes().await {
                 Ok(size_bytes) => size_bytes.max(SEND_BYTES),
                 Err(error) => return error,
             };
-            self.until_flowing().await;
+            self.ledger.until_flowing().await;
             let client = &self.ledger.client;
             let mut memory = client.budget.acquire(size_bytes * COPIES).await;
             let (replies, size_bytes) = address.take(size_bytes);
@@ -60,7 +60,7 @@ impl Task {
             let outgoing =
                 replies.into_iter().map(|message| Outgoing { message, is_redelivered: false, held: None });
             let charge = Charge { _memory: memory, _turn: Some(turn) };
-            self.ledger.send(Occasion::Consumer(&self.wishes.tag), outgoing, size_bytes, charge);
+            self.ledger.send(Occasion::Consumer(&self.wishes.tag), outgoing, size_bytes, None, charge);
         }
     }
 }

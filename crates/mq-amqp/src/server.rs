@@ -1,25 +1,28 @@
 //! The listeners for AMQP's clients, and their options.
 
-use crate::{connection, transaction};
+use crate::connection;
+use crate::memory::Budgets;
 use futures::future::BoxFuture;
 use mq_port::Pool;
 use std::sync::Arc;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// The options of the front end. The limits on connections and memory are those of its [`Pool`].
+/// The options of the front end. The limits on connections, requests and responses are those of its [`Pool`].
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The virtual hosts that clients may open.
     pub virtual_hosts: Vec<String>,
     /// How long a new connection may take for TLS, and then to log in and open a virtual host, in ms.
     pub handshake_ms_max: u64,
+    /// The memory for the channels and consumers of all connections, beyond a small reserve of each. Their unconfirmed
+    /// and unacknowledged messages have as much again. One connection gets a quarter.
+    pub state_bytes_max: usize,
 }
 
 impl Default for Options {
     fn default() -> Options {
-        Options { virtual_hosts: vec!["/".to_owned()], handshake_ms_max: 10_000 }
+        Options { virtual_hosts: vec!["/".to_owned()], handshake_ms_max: 10_000, state_bytes_max: 256 << 20 }
     }
 }
 
@@ -29,15 +32,14 @@ pub struct Server {
     pub(crate) options: Options,
     /// Cancelled when no more frames are to be read.
     pub(crate) stopping: CancellationToken,
-    /// A permit for each byte that uncommitted messages may take.
-    pub(crate) transaction_bytes: Arc<Semaphore>,
+    pub(crate) budgets: Budgets,
 }
 
 impl Server {
     /// A front end for the broker of this pool.
     pub fn new(pool: Arc<Pool>, options: Options) -> Server {
-        let transaction_bytes = Arc::new(Semaphore::new(transaction::BROKER_BYTES_MAX));
-        Server { pool, options, stopping: CancellationToken::new(), transaction_bytes }
+        let budgets = Budgets::new(options.state_bytes_max);
+        Server { pool, options, stopping: CancellationToken::new(), budgets }
     }
 
     /// Serves until `stopped` is ready, confirms the messages that were read, tells the clients, and returns. Dropping

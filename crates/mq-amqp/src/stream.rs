@@ -3,7 +3,7 @@
 
 use crate::connection::Client;
 use crate::consumer::Task;
-use crate::ledger::{DELIVERY_OVERHEAD_BYTES, Held, Occasion, Outgoing};
+use crate::ledger::{Held, Occasion, Outgoing, overhead_bytes};
 use crate::outbox::Charge;
 use crate::refusal::{PRECONDITION_FAILED, of_consumer};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use mq_broker::amqp::{AmqpQueue, Message, Refusal, age_ms};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, Isolation, OffsetSpec, ResolvedPartition};
-use mq_port::{COPIES, FollowedPartitions};
+use mq_port::{COPIES, FollowedPartitions, StatePermit};
 use mq_types::batch::Record;
 use mq_types::{ErrorReason, Offset};
 use std::collections::BTreeSet;
@@ -27,8 +27,10 @@ const READ_BYTES: usize = 1 << 20;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// The pause after a failure that may pass, such as a change of the leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// A channel with so many deliveries without an ack gets no more from streams. Those of cancelled consumers never expire.
-const HELD_MAX_COUNT: usize = 1 << 18;
+/// How many records are sent at once to a consumer with acks. Their memory is taken before the read shows how many there are.
+const HELD_PER_READ_MAX_COUNT: usize = 2_048;
+/// What a value of a filter takes besides its bytes.
+const FILTER_VALUE_BYTES: usize = 96;
 const OFFSET_NAME: &str = "x-stream-offset";
 
 /// A consumer's position in a stream.
@@ -39,6 +41,7 @@ pub(crate) struct Cursor {
     filter: Option<Filter>,
     stamp: Option<i64>,
     _followed: FollowedPartitions,
+    _memory: StatePermit,
 }
 
 /// The messages that a consumer wants, by their header `x-stream-filter-value`.
@@ -50,13 +53,21 @@ struct Filter {
 impl Filter {
     /// `None`: the consumer wants all messages. As in RabbitMQ, values of other types count as absent.
     fn of(arguments: &Table) -> Option<Filter> {
-        let text = |value: &Value| if let Value::Text(text) = value { Some(text.clone()) } else { None };
+        // Copied, because a slice would keep the whole buffer of its read.
+        let text = |value: &Value| match value {
+            Value::Text(text) => Some(Bytes::copy_from_slice(text)),
+            _ => None,
+        };
         let values = match arguments.get("x-stream-filter")? {
             Value::Array(values) => values.iter().filter_map(text).collect(),
             value => BTreeSet::from([text(value)?]),
         };
         let takes_unfiltered = arguments.get("x-stream-match-unfiltered") == Some(&Value::Bool(true));
         Some(Filter { values, takes_unfiltered })
+    }
+
+    fn size_bytes(&self) -> usize {
+        self.values.iter().map(|value| FILTER_VALUE_BYTES + value.len()).sum()
     }
 
     fn takes(&self, message: &Message) -> bool {
@@ -68,11 +79,12 @@ impl Filter {
 }
 
 impl Cursor {
-    /// Finds where the consumer's `x-stream-offset` lets it begin.
+    /// Finds where the consumer's `x-stream-offset` lets it begin. `memory` is that of the consumer.
     pub(crate) async fn open(
         client: &Client,
         queue: &AmqpQueue,
         arguments: &Table,
+        mut memory: StatePermit,
     ) -> Result<Cursor, Refusal> {
         let described = client.describe(&queue.name);
         let start = arguments.get(OFFSET_NAME).map_or(Some(Start::Next), Start::parse);
@@ -81,6 +93,8 @@ impl Cursor {
             PRECONDITION_FAILED
                 .because(format_args!("invalid arg '{OFFSET_NAME}' for {described}: expected {expected}"))
         })?;
+        let filter = Filter::of(arguments);
+        memory.merge(client.memory.for_object("a filter", filter.as_ref().map_or(0, Filter::size_bytes))?);
         let opening = async {
             let (broker, mut followed) =
                 (client.broker.reading(Isolation::Committed), FollowedPartitions::default());
@@ -94,7 +108,6 @@ impl Cursor {
                 Start::Last => Offset(found.offset.0.saturating_sub(1)),
                 Start::At(offset) => offset.min(found.offset),
             };
-            let filter = Filter::of(arguments);
             Ok(Cursor {
                 broker,
                 partition,
@@ -102,13 +115,14 @@ impl Cursor {
                 filter,
                 stamp: queue.stamp,
                 _followed: followed,
+                _memory: memory,
             })
         };
         opening.await.map_err(|error| of_consumer(&error, &described))
     }
 
     /// Delivers until reading fails for good.
-    pub(crate) async fn deliver(mut self, task: &mut Task) -> Error {
+    pub(crate) async fn deliver(mut self: Box<Self>, task: &Task) -> Error {
         let places = Arc::new(Semaphore::new(task.wishes.held_max().into()));
         loop {
             let Err(error) = self.deliver_some(task, &places).await else { continue };
@@ -120,25 +134,25 @@ impl Cursor {
         }
     }
 
-    async fn deliver_some(&mut self, task: &mut Task, places: &Arc<Semaphore>) -> Result<(), Error> {
+    async fn deliver_some(&mut self, task: &Task, places: &Arc<Semaphore>) -> Result<(), Error> {
         drop(places.acquire().await);
-        if task.ledger.held_count() > HELD_MAX_COUNT {
-            let problem =
-                format!("the channel has {HELD_MAX_COUNT} deliveries without an ack; acknowledge them");
-            return Err(Error::InvalidRequest { field: "basic.consume", problem });
-        }
         let turn = task.next_turn().await;
-        task.until_flowing().await;
+        let wanted_count = match task.wishes.no_ack {
+            true => usize::MAX,
+            false => places.available_permits().clamp(1, HELD_PER_READ_MAX_COUNT),
+        };
+        let (room_count, unacknowledged) = task.wait_for_room(wanted_count).await;
         let mut memory = task.ledger.client.budget.acquire(READ_BYTES * COPIES).await;
         let mut fetched = self.broker.fetch_records(&self.partition, self.next.0 as i64, READ_BYTES).await?;
         let (mut outgoing, mut size_bytes, mut read_bytes) = (Vec::new(), 0, 0);
         while read_bytes < READ_BYTES
+            && outgoing.len() < room_count
             && let Ok(place) = Arc::clone(places).try_acquire_owned()
             && let Some((record, _)) = fetched.next_record()?
         {
             let (next, next_bytes) = (
                 outgoing_of(&record, task, self.stamp, place),
-                size_of_record(&record) + DELIVERY_OVERHEAD_BYTES,
+                size_of_record(&record) + overhead_bytes(&task.wishes.tag, &task.wishes.queue),
             );
             read_bytes += next_bytes;
             if self.filter.as_ref().is_none_or(|filter| filter.takes(&next.message)) {
@@ -149,13 +163,14 @@ impl Cursor {
         let from = std::mem::replace(&mut self.next, fetched.next_offset);
         self.broker.keep_records(&self.partition, fetched);
         if self.next == from {
-            drop((turn, memory));
+            drop((turn, memory, unacknowledged));
             return self.broker.readable_after(&self.partition, from, WAIT_MAX).await;
         }
         self.broker.charge(Meter::BytesOut, read_bytes);
         memory.shrink(size_bytes);
         let charge = Charge { _memory: memory, _turn: Some(turn) };
-        task.ledger.send(Occasion::Consumer(&task.wishes.tag), outgoing.into_iter(), size_bytes, charge);
+        let occasion = Occasion::Consumer(&task.wishes.tag);
+        task.ledger.send(occasion, outgoing.into_iter(), size_bytes, unacknowledged, charge);
         Ok(())
     }
 }

@@ -7,75 +7,35 @@ use crate::acks::Acks;
 use crate::connection::Client;
 use crate::dispatcher::Dispatcher;
 use crate::ledger::Ledger;
+use crate::memory::table_bytes;
 use crate::publishing::{MESSAGE_OVERHEAD_BYTES, send_return};
-use crate::refusal::{Ending, PRECONDITION_FAILED, RESOURCE_ERROR, TX_COMMIT};
+use crate::refusal::{Ending, PRECONDITION_FAILED, TX_COMMIT};
 use bytes::Bytes;
 use mq_amqp_wire::{Method, Properties};
 use mq_broker::amqp::{Message, Published, Refusal, Routed};
+use mq_port::StatePermit;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
-
-/// The uncommitted messages of one connection.
-const CONNECTION_BYTES_MAX: usize = 64 << 20;
-/// Those of all connections, beyond the reserve of each.
-pub(crate) const BROKER_BYTES_MAX: usize = 256 << 20;
-/// What a connection can always have, so that a few large transactions do not fail all small ones.
-const RESERVED_BYTES: usize = 128 << 10;
-
-/// The memory for the uncommitted messages of one connection. Nobody waits for it: it is freed by a commit, which a
-/// client that is not read could not send.
-pub(crate) struct TransactionBudget {
-    connection: Arc<Semaphore>,
-    reserve: Arc<Semaphore>,
-    broker: Arc<Semaphore>,
-}
-
-/// The memory of one message; given back when dropped.
-struct Memory {
-    _of_connection: OwnedSemaphorePermit,
-    _of_broker: OwnedSemaphorePermit,
-}
-
-impl TransactionBudget {
-    /// `broker` has [`BROKER_BYTES_MAX`] permits.
-    pub(crate) fn new(broker: Arc<Semaphore>) -> TransactionBudget {
-        let connection = Arc::new(Semaphore::new(CONNECTION_BYTES_MAX));
-        TransactionBudget { connection, reserve: Arc::new(Semaphore::new(RESERVED_BYTES)), broker }
-    }
-
-    fn take(&self, size_bytes: usize) -> Result<Memory, Refusal> {
-        let permits = u32::try_from(size_bytes).unwrap_or(u32::MAX);
-        let take = |from: &Arc<Semaphore>| Arc::clone(from).try_acquire_many_owned(permits);
-        let of_connection = take(&self.connection).map_err(|_| {
-            PRECONDITION_FAILED.because(format_args!(
-                "the uncommitted messages of a connection may have {CONNECTION_BYTES_MAX} bytes; commit more often"
-            ))
-        })?;
-        let of_broker = take(&self.reserve).or_else(|_| take(&self.broker)).map_err(|_| {
-            RESOURCE_ERROR.because(format_args!(
-                "the uncommitted messages of all connections may have {BROKER_BYTES_MAX} bytes; try again later"
-            ))
-        })?;
-        Ok(Memory { _of_connection: of_connection, _of_broker: of_broker })
-    }
-}
+use tokio::sync::SetOnce;
 
 /// The messages of a channel's open transaction. Its acks are in the [`Ledger`].
 #[derive(Default)]
 pub(crate) struct Transaction {
     messages: Vec<Uncommitted>,
+    /// What the largest of their tables of headers takes when the commit decodes it.
+    headers_bytes_max: usize,
     /// The outcome of the last commit, until the dispatcher has seen it.
     commit: Option<Arc<SetOnce<Result<(), Refusal>>>>,
 }
 
 struct Uncommitted {
-    /// Without its properties.
-    message: Message,
-    /// As on the wire. A table that is taken apart may be twenty times as large.
+    exchange: String,
+    routing_key: String,
+    /// As on the wire. A decoded table may be forty times as large.
     properties: Bytes,
+    body: Bytes,
     routed: Routed,
     is_mandatory: bool,
-    memory: Memory,
+    memory: StatePermit,
 }
 
 impl Transaction {
@@ -83,19 +43,28 @@ impl Transaction {
     pub(crate) fn add(
         &mut self,
         client: &Client,
-        mut message: Message,
+        Message { exchange, routing_key, properties: decoded, body }: Message,
         routed: Routed,
         is_mandatory: bool,
     ) -> Result<(), Refusal> {
         let mut properties = Vec::new();
-        std::mem::take(&mut message.properties).write(&mut properties);
-        let names_bytes = message.exchange.len() + message.routing_key.len() + routed.size_bytes();
-        let size_bytes = MESSAGE_OVERHEAD_BYTES + names_bytes + properties.len() + message.body.len();
-        let memory = client.transaction_budget.take(size_bytes)?;
+        decoded.write(&mut properties);
+        let names_bytes = exchange.len() + routing_key.len() + routed.size_bytes();
+        let size_bytes = MESSAGE_OVERHEAD_BYTES + names_bytes + properties.len() + body.len();
+        let memory = client.memory.for_uncommitted(size_bytes)?;
+        self.headers_bytes_max = self.headers_bytes_max.max(decoded.headers.as_ref().map_or(0, table_bytes));
         // Copied, because a slice would keep the whole buffer of its read.
-        message.body = Bytes::copy_from_slice(&message.body);
+        let body = Bytes::copy_from_slice(&body);
         let properties = properties.into_boxed_slice().into();
-        self.messages.push(Uncommitted { message, properties, routed, is_mandatory, memory });
+        self.messages.push(Uncommitted {
+            exchange,
+            routing_key,
+            properties,
+            body,
+            routed,
+            is_mandatory,
+            memory,
+        });
         Ok(())
     }
 
@@ -113,11 +82,14 @@ impl Dispatcher {
     pub(crate) async fn commit(&mut self, number: u16) -> Result<(), Refusal> {
         let channel = self.channels.get_mut(&number).expect("it is open");
         let transaction = channel.transaction.as_mut().ok_or_else(not_transactional)?;
+        let _headers = self.client.memory.for_table(std::mem::take(&mut transaction.headers_bytes_max))?;
         let mut published = Vec::new();
         for uncommitted in std::mem::take(&mut transaction.messages) {
-            let Uncommitted { mut message, properties, routed, is_mandatory, memory } = uncommitted;
-            let size_bytes = MESSAGE_OVERHEAD_BYTES + properties.len() + message.body.len();
-            message.properties = Properties::read(properties).expect("this broker has written them");
+            let Uncommitted { exchange, routing_key, properties, body, routed, is_mandatory, memory } =
+                uncommitted;
+            let size_bytes = MESSAGE_OVERHEAD_BYTES + properties.len() + body.len();
+            let properties = Properties::read(properties).expect("this broker has written them");
+            let message = Message { exchange, routing_key, properties, body };
             let queued = self.client.host.publish_routed(&message, &routed).await?;
             match (routed.has_queues() || queued.is_routed(), is_mandatory) {
                 (true, _) => {}
@@ -155,7 +127,7 @@ impl Dispatcher {
 }
 
 /// Waits for a commit's messages, then sends its acks, and answers when those are durable too.
-async fn complete(ledger: &Ledger, published: Vec<(Published, Memory)>) -> Result<(), Refusal> {
+async fn complete(ledger: &Ledger, published: Vec<(Published, StatePermit)>) -> Result<(), Refusal> {
     let partial = || PRECONDITION_FAILED.because("partial tx completion");
     let mut is_stored = true;
     for (published, _memory) in published {

@@ -379,6 +379,7 @@ fn amqp_options(config: &Config) -> mq_amqp::Options {
     mq_amqp::Options {
         virtual_hosts: config.amqp.vhosts.clone(),
         handshake_ms_max: whole_ms(config.handshake_timeout),
+        ..mq_amqp::Options::default()
     }
 }
 

@@ -25,6 +25,7 @@ pub(crate) struct Client {
     pub(crate) channel: u16,
     pub(crate) virtual_host: &'static str,
     pub(crate) heartbeat: u16,
+    pub(crate) channels_max: u16,
     pub(crate) frame_bytes_max: u32,
 }
 
@@ -102,6 +103,7 @@ impl Client {
             channel: 0,
             virtual_host: "/",
             heartbeat: 0,
+            channels_max: 100,
             frame_bytes_max: FRAME_BYTES_MAX,
         }
     }
@@ -118,7 +120,7 @@ impl Client {
             (mechanism.to_owned(), response.to_vec().into(), "en_US".to_owned());
         self.send(&Method::ConnectionStartOk { properties, mechanism, response, locale });
         self.send(&Method::ConnectionTuneOk {
-            channel_max: 100,
+            channel_max: self.channels_max,
             frame_max: self.frame_bytes_max,
             heartbeat: self.heartbeat,
         });

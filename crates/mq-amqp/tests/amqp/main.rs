@@ -11,6 +11,7 @@ mod consuming;
 mod dead_letters;
 mod exclusive;
 mod logins;
+mod memory;
 mod permissions;
 mod prefetch;
 mod publishing;

@@ -21,7 +21,15 @@ pub(crate) async fn start() -> Running {
     start_cluster(1, None).await.remove(0)
 }
 
+pub(crate) async fn start_with(amqp: mq_amqp::Options) -> Running {
+    start_brokers(1, None, amqp).await.remove(0)
+}
+
 pub(crate) async fn start_cluster(count: usize, tls: Option<Arc<Tls>>) -> Vec<Running> {
+    start_brokers(count, tls, mq_amqp::Options::default()).await
+}
+
+async fn start_brokers(count: usize, tls: Option<Arc<Tls>>, amqp: mq_amqp::Options) -> Vec<Running> {
     let mut cluster = Vec::new();
     let adjust = |options: &mut Options| {
         options.tls = tls.clone();
@@ -36,7 +44,7 @@ pub(crate) async fn start_cluster(count: usize, tls: Option<Arc<Tls>>) -> Vec<Ru
             threads_count: 0,
         };
         let (listener, address) = listen().await;
-        let server = mq_amqp::Server::new(Pool::new(broker.clone(), limits), mq_amqp::Options::default());
+        let server = mq_amqp::Server::new(Pool::new(broker.clone(), limits), amqp.clone());
         tokio::spawn(server.serve(vec![listener], broker.stopping()));
         cluster.push(Running { broker, address, _directory: directory });
     }

@@ -27,6 +27,11 @@ impl Published {
         !self.receipts.is_empty() || self.is_reply
     }
 
+    /// About how much memory this takes.
+    pub fn size_bytes(&self) -> usize {
+        self.receipts.capacity() * size_of::<Receipt>()
+    }
+
     /// Whether [`Published::outcome`] would return at once.
     pub fn is_done(&self) -> bool {
         self.receipts.iter().all(Receipt::is_done)

@@ -1,0 +1,188 @@
+//! The memory for what clients leave with a broker between their requests, such as consumers and open transactions.
+//!
+//! Only its client can free such memory, so taking it never waits: the caller refuses, or tries again later. Each
+//! connection has an *account*. The first bytes of an account are reserved for it, so that a few greedy clients do not
+//! fail all modest ones.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The sizes of a [`StateBudget`].
+#[derive(Clone, Copy, Debug)]
+pub struct StateLimits {
+    /// What all accounts together may have beyond their reserves.
+    pub bytes_max: usize,
+    /// What one account may have, with its reserve.
+    pub share_bytes: usize,
+    /// What each account can always have.
+    pub reserved_bytes: usize,
+}
+
+/// The budget of a whole server.
+#[derive(Clone, Debug)]
+pub struct StateBudget {
+    limits: StateLimits,
+    /// What the accounts have beyond their reserves.
+    used_bytes: Arc<AtomicUsize>,
+}
+
+/// What one connection has of a [`StateBudget`].
+#[derive(Clone, Debug)]
+pub struct Account(Arc<Balance>);
+
+#[derive(Debug)]
+struct Balance {
+    budget: StateBudget,
+    used_bytes: Mutex<usize>,
+}
+
+/// Memory of an account; given back when dropped.
+#[derive(Debug)]
+pub struct StatePermit {
+    account: Account,
+    size_bytes: usize,
+}
+
+/// The limit that is reached, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Shortage {
+    /// The account has its whole share.
+    #[error("of a connection may have {0} bytes")]
+    Share(usize),
+    /// All accounts together have the whole budget.
+    #[error("of all connections may have {0} bytes")]
+    Budget(usize),
+}
+
+impl StateBudget {
+    /// A budget of which nothing is used.
+    pub fn new(limits: StateLimits) -> StateBudget {
+        let StateLimits { share_bytes, reserved_bytes, .. } = limits;
+        assert!(reserved_bytes <= share_bytes, "a reserve of {reserved_bytes} in a share of {share_bytes}");
+        StateBudget { limits, used_bytes: Arc::default() }
+    }
+
+    /// An account for a new connection.
+    pub fn open_account(&self) -> Account {
+        Account(Arc::new(Balance { budget: self.clone(), used_bytes: Mutex::new(0) }))
+    }
+
+    /// What an account that has so many bytes takes of the budget.
+    fn beyond_reserve(&self, used_bytes: usize) -> usize {
+        used_bytes.saturating_sub(self.limits.reserved_bytes)
+    }
+}
+
+impl Account {
+    /// A permit of this many bytes.
+    ///
+    /// # Errors
+    /// So many are not free.
+    pub fn take(&self, size_bytes: usize) -> Result<StatePermit, Shortage> {
+        let budget = &self.0.budget;
+        let StateLimits { bytes_max, share_bytes, .. } = budget.limits;
+        let mut used_bytes = self.lock();
+        let after_bytes = used_bytes.saturating_add(size_bytes);
+        if after_bytes > share_bytes {
+            return Err(Shortage::Share(share_bytes));
+        }
+        let more_bytes = budget.beyond_reserve(after_bytes) - budget.beyond_reserve(*used_bytes);
+        if more_bytes > 0 {
+            let add = |of_all: usize| Some(of_all + more_bytes).filter(|sum| *sum <= bytes_max);
+            let added = budget.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+            added.map_err(|_| Shortage::Budget(bytes_max))?;
+        }
+        *used_bytes = after_bytes;
+        Ok(StatePermit { account: self.clone(), size_bytes })
+    }
+
+    /// A permit for `count` things of `each_bytes`. If that is too much, for at least half as many as fit.
+    ///
+    /// # Errors
+    /// Not even one fits.
+    pub fn take_up_to(&self, mut count: usize, each_bytes: usize) -> Result<StatePermit, Shortage> {
+        loop {
+            match self.take(count.saturating_mul(each_bytes)) {
+                Err(_) if count > 1 => count = count.div_ceil(2),
+                taken => return taken,
+            }
+        }
+    }
+
+    fn give_back(&self, size_bytes: usize) {
+        let (budget, mut used_bytes) = (&self.0.budget, self.lock());
+        let after_bytes = used_bytes.checked_sub(size_bytes).expect("no more comes back than was taken");
+        let freed_bytes = budget.beyond_reserve(*used_bytes) - budget.beyond_reserve(after_bytes);
+        if freed_bytes > 0 {
+            budget.used_bytes.fetch_sub(freed_bytes, Ordering::Relaxed);
+        }
+        *used_bytes = after_bytes;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, usize> {
+        self.0.used_bytes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl StatePermit {
+    /// How many bytes the permit is for.
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// Adds the bytes of another permit of the same account.
+    pub fn merge(&mut self, mut other: StatePermit) {
+        assert!(Arc::ptr_eq(&self.account.0, &other.account.0), "the permits are of different accounts");
+        self.size_bytes += std::mem::take(&mut other.size_bytes);
+    }
+
+    /// Gives back what is beyond this many bytes.
+    pub fn shrink(&mut self, size_bytes: usize) {
+        if size_bytes < self.size_bytes {
+            self.account.give_back(self.size_bytes - size_bytes);
+            self.size_bytes = size_bytes;
+        }
+    }
+}
+
+impl Drop for StatePermit {
+    fn drop(&mut self) {
+        self.shrink(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn budget() -> StateBudget {
+        StateBudget::new(StateLimits { bytes_max: 100, share_bytes: 70, reserved_bytes: 10 })
+    }
+
+    #[test]
+    fn an_account_has_at_most_its_share_and_at_least_its_reserve() {
+        let budget = budget();
+        let [greedy, second, modest] = [(); 3].map(|()| budget.open_account());
+        let mut share = greedy.take(70).unwrap();
+        assert_eq!(greedy.take(1).unwrap_err(), Shortage::Share(70));
+        assert_eq!(second.take(51).unwrap_err(), Shortage::Budget(100));
+        let rest = second.take(50).unwrap();
+        let reserve = modest.take(10).unwrap();
+        assert_eq!(modest.take(1).unwrap_err(), Shortage::Budget(100));
+
+        share.shrink(65);
+        share.merge(greedy.take(2).unwrap());
+        assert_eq!(modest.take(4).unwrap_err(), Shortage::Budget(100));
+        assert!(modest.take(3).is_ok());
+        drop((share, rest, reserve));
+        assert_eq!(budget.used_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(*greedy.lock(), 0);
+    }
+
+    #[test]
+    fn of_too_many_things_some_are_taken() {
+        let account = budget().open_account();
+        let permits = Vec::from_iter(std::iter::from_fn(|| account.take_up_to(100, 7).ok()));
+        assert_eq!(Vec::from_iter(permits.iter().map(StatePermit::size_bytes)), [49, 14, 7]);
+    }
+}
