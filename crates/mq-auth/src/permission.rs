@@ -2,6 +2,7 @@
 
 use crate::AmqpName;
 use mq_engine::access::{Operation, Resource, ResourceType};
+use mq_engine::groups::may_fold_unicode;
 use regex_syntax::hir::literal::Extractor;
 use std::fmt;
 
@@ -89,8 +90,9 @@ impl<'name> Permission<'name> {
     /// A pattern is not judged by the topics that it matches today: the refusal would tell of hidden topics, and a
     /// member would be assigned a later one that it cannot read.
     pub fn topics_matching(pattern: &str) -> Vec<Resource> {
-        let parsed = regex_syntax::ParserBuilder::new().unicode(false).utf8(false).build().parse(pattern);
-        let beginnings = parsed.ok().map(|parsed| Extractor::new().extract(&parsed));
+        let mut parser = regex_syntax::ParserBuilder::new().unicode(false).utf8(false).build();
+        let parsed = (!may_fold_unicode(pattern)).then(|| parser.parse(pattern).ok()).flatten();
+        let beginnings = parsed.map(|parsed| Extractor::new().extract(&parsed));
         let topic = |name, is_prefix| Resource { kind: ResourceType::Topic.into(), name, is_prefix };
         match beginnings.as_ref().and_then(|beginnings| beginnings.literals()) {
             None => vec![topic(String::new(), true)],

@@ -32,8 +32,35 @@ pub(super) struct Group {
     pub(super) instances: BTreeMap<String, String>,
     /// How many members have each subscription.
     pub(super) subscriptions: BTreeMap<Subscription, usize>,
+    pub(super) classic_counts: ClassicCounts,
     /// The memory of members, holdings and `first_subscribed`.
     membership_bytes: usize,
+}
+
+/// How many members are classic ones, and how many of those have each protocol type and each protocol. So a join need not
+/// look at all members.
+#[derive(Clone, Default)]
+pub(super) struct ClassicCounts {
+    pub(super) members: usize,
+    pub(super) by_type: BTreeMap<String, usize>,
+    pub(super) by_protocol: BTreeMap<String, usize>,
+}
+
+impl ClassicCounts {
+    fn count(&mut self, member: &Member, sign: isize) {
+        if !member.is_classic() {
+            return;
+        }
+        let count = |counts: &mut BTreeMap<String, usize>, name: &str| {
+            let count = counts.remove(name).unwrap_or(0).strict_add_signed(sign);
+            counts.extend((count > 0).then(|| (name.to_owned(), count)));
+        };
+        self.members = self.members.strict_add_signed(sign);
+        count(&mut self.by_type, &member.protocol_type);
+        for name in BTreeSet::from_iter(member.protocols.iter().map(|protocol| protocol.name.as_str())) {
+            count(&mut self.by_protocol, name);
+        }
+    }
 }
 
 /// What a classic group with members waits for.
@@ -183,6 +210,7 @@ impl Group {
         *state.member = member.clone();
         self.members.insert(member.id.clone(), state);
         self.membership_bytes += member.size_bytes();
+        self.classic_counts.count(member, 1);
         self.info.epoch = self.info.epoch.max(member.epoch);
         *self.subscriptions.entry(member.subscription.clone()).or_default() += 1;
         if !member.profile.instance.is_empty() {
@@ -195,6 +223,7 @@ impl Group {
         let state = self.members.remove(id)?;
         let member = &state.member;
         self.membership_bytes -= member.size_bytes();
+        self.classic_counts.count(member, -1);
         match self.subscriptions.get_mut(&member.subscription) {
             Some(count @ 2..) => *count -= 1,
             _ => drop(self.subscriptions.remove(&member.subscription)),

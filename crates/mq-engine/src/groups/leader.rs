@@ -18,6 +18,7 @@ mod transactions;
 
 use super::command::{Command, Fact, GroupFacts, GroupInfo};
 use super::group::{Group, MemberState};
+use super::patterns::{Budget, Patterns};
 use super::state::State;
 use super::validate::check_request;
 use super::{Options, Reply, Request, STATE_BYTES_MAX};
@@ -32,6 +33,7 @@ use mq_types::Term;
 use prost::Message;
 use rebalance::Schedule;
 use room::Payer;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How far the leader's clock advances from one turn to the next at most, in ms. During a longer gap the broker was
@@ -43,6 +45,8 @@ const ENTRY_BYTES: usize = 256 << 10;
 const ANSWER_BYTES: usize = 256;
 /// When a client should try again while the coordinator's memory is full, in ms.
 const FULL_RETRY_MS: u32 = 5_000;
+/// When it should while its budget for patterns is spent, in ms.
+const PATTERNS_RETRY_MS: u32 = 100;
 
 /// The reply to a request, if the draft comes true.
 pub(super) struct Answer {
@@ -76,6 +80,9 @@ pub(super) struct Leader {
     payer: Payer,
     /// Why a request was last refused for lack of room, until `coordinator` takes it for the log.
     pub(super) refusal: Option<String>,
+    patterns: Patterns,
+    /// What the requests of each user may spend on patterns until the next tick.
+    pattern_budgets: BTreeMap<String, Budget>,
     /// The facts and answers for the next entry.
     facts: Vec<GroupFacts>,
     facts_bytes: usize,
@@ -102,6 +109,8 @@ impl Leader {
             barriers: Barriers::of(committed),
             payer: Payer::default(),
             refusal: None,
+            patterns: Patterns::default(),
+            pattern_budgets: BTreeMap::new(),
             facts: Vec::new(),
             facts_bytes: 0,
             answers: Vec::new(),
@@ -168,6 +177,8 @@ impl Leader {
         self.rebalance_due_groups();
         self.end_due_barriers();
         self.end_holds(self.clock_ms);
+        self.pattern_budgets.clear();
+        self.patterns.forget_unused(self.draft.groups.values().flat_map(|group| group.patterns()));
     }
 
     /// The memory of what [`Leader::take_decisions`] would return.
@@ -250,6 +261,12 @@ impl Leader {
     fn check_image(&self) -> Result<(), Error> {
         self.is_image_current().then_some(()).ok_or(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS })
     }
+}
+
+fn busy_with_patterns() -> Error {
+    let problem =
+        "the coordinator has spent its time for patterns of topics; use fewer and shorter ones".to_owned();
+    Error::Overloaded { problem, retry_after_ms: PATTERNS_RETRY_MS }
 }
 
 fn unknown_member(group: &str, id: &str) -> Error {

@@ -37,7 +37,7 @@ pub enum Request {
     /// Lists the groups of one coordinator. Replied to with `Reply::Groups`.
     #[prost(message, tag = "8")]
     List(List),
-    /// Replied to with `Reply::Group`: the group as it was before.
+    /// Replied to with `Reply::Group`: the group as it was before, with at least this member.
     #[prost(message, tag = "9")]
     RemoveMember(RemoveMember),
     /// Replied to with `Reply::Group`: the group as it was before.

@@ -2,8 +2,8 @@
 
 use super::Subscription;
 use super::group::Group;
+use super::patterns::Patterns;
 use crate::controller::{Image, Topic};
-use regex::bytes::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const UNIFORM: &str = "uniform";
@@ -12,9 +12,6 @@ pub(super) const RANGE: &str = "range";
 /// In [`Group::first_subscribed`], this precedes the topics of a share group. No topic's name has a colon.
 const SHARED_PREFIX: &str = "share:";
 
-/// How large a compiled pattern may be. This also limits the time to match a name, during which the shard waits.
-const COMPILED_BYTES_MAX: usize = 32 << 10;
-
 /// A live topic that a group subscribes to.
 pub(super) struct SubscribedTopic<'image> {
     pub(super) topic: &'image Topic,
@@ -22,14 +19,6 @@ pub(super) struct SubscribedTopic<'image> {
     pub(super) subscriptions: Vec<usize>,
     /// The partitions with at least this quorum id were created after the group subscribed.
     pub(super) first_new_quorum: u64,
-}
-
-/// Compiles a pattern for whole names. Names of topics are ASCII.
-pub(super) fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-    let compile =
-        |pattern: &str| RegexBuilder::new(pattern).unicode(false).size_limit(COMPILED_BYTES_MAX).build();
-    // The pattern must compile alone first. Otherwise a closing bracket too many in it would close the group around it.
-    compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")))
 }
 
 impl Subscription {
@@ -45,12 +34,12 @@ impl Subscription {
     pub(super) fn keys(&self) -> impl Iterator<Item = String> {
         let prefix = if self.is_sharing() { SHARED_PREFIX } else { "" };
         let names = self.topics.iter().map(move |topic| format!("{prefix}{topic}"));
-        names.chain((!self.pattern.is_empty()).then(|| self.pattern_key()))
+        names.chain((!self.pattern.is_empty()).then(|| pattern_key(&self.pattern)))
     }
+}
 
-    fn pattern_key(&self) -> String {
-        format!("/{}", self.pattern)
-    }
+fn pattern_key(pattern: &str) -> String {
+    format!("/{pattern}")
 }
 
 impl Group {
@@ -80,43 +69,47 @@ impl Group {
         if votes(RANGE) > votes(UNIFORM) { RANGE } else { UNIFORM }
     }
 
-    /// The topics whose partitions the members want to be assigned, by name.
+    /// The topics whose partitions the members want to be assigned, by name. The group's patterns must have caught up.
     pub(super) fn subscribed_topics<'image>(
         &self,
         image: &'image Image,
+        patterns: &Patterns,
     ) -> BTreeMap<&'image str, SubscribedTopic<'image>> {
-        let matching = |pattern| {
-            let regex = compile(pattern).ok()?;
-            // No member could read an exclusive queue, which belongs to an AMQP connection.
-            let matched = image.names.iter().filter(|(name, _)| regex.is_match(name.as_bytes()));
-            let shared = matched.filter(|(_, id)| !image.is_exclusive(&image.topics[*id]));
-            Some((pattern, shared.map(|(name, _)| name).collect()))
-        };
-        let matches: BTreeMap<&str, Vec<&String>> =
-            self.patterns().into_iter().filter_map(matching).collect();
         let first_subscribed = |key: &str| self.first_subscribed.get(key).copied().unwrap_or(u64::MAX);
         let mut topics = BTreeMap::new();
-        for (at, subscription) in self.subscriptions.keys().enumerate().filter(|(_, it)| !it.is_sharing()) {
-            let of_pattern = first_subscribed(&subscription.pattern_key());
-            let matched = matches.get(subscription.pattern.as_str()).into_iter().flatten();
-            let named = subscription.topics.iter().map(|name| (name, u64::MAX));
-            for (name, first_new_quorum) in named.chain(matched.map(|name| (*name, of_pattern))) {
-                let Some(topic) = image.topic(name) else { continue };
-                if mq_types::planted!("pattern_not_rematched")
-                    && topic.partitions[0].quorum.0 >= first_new_quorum
-                {
-                    continue;
-                }
-                let subscribed = topics.entry(topic.name.as_str()).or_insert_with(|| SubscribedTopic {
-                    topic,
-                    subscriptions: Vec::new(),
-                    first_new_quorum: first_subscribed(name),
-                });
-                subscribed.first_new_quorum = subscribed.first_new_quorum.min(first_new_quorum);
-                if subscribed.subscriptions.last() != Some(&at) {
-                    subscribed.subscriptions.push(at);
-                }
+        let mut add = |name: &str, subscriptions: &[usize], first_new_quorum: u64| {
+            let Some(topic) = image.topic(name) else { return };
+            if mq_types::planted!("pattern_not_rematched") && topic.partitions[0].quorum.0 >= first_new_quorum
+            {
+                return;
             }
+            let subscribed = topics.entry(topic.name.as_str()).or_insert_with(|| SubscribedTopic {
+                topic,
+                subscriptions: Vec::new(),
+                first_new_quorum: first_subscribed(name),
+            });
+            subscribed.first_new_quorum = subscribed.first_new_quorum.min(first_new_quorum);
+            subscribed.subscriptions.extend(subscriptions);
+        };
+        let mut by_pattern = BTreeMap::<&str, Vec<usize>>::new();
+        for (at, subscription) in self.subscriptions.keys().enumerate().filter(|(_, it)| !it.is_sharing()) {
+            subscription.topics.iter().for_each(|name| add(name, &[at], u64::MAX));
+            if !subscription.pattern.is_empty() {
+                by_pattern.entry(&subscription.pattern).or_default().push(at);
+            }
+        }
+        for (pattern, subscriptions) in by_pattern {
+            let first_new_quorum = first_subscribed(&pattern_key(pattern));
+            // No member could read an exclusive queue, which belongs to an AMQP connection.
+            let is_shared = |name: &&str| image.topic(name).is_some_and(|topic| !image.is_exclusive(topic));
+            patterns
+                .names_matching(pattern)
+                .filter(is_shared)
+                .for_each(|name| add(name, &subscriptions, first_new_quorum));
+        }
+        for subscribed in topics.values_mut() {
+            subscribed.subscriptions.sort_unstable();
+            subscribed.subscriptions.dedup();
         }
         topics
     }

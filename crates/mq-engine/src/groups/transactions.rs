@@ -19,6 +19,8 @@ pub(super) struct Transaction {
     /// Both sets are empty while the id is idle.
     pub(super) partitions: BTreeSet<TopicPartition>,
     pub(super) groups: BTreeSet<String>,
+    /// The size of their names.
+    groups_bytes: usize,
 }
 
 #[derive(Clone, Default)]
@@ -36,7 +38,7 @@ impl Transaction {
         TRANSACTION_BYTES
             + id.len()
             + (self.partitions.len() + self.groups.len()) * PARTICIPANT_BYTES
-            + self.groups.iter().map(String::len).sum::<usize>()
+            + self.groups_bytes
     }
 }
 
@@ -61,7 +63,10 @@ impl Transactions {
             }),
             Fact::Enlisted(Participants { partitions, groups }) => self.change(name, |transaction| {
                 transaction.partitions.extend(partitions);
-                transaction.groups.extend(groups.iter().cloned());
+                for group in groups {
+                    transaction.groups_bytes +=
+                        if transaction.groups.insert(group.clone()) { group.len() } else { 0 };
+                }
             }),
             Fact::TransactionExpired(()) => drop(self.take(name)),
             Fact::Staged(staged) => {
@@ -84,7 +89,7 @@ impl Transactions {
     /// The facts that build this state from nothing, with the names that they are about.
     pub(super) fn facts(&self) -> impl Iterator<Item = (&str, Vec<Fact>)> {
         let ids = self.by_id.iter().map(|(id, transaction)| {
-            let Transaction { info, partitions, groups } = Transaction::clone(transaction);
+            let Transaction { info, partitions, groups, .. } = Transaction::clone(transaction);
             let mut all =
                 Participants { partitions: Vec::from_iter(partitions), groups: Vec::from_iter(groups) };
             if mq_types::planted!("participants_left_out_of_snapshot") {

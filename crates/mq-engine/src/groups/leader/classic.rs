@@ -117,13 +117,20 @@ impl Leader {
     ) -> Result<(), Error> {
         let no_group = Group::default();
         let group = self.group(name).unwrap_or(&no_group);
-        let others = || group.classic_members().filter(|other| old.is_none_or(|old| old.id != other.id));
+        let (counts, replaced) = (&group.classic_counts, old.filter(|old| old.is_classic()));
+        let others_count = counts.members - usize::from(replaced.is_some());
+        let all_others_have = |counts: &BTreeMap<String, usize>, name: &str, replaced_has: bool| {
+            counts.get(name).copied().unwrap_or(0) - usize::from(replaced_has) == others_count
+        };
+        let had_type = replaced.is_some_and(|old| old.protocol_type == member.protocol_type);
         if member.protocol_type.is_empty()
-            || others().any(|other| other.protocol_type != member.protocol_type)
+            || !all_others_have(&counts.by_type, &member.protocol_type, had_type)
         {
             return Err(mismatch(name, "the protocol type is empty, or not that of its members"));
         }
-        if !member.protocols.iter().any(|own| others().all(|other| other.metadata(&own.name).is_some())) {
+        let had = |name: &str| replaced.is_some_and(|old| old.metadata(name).is_some());
+        if !member.protocols.iter().any(|own| all_others_have(&counts.by_protocol, &own.name, had(&own.name)))
+        {
             return Err(mismatch(name, "none of the protocols is supported by all its members"));
         }
         self.check_member_limits(group, old.is_none())?;

@@ -1,12 +1,12 @@
 //! Members join, change their subscription, leave and are removed.
 
 use super::classic::mismatch;
-use super::{Leader, fenced};
+use super::{Leader, busy_with_patterns, fenced};
 use crate::api::Error;
 use crate::controller::Feature;
 use crate::groups::command::{Fact, FirstSubscribed, Member, Removal};
 use crate::groups::group::{Group, NAME_BYTES};
-use crate::groups::subscription::compile;
+
 use crate::groups::validate::invalid;
 use crate::groups::{GroupDescription, Heartbeat, Leave, Profile, RemoveMember, Subscription};
 use crate::turn::NO_LEADER_RETRY_MS;
@@ -101,6 +101,7 @@ impl Leader {
         member: Member,
         predecessor: Option<&str>,
     ) -> Result<(), Error> {
+        self.check_pattern(name, &member)?;
         let no_group = Group::default();
         let group = self.group(name).unwrap_or(&no_group);
         let old = group.members.get(predecessor.unwrap_or(&member.id)).map(|state| &state.member);
@@ -138,6 +139,24 @@ impl Leader {
             self.remove_member(name, predecessor, &id);
         }
         Ok(())
+    }
+
+    /// Checks that the member's pattern can be compiled, unless that is known.
+    fn check_pattern(&mut self, group: &str, member: &Member) -> Result<(), Error> {
+        let pattern = member.subscription.pattern.as_str();
+        if pattern.is_empty()
+            || self.patterns.contains(pattern)
+            || self.group(group).is_ok_and(|group| group.patterns().contains(pattern))
+        {
+            return Ok(());
+        }
+        let budget = self.pattern_budgets.entry(member.profile.user.clone()).or_default();
+        if budget.is_spent() {
+            return Err(busy_with_patterns());
+        }
+        self.patterns.add(pattern, budget).map_err(|problem| {
+            invalid("topic_pattern", format!("it cannot be used as a regular expression: {problem}"))
+        })
     }
 
     pub(super) fn check_member_limits(&self, group: &Group, is_added: bool) -> Result<(), Error> {
@@ -184,7 +203,8 @@ impl Leader {
         let id =
             group.instances.get(member).filter(|_| !group.members.contains_key(member)).unwrap_or(member);
         let id = self.member(name, id)?.member.id.clone();
-        let before = self.describe(name, true)?;
+        let members = vec![self.describe_member(name, group, self.member(name, &id)?)];
+        let before = GroupDescription { members, ..self.describe(name, false)? };
         if !validate_only {
             self.remove_member(name, &id, "");
         }
@@ -230,7 +250,5 @@ fn admit_subscription(group: &Group, subscription: &Subscription) -> Result<(), 
     if patterns.len() >= PATTERNS_MAX {
         return Err(too_many("topic_pattern", PATTERNS_MAX, "patterns"));
     }
-    compile(pattern).map(drop).map_err(|error| {
-        invalid("topic_pattern", format!("it cannot be used as a regular expression: {error}"))
-    })
+    Ok(())
 }

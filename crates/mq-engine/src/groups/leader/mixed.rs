@@ -121,6 +121,6 @@ impl Group {
     }
 
     pub(super) fn has_only_guests(&self) -> bool {
-        !self.is_classic() && self.members.values().all(|state| state.member.is_classic())
+        !self.is_classic() && self.classic_counts.members == self.members.len()
     }
 }

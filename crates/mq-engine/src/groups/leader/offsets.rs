@@ -1,7 +1,7 @@
 //! Who may change committed offsets, and when offsets and groups are deleted.
 
 use super::classic::mismatch;
-use super::{Leader, fenced};
+use super::{Leader, busy_with_patterns, fenced};
 use crate::api::Error;
 use crate::groups::command::{Fact, NewOffsets, Partitions};
 use crate::groups::group::{Group, MemberState};
@@ -114,7 +114,12 @@ impl Leader {
             return Err(mismatch(&name, "its members are no consumers, and may use any offset"));
         }
         self.check_image()?;
-        let read = self.topics_in_use(group);
+        // The request does not say whose it is, so all such requests share a budget.
+        let budget = self.pattern_budgets.entry(String::new()).or_default();
+        if !self.patterns.catch_up(&self.draft.groups[&name].patterns(), &self.image, budget) {
+            return Err(busy_with_patterns());
+        }
+        let read = self.topics_in_use(self.group(&name)?);
         if read.is_none_or(|read| partitions.iter().any(|partition| read.contains(&partition.topic()))) {
             self.check_without_members(&name)?;
         }
@@ -129,7 +134,8 @@ impl Leader {
 
     /// The topics that members subscribe to or hold; `None`: the bytes of a classic member do not tell.
     fn topics_in_use(&self, group: &Group) -> Option<BTreeSet<TopicId>> {
-        let subscribed = group.subscribed_topics(&self.image).into_values().map(|of| of.topic.id);
+        let subscribed =
+            group.subscribed_topics(&self.image, &self.patterns).into_values().map(|of| of.topic.id);
         let mut topics =
             BTreeSet::from_iter(subscribed.chain(group.holdings.keys().map(|held| held.topic())));
         for member in group.classic_members() {

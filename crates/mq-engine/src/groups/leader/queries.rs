@@ -83,9 +83,14 @@ impl Leader {
         Ok(GroupPage { groups, has_more: false })
     }
 
-    pub(super) fn describe(&self, name: &str, with_details: bool) -> Result<GroupDescription, Error> {
-        let group = self.group(name)?;
-        let members = group.members.values().map(|state @ MemberState { member, .. }| MemberDescription {
+    pub(super) fn describe_member(
+        &self,
+        name: &str,
+        group: &Group,
+        state: &MemberState,
+    ) -> MemberDescription {
+        let member = &state.member;
+        MemberDescription {
             id: member.id.clone(),
             epoch: member.epoch,
             profile: member.profile.clone(),
@@ -102,7 +107,12 @@ impl Leader {
             assignment_bytes: member.assignment.clone(),
             is_awaited: self.barriers.awaits(name, &member.id),
             is_guest: member.is_classic() && !group.is_classic(),
-        });
+        }
+    }
+
+    pub(super) fn describe(&self, name: &str, with_details: bool) -> Result<GroupDescription, Error> {
+        let group = self.group(name)?;
+        let members = group.members.values().map(|state| self.describe_member(name, group, state));
         let offsets = group.places.by_partition.values().filter_map(committed).map(|mut offset| {
             offset.position.metadata = String::new();
             offset

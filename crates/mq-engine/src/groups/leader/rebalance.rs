@@ -13,6 +13,7 @@ use crate::controller::{Image, PartitionInfo};
 use crate::groups::assignor::{Pool, Unit, assign};
 use crate::groups::command::{Fact, Holding, Moves};
 use crate::groups::group::{Group, HOLDING_BYTES};
+use crate::groups::patterns::{Budget, Patterns};
 use crate::groups::subscription::{RANGE, SubscribedTopic};
 use crate::groups::{GroupKind, TopicPartition};
 use mq_types::{Index, TopicId};
@@ -26,8 +27,6 @@ pub(super) const DELAY_MS_MAX: u64 = 600;
 const MOVES_MAX: usize = 4_096;
 /// After looking at so many partitions, members and names, a tick leaves the other groups to the next one.
 const ITEMS_PER_TICK_MAX: usize = 50_000;
-/// Compiling a pattern takes as long as looking at so many items.
-const ITEMS_PER_PATTERN: usize = 1_000;
 
 /// Which groups must be looked at, and when.
 #[derive(Default)]
@@ -89,8 +88,11 @@ impl Leader {
         if self.schedule.have_topics_changed(&self.image) {
             self.draft.groups.keys().for_each(|group| self.schedule.add(group, self.clock_ms));
         }
-        let mut items = 0;
+        let (mut items, mut budget) = (0, Budget::default());
         for (_, name) in self.schedule.due(self.clock_ms) {
+            if !self.match_patterns(&name, &mut budget) {
+                continue;
+            }
             self.schedule.remove(&name);
             self.drop_purged_offsets(&name);
             items += self.rebalance(&name);
@@ -102,19 +104,31 @@ impl Leader {
         }
     }
 
+    /// Returns whether the group's patterns have seen all topics. Otherwise the group stays in the schedule: behind all
+    /// others if it has had a part of the budget, so that costly patterns do not keep cheap ones waiting.
+    fn match_patterns(&mut self, name: &str, budget: &mut Budget) -> bool {
+        let had_budget = !budget.is_spent();
+        let has_caught_up = self.patterns.catch_up(&self.draft.groups[name].patterns(), &self.image, budget);
+        if had_budget && !has_caught_up {
+            self.schedule.remove(name);
+            self.schedule.add(name, self.clock_ms);
+        }
+        has_caught_up
+    }
+
     /// Assigns the group's partitions anew if its members or topics have changed. Returns how many items it looked at.
     fn rebalance(&mut self, name: &str) -> usize {
         let group = &*self.draft.groups[name];
         if group.is_classic() {
             return group.places.by_partition.len();
         }
-        let topics = assignable_topics(group, &self.image);
+        let topics = assignable_topics(group, &self.image, &self.patterns);
         let wanted: BTreeSet<TopicPartition> =
             topics.iter().flat_map(partitions).map(|(key, _)| key).collect();
         let items = wanted.len()
             + group.members.len()
             + group.places.by_partition.len()
-            + group.patterns().len() * (ITEMS_PER_PATTERN + self.image.names.len());
+            + group.patterns().len() * self.image.names.len();
         let targeted = group.holdings.iter().filter(|(_, holding)| !holding.target().is_empty());
         if !group.info.needs_rebalance && targeted.map(|(partition, _)| partition).eq(&wanted) {
             return items;
@@ -258,8 +272,12 @@ impl Plan<'_> {
 
 /// The subscribed topics, without those whose name an earlier topic still has in the group. A client that knows topics
 /// only by name must see the old partitions go first, or it would read and commit the new ones at the old offsets.
-fn assignable_topics<'image>(group: &Group, image: &'image Image) -> Vec<SubscribedTopic<'image>> {
-    let mut topics = group.subscribed_topics(image);
+fn assignable_topics<'image>(
+    group: &Group,
+    image: &'image Image,
+    patterns: &Patterns,
+) -> Vec<SubscribedTopic<'image>> {
+    let mut topics = group.subscribed_topics(image, patterns);
     for Holding { partition, topic_name, .. } in group.holdings.values() {
         if image.names.get(topic_name) != Some(&partition.topic()) {
             topics.remove(topic_name.as_str());

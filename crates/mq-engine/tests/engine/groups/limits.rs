@@ -22,6 +22,7 @@ fn an_invalid_request_names_its_field_and_creates_no_group() {
         (subscribing(subscription(&["a"; 1_025], "", "")), "topics"),
         (subscribing(subscription(&[], "a)|(b", "")), "topic_pattern"),
         (subscribing(subscription(&[], "(.{1000}){1000}", "")), "topic_pattern"),
+        (subscribing(subscription(&[], "(?iu)a", "")), "topic_pattern"),
         (subscribing(subscription(&[], "", "best")), "assignor"),
         (with(Profile { client_id: "\x1b[2J".to_owned(), ..Profile::default() }), "client_id"),
         (with(Profile { session_timeout_ms: 999, ..Profile::default() }), "session_timeout_ms"),
@@ -108,4 +109,23 @@ fn a_flood_of_commits_is_cut_into_entries_and_refused_beyond_8_mib() {
     groups.cluster.settle();
     let last = groups.offsets()[0] as usize;
     assert_eq!([groups.told(asked[last]), groups.told(asked[last + 1])], ["Done(())", "OVERLOADED"]);
+}
+
+#[test]
+fn a_user_with_many_new_patterns_waits_and_all_groups_get_their_partitions_in_turn() {
+    let mut groups = Groups::single();
+    let joining = |number: usize, user: &str| Heartbeat {
+        group: number.to_string(),
+        subscription: subscription(&[], &format!("a|{number}x{{400}}"), ""),
+        profile: Profile { user: user.to_owned(), ..Profile::default() },
+        ..join("x")
+    };
+    let refused = (0..20).find(|number| groups.send(joining(*number, "busy")) == "OVERLOADED").unwrap();
+    assert_eq!(groups.send(joining(99, "other")), "1:");
+    groups.pass(100);
+    assert_eq!(groups.send(joining(refused, "busy")), "1:");
+    groups.pass(1_000);
+    for number in 0..=refused {
+        assert_eq!(groups.send(joining(number, "busy")), "2: a0 a1");
+    }
 }
