@@ -231,6 +231,7 @@ pub(crate) struct Inner {
     pub(crate) coordinators: Coordinators,
     pub(crate) connections: crate::Connections,
     pub(crate) owners: crate::amqp::Owners,
+    pub(crate) argument_cache: crate::amqp::ArgumentCache,
     pub(crate) mailboxes: crate::amqp::Mailboxes,
     pub(crate) queues: crate::queueing::Queues,
     pub(crate) append_times: Arc<AppendTimeCache>,

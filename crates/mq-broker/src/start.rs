@@ -256,6 +256,7 @@ async fn assemble(
         connections: Default::default(),
         queues: Default::default(),
         owners: Default::default(),
+        argument_cache: Default::default(),
         mailboxes: Default::default(),
         append_times: Arc::default(),
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),

@@ -88,7 +88,7 @@ impl DeadLetterExchange {
 impl Inner {
     /// The dead letter of a record, or why no queue gets it. The image must have caught up with the controller.
     pub(crate) async fn route_dead_letter<'a>(
-        &self,
+        &'a self,
         image: &'a Image,
         by: &'a DeadLetterExchange,
         death: &Death,

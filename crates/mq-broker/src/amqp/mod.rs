@@ -32,6 +32,7 @@ pub use publishing::{Published, Routed};
 pub(crate) use replies::Mailboxes;
 pub use replies::{REPLY_ADDRESS_PREFIX, ReplyAddress};
 pub(crate) use server_named::needs_no_rule;
+pub(crate) use storing::ArgumentCache;
 pub(crate) use streams::{check_added_partitions, correct_for_stream};
 pub(crate) use user_ids::without_unchecked_user_id;
 

@@ -3,17 +3,19 @@
 use super::arguments::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, MAX_PRIORITY, QueueType};
 use super::message::{Notes, Storing};
 use super::routing::Route;
-use super::{Message, deaths, stored, streams};
+use super::{Message, deaths, stored};
 use crate::api::{Error, SizeLimit};
 use crate::broker::Inner;
 use crate::clock;
 use crate::forward::Caller;
-use crate::queueing::{Oversize, Receipt};
+use crate::queueing::{Oversize, Receipt, lock};
 use mq_auth::Session;
 use mq_engine::controller::{Configure, DeclaredQueue, Image, QueueAction, QueueChange, Topic, TopicConfig};
+use mq_types::TopicId;
 use mq_types::batch::{BatchBuilder, NewRecord, Record};
 use mq_types::partitioner::partition_for_key;
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// In a quorum queue, a message without a priority has this one, and so have those with a lower one.
@@ -23,10 +25,50 @@ const QUORUM_PRIORITY_HIGHEST: u8 = 31;
 /// How long a message waits for its queue to get priorities. Then it is stored, and the next one asks again.
 const PRIORITIES_WAIT: Duration = Duration::from_secs(1);
 
+/// How many queues' arguments are remembered. Beyond that all are forgotten, those of deleted queues with them.
+const CACHED_MAX_COUNT: usize = 65_536;
+
+/// What a queue's arguments say about storing a message.
+#[derive(Clone, Copy)]
+struct Arguments {
+    is_stream: bool,
+    has_quorum_priorities: bool,
+    routes_dead_letters_by_their_keys: bool,
+}
+
+/// The decoded arguments of queues, by the ids of the topic and the queue. They never change, and may be far larger than a message.
+#[derive(Default)]
+pub(crate) struct ArgumentCache(Mutex<HashMap<(TopicId, u64), Arguments>>);
+
+impl Arguments {
+    fn of(queue: &DeclaredQueue) -> Arguments {
+        let arguments = stored(&queue.arguments);
+        let (kind, has) = (QueueType::of(&arguments), |name| arguments.get(name).is_some());
+        Arguments {
+            is_stream: kind == QueueType::Stream,
+            has_quorum_priorities: kind == QueueType::Quorum && !has(MAX_PRIORITY),
+            routes_dead_letters_by_their_keys: has(DEAD_LETTER_EXCHANGE) && !has(DEAD_LETTER_KEY),
+        }
+    }
+}
+
+impl ArgumentCache {
+    fn of(&self, topic: &Topic, queue: &DeclaredQueue) -> Arguments {
+        let info = topic.queues.get(DeclaredQueue::GROUP).filter(|_| !queue.arguments.is_empty());
+        let Some(key) = info.map(|info| (topic.id, info.id)) else { return Arguments::of(queue) };
+        let mut known = lock(&self.0);
+        if known.len() >= CACHED_MAX_COUNT {
+            known.clear();
+        }
+        *known.entry(key).or_insert_with(|| Arguments::of(queue))
+    }
+}
+
 /// A queue that takes messages.
 pub(super) struct Target<'a> {
     pub(super) topic: &'a Arc<Topic>,
     queue: &'a DeclaredQueue,
+    cache: &'a ArgumentCache,
 }
 
 /// Where a message comes from. This is the same for all its queues.
@@ -58,11 +100,11 @@ impl Target<'_> {
         take: impl FnOnce(&NewRecord<'_>) -> T,
     ) -> T {
         let counts = |priority: &u8| {
-            *priority > QUORUM_PRIORITY_NORMAL || (*priority > 0 && !self.has_quorum_priorities())
+            *priority > QUORUM_PRIORITY_NORMAL || (*priority > 0 && !self.arguments().has_quorum_priorities)
         };
         // Readers of the topic see the notes, so blind copies are named only where they are needed.
         let blind_copies =
-            source.notes.blind_copies.as_ref().filter(|_| self.routes_dead_letters_by_their_keys());
+            source.notes.blind_copies.as_ref().filter(|_| self.arguments().routes_dead_letters_by_their_keys);
         let how = Storing {
             now_ms: clock::wall_ms(),
             is_delayed: source.is_delayed,
@@ -74,14 +116,8 @@ impl Target<'_> {
         message.with_record(&how, take)
     }
 
-    fn has_quorum_priorities(&self) -> bool {
-        let arguments = stored(&self.queue.arguments);
-        QueueType::of(&arguments) == QueueType::Quorum && arguments.get(MAX_PRIORITY).is_none()
-    }
-
-    fn routes_dead_letters_by_their_keys(&self) -> bool {
-        let arguments = stored(&self.queue.arguments);
-        arguments.get(DEAD_LETTER_EXCHANGE).is_some() && arguments.get(DEAD_LETTER_KEY).is_none()
+    fn arguments(&self) -> Arguments {
+        self.cache.of(self.topic, self.queue)
     }
 }
 
@@ -130,10 +166,14 @@ impl Inner {
     }
 
     /// The queue with this name, unless it has ended with its connection.
-    pub(super) fn target<'a>(&self, image: &'a Image, host: &str, name: &str) -> Option<Target<'a>> {
+    pub(super) fn target<'a>(&'a self, image: &'a Image, host: &str, name: &str) -> Option<Target<'a>> {
         let queue = image.topology.queue(host, name)?;
         let topic = image.topics.get(&queue.topic())?;
-        queue.owner.is_none_or(|owner| !self.has_ended(owner)).then_some(Target { topic, queue })
+        queue.owner.is_none_or(|owner| !self.has_ended(owner)).then_some(Target {
+            topic,
+            queue,
+            cache: &self.argument_cache,
+        })
     }
 
     /// Waits until the queue can do justice to the message, and until there is memory for it.
@@ -154,7 +194,7 @@ impl Inner {
             info.configs.contains_key("priority.max")
                 || info.configs.get("key.order").is_some_and(|it| it == "true")
         });
-        if is_chosen || !target.has_quorum_priorities() {
+        if is_chosen || !target.arguments().has_quorum_priorities {
             return;
         }
         let configure = Configure {
@@ -177,7 +217,7 @@ impl Inner {
     ) -> Receipt {
         let partition = match target.topic.partitions.len() as u32 {
             1 => 0,
-            _ if streams::is_stream(target.queue) => 0,
+            _ if target.arguments().is_stream => 0,
             count => partition_for_key(message.routing_key.as_bytes(), count).0,
         };
         let oversize = if source.dead.is_some() { Oversize::Compress } else { Oversize::Refuse };

@@ -6,7 +6,7 @@ use crate::api::Error;
 use mq_engine::controller::{DeclaredQueue, Image, Request, Topic};
 use mq_engine::queues::Summary;
 
-pub(super) fn is_stream(queue: &DeclaredQueue) -> bool {
+fn is_stream(queue: &DeclaredQueue) -> bool {
     QueueType::of(&stored(&queue.arguments)) == QueueType::Stream
 }
 

@@ -163,7 +163,7 @@ pub(super) async fn list_config_resources(
     if let Err(refusal) = call.authorize(Permission::cluster(Operation::DescribeConfigs)) {
         return list_config_resources::Response { error_code: refusal.code, ..Default::default() };
     }
-    let (image, types) = (call.broker.image(), request.resource_types);
+    let (image, types) = (call.broker.image(), BTreeSet::from_iter(request.resource_types));
     let topics = listed_topics(&image).map(|name| (TOPIC, name));
     let brokers = Brokers::of(call, &image).nodes.into_iter().map(|node| (BROKER, node.node_id.to_string()));
     let may_describe =

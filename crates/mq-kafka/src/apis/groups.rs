@@ -19,7 +19,7 @@ use mq_kafka_wire::find_coordinator::{self, Coordinator};
 use mq_kafka_wire::list_groups::{self, ListedGroup};
 use mq_kafka_wire::{ErrorCode, consumer_protocol};
 use mq_types::TopicId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 // What FindCoordinator looks for.
@@ -67,14 +67,14 @@ pub(super) async fn find_coordinator(
 }
 
 pub(super) async fn list_groups(call: &Call, request: list_groups::Request) -> list_groups::Response {
-    let passes = |filter: &[String], value: &str| {
-        filter.is_empty() || filter.iter().any(|it| it.eq_ignore_ascii_case(value))
+    let [states, types] = [&request.states_filter, &request.types_filter]
+        .map(|filter| BTreeSet::from_iter(filter.iter().map(|it| it.to_ascii_lowercase())));
+    let passes = |filter: &BTreeSet<String>, value: &str| {
+        filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
     let listed = listed_here(call).await;
     let (error_code, mut groups) = (code_of(&listed), listed.unwrap_or_default());
-    groups.retain(|group| {
-        passes(&request.states_filter, &group.group_state) && passes(&request.types_filter, &group.group_type)
-    });
+    groups.retain(|group| passes(&states, &group.group_state) && passes(&types, &group.group_type));
     list_groups::Response { error_code, groups, ..Default::default() }
 }
 

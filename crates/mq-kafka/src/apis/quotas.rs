@@ -7,6 +7,7 @@ use mq_broker::access::{Change, Quota, SetQuota};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_client_quotas::{self as alter, ResponseEntryData};
 use mq_kafka_wire::describe_client_quotas::{self as describe, ComponentData, ValueData};
+use std::collections::BTreeSet;
 
 const USER: &str = "user";
 const BYTES_IN: &str = "producer_byte_rate";
@@ -27,12 +28,21 @@ pub(super) async fn describe_quotas(call: &Call, request: describe::Request) -> 
         DEFAULT_ENTITY => name.is_none(),
         _ => true,
     };
+    // Of equal filters one is enough, and a user passes few different ones.
+    let mut filters = Vec::from_iter(&request.components);
+    let key = |filter: &&'_ ComponentData| match filter.match_type {
+        EXACT_NAME => (filter.entity_type == USER, Some(EXACT_NAME), filter.r#match.clone()),
+        DEFAULT_ENTITY => (filter.entity_type == USER, Some(DEFAULT_ENTITY), None),
+        _ => (filter.entity_type == USER, None, None),
+    };
+    let mut seen = BTreeSet::new();
+    filters.retain(|filter| seen.insert(key(filter)));
     let quotas = access
         .users
         .iter()
         .map(|(name, user)| (Some(name), user.quota))
         .chain([(None, access.default_quota)]);
-    let asked = quotas.filter(|(name, _)| request.components.iter().all(|filter| passes(filter, *name)));
+    let asked = quotas.filter(|(name, _)| filters.iter().all(|filter| passes(filter, *name)));
     let entries = asked.filter_map(|(name, quota)| {
         let rates = [(BYTES_IN, quota?.bytes_in_per_second), (BYTES_OUT, quota?.bytes_out_per_second)];
         let rates = rates.into_iter().filter(|(_, rate)| *rate > 0);

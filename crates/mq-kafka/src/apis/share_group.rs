@@ -34,7 +34,16 @@ impl Queues {
         for queue in call.broker.queues().into_iter().filter(|queue| queue.group != DeclaredQueue::GROUP) {
             groups.entry(queue.group.clone()).or_default().push(queue);
         }
+        groups
+            .values_mut()
+            .for_each(|queues| queues.sort_unstable_by(|one, other| one.topic.name.cmp(&other.topic.name)));
         Queues(groups)
+    }
+
+    /// The queue of this group on this topic.
+    pub(super) fn find(&self, group: &str, topic: &str) -> Option<&ResolvedQueue> {
+        let queues = self.of_group(group);
+        queues.binary_search_by(|queue| queue.topic.name.as_str().cmp(topic)).ok().map(|at| &queues[at])
     }
 
     pub(super) fn of_group(&self, group: &str) -> &[ResolvedQueue] {

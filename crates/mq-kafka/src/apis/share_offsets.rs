@@ -30,7 +30,7 @@ pub(super) async fn describe(call: &Call, request: describe::Request) -> describ
         };
         let named = asked.topics.unwrap_or_else(|| of_group.iter().map(whole).collect());
         for topic in named.into_iter().filter(|_| allowed.is_ok()) {
-            topics.push(describe_topic(call, of_group, topic).await);
+            topics.push(describe_topic(call, queues.find(&asked.group_id, &topic.topic_name), topic).await);
         }
         let (error_code, error_message) = status_of(&allowed);
         groups.push(describe::ResponseGroup { group_id: asked.group_id, topics, error_code, error_message });
@@ -41,11 +41,10 @@ pub(super) async fn describe(call: &Call, request: describe::Request) -> describ
 /// Where the group has no queue, the offsets are -1.
 async fn describe_topic(
     call: &Call,
-    of_group: &[ResolvedQueue],
+    queue: Option<&ResolvedQueue>,
     asked: describe::RequestTopic,
 ) -> describe::ResponseTopic {
     let topic = call.topic(&asked.topic_name);
-    let queue = of_group.iter().find(|queue| queue.topic.name == asked.topic_name);
     let summarize = async |number: i32| {
         topic.as_ref().map_err(Refusal::clone)?;
         let Some(queue) = queue else { return Ok(None) };
@@ -122,7 +121,8 @@ pub(super) async fn delete(call: &Call, request: delete::Request) -> delete::Res
     for delete::RequestTopic { topic_name } in request.topics.into_iter().filter(|_| allowed.is_ok()) {
         let deleted = async {
             let topic = call.topic(&topic_name)?;
-            let queue = queues.of_group(&request.group_id).iter().find(|queue| queue.topic.id == topic.id);
+            let queue =
+                queues.find(&request.group_id, &topic_name).filter(|queue| queue.topic.id == topic.id);
             let queue = queue.ok_or_else(|| {
                 Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the group has no offsets in this topic")
             })?;
