@@ -2,6 +2,7 @@
 
 mod amqp;
 mod amqp_client;
+mod consumers;
 mod groups;
 
 use anyhow::Result;
@@ -12,16 +13,25 @@ use mq_benches::mqd::Mqd;
 use mq_benches::report::{Entry, Row, Target};
 use std::time::{Duration, Instant};
 
-pub(crate) const MEASUREMENTS: [(&str, Measure); 9] = [
+pub(crate) const MEASUREMENTS: [(&str, Measure); 18] = [
     ("growth: a message to a topic exchange", amqp::topic_bindings),
     ("growth: a message with CC", amqp::routing_keys),
     ("growth: a message and a pattern", amqp::pattern_words),
     ("growth: a message to a headers exchange", amqp::headers_bindings),
     ("growth: a message and a headers binding", amqp::headers),
     ("growth: declaring a queue again", amqp::arguments),
-    ("growth: starting and ending consumers", amqp::consumers),
+    ("growth: a message to a queue with arguments", amqp::queue_arguments),
+    ("growth: starting and ending consumers", consumers::idle),
+    ("growth: ending consumers that hold messages", consumers::holding),
+    ("growth: a message and consumers' priorities", consumers::priorities),
+    ("growth: a message and a single active consumer", consumers::standbys),
+    ("growth: a message and a shared prefetch", consumers::shared_prefetch),
+    ("growth: a message among priorities", consumers::message_priorities),
+    ("growth: one ack for all deliveries", consumers::multiple),
     ("growth: joining and leaving a group", groups::pattern),
     ("growth: a page of a history", groups::history),
+    ("growth: adding and removing members", groups::members),
+    ("growth: Kafka's ListGroups", groups::filters),
 ];
 
 /// The target for a cost that should not depend on the size.

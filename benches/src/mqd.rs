@@ -189,9 +189,21 @@ impl Mqd {
     /// # Errors
     /// The broker does not start.
     pub fn restart_with_amqp(&mut self) -> Result<SocketAddr> {
+        self.restart_listening("--amqp-listen")
+    }
+
+    /// The same for Kafka's protocol.
+    ///
+    /// # Errors
+    /// The broker does not become ready.
+    pub fn restart_with_kafka(&mut self) -> Result<SocketAddr> {
+        self.restart_listening("--kafka-listen")
+    }
+
+    fn restart_listening(&mut self, flag: &str) -> Result<SocketAddr> {
         let address = free_address();
         self.kill()?;
-        self.command.args(["--amqp-listen", &address.to_string()]);
+        self.command.args([flag, &address.to_string()]);
         self.start_again()?;
         retry(|| self.is_ready().then_some(address).context("the broker is not ready"))
     }

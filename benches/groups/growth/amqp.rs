@@ -1,4 +1,4 @@
-//! What an AMQP client can repeat or enlarge: bindings, keys, patterns, headers, arguments and consumers.
+//! What an AMQP client can repeat or enlarge: bindings, keys, patterns, headers and arguments.
 
 use super::amqp_client::{Client, VOID, array, message, table, text};
 use super::{CONSTANT, LINEAR, Size, compare};
@@ -62,16 +62,14 @@ pub(super) fn arguments(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> 
     })
 }
 
-pub(super) fn consumers(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
-    let size = Size { usual: 200, unit: "on one channel and queue", target: LINEAR };
-    let address = cluster.brokers[0].restart_with_amqp()?;
-    compare(run, &cluster.brokers[0], entry, &size, |count| {
-        let mut client = Client::connect(address)?;
-        client.declare_queue("idle", &table([]))?;
-        Ok(move || {
-            (0..count).try_for_each(|_| client.consume("idle", 10))?;
-            client.reopen().map(|()| 1)
-        })
+/// Whether the queue keeps a message's blind copies depends on its arguments.
+pub(super) fn queue_arguments(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
+    let size = Size { usual: 1_000, unit: "arguments", target: CONSTANT };
+    compare_messages(run, cluster, entry, (&size, "direct"), |client, name, count| {
+        let queue = format!("with-{name}");
+        client.declare_queue(&queue, &numbered_table(count))?;
+        client.bind(&queue, name, "", &table([]))?;
+        Ok(message(name, "", &table([("BCC".to_owned(), array([text("other")].into_iter()))])))
     })
 }
 

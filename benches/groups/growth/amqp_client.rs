@@ -8,6 +8,7 @@ use std::net::{SocketAddr, TcpStream};
 
 const METHOD_FRAME: u8 = 1;
 const HEADER_FRAME: u8 = 2;
+const DELIVER: (u16, u16) = (60, 60);
 const FRAME_END: u8 = 0xce;
 /// The field with which most methods begin.
 const RESERVED: &[u8] = &[0, 0];
@@ -16,15 +17,22 @@ const NO_FLAGS: &[u8] = &[0];
 /// A value of a table that has no content.
 pub(super) const VOID: &[u8] = b"V";
 
+pub(super) const TRUE: &[u8] = b"t\x01";
+
 /// A connection with channel 1 open.
-pub(super) struct Client(BufReader<TcpStream>);
+pub(super) struct Client {
+    socket: BufReader<TcpStream>,
+    /// How many messages the channel has got, which is the tag of the last one.
+    delivered_count: usize,
+    taken_count: usize,
+}
 
 impl Client {
     pub(super) fn connect(address: SocketAddr) -> Result<Client> {
         let socket = TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(WAIT_LIMIT))?;
-        let mut client = Client(BufReader::new(socket));
+        let mut client = Client { socket: BufReader::new(socket), delivered_count: 0, taken_count: 0 };
         client.send(b"AMQP\0\0\x09\x01")?;
         client.expect((10, 10))?;
         let login = [table([]), short("PLAIN"), long(b"\0guest\0guest"), short("en_US")].concat();
@@ -50,20 +58,40 @@ impl Client {
         self.call((50, 20), &[RESERVED, &short(queue), &short(exchange), &short(key), NO_FLAGS, arguments])
     }
 
-    /// Sets a prefetch, and starts a consumer with it.
-    pub(super) fn consume(&mut self, queue: &str, prefetch: u16) -> Result<()> {
-        self.call((60, 10), &[&[0; 4], &prefetch.to_be_bytes(), NO_FLAGS])?;
-        self.call((60, 20), &[RESERVED, &short(queue), &short(""), NO_FLAGS, &table([])])
+    /// Sets the prefetch of the next consumers, or with `is_shared` that of all together.
+    pub(super) fn set_prefetch(&mut self, count: u16, is_shared: bool) -> Result<()> {
+        self.call((60, 10), &[&[0; 4], &count.to_be_bytes(), &[is_shared.into()]])
+    }
+
+    pub(super) fn consume(&mut self, queue: &str, arguments: &[u8]) -> Result<()> {
+        self.call((60, 20), &[RESERVED, &short(queue), &short(""), NO_FLAGS, arguments])
+    }
+
+    /// Waits until the channel has got so many messages since it was opened.
+    pub(super) fn until_delivered(&mut self, count: usize) -> Result<()> {
+        while self.delivered_count < count {
+            let other = self.read_frame()?;
+            ensure!(other.is_none(), "expected a delivery, got {}", other.unwrap_or_default().escape_ascii());
+        }
+        Ok(())
+    }
+
+    /// Waits for so many further messages, and acknowledges them with one frame.
+    pub(super) fn take(&mut self, count: usize) -> Result<()> {
+        self.taken_count += count;
+        self.until_delivered(self.taken_count)?;
+        self.send(&method(1, (60, 80), &[(self.taken_count as u64).to_be_bytes().as_slice(), &[1]].concat()))
     }
 
     /// Closes the channel, and opens it again.
     pub(super) fn reopen(&mut self) -> Result<()> {
         self.call((20, 40), &[&200_u16.to_be_bytes(), &short(""), &[0; 4]])?;
+        (self.delivered_count, self.taken_count) = (0, 0);
         self.call((20, 10), &[&short("")])
     }
 
     pub(super) fn send(&mut self, frames: &[u8]) -> Result<()> {
-        Ok(self.0.get_mut().write_all(frames)?)
+        Ok(self.socket.get_mut().write_all(frames)?)
     }
 
     fn call(&mut self, (class, number): (u16, u16), fields: &[&[u8]]) -> Result<()> {
@@ -72,10 +100,11 @@ impl Client {
     }
 
     fn expect(&mut self, (class, number): (u16, u16)) -> Result<()> {
-        let mut front = [0; 7];
-        self.0.read_exact(&mut front)?;
-        let mut rest = vec![0; u32::from_be_bytes(front[3..].try_into()?) as usize + 1];
-        self.0.read_exact(&mut rest)?;
+        let rest = loop {
+            if let Some(rest) = self.read_frame()? {
+                break rest;
+            }
+        };
         ensure!(
             rest.starts_with(&[class.to_be_bytes(), number.to_be_bytes()].concat()),
             "expected method {class}.{number}, got {}",
@@ -83,16 +112,39 @@ impl Client {
         );
         Ok(())
     }
+
+    /// Returns a method's bytes. The frames of deliveries are only counted.
+    fn read_frame(&mut self) -> Result<Option<Vec<u8>>> {
+        let mut front = [0; 7];
+        self.socket.read_exact(&mut front)?;
+        let mut rest = vec![0; u32::from_be_bytes(front[3..].try_into()?) as usize + 1];
+        self.socket.read_exact(&mut rest)?;
+        let is_method = front[0] == METHOD_FRAME;
+        let is_delivery =
+            is_method && rest.starts_with(&[DELIVER.0.to_be_bytes(), DELIVER.1.to_be_bytes()].concat());
+        self.delivered_count += usize::from(is_delivery);
+        Ok((is_method && !is_delivery).then_some(rest))
+    }
 }
 
 /// The frames of a message without a body. It is mandatory, so without a route the next call fails.
 pub(super) fn message(exchange: &str, key: &str, headers: &[u8]) -> Vec<u8> {
+    message_with(exchange, key, 1 << 13, headers)
+}
+
+/// The same with a priority, and through the default exchange.
+pub(super) fn message_to(queue: &str, priority: u8) -> Vec<u8> {
+    message_with("", queue, 1 << 11, &[priority])
+}
+
+/// `flag` says which one of the properties the message has.
+fn message_with(exchange: &str, key: &str, flag: u16, property: &[u8]) -> Vec<u8> {
     let publish = method(1, (60, 40), &[RESERVED, &short(exchange), &short(key), &[1]].concat());
     let mut header = Vec::new();
     header.put_u16(60);
     header.put_bytes(0, 10); // the weight, and the size of the body
-    header.put_u16(1 << 13); // of all properties, only headers follow
-    header.put_slice(headers);
+    header.put_u16(flag);
+    header.put_slice(property);
     [publish, frame(HEADER_FRAME, 1, &header)].concat()
 }
 
@@ -103,6 +155,10 @@ pub(super) fn table(entries: impl IntoIterator<Item = (String, Vec<u8>)>) -> Vec
 
 pub(super) fn text(text: &str) -> Vec<u8> {
     [vec![b'S'], long(text.as_bytes())].concat()
+}
+
+pub(super) fn number(number: usize) -> Vec<u8> {
+    [b"l".as_slice(), &(number as u64).to_be_bytes()].concat()
 }
 
 pub(super) fn array(values: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {

@@ -1,18 +1,23 @@
-//! What a client can enlarge in a consumer group: the pattern of a subscription, and the history of the offsets.
+//! What a client can enlarge about consumer groups: a pattern, the history of the offsets, the members, and filters.
 
 use super::{CONSTANT, LINEAR, Size, compare};
 use crate::TOPIC;
 use anyhow::{Result, ensure};
+use bytes::BufMut;
 use mq_benches::bench::Run;
 use mq_benches::client::connect;
-use mq_benches::cluster::Cluster;
+use mq_benches::cluster::{Cluster, WAIT_LIMIT};
 use mq_benches::report::Entry;
 use mq_proto::v1;
 use mq_proto::v1::group_service_client::GroupServiceClient;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
 /// How many steps a coordinator keeps for each partition.
 const STEPS_PER_PARTITION: usize = 100;
 const PAGE_STEPS: usize = 100;
+/// Members send no heartbeats, and must last until they are removed.
+const SESSION_TIMEOUT_MS: i32 = 600_000;
 
 pub(super) fn pattern(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
     let size = Size { usual: 50, unit: "bytes of a pattern", target: LINEAR };
@@ -64,6 +69,69 @@ pub(super) fn history(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
             anyhow::Ok(1)
         })
     })
+}
+
+pub(super) fn members(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
+    let size = Size { usual: 100, unit: "members", target: LINEAR };
+    cluster.create_topic(TOPIC, 1)?;
+    let (runtime, broker) = (&cluster.runtime, &cluster.brokers[0]);
+    compare(run, broker, entry, &size, |count| {
+        let mut client = GroupServiceClient::new(runtime.block_on(connect(broker.grpc))?);
+        Ok(move || {
+            let ids = (0..count).map(|number| (count.to_string(), number.to_string()));
+            for (group, member_id) in ids.clone() {
+                let subscription =
+                    Some(v1::Subscription { topics: vec![TOPIC.to_owned()], ..Default::default() });
+                let join = v1::GroupHeartbeatRequest {
+                    group,
+                    member_id,
+                    subscription,
+                    session_timeout_ms: SESSION_TIMEOUT_MS,
+                    ..Default::default()
+                };
+                runtime.block_on(client.group_heartbeat(join))?;
+            }
+            for (group, member_id) in ids {
+                let remove = v1::RemoveMemberRequest { group, member_id, validate_only: false };
+                runtime.block_on(client.remove_member(remove))?;
+            }
+            anyhow::Ok(1)
+        })
+    })
+}
+
+/// Both sizes list the same groups, so a request costs their sum with the filters, or else their product.
+pub(super) fn filters(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
+    let size = Size { usual: 200, unit: "filters for 2,000 groups", target: CONSTANT };
+    let address = cluster.brokers[0].restart_with_kafka()?;
+    cluster.create_topic(TOPIC, 1)?;
+    let (runtime, broker) = (&cluster.runtime, &cluster.brokers[0]);
+    let mut client = GroupServiceClient::new(runtime.block_on(connect(broker.grpc))?);
+    for group in 0..10 * size.usual {
+        runtime.block_on(client.commit_offsets(commit(&group.to_string(), 1, 0)))?;
+    }
+    compare(run, broker, entry, &size, |count| {
+        let (mut socket, request) = (TcpStream::connect(address)?, list_groups_request(count));
+        socket.set_read_timeout(Some(WAIT_LIMIT))?;
+        Ok(move || {
+            socket.write_all(&request)?;
+            let mut response = [0; 17];
+            socket.read_exact(&mut response)?;
+            ensure!(response[13..] == [0, 0, 1, 0], "expected no error and no group, got {response:?}");
+            anyhow::Ok(1)
+        })
+    })
+}
+
+/// Version 4 of ListGroups, with so many states that no group has.
+fn list_groups_request(filters_count: usize) -> Vec<u8> {
+    // The key, the version, a correlation id, an empty client id, and no tagged fields.
+    let mut request = vec![0, 16, 0, 4, 0, 0, 0, 0, 0, 0, 0];
+    let count = filters_count + 1;
+    request.put_slice(&[count as u8 | 0x80, (count >> 7) as u8]);
+    request.put_slice(&b"\x06Other".repeat(filters_count));
+    request.put_u8(0);
+    [(request.len() as u32).to_be_bytes().to_vec(), request].concat()
 }
 
 fn commit(group: &str, partitions_count: usize, offset: usize) -> v1::CommitOffsetsRequest {
