@@ -28,6 +28,13 @@ pub(crate) struct Key {
     pub(crate) decoding: DecodingKey,
 }
 
+/// What a key set holds.
+pub(crate) struct Loaded {
+    pub(crate) keys: Vec<Key>,
+    /// Names the first key that cannot be used.
+    pub(crate) left_out: Option<String>,
+}
+
 #[derive(Deserialize)]
 struct KeySet {
     /// Not parsed yet: a key of an unknown kind must not spoil the others.
@@ -40,7 +47,7 @@ struct Discovery {
 }
 
 /// Reads the keys. Blocks for up to ten seconds.
-pub(crate) fn load(options: &OidcOptions) -> Result<Vec<Key>, String> {
+pub(crate) fn load(options: &OidcOptions) -> Result<Loaded, String> {
     let _ = RING.install_default();
     let ca_file = options.ca_file.as_deref();
     let place = match options.keys.as_str() {
@@ -51,14 +58,30 @@ pub(crate) fn load(options: &OidcOptions) -> Result<Vec<Key>, String> {
         place => place.to_owned(),
     };
     let document = if options.has_keys_file() { read(&place) } else { download(&place, ca_file) };
-    let usable = parse::<KeySet>(&place, "a JWK set", document)?.keys.into_iter().filter_map(|key| {
-        let jwk: Jwk = serde_json::from_value(key).ok()?;
-        let decoding =
-            DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
-        matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature))
-            .then_some(Key { jwk, decoding })
-    });
-    Ok(usable.take(KEYS_MAX).collect())
+    let all = parse::<KeySet>(&place, "a JWK set", document)?.keys;
+    let for_signatures = all.into_iter().zip(1..).filter(|(key, _)| key["use"] != "enc");
+    let (mut keys, mut left_out) = (Vec::new(), None);
+    for (key, number) in for_signatures {
+        match usable(key) {
+            Some(key) if keys.len() < KEYS_MAX => keys.push(key),
+            Some(_) => break,
+            None => {
+                left_out.get_or_insert_with(|| {
+                    format!(
+                        "{place}: key {number} is left out; expected a public key for signatures, with \"kty\": \"RSA\", \
+                         \"EC\" or \"OKP\" and all its parameters"
+                    )
+                });
+            }
+        }
+    }
+    Ok(Loaded { keys, left_out })
+}
+
+fn usable(key: serde_json::Value) -> Option<Key> {
+    let jwk: Jwk = serde_json::from_value(key).ok()?;
+    let decoding = DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
+    matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature)).then_some(Key { jwk, decoding })
 }
 
 fn parse<T: for<'de> Deserialize<'de>>(

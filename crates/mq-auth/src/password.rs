@@ -62,14 +62,18 @@ impl Password {
         Err(Error::InvalidRequest { field: "password", problem })
     }
 
-    /// The password in a text file of one line.
+    /// The password in a text file of one line. Spaces at its ends count, and no editor shows them, so the log tells.
     ///
     /// # Errors
     /// The file cannot be read, or has no valid password.
     pub fn read(path: &Path) -> io::Result<Password> {
         let mut bytes = Vec::new();
         File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-        Password::new(mq_types::text::decode_line(&bytes)?).map_err(io::Error::other)
+        let line = mq_types::text::decode_line(&bytes)?;
+        if line.trim() != line {
+            tracing::warn!("the password in {} begins or ends with a space, which counts", path.display());
+        }
+        Password::new(line).map_err(io::Error::other)
     }
 
     /// The keys to store, with new salts. Takes milliseconds.

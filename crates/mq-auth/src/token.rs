@@ -75,6 +75,8 @@ pub(crate) struct Tokens {
     kept_until: Mutex<Instant>,
     wanted: Notify,
     problem: Mutex<Option<String>>,
+    /// What the log has last said about a key that cannot be used.
+    left_out: Mutex<Option<String>>,
 }
 
 impl Tokens {
@@ -83,6 +85,7 @@ impl Tokens {
         Tokens {
             options,
             keys: ArcSwap::default(),
+            left_out: Mutex::default(),
             loaded_at,
             kept_until: Mutex::new(Instant::now()),
             wanted: Notify::new(),
@@ -119,6 +122,12 @@ impl Tokens {
         }
         if self.keys.load().is_empty() && lock(&self.problem).is_some() {
             return Err("this broker cannot read the provider's keys; its log says why");
+        }
+        if lock(&self.left_out).is_some() {
+            return Err(
+                "the token is not signed with one of the provider's present keys that this broker can use; \
+                        its log names one that it cannot",
+            );
         }
         Err("the token is not signed with one of the provider's present keys")
     }
@@ -211,7 +220,11 @@ impl Authority {
         let options = tokens.options.clone();
         let loaded = tokio::task::spawn_blocking(move || key_set::load(&options)).await;
         let (keys, loaded) = match loaded.unwrap_or_else(|error| Err(error.to_string())) {
-            Ok(keys) => {
+            Ok(key_set::Loaded { keys, left_out }) => {
+                let earlier = std::mem::replace(&mut *lock(&tokens.left_out), left_out.clone());
+                if let Some(warning) = left_out.filter(|it| Some(it) != earlier.as_ref()) {
+                    tracing::warn!("the keys of tokens: {warning}");
+                }
                 *lock(&tokens.kept_until) = Instant::now() + KEYS_AGE_MAX;
                 (Some(keys), Ok(()))
             }

@@ -67,7 +67,9 @@ impl Profiles {
             let before = text.bytes().take(error.span().map_or(0, |span| span.start));
             let line = 1 + before.filter(|byte| *byte == b'\n').count();
             let problem = error.message().replace('\n', ", ");
-            anyhow!("could not read the profiles in {}: line {line}: {problem}", path.display())
+            // Quoted with escapes, which show a space that only looks like a plain one.
+            let quoted = text.lines().nth(line - 1).unwrap_or_default();
+            anyhow!("could not read the profiles in {}: line {line}, {quoted:?}: {problem}", path.display())
         })
     }
 

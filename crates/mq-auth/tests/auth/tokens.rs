@@ -237,6 +237,16 @@ fn keys_are_fetched_only_where_nobody_can_change_them() {
 }
 
 #[tokio::test]
+async fn a_refusal_says_that_a_key_of_the_set_cannot_be_used() {
+    let key = SigningKey::new("1");
+    let mut mistyped = key.jwk();
+    mistyped["kty"] = json!("ec");
+    let (fixture, _file) = with_keys(&json!([mistyped])).await;
+    let session = log_in(&fixture, &key.sign(&claims(600))).await;
+    assert!(session.login_error().unwrap().contains("its log names one that it cannot"));
+}
+
+#[tokio::test]
 async fn the_audience_may_be_in_another_claim() {
     let (key, file) = (SigningKey::new("1"), NamedTempFile::new().unwrap());
     let mut options = options(ISSUER, file.path().to_str().unwrap());
