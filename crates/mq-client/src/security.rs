@@ -37,6 +37,16 @@ impl Tls {
         })
     }
 
+    /// The same as [`Tls::with_ca_file`], for PEM in memory. It is checked when the client connects.
+    pub fn with_ca_pem(self, pem: impl Into<Vec<u8>>) -> Tls {
+        Tls { ca: Some(pem.into()), ..self }
+    }
+
+    /// The same as [`Tls::with_identity_files`], for PEM in memory. It is checked when the client connects.
+    pub fn with_identity_pem(self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Tls {
+        Tls { identity: Some(Identity::from_pem(certificate, key)), ..self }
+    }
+
     pub(crate) fn config(&self) -> ClientTlsConfig {
         let config = match &self.ca {
             Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)),

@@ -5,7 +5,6 @@ use crate::directory::{Directory, LoadError, provider};
 use crate::pem;
 use crate::tls::Stream;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use std::io;
@@ -65,8 +64,7 @@ pub fn provider_for_foreign_servers() -> Arc<CryptoProvider> {
 pub fn read_authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, LoadError> {
     let failed = |problem: String| LoadError { path: path.to_owned(), problem };
     let pem = pem::read(path).map_err(|error| failed(error.to_string()))?;
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    let mut certificates = read.map_err(|error| failed(error.to_string()))?;
+    let mut certificates = pem::certificates(&pem).map_err(|problem| failed(problem.to_owned()))?;
     certificates.retain(|certificate| RootCertStore::empty().add(certificate.clone()).is_ok());
     match certificates.is_empty() {
         true => Err(failed("expected certificates in PEM".to_owned())),

@@ -37,14 +37,14 @@ pub struct LoadError {
     pub problem: String,
 }
 
-/// The bytes of a directory's files.
+/// The PEM in a directory's files.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Directory {
     path: PathBuf,
-    certificate: Vec<u8>,
-    key: Vec<u8>,
+    certificate: String,
+    key: String,
     /// `None`: there is no such file.
-    ca: Option<Vec<u8>>,
+    ca: Option<String>,
 }
 
 impl Directory {
@@ -124,8 +124,8 @@ impl Directory {
 
     /// When each file stops working: the chain with its first certificate that expires, the authorities with the last.
     pub(crate) fn expiries(&self) -> Vec<(PathBuf, i64)> {
-        let times = |pem: &[u8]| {
-            let certificates = CertificateDer::pem_slice_iter(pem).flatten();
+        let times = |pem: &str| {
+            let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();
             Vec::from_iter(certificates.filter_map(|der| Some(Certificate::parse(&der)?.expires_at_ms)))
         };
         let own = times(&self.certificate).into_iter().min().map(|at| (self.path.join(CERTIFICATE_FILE), at));
@@ -163,16 +163,12 @@ impl Directory {
         Ok(Arc::new(roots))
     }
 
-    fn certificates(&self, name: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, LoadError> {
-        let all: Option<Vec<_>> = CertificateDer::pem_slice_iter(pem).map(Result::ok).collect();
-        let problem = "expected certificates in PEM, each from -----BEGIN CERTIFICATE----- to its END line";
-        all.filter(|all| !all.is_empty()).ok_or_else(|| self.error(name, problem))
+    fn certificates(&self, name: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, LoadError> {
+        pem::certificates(pem).map_err(|problem| self.error(name, problem))
     }
 
     pub(crate) fn key(&self) -> Result<PrivateKeyDer<'static>, LoadError> {
-        // The parser's own error may quote the file.
-        PrivateKeyDer::from_pem_slice(&self.key)
-            .map_err(|_| self.error(KEY_FILE, "expected a private key in PEM, without a passphrase"))
+        pem::key(&self.key).map_err(|problem| self.error(KEY_FILE, problem))
     }
 
     pub(crate) fn key_error(&self, error: &rustls::Error) -> LoadError {
@@ -187,7 +183,7 @@ impl Directory {
 /// The broker whose certificate a directory has; `None`: it has none, or that of a client.
 pub fn broker_in(dir: &Path) -> Option<BrokerName> {
     let pem = pem::read(&dir.join(CERTIFICATE_FILE)).ok()?;
-    Certificate::parse(&CertificateDer::from_pem_slice(&pem).ok()?)?.broker()
+    Certificate::parse(&CertificateDer::from_pem_slice(pem.as_bytes()).ok()?)?.broker()
 }
 
 /// The cryptography of a broker's ports, and of its connections to peers.

@@ -18,6 +18,7 @@ pub use certificate::{BrokerName, Certificate};
 pub use connector::{Connector, provider_for_foreign_servers, read_authorities};
 pub use directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, LoadError, broker_in, provider};
 pub use issuer::{Holder, IssueError, Issuer, KeyPair};
+pub use pem::{read_certificates_pem, read_key_pem};
 pub use tls::{
     Accepted, Expiry, Options, Port, Stream, Tls, adopt, begins_like_tls, certificate_of, socket_of,
 };

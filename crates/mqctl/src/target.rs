@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::Context;
 use mq_client::{Credentials, Options, Tls};
-use mq_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE};
+use mq_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, read_certificates_pem, read_key_pem};
 
 use crate::{
     cli::Globals,
@@ -128,9 +128,13 @@ pub(crate) fn tls(
     else {
         return Ok(None);
     };
-    let mut tls = ca.iter().try_fold(Tls::default(), Tls::with_ca_file)?;
+    let mut tls = Tls::default();
+    if let Some(ca) = ca {
+        tls = tls.with_ca_pem(read_certificates_pem(&ca)?);
+    }
     if let Some(dir) = cert_dir {
-        tls = tls.with_identity_files(dir.join(CERTIFICATE_FILE), dir.join(KEY_FILE))?;
+        let certificate = read_certificates_pem(&dir.join(CERTIFICATE_FILE))?;
+        tls = tls.with_identity_pem(certificate, read_key_pem(&dir.join(KEY_FILE))?);
     }
     Ok(Some(tls))
 }

@@ -18,7 +18,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use mq_tls::{BrokerName, CA_FILE, Holder, Issuer, KeyPair};
+use mq_tls::{BrokerName, CA_FILE, Holder, Issuer, KeyPair, read_certificates_pem, read_key_pem};
 
 use super::user::random_password;
 use crate::{
@@ -151,7 +151,7 @@ fn check_names(brokers: &[(u32, &str)], args: &GenerateCerts) -> anyhow::Result<
 fn issuer(dir: &Path, lines: &mut Vec<String>) -> anyhow::Result<Issuer> {
     let (certificate, key) = (dir.join(CA_FILE), dir.join(CA_KEY_FILE));
     if certificate.exists() || key.exists() {
-        let own = KeyPair { certificate: read_text(&certificate)?, key: read_text(&key)? };
+        let own = KeyPair { certificate: read_certificates_pem(&certificate)?, key: read_key_pem(&key)? };
         return Issuer::load(own).with_context(|| format!("the CA in {} cannot be used", dir.display()));
     }
     let issuer = Issuer::generate()?;
@@ -171,7 +171,13 @@ fn cluster_name(dir: &Path) -> anyhow::Result<String> {
     if !path.exists() {
         write_new(&path, &format!("{:016x}\n", rand::random::<u64>()), READABLE)?;
     }
-    Ok(read_text(&path)?.trim().to_owned())
+    let name = read_text(&path)?.trim().to_owned();
+    ensure!(
+        !name.is_empty() && !name.contains(char::is_whitespace),
+        "{} must have one word: the CLUSTER in the URI urn:mq:CLUSTER:broker:ID of the brokers' certificates",
+        path.display()
+    );
+    Ok(name)
 }
 
 fn write_new(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {

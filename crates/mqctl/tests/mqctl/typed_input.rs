@@ -1,6 +1,8 @@
 //! What people type: units, times in headers, mistyped names, and the words of other tools. And what they are shown of
 //! other clients' text.
 
+use std::fs;
+
 use mq_client::v1::{Header, Record};
 use mqctl::{
     output::printable_with_colours, queue_headers::normalize, record_format::printable_record,
@@ -140,6 +142,21 @@ async fn a_line_feed_in_a_message_begins_no_line() {
     let ran = running.finish().await;
     let (code, _, said) = outcome(&ran);
     assert!(code != 0 && said.contains(r"a\nforged") && !said.contains("\nforged"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_files_of_a_ca_are_read_as_they_were_saved_or_refused_by_name() {
+    let mqctl = Mqctl { endpoint: "never-called:1".to_owned() };
+    let dir = tempfile::tempdir().unwrap();
+    let generate = format!("generate certs {} --brokers mq1", dir.path().display());
+    mqctl.ok(&generate).await;
+    for name in ["ca.crt", "ca.key"] {
+        let path = dir.path().join(name);
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace('\n', "\r\n\r\n  ")).unwrap();
+    }
+    mqctl.ok(&generate).await;
+    fs::write(dir.path().join("cluster.name"), "").unwrap();
+    assert!(mqctl.fails(1, &generate).await.contains("cluster.name must have one word"));
 }
 
 #[test]
