@@ -95,6 +95,11 @@ impl fmt::Debug for Password {
 }
 
 impl Hash {
+    /// The hash of any bytes.
+    pub fn of(self, bytes: &[u8]) -> Vec<u8> {
+        digest::digest(self.algorithm().digest_algorithm(), bytes).as_ref().to_vec()
+    }
+
     pub(crate) fn keys(self, password: &PasswordKeys) -> &ScramKeys {
         match self {
             Hash::Sha256 => &password.sha256,

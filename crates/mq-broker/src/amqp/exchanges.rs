@@ -4,8 +4,16 @@ use super::arguments::{canonical, check_same_argument};
 use super::routing::{self, ALTERNATE_EXCHANGE, DELAYED, DELAYED_TYPE, KINDS, MATCH_MODES};
 use super::{Destination, ExchangeDeclaration, Refusal, VirtualHost, stored};
 use mq_amqp_wire::{Table, Value};
+use mq_auth::Hash;
 use mq_engine::access::Operation::{Create, Delete, Describe, Read, Write};
-use mq_engine::controller::{Binding, Exchange, QueueAction};
+use mq_engine::controller::{Binding, Exchange, Feature, QueueAction};
+use mq_types::Level;
+
+/// Arguments of a binding that its exchange never reads only tell it from other bindings. Beyond this size, in bytes,
+/// their hash is stored instead.
+const UNREAD_ARGUMENTS_BYTES_MAX: usize = 256;
+/// An older broker would look for the arguments themselves when it removes the binding.
+const HASHED_ARGUMENTS: Feature = Feature { name: "hashed arguments of bindings", level: Level::THIRD };
 
 impl VirtualHost {
     /// Declares an exchange, or with `None` only checks that it exists.
@@ -116,12 +124,12 @@ impl VirtualHost {
         refuse_default(source)?;
         self.authorize(Write, kind, destination)?;
         self.authorize(Read, "exchange", source)?;
-        match self.check_ends(source, to, is_bound.then_some(arguments)).await {
+        let reads_arguments = match self.check_ends(source, to, is_bound.then_some(arguments)).await {
             Err(refusal) if refusal.code == 404 && !is_bound => return Ok(()),
             checked => checked?,
-        }
+        };
         let (source, key, destination) = (source.to_owned(), key.to_owned(), destination.to_owned());
-        let binding = Binding {
+        let mut binding = Binding {
             source,
             key,
             destination,
@@ -135,20 +143,27 @@ impl VirtualHost {
             .hosts
             .get(&self.name)
             .map(|host| host.bindings(&binding.source, Some(&binding.key)));
-        if is_bound && known.is_some_and(|known| known.contains(&binding)) {
+        let is_known = |binding: &Binding| known.is_some_and(|known| known.binary_search(binding).is_ok());
+        let is_unread = !reads_arguments && binding.arguments.len() > UNREAD_ARGUMENTS_BYTES_MAX;
+        // A binding from before the level was raised has kept its arguments.
+        if is_unread && image.has(HASHED_ARGUMENTS) && !is_known(&binding) {
+            let hash = Value::Bytes(Hash::Sha256.of(&binding.arguments).into());
+            binding.arguments = Table::from_iter([("mq-sha256", hash)]).to_bytes();
+        }
+        if is_bound && is_known(&binding) {
             return Ok(());
         }
         let action = if is_bound { QueueAction::Bind(binding) } else { QueueAction::Unbind(binding) };
         Ok(self.session.change_queues(&self.name, "", action).await?)
     }
 
-    /// `arguments`: those of a new binding.
+    /// Returns whether the source routes by the arguments of its bindings. `arguments`: those of a new binding.
     async fn check_ends(
         &self,
         source: &str,
         to: Destination<'_>,
         arguments: Option<&Table>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<bool, Refusal> {
         let source = self.existing_exchange(source).await?;
         match to {
             Destination::Queue(name) => self.check_bindable(name).await?,
@@ -164,7 +179,7 @@ impl VirtualHost {
                 MATCH_MODES.join(", ")
             )));
         }
-        Ok(())
+        Ok(routes_by_headers)
     }
 
     fn exchange(&self, name: &str) -> Option<Exchange> {
