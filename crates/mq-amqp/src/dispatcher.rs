@@ -77,6 +77,7 @@ impl Dispatcher {
     ) -> Result<Infallible, Ending> {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.client.broker.wait_for_earlier_use(Meter::Requests).await;
         self.client.broker.wait_for_quota(Meter::BytesIn).await;
         loop {
             self.received_at = Instant::now();
@@ -113,6 +114,7 @@ impl Dispatcher {
     pub(crate) async fn close(mut self) {
         self.acks.send();
         self.arrivals = Arrivals::default();
+        self.client.broker.charge(Meter::Requests, self.used.0);
         self.client.broker.charge(Meter::BytesIn, self.used.1);
         let client = &self.client;
         // Other consumers get the records at once, however long the confirms take.

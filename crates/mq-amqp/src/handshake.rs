@@ -67,7 +67,7 @@ pub(crate) async fn shake_hands(
         ACCESS_REFUSED
             .ends(format_args!("Login was refused using authentication mechanism {mechanism}. {why}"))
     })?;
-    connection.admit();
+    connection.admit(&broker).map_err(|error| NOT_ALLOWED.ends(error))?;
     broker.wait_for_quota(Meter::Connections).await;
     broker.charge(Meter::Connections, 1);
 

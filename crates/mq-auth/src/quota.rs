@@ -115,6 +115,18 @@ impl Authority {
         .await;
     }
 
+    /// Waits until what the client's user has used so far is paid for. A new connection begins with this where a request is
+    /// carried out before its pause, or a client could skip each pause by reconnecting. Later use does not prolong the
+    /// wait, so busy connections of the user cannot keep a new one waiting for ever.
+    pub async fn wait_for_earlier_use(&self, session: &Session, meter: Meter) {
+        let (began, due) = (Instant::now(), self.charge(session, meter, 0));
+        while let pause = due.saturating_sub(began.elapsed()).min(self.charge(session, meter, 0))
+            && !pause.is_zero()
+        {
+            tokio::time::sleep(pause.min(SLEEP_MAX)).await;
+        }
+    }
+
     /// `None`: there is no limit.
     fn rate(&self, session: &Session, meter: Meter) -> Option<f64> {
         let user = &session.login()?.user;

@@ -63,11 +63,11 @@ impl Login {
 
     /// The broker as this client may call it for one request. As in Kafka, the request may outlast the client's token.
     pub(crate) fn admit(&self, api: &str) -> Result<BrokerSession, Fault> {
-        if let Err(error) = self.broker.authority().admit_call(self.broker.session(), api) {
+        let admitted = self.broker.authority().admit_call(self.broker.session(), api);
+        if let Err(error) = admitted.and_then(|()| self.connection.admit(&self.broker)) {
             self.broker.count_rejection(&error);
             return Err(Fault::NotLoggedIn(error.to_string()));
         }
-        self.connection.admit();
         Ok(self.broker.clone().logged_in(self.broker.session().for_admitted_request()))
     }
 
@@ -164,7 +164,9 @@ impl Login {
         self.broker.wait_for_quota(Meter::Connections).await;
         self.broker.charge(Meter::Connections, 1);
         if self.broker.session().logged_in_user().is_some() {
-            self.connection.admit();
+            // Clients do not repeat a login that has failed. The first request meets the refusal, and ends the connection.
+            _ = self.connection.admit(&self.broker);
         }
+        self.broker.wait_for_earlier_use(Meter::Requests).await;
     }
 }

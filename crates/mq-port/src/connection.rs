@@ -1,6 +1,7 @@
 //! A client's connection: its shares of the memory budgets, and how long its responses have waited.
 
-use mq_broker::Session;
+use mq_broker::api::Error;
+use mq_broker::{BrokerSession, CountedConnection, Session};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,6 +39,8 @@ pub struct Connection {
     pub close: CancellationToken,
     /// Whether a call has got past the login.
     is_admitted: AtomicBool,
+    /// `None`: the connection does not count among those of the ports.
+    pub(crate) counted: Option<Mutex<CountedConnection>>,
     /// Calls that were rejected since the last one that was accepted.
     rejected_calls: AtomicU64,
     /// Responses that take memory now, the oldest first.
@@ -77,6 +80,7 @@ impl Connection {
             reserved_partitions: Arc::new(Semaphore::new(RESERVED_PARTITIONS_COUNT)),
             close: CancellationToken::new(),
             is_admitted: AtomicBool::new(false),
+            counted: None,
             rejected_calls: AtomicU64::new(0),
             responses: Mutex::default(),
             responses_begun: AtomicU64::new(0),
@@ -114,9 +118,17 @@ impl Connection {
         LongPoll(self)
     }
 
-    /// Notes that a call has got past the login.
-    pub fn admit(&self) {
+    /// Notes that a call of this client has got past the login. The connection takes of the share of its first user.
+    ///
+    /// # Errors
+    /// The user has its share of the broker's connections. This one stays a stranger.
+    pub fn admit(&self, client: &BrokerSession) -> Result<(), Error> {
+        if let Some(counted) = self.counted.as_ref().filter(|_| !self.is_admitted()) {
+            let user = client.authority().user_with_share(client.session());
+            counted.lock().unwrap_or_else(PoisonError::into_inner).charge(user)?;
+        }
         self.is_admitted.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Whether a call has got past the login.

@@ -112,7 +112,11 @@ impl Pool {
         };
         let (response_share_bytes, request_share_bytes) =
             (self.response_budget.share_bytes(), self.request_budget.share_bytes());
-        let connection = Arc::new(Connection::new(session, response_share_bytes, request_share_bytes));
+        let mut connection = Connection::new(session, response_share_bytes, request_share_bytes);
+        if !connection.session.is_local() {
+            connection.counted = Some(Mutex::new(self.broker.connections().open(self.open_max_count)));
+        }
+        let connection = Arc::new(connection);
         self.response_budget.add(&connection);
         let mut newcomers = self.newcomers.lock().unwrap_or_else(PoisonError::into_inner);
         if newcomers.len() >= 2 * (self.open_max_count + LOCAL_CONNECTIONS_MAX_COUNT) {

@@ -18,6 +18,7 @@ mod publishing;
 mod replies;
 mod rules;
 mod running;
+mod shares;
 mod transactions;
 mod user_ids;
 

@@ -40,3 +40,17 @@ async fn a_client_that_waits_goes_on_when_its_quota_is_lifted() {
     fixture.authority.set_access(&lifted.unwrap().into());
     tokio::time::timeout(Duration::from_secs(60), waiting).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_new_connection_waits_for_earlier_use_and_not_for_later() {
+    let mut fixture = Fixture::new().await;
+    set(&mut fixture, "alice", Some(1_000));
+    let alice = fixture.log_in("alice").await;
+    let began = std::time::Instant::now();
+    fixture.authority.charge(&alice, Meter::BytesIn, 1_300);
+    let waiting = fixture.authority.wait_for_earlier_use(&alice, Meter::BytesIn);
+    let later = async { fixture.authority.charge(&alice, Meter::BytesIn, 1 << 40) };
+    let both = async { tokio::join!(biased; waiting, later) };
+    tokio::time::timeout(Duration::from_secs(60), both).await.unwrap();
+    assert!(began.elapsed() >= Duration::from_millis(299), "{:?}", began.elapsed());
+}

@@ -38,6 +38,11 @@ impl BrokerSession {
         self.authority().wait_for_quota(self.session(), meter).await;
     }
 
+    /// See [`Authority::wait_for_earlier_use`].
+    pub async fn wait_for_earlier_use(&self, meter: Meter) {
+        self.authority().wait_for_earlier_use(self.session(), meter).await;
+    }
+
     /// The cluster's mode. [`Authority::mode`] is the one in force on this broker.
     pub fn cluster_mode(&self) -> Mode {
         self.inner.images.current().access.mode()

@@ -81,7 +81,7 @@ async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
     let admitted = broker.authority().admit_call(&session, request.uri().path());
     let broker = broker.logged_in(session);
     admitted.map_err(|error| rejection_status(&broker, &error))?;
-    connection_of(request).admit();
+    connection_of(request).admit(&broker).map_err(|error| rejection_status(&broker, &error))?;
     if request.uri().path().ends_with("/Produce") {
         broker.wait_for_quota(Meter::BytesIn).await;
     }

@@ -6,7 +6,9 @@ use crate::running::{Running, start};
 use crate::transactions::init_request;
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use bytes::Bytes;
-use mq_broker::access::{Change, CreateUser, Mode, Operation, Resource, ResourceType, Rule, Rules};
+use mq_broker::access::{
+    Change, CreateUser, Mode, Operation, Quota, Resource, ResourceType, Rule, Rules, SetQuota,
+};
 use mq_kafka_wire::alter_client_quotas::{self as quotas, EntityData, EntryData, OpData};
 use mq_kafka_wire::alter_user_scram_credentials::{self as credentials, ScramCredentialUpsertion};
 use mq_kafka_wire::consumer_protocol::Subscription;
@@ -19,6 +21,7 @@ use mq_kafka_wire::{
     sasl_handshake, write_bare,
 };
 use ring::{digest, hmac, pbkdf2};
+use std::time::{Duration, Instant};
 
 const PASSWORD: &str = "correct horse";
 // Kafka's numbers of operations.
@@ -230,6 +233,20 @@ async fn a_user_over_its_quota_is_told_to_pause_and_gets_no_records() {
         ErrorCode::NOT_ENOUGH_REPLICAS,
         "a new connection is no way around the quota"
     );
+}
+
+#[tokio::test]
+async fn a_new_connection_for_each_request_skips_no_pause() {
+    let (running, _admin, ada) = start_secured().await;
+    let quota = Some(Quota { requests_per_second: 1, ..Quota::default() });
+    let change = Change::SetQuota(SetQuota { user: "ada".to_owned(), quota });
+    running.local().change_access(change, false).await.expect("the quota is valid");
+    let (began, mut client) = (Instant::now(), ada);
+    for _ in 0..3 {
+        client.call(&metadata::Request::default()).await;
+        client = log_in(&running, 1, "ada", PASSWORD).await.expect("the password is right");
+    }
+    assert!(began.elapsed() > Duration::from_millis(1_900), "{:?}", began.elapsed());
 }
 
 #[tokio::test]
