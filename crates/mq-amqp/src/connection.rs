@@ -80,7 +80,7 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
                 pool: Arc::clone(pool),
                 connection: Arc::clone(connection),
                 budget: CallBudget::new(Arc::clone(&pool.response_budget), Arc::clone(connection)),
-                memory: server.budgets.open_accounts(),
+                memory: server.budgets.open_accounts(broker.authority().user_with_share(broker.session())),
                 broker: host.session().clone(),
                 host,
                 terms,

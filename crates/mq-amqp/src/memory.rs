@@ -12,6 +12,7 @@
 
 use crate::refusal::{PRECONDITION_FAILED, RESOURCE_ERROR};
 use mq_amqp_wire::{Method, Table, Value};
+use mq_broker::Broker;
 use mq_broker::amqp::Refusal;
 use mq_port::{Account, Pool, Shortage, StateBudget, StateLimits, StatePermit};
 use std::time::Duration;
@@ -72,12 +73,25 @@ impl Budgets {
         }
     }
 
-    pub(crate) fn open_accounts(&self) -> Memory {
+    /// Lets the broker's health check warn of these budgets.
+    pub(crate) fn show_in_health(&self, broker: &Broker) {
+        for (budget, what, advice) in [
+            (&self.objects, "AMQP's channels and consumers", "close those that are not needed"),
+            (&self.in_flight, "AMQP's unconfirmed and unacknowledged messages", "give consumers a prefetch"),
+            (&self.transactions, "AMQP's uncommitted messages", "commit more often"),
+        ] {
+            let budget = budget.clone();
+            broker.watch_limit(move |subject| budget.warning(subject, what, advice));
+        }
+    }
+
+    /// `user`: that of the connection, if it has a share.
+    pub(crate) fn open_accounts(&self, user: Option<&str>) -> Memory {
         Memory {
-            objects: self.objects.open_account(),
-            unconfirmed: self.in_flight.open_account(),
-            unacknowledged: self.in_flight.open_account(),
-            uncommitted: self.transactions.open_account(),
+            objects: self.objects.open_account(user),
+            unconfirmed: self.in_flight.open_account(user),
+            unacknowledged: self.in_flight.open_account(user),
+            uncommitted: self.transactions.open_account(user),
             turn: Mutex::new(()),
         }
     }
@@ -147,7 +161,7 @@ impl Memory {
         self.uncommitted.take(size_bytes).map_err(|shortage| {
             let (code, advice) = match shortage {
                 Shortage::Share(_) => (PRECONDITION_FAILED, "commit more often"),
-                Shortage::Budget(_) => (RESOURCE_ERROR, "try again later"),
+                Shortage::Budget(_) | Shortage::User(_) => (RESOURCE_ERROR, "try again later"),
             };
             code.because(format_args!("the uncommitted messages {shortage}; {advice}"))
         })

@@ -39,6 +39,7 @@ impl Server {
     /// A front end for the broker of this pool.
     pub fn new(pool: Arc<Pool>, options: Options) -> Server {
         let budgets = Budgets::new(options.state_bytes_max);
+        budgets.show_in_health(&pool.broker);
         Server { pool, options, stopping: CancellationToken::new(), budgets }
     }
 

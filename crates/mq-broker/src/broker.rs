@@ -230,6 +230,7 @@ pub(crate) struct Inner {
     pub(crate) forwarding: Forwarding,
     pub(crate) coordinators: Coordinators,
     pub(crate) connections: crate::Connections,
+    pub(crate) watched_limits: crate::shared_limits::WatchedLimits,
     pub(crate) owners: crate::amqp::Owners,
     pub(crate) argument_cache: crate::amqp::ArgumentCache,
     pub(crate) mailboxes: crate::amqp::Mailboxes,

@@ -66,7 +66,7 @@ pub use metrics::Metrics;
 pub use mq_auth::{self as auth, Session};
 pub use mq_engine::fetch::Isolation;
 pub use mq_engine::partition::RESUMING_PRODUCERS;
-pub use mq_engine::{PartitionView, access, api, controller, groups, queues};
+pub use mq_engine::{PartitionView, access, api, controller, groups, queues, shares};
 pub use mq_log::ScrubOptions;
 pub use mq_peer::{BROKERS_MAX, RecoveryPlan};
 pub use mq_tls as tls;

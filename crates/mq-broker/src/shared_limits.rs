@@ -35,6 +35,9 @@ impl NearLimits {
     }
 }
 
+/// The limits that front ends keep, each as a function that returns its warning.
+pub(crate) type WatchedLimits = Mutex<Vec<Box<dyn Fn(&str) -> Option<Warning> + Send>>>;
+
 /// Counts the connections of clients, on all ports together.
 #[derive(Clone, Debug, Default)]
 pub struct Connections(Arc<Mutex<Counts>>);
@@ -61,6 +64,11 @@ impl Broker {
     /// The count of the clients' connections, which the ports keep.
     pub fn connections(&self) -> &Connections {
         &self.inner.connections
+    }
+
+    /// Adds a limit of a front end to the health check. `warning` gets the subject, and returns one while the limit is near.
+    pub fn watch_limit(&self, warning: impl Fn(&str) -> Option<Warning> + Send + 'static) {
+        lock(&self.inner.watched_limits).push(Box::new(warning));
     }
 }
 
@@ -133,13 +141,19 @@ impl Drop for CountedConnection {
     }
 }
 
-/// The limits that are near: this broker's connections, and those of the quorums that it leads.
+/// The limits that are near: this broker's connections, those of its front ends, and those of the quorums that it leads.
 pub(crate) fn findings(inner: &Inner) -> Vec<Finding> {
     let by_quorum = lock(&inner.views.near_limits.0).clone();
     let led =
         by_quorum.into_iter().filter(|(quorum, _)| inner.views.view(*quorum).is_some_and(|it| it.serving));
-    let connections = inner.connections.warning(broker_subject(inner.meta.broker_id));
-    let warnings = connections.into_iter().chain(led.flat_map(|(_, warnings)| warnings));
+    let broker = broker_subject(inner.meta.broker_id);
+    let watched = Vec::from_iter(lock(&inner.watched_limits).iter().filter_map(|warning| warning(&broker)));
+    let warnings = inner
+        .connections
+        .warning(broker)
+        .into_iter()
+        .chain(watched)
+        .chain(led.flat_map(|(_, warnings)| warnings));
     Vec::from_iter(warnings.map(|Warning { subject, message }| {
         Finding::new(Severity::Warning, FindingCode::SharedLimitNear, subject, message)
     }))

@@ -254,6 +254,7 @@ async fn assemble(
         forwarding: Forwarding::new(&limits),
         coordinators: Default::default(),
         connections: Default::default(),
+        watched_limits: Default::default(),
         queues: Default::default(),
         owners: Default::default(),
         argument_cache: Default::default(),

@@ -2,9 +2,10 @@
 //!
 //! Only its client can free such memory, so taking it never waits: the caller refuses, or tries again later. Each
 //! connection has an *account*. The first bytes of an account are reserved for it, so that a few greedy clients do not
-//! fail all modest ones.
+//! fail all modest ones. Beyond that, the accounts of a user have one [share](mq_broker::shares) together.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use mq_broker::shares::{Warning, is_near, room};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The sizes of a [`StateBudget`].
@@ -22,8 +23,15 @@ pub struct StateLimits {
 #[derive(Clone, Debug)]
 pub struct StateBudget {
     limits: StateLimits,
-    /// What the accounts have beyond their reserves.
-    used_bytes: Arc<AtomicUsize>,
+    usage: Arc<Mutex<Usage>>,
+}
+
+/// What the accounts have beyond their reserves.
+#[derive(Debug, Default)]
+struct Usage {
+    used_bytes: usize,
+    /// Of the users who have a share. No entry is 0.
+    by_user: BTreeMap<Arc<str>, usize>,
 }
 
 /// What one connection has of a [`StateBudget`].
@@ -33,6 +41,8 @@ pub struct Account(Arc<Balance>);
 #[derive(Debug)]
 struct Balance {
     budget: StateBudget,
+    /// `None`: the client has no share, and may use the whole budget.
+    user: Option<Arc<str>>,
     used_bytes: Mutex<usize>,
 }
 
@@ -52,6 +62,9 @@ pub enum Shortage {
     /// All accounts together have the whole budget.
     #[error("of all connections may have {0} bytes")]
     Budget(usize),
+    /// The accounts of the user have so much, and the rest is kept for other users.
+    #[error("of this user have {0} bytes, and the rest is kept for others")]
+    User(usize),
 }
 
 impl StateBudget {
@@ -59,12 +72,56 @@ impl StateBudget {
     pub fn new(limits: StateLimits) -> StateBudget {
         let StateLimits { share_bytes, reserved_bytes, .. } = limits;
         assert!(reserved_bytes <= share_bytes, "a reserve of {reserved_bytes} in a share of {share_bytes}");
-        StateBudget { limits, used_bytes: Arc::default() }
+        StateBudget { limits, usage: Arc::default() }
     }
 
-    /// An account for a new connection.
-    pub fn open_account(&self) -> Account {
-        Account(Arc::new(Balance { budget: self.clone(), used_bytes: Mutex::new(0) }))
+    /// An account for a new connection, whose user may have a share.
+    pub fn open_account(&self, user: Option<&str>) -> Account {
+        Account(Arc::new(Balance {
+            budget: self.clone(),
+            user: user.map(Arc::from),
+            used_bytes: Mutex::new(0),
+        }))
+    }
+
+    /// A warning if the budget is nearly used up. `what` names that which it counts.
+    pub fn warning(&self, subject: &str, what: &str, advice: &str) -> Option<Warning> {
+        let (usage, bytes_max) = (self.usage(), self.limits.bytes_max);
+        is_near(usage.used_bytes, bytes_max).then(|| {
+            let text = format!("{what} take {} of {bytes_max} bytes", usage.used_bytes);
+            Warning::new(subject, &text, usage.by_user.iter().map(|(user, held)| (&**user, *held)), advice)
+        })
+    }
+
+    fn add(&self, user: Option<&Arc<str>>, size_bytes: usize) -> Result<(), Shortage> {
+        let (mut usage, bytes_max) = (self.usage(), self.limits.bytes_max);
+        let free_bytes = bytes_max - usage.used_bytes;
+        if size_bytes > free_bytes {
+            return Err(Shortage::Budget(bytes_max));
+        }
+        if let Some(user) = user {
+            let held_bytes = usage.by_user.get(user).copied().unwrap_or(0);
+            if size_bytes > room(held_bytes, free_bytes) {
+                return Err(Shortage::User(held_bytes));
+            }
+            usage.by_user.insert(Arc::clone(user), held_bytes + size_bytes);
+        }
+        usage.used_bytes += size_bytes;
+        Ok(())
+    }
+
+    fn remove(&self, user: Option<&Arc<str>>, size_bytes: usize) {
+        let mut usage = self.usage();
+        usage.used_bytes -= size_bytes;
+        let Some(user) = user else { return };
+        match usage.by_user.get_mut(user) {
+            Some(held_bytes) if *held_bytes > size_bytes => *held_bytes -= size_bytes,
+            _ => _ = usage.by_user.remove(user),
+        }
+    }
+
+    fn usage(&self) -> MutexGuard<'_, Usage> {
+        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What an account that has so many bytes takes of the budget.
@@ -80,7 +137,7 @@ impl Account {
     /// So many are not free.
     pub fn take(&self, size_bytes: usize) -> Result<StatePermit, Shortage> {
         let budget = &self.0.budget;
-        let StateLimits { bytes_max, share_bytes, .. } = budget.limits;
+        let share_bytes = budget.limits.share_bytes;
         let mut used_bytes = self.lock();
         let after_bytes = used_bytes.saturating_add(size_bytes);
         if after_bytes > share_bytes {
@@ -88,9 +145,7 @@ impl Account {
         }
         let more_bytes = budget.beyond_reserve(after_bytes) - budget.beyond_reserve(*used_bytes);
         if more_bytes > 0 {
-            let add = |of_all: usize| Some(of_all + more_bytes).filter(|sum| *sum <= bytes_max);
-            let added = budget.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
-            added.map_err(|_| Shortage::Budget(bytes_max))?;
+            budget.add(self.0.user.as_ref(), more_bytes)?;
         }
         *used_bytes = after_bytes;
         Ok(StatePermit { account: self.clone(), size_bytes })
@@ -114,7 +169,7 @@ impl Account {
         let after_bytes = used_bytes.checked_sub(size_bytes).expect("no more comes back than was taken");
         let freed_bytes = budget.beyond_reserve(*used_bytes) - budget.beyond_reserve(after_bytes);
         if freed_bytes > 0 {
-            budget.used_bytes.fetch_sub(freed_bytes, Ordering::Relaxed);
+            budget.remove(self.0.user.as_ref(), freed_bytes);
         }
         *used_bytes = after_bytes;
     }
@@ -162,7 +217,7 @@ mod tests {
     #[test]
     fn an_account_has_at_most_its_share_and_at_least_its_reserve() {
         let budget = budget();
-        let [greedy, second, modest] = [(); 3].map(|()| budget.open_account());
+        let [greedy, second, modest] = [(); 3].map(|()| budget.open_account(None));
         let mut share = greedy.take(70).unwrap();
         assert_eq!(greedy.take(1).unwrap_err(), Shortage::Share(70));
         assert_eq!(second.take(51).unwrap_err(), Shortage::Budget(100));
@@ -175,13 +230,27 @@ mod tests {
         assert_eq!(modest.take(4).unwrap_err(), Shortage::Budget(100));
         assert!(modest.take(3).is_ok());
         drop((share, rest, reserve));
-        assert_eq!(budget.used_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(budget.usage().used_bytes, 0);
         assert_eq!(*greedy.lock(), 0);
     }
 
     #[test]
+    fn the_accounts_of_one_user_leave_room_for_the_next_user() {
+        let budget = budget();
+        let [first, second, of_bob] = ["eve", "eve", "bob"].map(|user| budget.open_account(Some(user)));
+        let mut permits = vec![first.take(70).unwrap()];
+        assert_eq!(budget.warning("", "they", "wait"), None);
+        permits.push(second.take(40).unwrap());
+        assert_eq!(second.take(1).unwrap_err(), Shortage::User(90));
+        assert!(budget.warning("", "they", "wait").unwrap().message.contains("\"eve\", with 90"));
+        permits.push(of_bob.take(19).unwrap());
+        drop(permits);
+        assert!(budget.usage().by_user.is_empty());
+    }
+
+    #[test]
     fn of_too_many_things_some_are_taken() {
-        let account = budget().open_account();
+        let account = budget().open_account(None);
         let permits = Vec::from_iter(std::iter::from_fn(|| account.take_up_to(100, 7).ok()));
         assert_eq!(Vec::from_iter(permits.iter().map(StatePermit::size_bytes)), [49, 14, 7]);
     }
