@@ -88,7 +88,7 @@ impl Limit {
     fn advice(self) -> &'static str {
         match self {
             Limit::Partitions => "purge topics, also from the trash, or raise limits.cluster_partitions_max",
-            Limit::TopologyBytes => "delete unused exchanges and queues, and their bindings go with them",
+            Limit::TopologyBytes => "delete unused queues and exchanges",
             Limit::GroupConfigs => "delete the configs of unused groups",
             Limit::QueuesOf(_) => "delete unused queues with `mqctl queue delete`",
         }
@@ -209,7 +209,14 @@ impl Image {
         let near = limits.filter(|limit| is_near(limit.used(self), limit.max(options)));
         Vec::from_iter(near.map(|limit| {
             let usage = format!("{} of {} {} are in use", limit.used(self), limit.max(options), limit.unit());
-            Warning::new(limit.subject(self), &usage, limit.by_user(self), limit.advice())
+            let largest = (limit == Limit::TopologyBytes).then(|| self.topology.largest()).flatten();
+            let largest = largest.map(|largest| format!("; the largest is {largest}")).unwrap_or_default();
+            Warning::new(
+                limit.subject(self),
+                &usage,
+                limit.by_user(self),
+                &format!("{}{largest}", limit.advice()),
+            )
         }))
     }
 

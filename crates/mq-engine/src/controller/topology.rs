@@ -145,6 +145,24 @@ impl Topology {
     pub fn queue(&self, host: &str, name: &str) -> Option<&DeclaredQueue> {
         self.hosts.get(host)?.queues.get(name)
     }
+
+    /// Names the queue or exchange that is largest with the bindings that lead to it. No call lists the topology, so an
+    /// operator could not find out what to delete.
+    pub(super) fn largest(&self) -> Option<String> {
+        let mut sizes = BTreeMap::<_, usize>::new();
+        for (host_name, host) in &self.hosts {
+            let exchanges = host.exchanges.iter().map(|(name, it)| ("exchange", name, it.encoded_len()));
+            let queues = host.queues.iter().map(|(name, it)| ("queue", name, it.encoded_len()));
+            let bindings = host.bindings.iter().map(|it| {
+                (if it.is_to_exchange { "exchange" } else { "queue" }, &it.destination, it.encoded_len())
+            });
+            for (kind, name, size_bytes) in exchanges.chain(queues).chain(bindings) {
+                *sizes.entry((host_name, kind, name)).or_default() += size_bytes;
+            }
+        }
+        let ((host, kind, name), size_bytes) = sizes.into_iter().max_by_key(|(_, size_bytes)| *size_bytes)?;
+        Some(format!("{kind} {name:?} in vhost {host:?}, with {size_bytes}"))
+    }
 }
 
 impl Host {

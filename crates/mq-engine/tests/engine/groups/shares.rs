@@ -86,6 +86,20 @@ fn assignments_do_not_take_what_is_kept_for_others() {
 }
 
 #[test]
+fn one_user_gets_nine_tenths_of_the_transactional_ids() {
+    let mut groups = Groups::single();
+    groups.user = "eve";
+    for at in 0..7_373 {
+        groups.ask(new_id(&at.to_string()));
+    }
+    groups.pass(2_000);
+    assert!(groups.warnings()[0].starts_with("7373 of 8192 transactional ids"), "{:?}", groups.warnings());
+    assert_eq!(groups.refusal(new_id("another")), ErrorReason::Overloaded);
+    groups.user = "bob";
+    groups.ok(new_id("another"));
+}
+
+#[test]
 fn below_the_third_level_nobody_is_charged() {
     let mut groups = small(Level::SECOND, 1 << 20);
     let (_, refusal) = groups.fill("eve", new_group);
