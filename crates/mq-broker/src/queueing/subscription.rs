@@ -14,7 +14,7 @@ use crate::BrokerSession;
 use crate::api::Error;
 use crate::broker::NO_LEADER;
 use feed::Feed;
-use futures::future::{OptionFuture, join_all};
+use futures::future::join_all;
 use mq_engine::queues::{Ack, ConsumerId, Delivery, Prefetch, Role, Token, Verdict};
 use mq_types::batch::Record;
 use std::collections::{BTreeMap, VecDeque};
@@ -346,19 +346,14 @@ impl Shared {
 
     /// Waits until `take` finds something in the state.
     async fn wait_for<T>(&self, mut take: impl FnMut(&mut State) -> Option<T>) -> T {
-        let shared_credit = lock(&self.state).shared_credit.clone();
         loop {
             // Made before the state is looked at, so that no change is missed.
             let changed = self.changed.notified();
-            let freed = OptionFuture::from(shared_credit.as_ref().map(SharedCredit::freed));
+
             if let Some(found) = take(&mut lock(&self.state)) {
                 return found;
             }
-            tokio::select! {
-                biased;
-                () = changed => {}
-                Some(()) = freed => {}
-            }
+            changed.await;
         }
     }
 

@@ -130,30 +130,51 @@ impl Feed {
 
     /// Pulls once. Returns whether the partition has more records, if the pull has told that.
     async fn step(&self, shared: &Shared, has_more: bool) -> Result<Option<bool>, Error> {
-        let demand = shared.wait_for(|state| {
-            let has_room = state.role != Role::Holder
-                && state.pulled.is_empty()
-                && state.taking_count < TAKING_MAX_COUNT
-                && self.returning_count.load(Ordering::Relaxed) == 0;
-            if !has_room {
-                return None;
+        let demand = async {
+            loop {
+                let shared_credit =
+                    shared.wait_for(|state| self.has_room(state).then(|| state.shared_credit.clone())).await;
+                let _wakeup = match &shared_credit {
+                    Some(credit) => credit.until_room().await,
+                    None => None,
+                };
+                if let Some(demanded) = self.demand(shared, has_more) {
+                    return demanded;
+                }
             }
-            let is_alone = state.feeds.len() == 1 && state.shared_records_max().is_none();
-            // Credit that waits at an empty partition would be missing at the others, so there the pull only asks.
-            let asks_first = !is_alone && !has_more;
-            let credit =
-                if asks_first { state.has_credit().then_some(Credit::NONE)? } else { state.reserve()? };
-            state.taking_count += usize::from(!asks_first);
-            let wait_ms = if is_alone || asks_first { PULL_WAIT_MS_MAX } else { 0 };
-            let pull = Pull { prefetch: Some(state.prefetch()), ..credit.pull(wait_ms, shared.lock_ms) };
-            Some((pull, (!asks_first).then(|| Reserved { shared, credit })))
-        });
+        };
         let (pull, _reserved) = tokio::select! {
             biased;
             demanded = demand => demanded,
             () = self.until_lease_is_due(shared) => return Box::pin(self.renew_lease(shared)).await,
         };
         Ok(Some(self.pull(shared, &pull, true).await?.has_more))
+    }
+
+    /// Whether the consumer could take records of this partition, if its shared limit allows.
+    fn has_room(&self, state: &State) -> bool {
+        state.role != Role::Holder
+            && state.pulled.is_empty()
+            && state.taking_count < TAKING_MAX_COUNT
+            && self.returning_count.load(Ordering::Relaxed) == 0
+            && state.credit.less(state.used) != Credit::NONE
+    }
+
+    /// The next pull, with the credit that is set aside for it; `None`: another feed has taken the room.
+    fn demand<'a>(&self, shared: &'a Shared, has_more: bool) -> Option<(Pull, Option<Reserved<'a>>)> {
+        let mut state = lock(&shared.state);
+        if !self.has_room(&state) {
+            return None;
+        }
+        let is_alone = state.feeds.len() == 1 && state.shared_records_max().is_none();
+        // Credit that waits at an empty partition would be missing at the others, so there the pull only asks.
+        let asks_first = !is_alone && !has_more;
+        let credit =
+            if asks_first { state.has_credit().then_some(Credit::NONE)? } else { state.reserve()? };
+        state.taking_count += usize::from(!asks_first);
+        let wait_ms = if is_alone || asks_first { PULL_WAIT_MS_MAX } else { 0 };
+        let pull = Pull { prefetch: Some(state.prefetch()), ..credit.pull(wait_ms, shared.lock_ms) };
+        Some((pull, (!asks_first).then(|| Reserved { shared, credit })))
     }
 
     async fn keep_lease(&self, shared: &Shared) -> Result<Option<bool>, Error> {
