@@ -378,7 +378,8 @@ impl BrokerSession {
     pub async fn change_metadata(&self, request: controller::Request) -> Result<controller::Reply, Error> {
         self.count_if_error(self.authorize_change(&request))?;
         let audit = self.inner.audit_metadata_change(self.session(), &request);
-        self.count_if_error(audited(audit, self.inner.change_metadata(&self.caller, request)).await)
+        let reply = audited(audit, self.inner.change_metadata(&self.caller, request)).await;
+        self.count_if_error(reply).map(|reply| self.hide_exclusive_moves(reply))
     }
 
     /// A new random topic id.
@@ -408,7 +409,11 @@ impl BrokerSession {
 
     /// The brokers of this image as this broker sees them, without asking any.
     pub fn broker_states(&self, image: &Image) -> BTreeMap<BrokerId, BrokerState> {
-        self.inner.broker_states(image)
+        let mut states = self.inner.broker_states(image);
+        for broker in self.brokers_of_hidden_queues(image) {
+            states.entry(broker).and_modify(|state| state.replica_count += 1);
+        }
+        states
     }
 
     /// Asks all brokers about these quorums. A broker that hangs delays this by a second and a half.
@@ -433,6 +438,11 @@ impl BrokerSession {
         let survey =
             self.inner.survey(self.session(), image, ReportRequest { quorums, findings: true }).await;
         Ok(self.hide_exclusive_in(survey.health()))
+    }
+
+    /// The same as [`Broker::health`], for a client that may describe the cluster.
+    pub fn broker_health(&self) -> Vec<Finding> {
+        self.hide_exclusive_in(crate::health::check(&self.inner))
     }
 
     /// Why a partition is stuck or at risk, since when, and what to do. Empty if it is neither.

@@ -1,16 +1,18 @@
 //! An exclusive queue belongs to its connection, on every port.
 
 use crate::client::{Client, consume, declare};
-use crate::logins::start_secured;
+use crate::logins::{secure, start_secured};
 use crate::rules::{connect_as, join, session_of, set_rules};
+use crate::running::start_cluster;
 use crate::user_ids::produce;
 use crate::within;
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::amqp::QueueDeclaration;
 use mq_broker::groups::{Heartbeat, Reply, Request};
 use mq_broker::queues::{Operation, Peek};
-use mq_broker::{OffsetSpec, QueueDefaults};
+use mq_broker::{OffsetSpec, QueueDefaults, controller};
 use mq_types::batch::NewRecord;
+use std::time::Duration;
 
 fn exclusive(queue: &str, exclusive: bool, arguments: &[(&str, Value)]) -> Method {
     Method::QueueDeclare {
@@ -64,6 +66,34 @@ async fn others_can_only_write_to_it_whatever_their_rules() {
     }
     set_rules(&running, "allow read topic:*").await;
     assert!(names.iter().all(|name| other.topic(name).is_err()));
+}
+
+#[tokio::test]
+async fn an_operator_who_drains_its_broker_counts_it_and_is_not_told_its_name() {
+    let cluster = start_cluster(2, None).await;
+    let running = &cluster[0];
+    secure(running).await;
+    set_rules(running, "allow all cluster, allow describe topic:*").await;
+    let mut owner = connect_as(running, "admin").await;
+    owner.ok(&exclusive("private", true, &[])).await;
+    let operator = session_of(running, "ada").await;
+    let broker = operator.broker_id();
+    for (session, name) in [(&operator, "(exclusive)"), (&running.local(), "private")] {
+        assert_eq!(session.broker_states(&session.image())[&broker].replica_count, 1);
+        let drain = controller::Request::DrainBroker { broker, leaders_only: false, validate_only: true };
+        let plan = within(async {
+            loop {
+                // Refused until the controller has heard that the other broker has room.
+                match session.change_metadata(drain.clone()).await {
+                    Ok(plan) => return plan,
+                    Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
+                }
+            }
+        });
+        let plan = plan.await;
+        let controller::Reply::Moves(moves) = plan else { panic!("{plan:?}") };
+        assert_eq!(Vec::from_iter(moves.iter().map(|it| it.topic.as_str())), [name]);
+    }
 }
 
 #[tokio::test]

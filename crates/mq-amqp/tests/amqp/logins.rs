@@ -17,13 +17,18 @@ use tokio::net::TcpStream;
 /// A broker with the users "admin" and "ada", who has no rules.
 pub(crate) async fn start_secured(tls: Option<Arc<Tls>>) -> Running {
     let running = start_cluster(1, tls).await.remove(0);
+    secure(&running).await;
+    running
+}
+
+/// Creates the users of [`start_secured`], and enforces rules.
+pub(crate) async fn secure(running: &Running) {
     let password = Some(running.local().password_keys("correct horse".to_owned()).await.unwrap());
     let (roles, initial_mode) = (vec!["admin".to_owned()], Some(Mode::Enforce.into()));
     let ada = CreateUser { name: "ada".to_owned(), password, ..Default::default() };
     for user in [CreateUser { name: "admin".to_owned(), roles, initial_mode, ..ada.clone() }, ada] {
         running.local().change_access(Change::CreateUser(Box::new(user)), false).await.unwrap();
     }
-    running
 }
 
 #[tokio::test]

@@ -10,11 +10,12 @@ use crate::health::Finding;
 use mq_auth::{Need, Permission, Session};
 use mq_engine::access::Operation::{self, Create, Delete, Describe, Read, Write};
 use mq_engine::access::{DEFAULT_HOST, Mode};
-use mq_engine::controller::{DeclaredQueue, Image, Topic};
+use mq_engine::controller::{DeclaredQueue, Image, Reply, Topic};
 use mq_engine::queues::ConsumerId;
+use mq_types::{BrokerId, ReplicaId};
 use std::ops::Bound;
 
-/// What health calls an exclusive queue, for those who may not know its name.
+/// What health and plans call an exclusive queue, for those who may not know its name.
 const HIDDEN_NAME: &str = "(exclusive)";
 
 impl Inner {
@@ -96,12 +97,38 @@ impl BrokerSession {
         Err(Error::Forbidden { user: self.session().user().to_owned(), permission })
     }
 
+    /// Where the replicas are of the exclusive queues that `visible` lacks. Whoever drains a broker waits for these too.
+    pub(super) fn brokers_of_hidden_queues(&self, visible: &Image) -> Vec<BrokerId> {
+        if !self.allows(Permission::cluster(Describe)) {
+            return Vec::new();
+        }
+        let image = self.inner.images.current();
+        let queues = visible.topology.hosts.values().flat_map(|host| host.queues.values());
+        let hidden = queues.filter(|it| it.owner.is_some() && !visible.topics.contains_key(&it.topic()));
+        let partitions =
+            hidden.filter_map(|queue| image.topics.get(&queue.topic())).flat_map(|it| &it.partitions);
+        partitions.flat_map(|it| it.assignment.ids()).map(ReplicaId::broker).collect()
+    }
+
+    /// Takes the names of other connections' exclusive queues out of a plan of moves.
+    pub(super) fn hide_exclusive_moves(&self, mut reply: Reply) -> Reply {
+        if let Reply::Moves(moves) = &mut reply {
+            let image = self.inner.images.current();
+            for planned in moves.iter_mut().filter(|it| self.hides(&image, &it.topic)) {
+                planned.topic = HIDDEN_NAME.to_owned();
+            }
+        }
+        reply
+    }
+
+    fn hides(&self, image: &Image, topic: &str) -> bool {
+        image.topic(topic).is_some_and(|topic| image.is_exclusive(topic) && !self.lists(image, topic))
+    }
+
     /// Takes the names of other connections' exclusive queues out of findings. Such a queue has one partition.
     pub(super) fn hide_exclusive_in(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
         let image = self.inner.images.current();
-        let is_hidden = |name: &&str| {
-            image.topic(name).is_some_and(|it| image.is_exclusive(it) && !self.lists(&image, it))
-        };
+        let is_hidden = |name: &&str| self.hides(&image, name);
         for finding in &mut findings {
             hide_names(finding, |partition| partition.strip_suffix("/0").filter(is_hidden));
         }
