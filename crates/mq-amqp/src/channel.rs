@@ -7,7 +7,7 @@ use crate::ledger::{Ledger, Source};
 use crate::prefetch::Prefetch;
 use crate::refusal::{CHANNEL_ERROR, NOT_FOUND, NOT_IMPLEMENTED, PRECONDITION_FAILED, unexpected};
 use crate::transaction::{Transaction, not_transactional};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use mq_amqp_wire::Method;
 use mq_broker::SharedCredit;
 use mq_broker::amqp::Refusal;
@@ -16,6 +16,7 @@ use mq_port::StatePermit;
 use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 
 /// An open channel.
@@ -142,19 +143,24 @@ impl Channel {
 
     /// Ends the consumers, and gives back what the client has not acknowledged.
     pub(crate) async fn release(&mut self, client: &Client) {
-        let consumed = join_all(std::mem::take(&mut self.consumers).into_values().map(|it| it.stop())).await;
+        self.halt_consumers();
+        let mut consumed = Vec::new();
+        for consumer in std::mem::take(&mut self.consumers).into_values() {
+            consumed.extend(consumer.stop().await);
+        }
         if let Some(transaction) = &self.transaction {
             transaction.until_committed().await;
         }
         self.holders.clear();
         // Closed without a cancel before: that would let a successor begin while earlier messages are still locked.
         let mut sources = self.ledger.take_sources();
-        let consumed = Vec::from_iter(consumed.into_iter().flatten());
         for source in &consumed {
             sources.remove(&Source::address(source));
         }
         let ending = join_all(consumed.iter().map(|source| close_consumed(client, source)));
-        tokio::join!(ending, join_all(sources.values().map(|source| source.subscription.close())));
+        let closing = join_all(sources.values().map(|source| source.subscription.close()));
+        // With tokio's budget, each turn would poll all ready futures and finish 128: the square of their number.
+        unconstrained(join(ending, closing)).await;
     }
 }
 
