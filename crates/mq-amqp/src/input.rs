@@ -6,7 +6,7 @@ use mq_amqp_wire::{Frame, Method, PROTOCOL_HEADER, Payload};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// The room for a read. Most connections are quiet, and get the small one.
+/// The room for a read. Most connections are quiet, and keep the small one.
 const QUIET_READ_BYTES: usize = 4 << 10;
 const BUSY_READ_BYTES: usize = 128 << 10;
 /// The largest frame before the size is agreed. Tokens make the largest ones.
@@ -16,31 +16,36 @@ const FIRST_FRAME_BYTES_MAX: u32 = 32 << 10;
 pub(crate) struct Input<R> {
     socket: R,
     buffer: BytesMut,
-    /// Whether the last read has filled its room, so that more is likely to wait.
-    is_busy: bool,
+    /// For the next read. Grows while reads fill it, so that a short burst does not take the largest buffer.
+    room_bytes: usize,
     pub(crate) frame_bytes_max: u32,
 }
 
 impl<R: AsyncRead + Unpin> Input<R> {
     pub(crate) fn new(socket: R) -> Input<R> {
-        Input { socket, buffer: BytesMut::new(), is_busy: false, frame_bytes_max: FIRST_FRAME_BYTES_MAX }
+        Input {
+            socket,
+            buffer: BytesMut::new(),
+            room_bytes: QUIET_READ_BYTES,
+            frame_bytes_max: FIRST_FRAME_BYTES_MAX,
+        }
     }
 
     /// Reads once. Cancel-safe.
     pub(crate) async fn fill(&mut self) -> io::Result<()> {
-        let room_bytes = if self.is_busy { BUSY_READ_BYTES } else { QUIET_READ_BYTES };
         // Not `reserve`, which doubles the buffer beyond what one frame and one read need.
-        if !self.buffer.try_reclaim(room_bytes) {
+        if !self.buffer.try_reclaim(self.room_bytes) {
             // With room to spare, or a frame that arrives byte by byte would be copied for each.
-            let size_bytes = self.buffer.len() + (2 * room_bytes).min(BUSY_READ_BYTES + QUIET_READ_BYTES);
-            let mut larger = BytesMut::with_capacity(size_bytes);
+            let mut larger = BytesMut::with_capacity(self.buffer.len() + self.room_bytes + QUIET_READ_BYTES);
             larger.extend_from_slice(&self.buffer);
             self.buffer = larger;
         }
         if self.socket.read_buf(&mut self.buffer).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        self.is_busy = self.buffer.len() == self.buffer.capacity();
+        let is_filled = self.buffer.len() == self.buffer.capacity();
+        let room_bytes = if is_filled { 4 * self.room_bytes } else { self.room_bytes / 2 };
+        self.room_bytes = room_bytes.clamp(QUIET_READ_BYTES, BUSY_READ_BYTES);
         Ok(())
     }
 
@@ -48,6 +53,7 @@ impl<R: AsyncRead + Unpin> Input<R> {
     pub(crate) fn shrink(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
+            self.room_bytes = QUIET_READ_BYTES;
         }
     }
 

@@ -235,17 +235,23 @@ impl Inner {
         audited(audit, Box::pin(self.change_metadata(caller, request))).await.map(drop)
     }
 
-    pub(crate) async fn call_queue(
+    /// No `async fn`, which would hold copies of the operation and the caller for as long as an idle consumer waits.
+    pub(crate) fn call_queue(
         &self,
         caller: &Caller,
         of: &QueuePartition,
         operation: Operation,
-    ) -> Result<Reply, Error> {
-        // Clients do not look for the leaders of queues.
-        let caller = &Caller { only_leader: None, ..caller.clone() };
+    ) -> impl Future<Output = Result<Reply, Error>> {
         let request =
             forward::Request::Queue { partition: of.resolved(), request: operation.on(of.queue.id) };
-        match self.call_leader(caller, request).await {
+        let outcome = if caller.only_leader.is_none() {
+            self.call_leader(caller, request).left_future()
+        } else {
+            // Clients do not look for the leaders of queues.
+            let caller = Caller { only_leader: None, ..caller.clone() };
+            Box::pin(async move { self.call_leader(&caller, request).await }).right_future()
+        };
+        outcome.map(move |outcome| match outcome {
             Ok(forward::Reply::Queue(reply)) => Ok(reply),
             Ok(_) => Err(WRONG_REPLY),
             // The leader knows a queue that it does not have only by its id.
@@ -253,10 +259,10 @@ impl Inner {
                 Err(Error::UnknownQueue { group: of.queue.group.clone(), topic: of.queue.topic.name.clone() })
             }
             Err(error) => Err(error),
-        }
+        })
     }
 
-    /// No `async fn`, which would hold two more copies of the pull for as long as an idle consumer waits.
+    /// No `async fn`, for the same reason as [`Inner::call_queue`].
     pub(crate) fn pull(
         &self,
         caller: &Caller,
