@@ -309,7 +309,10 @@ pub(crate) fn pattern(broker: &BrokerSession, given: &str) -> Result<Option<rege
     let compile = |pattern: &str| regex::RegexBuilder::new(pattern).size_limit(1 << 20).build();
     // The pattern must compile alone first. Otherwise a closing bracket too many in it would close the group around it.
     let whole = compile(given).and_then(|_| compile(&format!("^(?:{given})$")));
-    whole
-        .map(Some)
-        .map_err(|error| invalid(broker, "name_pattern", format!("it is not a regular expression: {error}")))
+    whole.map(Some).map_err(|error| {
+        // The lines before the last draw the pattern, with an arrow under the fault.
+        let error = error.to_string();
+        let fault = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        invalid(broker, "name_pattern", format!("it is not a regular expression: {fault}"))
+    })
 }
