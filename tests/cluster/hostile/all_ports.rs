@@ -4,7 +4,7 @@
 //! reads, requests that never end, and connections. That order is needed, since unfinished requests keep others out.
 //! Each load goes on until the broker refuses it, so one that has no limit ends at the cap.
 //!
-//! `MQ_HOSTILE_SCALE=32` fills all coordinators instead of one, and all locks of a partition.
+//! `MQ_HOSTILE_SCALE=32` fills all coordinators instead of one, all locks of a partition, and AMQP's memory for channels.
 
 use super::attacker::Attacker;
 use super::broker::{Broker, LIMITS, LOG_RECORDS, MIB};
@@ -37,6 +37,7 @@ pub(crate) struct Target<'test> {
     pub(crate) kafka: SocketAddr,
     pub(crate) amqp: SocketAddr,
     pub(crate) scale: u32,
+    pub(crate) bound_bytes: u64,
 }
 
 /// What badly behaved clients have done. Their connections stay open until this is dropped.
@@ -163,7 +164,7 @@ async fn hostile_load_on_all_ports_stays_below_the_stated_bound_and_loses_nothin
     let (mut kafka_client, mut amqp_client) =
         (kafka_client::Client::connect(kafka).await, amqp::open(amqp).await);
 
-    let target = Target { broker: &broker, kafka, amqp, scale };
+    let target = Target { broker: &broker, kafka, amqp, scale, bound_bytes };
     target
         .stage("well-behaved clients", async {
             groups::commit_first_offsets(&target).await;
@@ -175,17 +176,13 @@ async fn hostile_load_on_all_ports_stays_below_the_stated_bound_and_loses_nothin
     let load = load.and(target.stage("unfinished requests", target.finish_nothing()).await);
     let load = load.and(target.stage("connections", target.take_all_connections()).await);
     let offered_bytes = load.offered_bytes;
-    assert!(
-        offered_bytes >= 3 * bound_bytes,
-        "{offered_bytes} bytes are too little to test a bound of {bound_bytes}"
-    );
 
     let batch = kafka_client::batch(b"meanwhile");
     let offset = target.stage("a small request meanwhile", kafka_client.produce(0, &batch)).await;
     broker.produce(b"meanwhile".to_vec()).await;
     drop(load);
 
-    let target = Target { broker: &broker, kafka, amqp, scale };
+    let target = Target { broker: &broker, kafka, amqp, scale, bound_bytes };
     target
         .stage("afterwards", async {
             kafka::check_kept(&mut kafka_client, offset, &batch).await;

@@ -6,6 +6,7 @@ use super::broker::MIB;
 use crate::chaos::amqp_client::{Client, FRAME_BYTES_MAX, consume, declare, publish, qos};
 use bytes::BytesMut;
 use mq_amqp_wire::{Method, PROTOCOL_HEADER, Properties, Table, Value, write_content, write_method};
+use std::iter::repeat_n;
 use std::net::SocketAddr;
 
 const RESOURCE_ERROR: u16 = 506;
@@ -14,6 +15,8 @@ const STREAM_MESSAGES: u64 = 16;
 /// Messages that are never acknowledged, at scale 1. A consumer may hold 65,535.
 const UNACKED_MESSAGES: u32 = 2_000;
 const CHANNELS: u16 = 2_000;
+/// Connections whose channels together need more than the 256 MiB that the broker has for them.
+const BEGUN_CONNECTIONS_MAX: usize = 70;
 
 /// What a client sends up to its login.
 fn login(properties: Table) -> BytesMut {
@@ -182,7 +185,8 @@ pub(crate) async fn unfinished_handshakes_and_messages(target: &Target<'_>) -> L
     let mut begun = handshake();
     (1..=CHANNELS).for_each(|channel| begin_message(&mut begun, channel, 50));
     let (mut clients, mut sent_bytes) = (Vec::new(), 0);
-    for bytes in [&large_table, &large_table, &large_table, &begun].repeat(6) {
+    let begun_count = BEGUN_CONNECTIONS_MAX.min(4 * target.scale as usize);
+    for bytes in repeat_n(&large_table, 16).chain(repeat_n(&begun, begun_count)) {
         clients.push(send_blindly(target, bytes).await);
         sent_bytes += bytes.len() as u64;
     }

@@ -90,19 +90,20 @@ pub(crate) async fn swelling_batches(target: &Target<'_>) -> Load {
     Load::new(&format!("Kafka: {refused_count} batches that swell are refused"), offered_bytes, ())
 }
 
+/// Fetches for three times as much as the bound.
 pub(crate) async fn unread_fetches(target: &Target<'_>) -> Load {
     const CONNECTIONS: u64 = 24;
-    const FETCHES: u64 = 64;
+    let fetches_count = (3 * target.bound_bytes).div_ceil(CONNECTIONS * RESPONSE_BYTES_MAX);
     let mut request = fetch_request(&[(0, 0)]);
     "t".clone_into(&mut request.topics[0].topic);
     request.topics[0].partitions[0].partition_max_bytes = i32::MAX;
-    let (requests, mut clients) = (encoded(12, &request).repeat(FETCHES as usize), Vec::new());
+    let (requests, mut clients) = (encoded(12, &request).repeat(fetches_count as usize), Vec::new());
     for _ in 0..CONNECTIONS {
         let mut client = Attacker::connect(target.kafka).await;
         client.send(&requests).await;
         clients.push(client);
     }
-    Load::new("Kafka: fetches that are never read", CONNECTIONS * FETCHES * RESPONSE_BYTES_MAX, clients)
+    Load::new("Kafka: fetches that are never read", CONNECTIONS * fetches_count * RESPONSE_BYTES_MAX, clients)
 }
 
 /// Requests of the largest size without their last byte, three times as many as may arrive at once.
