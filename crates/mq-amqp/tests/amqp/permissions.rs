@@ -58,6 +58,9 @@ async fn every_method_works_with_what_its_row_says_and_not_with_all_the_rest() {
         let (method, when) = (trial.operation.as_str(), trial.when.as_str());
         let is_known = match method.split_once('.').unwrap().0 {
             _ if when == "for direct reply-to" => Box::pin(for_replies(&mut scene, method)).await,
+            _ if when == "of an own exclusive queue that the server names" => {
+                Box::pin(of_server_named(&mut scene, method)).await
+            }
             "connection" => Box::pin(of_connection(&mut scene, method)).await,
             "exchange" => Box::pin(about_exchange(&mut scene, method, when)).await,
             "queue" if method == "queue.declare" => Box::pin(declare_queue(&mut scene, when)).await,
@@ -95,7 +98,7 @@ async fn of_connection(scene: &mut Scene<'_>, method: &str) -> bool {
 }
 
 async fn of_channel(scene: &mut Scene<'_>, method: &str) -> bool {
-    let Some(empty) = Method::all().into_iter().find(|known| known.name() == method) else { return false };
+    let empty = empty(method);
     match method {
         "channel.open" => {
             scene.user.channel = 2;
@@ -288,6 +291,35 @@ async fn consuming(scene: &mut Scene<'_>, method: &str, when: &str) -> bool {
     true
 }
 
+async fn of_server_named(scene: &mut Scene<'_>, method: &str) -> bool {
+    let declare = Method::QueueDeclare {
+        queue: String::new(),
+        passive: false,
+        durable: false,
+        exclusive: true,
+        auto_delete: false,
+        no_wait: false,
+        arguments: Table::default(),
+    };
+    if method == "queue.declare" {
+        scene.change(&declare).await;
+        return true;
+    }
+    scene.set_rules().await;
+    scene.user.ok(&declare).await;
+    // An empty name stands for the queue that the channel has declared last.
+    match method {
+        "queue.bind" => {
+            let exchange = scene.trial.name("EXCHANGE");
+            scene.admin.ok(&declare_exchange(&exchange, false, &[])).await;
+            scene.change(&bind("", &exchange)).await;
+        }
+        "queue.purge" | "queue.delete" | "basic.consume" | "basic.get" => scene.ask(&empty(method)).await,
+        _ => return false,
+    }
+    true
+}
+
 async fn for_replies(scene: &mut Scene<'_>, method: &str) -> bool {
     if method == "basic.consume" {
         scene.ask(&consume(DIRECT_REPLY_TO, true, &[])).await;
@@ -309,6 +341,11 @@ async fn for_replies(scene: &mut Scene<'_>, method: &str) -> bool {
         _ => return false,
     }
     true
+}
+
+/// The method of this name, with empty fields.
+fn empty(name: &str) -> Method {
+    Method::all().into_iter().find(|method| method.name() == name).expect("there is such a method")
 }
 
 fn declare_exchange(name: &str, passive: bool, arguments: &[(&str, Value)]) -> Method {

@@ -77,7 +77,9 @@ fn describe(call: &Call, image: &Image, resource_type: i8, name: &str) -> Result
         }
         BROKER => broker_configs::describe(call, image, name),
         GROUP => group_configs::describe(call, name),
-        CLIENT_METRICS => Ok(Vec::new()),
+        CLIENT_METRICS => {
+            call.authorize(Permission::cluster(Operation::DescribeConfigs)).map(|()| Vec::new())
+        }
         _ => Err(does_not_apply(resource_type)),
     }
 }

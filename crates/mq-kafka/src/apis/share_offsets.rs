@@ -1,6 +1,7 @@
 //! The requests that show, move and delete the start offsets of share groups. A start offset is the oldest offset that
 //! the group's queue has not settled.
 
+use super::commits::readable_topic;
 use super::fetch::LEADERS_WAIT;
 use super::groups;
 use super::share_group::{Queues, numbers, register};
@@ -120,7 +121,7 @@ pub(super) async fn delete(call: &Call, request: delete::Request) -> delete::Res
     let (queues, mut responses) = (Queues::of(call), Vec::new());
     for delete::RequestTopic { topic_name } in request.topics.into_iter().filter(|_| allowed.is_ok()) {
         let deleted = async {
-            let topic = call.topic(&topic_name)?;
+            let topic = readable_topic(call, &topic_name, Uuid::ZERO)?;
             let queue =
                 queues.find(&request.group_id, &topic_name).filter(|queue| queue.topic.id == topic.id);
             let queue = queue.ok_or_else(|| {

@@ -40,18 +40,26 @@ pub(super) async fn create_topics(call: &Call, request: create_topics::Request) 
             CreatableTopicResult { name: asked.name, error_code, error_message, ..Default::default() };
         if let Ok(topic) = created {
             result.topic_id = Uuid(topic.id.0);
-            result.num_partitions = topic.partitions.len() as i32;
-            result.replication_factor = topic.partitions[0].assignment.replicas.len() as i16;
-            result.configs = Some(Vec::from_iter(
-                topic_configs::describe(call, &image, &topic).into_iter().map(|config| {
-                    let (name, value, config_source) = (config.name, config.value, config.config_source);
-                    CreatableTopicConfigs { name, value, config_source, ..Default::default() }
-                }),
-            ));
+            describe_created(call, &image, &topic, &mut result);
         }
         topics.push(result);
     }
     create_topics::Response { topics, ..Default::default() }
+}
+
+/// As in Kafka, the right to create a topic does not show the defaults that it has got.
+fn describe_created(call: &Call, image: &Image, topic: &Topic, result: &mut CreatableTopicResult) {
+    if !call.broker.allows(Permission::topic(Operation::DescribeConfigs, &topic.name)) {
+        result.topic_config_error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+        return;
+    }
+    result.num_partitions = topic.partitions.len() as i32;
+    result.replication_factor = topic.partitions[0].assignment.replicas.len() as i16;
+    let configs = topic_configs::describe(call, image, topic).into_iter().map(|config| {
+        let (name, value, config_source) = (config.name, config.value, config.config_source);
+        CreatableTopicConfigs { name, value, config_source, ..Default::default() }
+    });
+    result.configs = Some(configs.collect());
 }
 
 async fn create(

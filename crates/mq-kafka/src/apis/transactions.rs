@@ -161,7 +161,9 @@ pub(super) async fn stage_offsets(
         }
         topics.push((asked.name, codes));
     }
-    let code = code_of(&stage(call, request, offsets).await);
+    // A request that is refused as a whole must not open a transaction.
+    let code =
+        if offsets.is_empty() { ErrorCode::NONE } else { code_of(&stage(call, request, offsets).await) };
     let topics = topics.into_iter().map(|(name, codes)| {
         let partitions = codes.into_iter().map(|(partition_index, own)| TxnOffsetCommitResponsePartition {
             partition_index,

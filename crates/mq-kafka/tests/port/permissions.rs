@@ -25,7 +25,7 @@ fn the_table_has_the_apis_that_are_announced() {
 #[tokio::test]
 async fn every_request_works_with_what_its_row_says_and_not_with_all_the_rest() {
     let (running, mut admin, mut user) = start_secured().await;
-    let mut faults = Vec::new();
+    let (mut faults, mut strangers) = (Vec::new(), Vec::new());
     for trial in trials("Kafka") {
         let scene = &mut Scene::new(&running, &mut admin, &mut user, &trial);
         let (api, when) = (trial.operation.as_str(), trial.when.as_str());
@@ -34,6 +34,10 @@ async fn every_request_works_with_what_its_row_says_and_not_with_all_the_rest() 
             || Box::pin(administration::attempt(scene, api, when)).await;
         assert!(is_known && scene.is_attempted, "{api} {when} needs a request in this test");
         faults.extend(scene.faults.iter().map(|fault| format!("{trial}, but {fault}")));
+        strangers.extend(scene.stranger.take().map(|stranger| (stranger, trial.to_string())));
+    }
+    for (mut stranger, trial) in strangers {
+        assert_eq!(stranger.frame().await, None, "{trial}, but not without a login");
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }

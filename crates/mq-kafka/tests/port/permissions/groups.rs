@@ -54,6 +54,7 @@ async fn of_members(scene: &mut Scene<'_>, api: &str, when: &str) -> bool {
         }
         ("LeaveGroup", "that removes another's member") => {
             scene.prepare(&subscribe(scene).await).await;
+            scene.other_refusal_code = Some("UNKNOWN_MEMBER_ID");
             scene.change(&leave(MEMBER.to_owned())).await;
         }
         ("ConsumerGroupHeartbeat", "") => scene.change(&subscribe(scene).await).await,

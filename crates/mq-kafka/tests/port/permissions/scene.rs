@@ -27,6 +27,10 @@ pub(super) struct Scene<'test> {
     pub(super) user: &'test mut Client,
     pub(super) trial: &'test Trial,
     pub(super) is_attempted: bool,
+    /// A client that has sent the request without a login. The broker waits a second before it closes the connection.
+    pub(super) stranger: Option<Client>,
+    /// A code that a refusal may have instead of that of the resource.
+    pub(super) other_refusal_code: Option<&'static str>,
     /// How the attempt has differed from what the table says.
     pub(super) faults: Vec<String>,
 }
@@ -38,7 +42,16 @@ impl<'test> Scene<'test> {
         user: &'test mut Client,
         trial: &'test Trial,
     ) -> Scene<'test> {
-        Scene { running, admin, user, trial, is_attempted: false, faults: Vec::new() }
+        Scene {
+            running,
+            admin,
+            user,
+            trial,
+            is_attempted: false,
+            stranger: None,
+            other_refusal_code: None,
+            faults: Vec::new(),
+        }
     }
 
     pub(super) fn group(&self) -> String {
@@ -108,10 +121,7 @@ impl<'test> Scene<'test> {
         let before = self.state().await;
         let is_for_strangers = self.trial.caller == Caller::Stranger;
         if self.trial.expected == Expected::Allowed && !is_for_strangers {
-            let answer = self.running.connect().await.try_call_in(version, request).await;
-            if answer.is_some() || self.state().await != before {
-                self.faults.push(format!("a client without a login is served: {answer:?}"));
-            }
+            self.stranger.insert(self.running.connect().await).send(version, request).await;
         }
         let response = match self.trial.caller {
             Caller::Stranger => self.running.connect().await.call_in(version, request).await,
@@ -120,8 +130,9 @@ impl<'test> Scene<'test> {
         };
         self.judge(&format!("{response:?}"));
         let after = self.state().await;
-        if self.trial.is_refused() && after != before {
-            self.faults.push(format!("{before} has become {after}"));
+        if self.trial.is_refused() {
+            let changes = before.iter().zip(&after).filter(|(before, after)| before != after);
+            self.faults.extend(changes.map(|(before, after)| format!("{before} has become {after}")));
         }
         after != before
     }
@@ -134,12 +145,9 @@ impl<'test> Scene<'test> {
             Expected::Allowed => codes.is_empty(),
             Expected::Shown(placeholder) => codes.is_empty() && shows(placeholder),
             Expected::Hidden(placeholder) => codes.is_empty() && !shows(placeholder),
-            Expected::Refused(ResourceType::Topic) => codes == ["TOPIC_AUTHORIZATION_FAILED"],
-            Expected::Refused(ResourceType::Group) => codes == ["GROUP_AUTHORIZATION_FAILED"],
-            Expected::Refused(ResourceType::Transaction) => {
-                codes == ["TRANSACTIONAL_ID_AUTHORIZATION_FAILED"]
+            Expected::Refused(kind) => {
+                codes == [code_of(*kind)] || self.other_refusal_code.is_some_and(|code| codes == [code])
             }
-            Expected::Refused(ResourceType::Cluster) => codes == ["CLUSTER_AUTHORIZATION_FAILED"],
         };
         if !is_as_expected {
             self.faults.push(format!("the answer is {response}"));
@@ -154,7 +162,7 @@ impl<'test> Scene<'test> {
     }
 
     /// All that a request of this trial could change, without what changes by itself.
-    async fn state(&self) -> String {
+    async fn state(&self) -> [String; 7] {
         let broker = self.running.local();
         let (image, topic) = (broker.image(), broker.topic(&self.trial.name("TOPIC")).ok());
         let mut offsets = None;
@@ -172,7 +180,18 @@ impl<'test> Scene<'test> {
         // The controller fills in the assignment of a new topic's partitions in the background.
         let topic = topic.as_ref().map(|it| (it.id, &it.configs, it.partitions.len(), &it.queues));
         let configs = (&image.group_configs, &image.broker_configs);
-        format!("{:?}", (&image.access, configs, topic, offsets, group, transaction, unsettled_count))
+        let parts: [&dyn Debug; 7] =
+            [&image.access, &configs, &topic, &offsets, &group, &transaction, &unsettled_count];
+        parts.map(|part| format!("{part:?}"))
+    }
+}
+
+fn code_of(kind: ResourceType) -> &'static str {
+    match kind {
+        ResourceType::Topic => "TOPIC_AUTHORIZATION_FAILED",
+        ResourceType::Group => "GROUP_AUTHORIZATION_FAILED",
+        ResourceType::Transaction => "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+        ResourceType::Cluster => "CLUSTER_AUTHORIZATION_FAILED",
     }
 }
 
