@@ -6,6 +6,7 @@ use crate::rules::{connect_as, join, session_of, set_rules};
 use crate::running::start_cluster;
 use crate::user_ids::produce;
 use crate::within;
+use futures::future::join_all;
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::amqp::QueueDeclaration;
 use mq_broker::groups::{Heartbeat, Reply, Request};
@@ -70,7 +71,7 @@ async fn others_can_only_write_to_it_whatever_their_rules() {
 
 #[tokio::test]
 async fn an_operator_who_drains_its_broker_counts_it_and_is_not_told_its_name() {
-    let cluster = start_cluster(2, None).await;
+    let cluster = start_cluster(3, None).await;
     let running = &cluster[0];
     secure(running).await;
     set_rules(running, "allow all cluster, allow describe topic:*").await;
@@ -83,7 +84,7 @@ async fn an_operator_who_drains_its_broker_counts_it_and_is_not_told_its_name() 
         let drain = controller::Request::DrainBroker { broker, leaders_only: false, validate_only: true };
         let plan = within(async {
             loop {
-                // Refused until the controller has heard that the other broker has room.
+                // Refused until the controller has heard that another broker has room.
                 match session.change_metadata(drain.clone()).await {
                     Ok(plan) => return plan,
                     Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
@@ -152,11 +153,19 @@ async fn without_a_rule_a_user_has_a_quota_for_all_its_connections() {
     second.send(&exclusive("", true, &[("x-max-length", Value::I32(10_001))]));
     assert_eq!(second.channel_error().await.0, 406);
 
-    let (first, mut name) = (ada.virtual_host("/"), String::new());
-    for _ in 0..100 {
-        let declared = QueueDeclaration { is_exclusive: true, ..QueueDeclaration::default() };
-        name = first.declare_queue("", Some(declared)).await.unwrap().0;
+    // Declarations that are under way at the same time count too.
+    let (first, mut names) = (ada.virtual_host("/"), Vec::new());
+    let declared = QueueDeclaration { is_exclusive: true, ..QueueDeclaration::default() };
+    for _ in 0..5 {
+        for outcome in join_all((0..21).map(|_| first.declare_queue("", Some(declared.clone())))).await {
+            match outcome {
+                Ok((name, _)) => names.push(name),
+                Err(refusal) => assert_eq!(refusal.code, 406, "{refusal}"),
+            }
+        }
     }
+    assert_eq!(names.len(), 100);
+    let name = names.pop().unwrap();
     let queue = first.queue(&name).await.unwrap().queue;
     let bounds = ["length.max", "length.max.bytes", "overflow"].map(|key| queue.configs()[key].as_str());
     assert_eq!(bounds, ["10000", "16777216", "refuse"]);
