@@ -10,6 +10,9 @@ use mq_engine::api::{Acks, Error, Outcome, Produce, Reply, Request};
 use mq_engine::{Input, RequestId};
 use mq_types::{QuorumId, Term};
 
+/// The users that requests to coordinators are charged to in turn, so that charges change hands. Empty: none.
+const USERS: [&str; 3] = ["", "ada", "bob"];
+
 impl Broker {
     /// Serves a client's request.
     pub(crate) fn call(&mut self, call: CallId, request: ClientRequest, context: &mut SimContext) {
@@ -46,7 +49,8 @@ impl Broker {
                 self.request_engine(quorum, request, (call, ReplyTo::Client), context);
             }
             ClientRequest::Group { quorum, request } => {
-                let request = Request::Group { quorum, charged_to: String::new(), request: *request };
+                let charged_to = USERS[call.0 as usize % USERS.len()].to_owned();
+                let request = Request::Group { quorum, charged_to, request: *request };
                 self.request_engine(quorum, request, (call, ReplyTo::Client), context);
             }
             ClientRequest::Mark { quorum, marker } => {

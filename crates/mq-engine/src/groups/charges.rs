@@ -55,6 +55,17 @@ impl Charges {
         }
     }
 
+    /// Asserts that each charge has the size that a replica would give it which starts from a snapshot.
+    pub(super) fn assert_sizes(&self, size_bytes_of: impl Fn(&str) -> usize) {
+        for (name, charge) in &self.by_name {
+            assert_eq!(
+                charge.named_bytes,
+                size_bytes_of(name),
+                "the charge for {name:?} has followed all facts"
+            );
+        }
+    }
+
     /// The facts that build the charges, once all that they are for exists.
     pub(super) fn facts(&self) -> impl Iterator<Item = (&str, Vec<Fact>)> {
         self.by_name.iter().map(|(name, charge)| (name.as_str(), vec![Fact::Charged(charge.user.clone())]))

@@ -72,6 +72,7 @@ impl State {
 
     /// The state as one command.
     pub(super) fn snapshot(&self) -> Bytes {
+        self.charges.assert_sizes(|name| self.size_bytes_of(name));
         let mut bytes = Command::new(self.metadata_seen, Vec::new()).encode_to_vec();
         // Protobuf messages that follow each other read as one. So only one group at a time is copied.
         let groups = self.groups.iter().map(|(name, group)| GroupFacts::new(name, group.facts()));
