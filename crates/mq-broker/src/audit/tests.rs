@@ -5,7 +5,7 @@ use super::*;
 use crate::broker::{OffsetSpec, ResolvedPartition};
 use crate::queueing::{QueuePartition, ResolvedQueue};
 use mq_amqp_wire::{Table, Value};
-use mq_engine::access::{AlterUser, Change, CreateUser, PasswordKeys, Rules, SetQuota};
+use mq_engine::access::{AlterUser, Change, CreateUser, PasswordKeys, Quota, Rules, SetQuota};
 use mq_engine::controller::{
     Binding, BrokerConfigs, Configure, Declare, DeclaredQueue, Exchange, GroupConfigs, QueueAction,
     QueueChange, QueueInfo, Topic,
@@ -156,6 +156,11 @@ fn changes_of_access_show_no_password() {
     check(&access(Change::CreateRole("ops".into())), "create role ops");
     check(&access(Change::DeleteRole("ops".into())), "delete role ops");
     check(&access(Change::SetMode(Mode::Enforce.into())), "set the mode to enforce");
+    let quota = Some(Quota { bytes_in_per_second: 1_024, requests_per_second: 5, ..Quota::default() });
+    check(
+        &access(Change::SetQuota(SetQuota { user: name(), quota })),
+        "set the quota of user anna to bytes in 1024/s, bytes out unlimited, requests 5/s, connections unlimited",
+    );
     check(&access(Change::SetQuota(SetQuota { user: name(), quota: None })), "remove the quota of user anna");
     let rule = mq_engine::access::built_in_rules().next().expect("some rules are built in");
     let rules = Rules { rules: vec![rule.clone()] };

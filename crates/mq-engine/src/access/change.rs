@@ -256,7 +256,7 @@ impl fmt::Display for Change {
             Change::SetQuota(SetQuota { user, quota }) => {
                 let whose = if user.is_empty() { "the default quota" } else { "the quota of user " };
                 match quota {
-                    Some(quota) => write!(f, "set {whose}{user} to {quota:?}"),
+                    Some(quota) => write!(f, "set {whose}{user} to {quota}"),
                     None => write!(f, "remove {whose}{user}"),
                 }
             }

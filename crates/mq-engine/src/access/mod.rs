@@ -124,6 +124,20 @@ pub struct Quota {
     pub connections_per_second: u64,
 }
 
+impl fmt::Display for Quota {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rate = |limit: u64| if limit == 0 { "unlimited".to_owned() } else { format!("{limit}/s") };
+        write!(
+            f,
+            "bytes in {}, bytes out {}, requests {}, connections {}",
+            rate(self.bytes_in_per_second),
+            rate(self.bytes_out_per_second),
+            rate(self.requests_per_second),
+            rate(self.connections_per_second)
+        )
+    }
+}
+
 impl Access {
     /// Whether there is a role of this name.
     pub fn has_role(&self, name: &str) -> bool {
