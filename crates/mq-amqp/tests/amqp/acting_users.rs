@@ -93,6 +93,7 @@ async fn dead_letters_wait_while_their_user_lacks_a_right() {
         admin.flush().await;
         let why = paused(&running).await;
         assert!(why.contains(&format!("user \"ada\", who may not {operation} ")), "{why}");
+        assert!(why.contains("none denies it"), "{why}");
         assert!(why.contains("`mqctl queue take-over payroll amqp`"), "{why}");
         assert_eq!(admin.count("dead").await, 0);
 

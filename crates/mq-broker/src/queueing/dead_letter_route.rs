@@ -115,7 +115,8 @@ impl Inner {
             let why = match user.is_deleted {
                 true => "who was deleted;".to_owned(),
                 false => format!(
-                    "who may not {permission}; they move again when a rule allows that (see `mqctl acl list`), or"
+                    "who may not {permission}; they move again when a rule allows that and none denies it (see \
+                     `mqctl acl list`), or"
                 ),
             };
             format!(
