@@ -147,7 +147,7 @@ impl Topology {
     }
 
     /// Names the queue or exchange that is largest with the bindings that lead to it. No call lists the topology, so an
-    /// operator could not find out what to delete.
+    /// operator could not find out what to delete. An exclusive queue is not named, since not only administrators read this.
     pub(super) fn largest(&self) -> Option<String> {
         let mut sizes = BTreeMap::<_, usize>::new();
         for (host_name, host) in &self.hosts {
@@ -161,7 +161,9 @@ impl Topology {
             }
         }
         let ((host, kind, name), size_bytes) = sizes.into_iter().max_by_key(|(_, size_bytes)| *size_bytes)?;
-        Some(format!("{kind} {name:?} in vhost {host:?}, with {size_bytes}"))
+        let is_exclusive = kind == "queue" && self.queue(host, name).is_some_and(|it| it.owner.is_some());
+        let name = if is_exclusive { "(exclusive)".to_owned() } else { format!("{name:?}") };
+        Some(format!("{kind} {name} in vhost {host:?}, with {size_bytes}"))
     }
 }
 
@@ -288,5 +290,15 @@ mod tests {
         assert_eq!(Vec::from_iter(host.exchanges.keys()), ["above_kept", "fork", "kept", "loop", "unbound"]);
         let left = host.bindings.iter().step_by(2).map(|it| (it.source.as_str(), it.destination.as_str()));
         assert_eq!(Vec::from_iter(left), [("above_kept", "kept"), ("fork", "kept"), ("loop", "loop")]);
+    }
+
+    #[test]
+    fn the_largest_queue_is_named_unless_it_is_exclusive() {
+        for (owner, named) in [(None, "\"pay\""), (Some(Default::default()), "(exclusive)")] {
+            let queues = [("pay".to_owned(), DeclaredQueue { owner, ..DeclaredQueue::default() })].into();
+            let topology = Topology { hosts: [("/".to_owned(), Host { queues, ..Host::default() })].into() };
+            let largest = topology.largest().unwrap();
+            assert!(largest.starts_with(&format!("queue {named} in vhost \"/\"")), "{largest}");
+        }
     }
 }
