@@ -1,12 +1,13 @@
 //! Ends the cycles of dead letters that pass a `dead.letter.topic`.
 //!
-//! A dead letter does not return to a topic in which it has died since it was last rejected: without a consumer's doing,
-//! it would go round for ever. Exchanges keep the same rule by the header `x-death`.
+//! A dead letter does not return to a topic in which it has died since a consumer last failed with it: it would go round
+//! for ever without anybody's doing. Exchanges keep that rule by the header `x-death`, but as in RabbitMQ only a rejection
+//! counts there. Here used-up attempts count too, or a loop of retries through a second topic would lose its records.
 
 use super::Cause;
 use mq_types::batch::Record;
 
-/// The header with the topics in which a record has died since it was last rejected, and then the topic to which it was
+/// The header with the topics in which a record has died since its last failed delivery, and then the topic to which it was
 /// moved; separated by commas.
 pub const DEAD_PATH_HEADER: &str = "mq-dead-path";
 /// A longer path counts as a cycle. Cutting it instead would let a longer cycle go on.
@@ -23,7 +24,7 @@ impl<'a> DeadPath<'a> {
     ///
     /// A header that ends in another topic was copied by a client, and a record that is published again begins anew.
     pub fn of(record: &'a Record, topic: &'a str, cause: Cause) -> DeadPath<'a> {
-        if cause == Cause::Rejected {
+        if cause.is_failure() {
             return DeadPath { topics: Vec::new() };
         }
         let header = record.headers.iter().find(|header| header.key == DEAD_PATH_HEADER);

@@ -15,12 +15,13 @@ fn moved(header: Option<&str>, (topic, cause): (&str, Cause), target: &str) -> O
 }
 
 #[test]
-fn a_dead_letter_returns_to_a_topic_only_after_a_rejection() {
+fn a_dead_letter_returns_to_a_topic_only_after_a_failed_delivery() {
     for (header, death, target, expected) in [
         (None, ("a", Cause::Expired), "b", Some("a,b")),
         (Some("a,b"), ("b", Cause::Overflow), "c", Some("a,b,c")),
         (Some("a,b,c"), ("c", Cause::Expired), "a", None),
-        (Some("a,b,c"), ("c", Cause::Exhausted), "b", None),
+        (Some("a,b,c"), ("c", Cause::Overflow), "b", None),
+        (Some("a,b,c"), ("c", Cause::Exhausted), "b", Some("b")),
         (Some("a,b,c"), ("c", Cause::Rejected), "a", Some("a")),
         (Some("a"), ("a", Cause::Expired), "c", Some("a,c")),
     ] {
