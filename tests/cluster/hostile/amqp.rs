@@ -139,7 +139,8 @@ fn begin_message(bytes: &mut BytesMut, channel: u16, body_bytes: u64) {
     /// Where a header's frame has the size of the body.
     const SIZE_AT: usize = 11;
     write_method(bytes, channel, &Method::ChannelOpen);
-    write_method(bytes, channel, &publish("", &"k".repeat(255), false));
+    // With longer keys on all its channels, the broker would close the connection, which then holds nothing.
+    write_method(bytes, channel, &publish("", &"k".repeat(64), false));
     let header_at = bytes.len();
     write_content(bytes, channel, &Properties::default(), &[], FRAME_BYTES_MAX);
     bytes[header_at + SIZE_AT..][..8].copy_from_slice(&body_bytes.to_be_bytes());
