@@ -30,7 +30,7 @@ pub use classic::{
 };
 pub(crate) use coordinator::{Coordinator, empty_snapshot};
 pub use options::{Options, STATE_BYTES_MAX};
-pub use patterns::may_fold_unicode;
+pub use patterns::{compile_filter, may_fold_unicode};
 pub use reply::{
     Assignment, Changes, CommittedOffset, GroupDescription, GroupKind, GroupPage, HeartbeatReply,
     HeldPartition, MemberDescription, OffsetChange, Offsets, Reply,

@@ -15,6 +15,8 @@ const BUDGET_STEPS: usize = 128 << 10;
 const SMALL_BYTES: usize = 2 << 10;
 /// The sizes that are tried in turn, as multiples of a small pattern. The worst time for a byte grows with the size.
 const WEIGHTS: [usize; 3] = [1, 4, 16];
+/// How large the pattern of a filter may be when it is compiled, in bytes.
+const FILTER_BYTES_MAX: usize = 1 << 20;
 /// What it costs to compile a small pattern, and to parse one byte of any.
 const COMPILE_STEPS: usize = 2_048;
 const PARSE_STEPS_PER_BYTE: usize = 8;
@@ -45,20 +47,37 @@ impl Budget {
 /// Whether a pattern may have both flags `i` and `u`. Then each of its classes can take milliseconds to parse, and no limit
 /// on the compiled size stops that. Only the text is looked at, so what merely looks like a flag counts too.
 pub fn may_fold_unicode(pattern: &str) -> bool {
+    may_have_flag(pattern, b'i') && may_have_flag(pattern, b'u')
+}
+
+fn may_have_flag(pattern: &str, flag: u8) -> bool {
     static FLAGS: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"\?([imsRUux]+)[-:)]").expect("it is valid"));
-    let has = |flag: u8| FLAGS.captures_iter(pattern.as_bytes()).any(|found| found[1].contains(&flag));
-    has(b'i') && has(b'u')
+    FLAGS.captures_iter(pattern.as_bytes()).any(|found| found[1].contains(&flag))
+}
+
+/// Compiles the pattern by which a client filters a list, for whole names. With the flag `i` it knows only ASCII.
+///
+/// # Errors
+/// The pattern is not valid, is too large when compiled, or [`may_fold_unicode`].
+pub fn compile_filter(pattern: &str) -> Result<Regex, regex::Error> {
+    if may_fold_unicode(pattern) {
+        return Err(regex::Error::Syntax("the flags i and u cannot be used together".to_owned()));
+    }
+    compile_whole(pattern, !may_have_flag(pattern, b'i'), FILTER_BYTES_MAX)
+}
+
+fn compile_whole(pattern: &str, knows_unicode: bool, bytes_max: usize) -> Result<Regex, regex::Error> {
+    let build = |text: &str| RegexBuilder::new(text).unicode(knows_unicode).size_limit(bytes_max).build();
+    // The pattern must compile alone first. Otherwise a closing bracket too many in it would close the group around it.
+    build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")))
 }
 
 /// Compiles a pattern for whole names, which are ASCII. Returns it with its weight.
 fn compile(pattern: &str, budget: &mut Budget) -> Result<(Regex, usize), regex::Error> {
     let mut attempt = |weight: usize| {
         budget.spend(weight * COMPILE_STEPS + pattern.len() * PARSE_STEPS_PER_BYTE);
-        let build =
-            |text: &str| RegexBuilder::new(text).unicode(false).size_limit(weight * SMALL_BYTES).build();
-        // The pattern must compile alone first. Otherwise a closing bracket too many in it would close the group around it.
-        build(pattern).and_then(|_| build(&format!("^(?:{pattern})$"))).map(|regex| (regex, weight))
+        compile_whole(pattern, false, weight * SMALL_BYTES).map(|regex| (regex, weight))
     };
     let [smaller @ .., largest] = WEIGHTS;
     for weight in smaller {

@@ -69,7 +69,7 @@ impl AdminService for Admin {
             .topics
             .values()
             .filter(|topic| topic.deleted_at_ms.is_some() == request.deleted && !image.is_exclusive(topic))
-            .filter(|topic| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&topic.name)))
+            .filter(|topic| pattern.as_ref().is_none_or(|pattern| pattern.is_match(topic.name.as_bytes())))
             .filter(|topic| page_key(topic) > request.page_token)
             .collect();
         found.sort_by_cached_key(|topic| page_key(topic));
@@ -298,7 +298,7 @@ fn page_key(topic: &Topic) -> String {
 }
 
 /// The pattern for whole names that a request gives; `None`: all names are wanted.
-pub(crate) fn pattern(broker: &BrokerSession, given: &str) -> Result<Option<regex::Regex>, Status> {
+pub(crate) fn pattern(broker: &BrokerSession, given: &str) -> Result<Option<regex::bytes::Regex>, Status> {
     if given.is_empty() {
         return Ok(None);
     }
@@ -306,10 +306,7 @@ pub(crate) fn pattern(broker: &BrokerSession, given: &str) -> Result<Option<rege
         let problem = format!("it has {} bytes; expected {PATTERN_BYTES_MAX} at most", given.len());
         return Err(invalid(broker, "name_pattern", problem));
     }
-    let compile = |pattern: &str| regex::RegexBuilder::new(pattern).size_limit(1 << 20).build();
-    // The pattern must compile alone first. Otherwise a closing bracket too many in it would close the group around it.
-    let whole = compile(given).and_then(|_| compile(&format!("^(?:{given})$")));
-    whole.map(Some).map_err(|error| {
+    mq_broker::groups::compile_filter(given).map(Some).map_err(|error| {
         // The lines before the last draw the pattern, with an arrow under the fault.
         let error = error.to_string();
         let fault = error.lines().last().unwrap_or_default().trim_start_matches("error: ");

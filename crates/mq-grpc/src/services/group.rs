@@ -151,7 +151,8 @@ impl GroupService for Group {
             };
             // A compiled pattern may take megabytes, so none is kept while the call waits.
             let pattern = pattern(broker, name_pattern)?;
-            let is_wanted = |name: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(name));
+            let is_wanted =
+                |name: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(name.as_bytes()));
             let last = page.groups.last().filter(|_| page.has_more);
             Ok(v1::ListGroupsResponse {
                 groups: page

@@ -102,7 +102,9 @@ async fn a_pattern_matches_whole_names() {
     assert_eq!(matching("orders.*").await, ["orders", "orders.eu"]);
     assert_eq!(matching("bills|orders").await, ["bills", "orders"]);
     assert_eq!(matching("order").await, [""; 0]);
-    for pattern in ["(", "a)|(orders", &"a".repeat(2_000), "(\\w{1000}){1000}"] {
+    assert_eq!(matching("(?i)B.LLS").await, ["bills"]);
+    assert_eq!(matching(r"b\pL+").await, ["bills"]);
+    for pattern in [r"(?i)\pL", r"(?iu)\pL", "(", "a)|(orders", &"a".repeat(2_000), "(\\w{1000}){1000}"] {
         let request = v1::ListTopicsRequest { name_pattern: pattern.to_owned(), ..Default::default() };
         let refused = running.admin().list_topics(request).await.expect_err(pattern);
         assert_refused(&refused, Code::InvalidArgument, "INVALID_REQUEST");

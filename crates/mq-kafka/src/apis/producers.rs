@@ -13,14 +13,13 @@ use mq_kafka_wire::write_txn_markers::{
 };
 use mq_kafka_wire::{ErrorCode, Uuid, list_transactions};
 use mq_types::Offset;
-use regex::{Regex, RegexBuilder};
+use regex::bytes::Regex;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// How many producers, or partitions of transactions, a response may have before the rest of its request is refused.
 const ITEMS_MAX_COUNT: usize = 1 << 17;
 /// How large a pattern of transactional ids may be, as text and compiled.
 const PATTERN_BYTES_MAX: usize = 4 << 10;
-const COMPILED_PATTERN_BYTES_MAX: usize = 1 << 20;
 /// Kafka's names of states. mq never has the last two.
 const STATES: [&str; 8] = [
     "Empty",
@@ -136,9 +135,7 @@ fn compile(pattern: &str) -> Result<Regex, regex::Error> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(regex::Error::CompiledTooBig(PATTERN_BYTES_MAX));
     }
-    let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(COMPILED_PATTERN_BYTES_MAX).build();
-    build(pattern)?; // "a)(b" would pass within parentheses
-    build(&format!("^(?:{pattern})$"))
+    mq_broker::groups::compile_filter(pattern)
 }
 
 pub(super) async fn list_transactions(
@@ -163,7 +160,7 @@ pub(super) async fn list_transactions(
         let open_ms =
             (info.phase() != TransactionPhase::Idle).then(|| now_ms.saturating_sub(info.began_at_ms));
         brokers.lists_group(id)
-            && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+            && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id.as_bytes()))
             && (is_any_state || states.binary_search_by(|name| name.as_str().cmp(state(info))).is_ok())
             && (producer_id_filters.is_empty()
                 || producer_id_filters.binary_search(&info.producer.id).is_ok())
