@@ -11,6 +11,7 @@ use crate::forward::{Caller, WRONG_REPLY};
 use crate::{BrokerSession, ResolvedQueue};
 use mq_amqp_wire::{Table, Value};
 use mq_auth::Permission;
+use mq_engine::access::Mode;
 use mq_engine::access::Operation::{self as Right, AlterConfigs, Create, Delete, Describe, Read, Write};
 use mq_engine::controller::{Declare, DeclaredQueue, Image, QueueAction, QueueConfig};
 use mq_engine::queues::{ConsumerId, Operation, Reply};
@@ -356,6 +357,10 @@ impl VirtualHost {
     }
 
     pub(super) fn authorize(&self, right: Right, kind: &str, name: &str) -> Result<(), Refusal> {
+        // Each message comes here, and an open cluster need not work out the names by which rules know it.
+        if self.session.authority().mode() == Mode::Open {
+            return Ok(());
+        }
         let known_as = self.session.inner().amqp_name(&self.image(), &self.name, name);
         let permission = match kind {
             "queue" => server_named::queue_permission(right, &known_as),
