@@ -167,7 +167,7 @@ impl AuditedChange {
                 pending.write("unknown", Some(&cut(error)));
             }
             Err(error) => {
-                Pending { action: cut(&pending.action), ..pending }.write("failed", Some(&cut(error)))
+                Pending { action: cut(&pending.action), ..pending }.write("failed", Some(&cut(error)));
             }
         }
     }

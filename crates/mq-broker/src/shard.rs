@@ -185,7 +185,7 @@ impl Shard {
                 Effect::Event(Event::MessageRefused { from, .. })
                     if !self.peers.refused_message(from.broker()) => {}
                 Effect::Event(Event::LimitsNear { quorum, warnings }) => {
-                    self.views.near_limits.set(quorum, warnings)
+                    self.views.near_limits.set(quorum, warnings);
                 }
                 Effect::Event(event) => {
                     if matches!(event, Event::BecameLeader { .. }) {

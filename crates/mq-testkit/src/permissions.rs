@@ -224,7 +224,7 @@ fn all_operations_on<'rule>(rules: impl Iterator<Item = &'rule Rule>) -> BTreeSe
         match &rule.resource {
             Resource { is_prefix: true, .. } => drop(all.insert(rule)),
             resource => {
-                all.extend(resource.kind().operations().iter().map(|it| allow(*it, resource.clone())))
+                all.extend(resource.kind().operations().iter().map(|it| allow(*it, resource.clone())));
             }
         }
     }

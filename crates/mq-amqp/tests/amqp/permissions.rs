@@ -137,14 +137,14 @@ async fn about_exchange(scene: &mut Scene<'_>, method: &str, when: &str) -> bool
     match (method, when) {
         ("exchange.declare", "passive") => scene.ask(&declare_exchange(&exchange, true, &[])).await,
         ("exchange.declare", "of one that exists") => {
-            scene.ask(&declare_exchange(&exchange, false, &[])).await
+            scene.ask(&declare_exchange(&exchange, false, &[])).await;
         }
         ("exchange.declare", "of a new one") => scene.change(&declare_exchange(&exchange, false, &[])).await,
         ("exchange.declare", "with the alternate exchange TARGET") => {
-            scene.change(&with_alternate(&target)).await
+            scene.change(&with_alternate(&target)).await;
         }
         ("exchange.declare", "with the default exchange as its alternate") => {
-            scene.change(&with_alternate("")).await
+            scene.change(&with_alternate("")).await;
         }
         ("exchange.bind" | "exchange.unbind", "to the destination TARGET") => {
             scene.admin.ok(&declare_exchange(&target, false, &[])).await;

@@ -62,7 +62,8 @@ fn queue(number: u8) -> Request {
 
 #[test]
 fn one_user_is_refused_after_a_warning_and_leaves_room_for_the_next() {
-    let kinds: [(&str, fn(u8) -> Request); 5] = [
+    type NewRequest = fn(u8) -> Request;
+    let kinds: [(&str, NewRequest); 5] = [
         ("partitions", |number| new_topic(number, 1)),
         ("topology", |number| change("", QueueAction::Bind(binding(number)))),
         ("topology", queue),

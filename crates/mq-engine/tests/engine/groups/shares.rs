@@ -25,7 +25,7 @@ impl Groups {
     fn fill(&mut self, user: &'static str, request: fn(&str) -> Request) -> (usize, String) {
         self.user = user;
         let refused = |at| Some((at, self.call(request(&format!("{user}-{at:0200}"))).err()?.to_string()));
-        (0..1_000).find_map(refused).unwrap()
+        (0..1_000).find_map(refused).expect("the share ends")
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -39,7 +39,8 @@ impl Groups {
 
 #[test]
 fn one_user_leaves_room_for_others_also_after_a_restart() {
-    let kinds: [(usize, fn(&str) -> Request); 3] = [(1 << 20, new_group), (1, new_group), (1, new_id)];
+    type NewRequest = fn(&str) -> Request;
+    let kinds: [(usize, NewRequest); 3] = [(1 << 20, new_group), (1, new_group), (1, new_id)];
     for (snapshot_interval_bytes, request) in kinds {
         let mut groups = small(Level::THIRD, snapshot_interval_bytes);
         let (count, refusal) = groups.fill("eve", request);

@@ -8,8 +8,9 @@ use mq_types::batch::{BatchBuilder, NewRecord};
 fn moved(header: Option<&str>, (topic, cause): (&str, Cause), target: &str) -> Option<String> {
     let mut builder = BatchBuilder::new();
     let headers = &[(DEAD_PATH_HEADER, header.map(str::as_bytes))];
-    builder.push(&NewRecord { headers, ..NewRecord::default() }).unwrap();
-    let record = builder.finish(Compression::None).records(usize::MAX).unwrap().next().unwrap().unwrap();
+    builder.push(&NewRecord { headers, ..NewRecord::default() }).expect("it is small");
+    let mut records = builder.finish(Compression::None).records(usize::MAX).expect("it is not compressed");
+    let record = records.next().expect("there is one").expect("it is valid");
     let path = DeadPath::of(&record, topic, cause);
     (!path.closes_cycle(target)).then(|| path.header_for(target))
 }

@@ -171,7 +171,7 @@ async fn about_access(scene: &mut Scene<'_>, api: &str) -> bool {
             scene.change(&delete_acls::Request { filters: vec![filter] }).await;
         }
         "DescribeUserScramCredentials" => {
-            scene.ask(&describe_user_scram_credentials::Request::default()).await
+            scene.ask(&describe_user_scram_credentials::Request::default()).await;
         }
         "AlterUserScramCredentials" => {
             let new = ScramCredentialUpsertion {
