@@ -89,6 +89,15 @@ groups:
           summary: "The clocks of {{ $labels.instance }} and broker {{ $labels.peer }} differ by over 30 s."
           description: Correct the wrong clock. Append times and retention depend on it.
 
+      - alert: MqTransactionHoldsReadersBack
+        expr: >-
+          max by (topic, partition) (mq_partition_last_stable offset 5m) == max by (topic, partition) (mq_partition_last_stable)
+          < max by (topic, partition) (mq_partition_high_watermark offset 5m)
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction has held the readers of {{ $labels.topic }}/{{ $labels.partition }} back for 5 minutes."
+          description: mqctl cluster health names it. If its producer is gone, use mqctl transaction abort.
+
       - alert: MqGroupLags
         expr: max by (group, topic) (mq_group_lag_seconds) > 900
         for: 10m

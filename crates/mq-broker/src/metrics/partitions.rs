@@ -48,9 +48,14 @@ struct LocalReplica<'a> {
 // metrics, but not to these.
 type PartitionGauge = (&'static str, &'static str, fn(&PartitionView) -> u64);
 
-const PARTITION_GAUGES: [PartitionGauge; 3] = [
+const PARTITION_GAUGES: [PartitionGauge; 4] = [
     ("partition_log_start", "The first offset that can still be read.", |view| view.log_start.0),
     ("partition_high_watermark", "The offset after the last committed record.", |view| view.high_watermark.0),
+    (
+        "partition_last_stable",
+        "The offset at which readers of committed records stop: that of the oldest open transaction, or the high watermark.",
+        |view| view.last_stable.0,
+    ),
     ("partition_size_bytes", "Bytes of the log on this broker.", |view| view.size_bytes),
 ];
 
@@ -112,6 +117,11 @@ fn encode_counts(
             "partitions_under_replicated",
             "Partitions that this broker leads and that have too few voters in sync.",
             led().filter(is_under_replicated).count(),
+        ),
+        (
+            "partitions_held_back",
+            "Partitions that this broker leads and in which readers stop at an open transaction, however short.",
+            led().filter(|replica| replica.view.last_stable < replica.view.high_watermark).count(),
         ),
         ("replicas", "Replicas of partitions on this broker.", replicas.len()),
         (
