@@ -143,8 +143,22 @@ impl Inner {
         let positions = BTreeSet::from_iter(
             groups.iter().flat_map(|group| &group.partitions).map(PartitionLag::position),
         );
+        let tails = self.tails_of_all_brokers(session, positions).await;
+        for lag in groups.iter_mut().flat_map(|group| &mut group.partitions) {
+            let Some(tail) = tails.get(&lag.position()) else { continue };
+            lag.bounds = Some(tail.bounds);
+            lag.lag_ms = lag.lag_records().and(tail.age_ms);
+        }
+    }
+
+    /// The tails at those positions whose leaders answer.
+    pub(crate) async fn tails_of_all_brokers(
+        &self,
+        session: &Session,
+        positions: BTreeSet<Position>,
+    ) -> BTreeMap<Position, Tail> {
         if positions.is_empty() {
-            return;
+            return BTreeMap::new();
         }
         let _permit = self.surveys.acquire().await;
         let request = Request::Tails(positions.clone());
@@ -159,11 +173,7 @@ impl Inner {
                 }
             }
         }
-        for lag in groups.iter_mut().flat_map(|group| &mut group.partitions) {
-            let Some(tail) = tails.get(&lag.position()) else { continue };
-            lag.bounds = Some(tail.bounds);
-            lag.lag_ms = lag.lag_records().and(tail.age_ms);
-        }
+        tails
     }
 
     /// The tails at those positions whose partitions this broker leads.

@@ -23,6 +23,7 @@ mod fetch;
 mod forward;
 mod group_lag;
 mod health;
+mod held_back;
 mod inbox;
 mod lost_majority;
 mod metadata;

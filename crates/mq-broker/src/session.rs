@@ -10,6 +10,7 @@ mod access;
 mod amqp_rules;
 mod dead_letters;
 mod groups;
+mod held_back;
 mod permissions;
 mod queues;
 mod timestamps;
@@ -437,7 +438,7 @@ impl BrokerSession {
             image.partitions().map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
         let survey =
             self.inner.survey(self.session(), image, ReportRequest { quorums, findings: true }).await;
-        Ok(self.hide_exclusive_in(survey.health()))
+        Ok(self.hide_exclusive_in(self.with_held_back(survey.health(), &survey).await))
     }
 
     /// The same as [`Broker::health`], for a client that may describe the cluster.
@@ -453,7 +454,9 @@ impl BrokerSession {
         self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
         let request = ReportRequest { quorums: vec![partition.quorum, QuorumId::CONTROLLER], findings: true };
         let survey = self.inner.survey(self.session(), self.inner.images.current(), request).await;
-        Ok(survey.explain(&partition.topic, &partition.topic.partitions[partition.partition as usize]))
+        let findings =
+            survey.explain(&partition.topic, &partition.topic.partitions[partition.partition as usize]);
+        Ok(self.with_held_back(findings, &survey).await)
     }
 
     /// Counts a request that a front end rejected without calling the broker, like any other failure.

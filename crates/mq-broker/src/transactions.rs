@@ -5,11 +5,11 @@
 
 use crate::api::Error;
 use crate::broker::{Inner, RETRY_SOON_MS};
-use crate::forward::{Caller, Request};
+use crate::forward::{Caller, Request, WRONG_REPLY};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use mq_auth::Session;
-use mq_engine::groups::{Action, Ending, Reply};
+use mq_engine::groups::{Action, Ending, Reply, TransactionDescription};
 use mq_types::QuorumId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +52,26 @@ impl Inner {
             }
         }
         Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS })
+    }
+
+    /// One coordinator's transactional ids after `after` that `is_wanted` accepts. Stops at the page that reaches `count`.
+    pub(crate) async fn transactions_in(
+        &self,
+        caller: &Caller,
+        quorum: QuorumId,
+        after: &str,
+        count: usize,
+        is_wanted: &(dyn Fn(&TransactionDescription) -> bool + Sync),
+    ) -> Result<Vec<TransactionDescription>, Error> {
+        let (mut after, mut found) = (after.to_owned(), Vec::new());
+        while found.len() < count {
+            let listed = self.call_coordinator(caller, quorum, Action::List(()).on(&after)).await?;
+            let Reply::Transactions(page) = listed else { return Err(WRONG_REPLY) };
+            let Some(last) = page.transactions.last() else { break };
+            after.clone_from(&last.id);
+            found.extend(page.transactions.into_iter().filter(is_wanted));
+        }
+        Ok(found)
     }
 
     /// Ends the overdue transactions of the coordinators that this broker leads, for ever.

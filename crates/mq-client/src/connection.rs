@@ -10,7 +10,7 @@ use mq_proto::v1::{
     access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
     cluster_service_client::ClusterServiceClient, consumer_service_client::ConsumerServiceClient,
     group_service_client::GroupServiceClient, producer_service_client::ProducerServiceClient,
-    queue_service_client::QueueServiceClient,
+    queue_service_client::QueueServiceClient, transaction_service_client::TransactionServiceClient,
 };
 use tonic::{
     Request, Status,
@@ -154,6 +154,10 @@ impl Connection {
 
     pub(crate) fn cluster(&self) -> ClusterServiceClient<Intercepted> {
         ClusterServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
+    }
+
+    pub(crate) fn transaction(&self) -> TransactionServiceClient<Intercepted> {
+        TransactionServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
     }
 
     pub(crate) fn group(&self) -> GroupServiceClient<Intercepted> {

@@ -91,6 +91,7 @@ mod queue_consumer;
 mod queues;
 mod reader;
 mod security;
+mod transactions;
 
 pub use client::Client;
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};

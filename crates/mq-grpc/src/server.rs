@@ -8,6 +8,7 @@ use crate::services::group::Group;
 use crate::services::group::budget::WaitingRequests;
 use crate::services::producer::Producer;
 use crate::services::queue::Queue;
+use crate::services::transaction::Transactions;
 use crate::transport::calls::{Call, Calls};
 use crate::transport::connections::{Connections, connection_of};
 use crate::transport::guard::Guarded;
@@ -25,6 +26,7 @@ use mq_proto::v1::consumer_service_server::ConsumerServiceServer;
 use mq_proto::v1::group_service_server::GroupServiceServer;
 use mq_proto::v1::producer_service_server::ProducerServiceServer;
 use mq_proto::v1::queue_service_server::QueueServiceServer;
+use mq_proto::v1::transaction_service_server::TransactionServiceServer;
 use std::sync::Arc;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
@@ -170,6 +172,7 @@ impl Server {
             .add_service(ClusterServiceServer::new(Cluster { options: options.clone() }))
             .add_service(GroupServiceServer::new(Group { consumer: consumer(), waiting: waiting.clone() }))
             .add_service(QueueServiceServer::new(Queue { consumer: consumer(), waiting }))
+            .add_service(TransactionServiceServer::new(Transactions))
             .prepare();
         let request_budget = pool.request_budget.clone();
         let (calls_max, budget_of_calls) = (options.calls_max_count, Arc::clone(&pool.response_budget));
@@ -222,7 +225,7 @@ fn meter(
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
 
 /// The names whose health grpc.health.v1 reports: the whole server, and every service.
-const HEALTH_NAMES: [&str; 8] = [
+const HEALTH_NAMES: [&str; 9] = [
     "",
     AccessServiceServer::<Access>::NAME,
     ProducerServiceServer::<Producer>::NAME,
@@ -231,6 +234,7 @@ const HEALTH_NAMES: [&str; 8] = [
     ClusterServiceServer::<Cluster>::NAME,
     GroupServiceServer::<Group>::NAME,
     QueueServiceServer::<Queue>::NAME,
+    TransactionServiceServer::<Transactions>::NAME,
 ];
 
 async fn report(reporter: &HealthReporter, status: ServingStatus) {

@@ -26,6 +26,7 @@ fn the_descriptors_have_all_services() {
             "mq.v1.GroupService",
             "mq.v1.ProducerService",
             "mq.v1.QueueService",
+            "mq.v1.TransactionService",
         ]
     );
 }

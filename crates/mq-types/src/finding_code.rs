@@ -110,6 +110,9 @@ codes! {
     /// The group's committed offset lies outside the log. Stop the members, and choose another offset with
     /// `mqctl group seek --out-of-range`.
     OffsetOutOfRange = "OFFSET_OUT_OF_RANGE";
+    /// Readers of committed records stop at a transaction that has been open for 5 s; after a minute this is a warning. If
+    /// its producer is gone, `mqctl transaction abort` ends it before its timeout.
+    OpenTransaction = "OPEN_TRANSACTION";
     /// No leader answers for a partition of the group, so its lag is unknown. `mqctl explain partition` says why.
     PartitionUnavailable = "PARTITION_UNAVAILABLE";
     /// One broker cannot connect to another. Check the network, and the address that the other broker advertises.

@@ -10,6 +10,7 @@ pub mod log;
 pub mod mirror;
 mod produce;
 pub mod queue;
+pub mod transaction;
 
 use std::path::PathBuf;
 
@@ -96,6 +97,9 @@ pub enum Command {
     /// Show queues and their records; redrive, cancel and purge records
     #[command(subcommand, after_help = examples::queue::QUEUE)]
     Queue(queue::Queue),
+    /// Show the transactions of Kafka's producers; abort one that holds readers back
+    #[command(subcommand, after_help = examples::transaction::TRANSACTION)]
+    Transaction(transaction::Transaction),
     /// Show the cluster and its health; drain, remove and rebalance brokers
     #[command(subcommand, after_help = examples::CLUSTER)]
     Cluster(cluster::Cluster),

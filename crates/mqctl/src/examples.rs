@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod queue;
+pub(crate) mod transaction;
 
 pub(crate) const TOPIC: &str = "\
 Examples:

@@ -6,6 +6,7 @@ mod cluster;
 pub mod group;
 pub mod mirror;
 pub mod queue;
+pub mod transaction;
 
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@ mod partitions;
 mod queues;
 
 pub(crate) use groups::group_change;
-pub(crate) use partitions::{abort, leader_transfer, trim};
+pub(crate) use partitions::{abort, abort_transaction, leader_transfer, trim};
 pub(crate) use queues::records_change;
 
 use crate::api::Error;

@@ -22,7 +22,12 @@ pub(crate) fn leader_transfer(partition: &ResolvedPartition, to: Option<BrokerId
     format!("transfer the leadership of {partition} to {to}")
 }
 
-/// An operator's abort of a transaction.
+/// An operator's abort of a transaction by its transactional id.
+pub(crate) fn abort_transaction(id: &str) -> String {
+    format!("abort the transaction of {id:?}")
+}
+
+/// An operator's abort of a transaction in a partition.
 pub(crate) fn abort(partition: &ResolvedPartition, producer_id: i64) -> String {
     format!("abort the transaction of producer {producer_id} in {partition}")
 }

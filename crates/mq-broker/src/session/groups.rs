@@ -4,7 +4,6 @@ use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, group_change};
 use crate::broker::ResolvedPartition;
-use crate::clock;
 use crate::forward::{Caller, WRONG_REPLY};
 use crate::group_lag::GroupStatus;
 use crate::health::{Finding, Severity};
@@ -165,7 +164,7 @@ impl BrokerSession {
     /// There is no such group.
     pub async fn explain_group(&self, group: &str) -> Result<Vec<Finding>, Error> {
         let error = match self.waiting_for_leaders(EXPLAIN_WAIT).describe_group(group).await {
-            Ok(status) => return Ok(status.findings(&self.image(), clock::wall_ms())),
+            Ok(status) => return Ok(self.group_findings(status).await),
             Err(error) if matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::CorruptLog) => error,
             Err(error) => return Err(error),
         };

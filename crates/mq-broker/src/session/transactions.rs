@@ -5,6 +5,7 @@ use crate::api::{self, Error, ProducerState};
 use crate::audit::{self, audited};
 use crate::broker::{Produce, RETRY_SOON_MS, ResolvedPartition, WhenFull};
 use crate::forward::{Request, WRONG_REPLY};
+use crate::held_back::unfinished_producer_id;
 use crate::produce::{Confirmed, QueuedBatch};
 use crate::routing;
 use futures::future::join_all;
@@ -12,7 +13,7 @@ use mq_auth::Permission;
 use mq_engine::access::Operation::{Alter, Describe, Read, Write};
 use mq_engine::groups::{
     Action, Commit, End, Enlist, Init, Marker, Participants, Producer, Reply, StageOffsets,
-    TransactionDescription,
+    TransactionDescription, TransactionInfo, TransactionPhase,
 };
 use mq_types::name::check_group_name;
 use mq_types::{Offset, QuorumId};
@@ -211,22 +212,72 @@ impl BrokerSession {
     /// A coordinator has no leader.
     pub async fn list_transactions(
         &self,
-        is_wanted: impl Fn(&TransactionDescription) -> bool,
+        is_wanted: impl Fn(&TransactionDescription) -> bool + Sync,
+    ) -> Result<Vec<TransactionDescription>, Error> {
+        self.list_transactions_after("", usize::MAX, is_wanted).await
+    }
+
+    /// The first `count_max` of [`BrokerSession::list_transactions`] whose ids sort after `after`, in their order.
+    ///
+    /// # Errors
+    /// A coordinator has no leader.
+    pub async fn list_transactions_after(
+        &self,
+        after: &str,
+        count_max: usize,
+        is_wanted: impl Fn(&TransactionDescription) -> bool + Sync,
     ) -> Result<Vec<TransactionDescription>, Error> {
         self.count_if_error(self.authority().admit(self.session()))?;
+        let is_listed = |it: &TransactionDescription| {
+            is_wanted(it) && self.allows(Permission::transaction(Describe, &it.id))
+        };
+        self.find_transactions(after, count_max, &is_listed).await
+    }
+
+    async fn find_transactions(
+        &self,
+        after: &str,
+        count_max: usize,
+        is_wanted: &(dyn Fn(&TransactionDescription) -> bool + Sync),
+    ) -> Result<Vec<TransactionDescription>, Error> {
         let (caller, mut all) = (self.with_forwarding().caller, Vec::new());
         for quorum in Vec::from_iter(self.inner.images.current().coordinators()) {
-            let mut after = String::new();
-            loop {
-                let listed = self.inner.call_coordinator(&caller, quorum, Action::List(()).on(&after)).await;
-                let Reply::Transactions(page) = self.count_if_error(listed)? else { return Err(WRONG_REPLY) };
-                let Some(last) = page.transactions.last() else { break };
-                after.clone_from(&last.id);
-                let wanted = page.transactions.into_iter().filter(&is_wanted);
-                all.extend(wanted.filter(|it| self.allows(Permission::transaction(Describe, &it.id))));
-            }
+            let found = self.inner.transactions_in(&caller, quorum, after, count_max, is_wanted).await;
+            all.extend(self.count_if_error(found)?);
         }
+        all.sort_unstable_by(|one, other| one.id.cmp(&other.id));
+        all.truncate(count_max);
         Ok(all)
+    }
+
+    /// Aborts the open transaction of a transactional id, and fences its producer. Returns the transaction as it was
+    /// before, which may be aborted already.
+    ///
+    /// # Errors
+    /// The id is unknown, its last transaction is decided as committed, or its coordinator has no leader.
+    pub async fn abort_transaction(
+        &self,
+        id: &str,
+        validate_only: bool,
+    ) -> Result<TransactionDescription, Error> {
+        self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
+        let unknown =
+            || Error::InvalidRequest { field: "transactional_id", problem: format!("{id:?} is not known") };
+        let found = self.describe_transaction(id).await?.ok_or_else(unknown);
+        let found = self.count_if_error(found)?;
+        if self.count_if_error(needs_abort(&found.info))? && !validate_only {
+            let audit = self.inner.audit(self.session(), |_| Some(audit::abort_transaction(id)));
+            audited(audit, Box::pin(self.fence_and_abort(id, found.info.producer))).await?;
+        }
+        Ok(found)
+    }
+
+    /// The coordinator decides, as for the producer's own abort, so a commit that comes first is not split. The successor
+    /// fences the producer, which would otherwise go on and commit the second half of its work.
+    async fn fence_and_abort(&self, id: &str, producer: Producer) -> Result<(), Error> {
+        let successor =
+            Some(self.count_if_error(self.with_forwarding().successor_of(producer, false).await)?);
+        self.call_transaction(id, Action::End(End { producer, is_commit: false, successor })).await.map(drop)
     }
 
     /// The producers that this broker's replica of a partition remembers.
@@ -251,16 +302,30 @@ impl BrokerSession {
         }
     }
 
-    /// Aborts a producer's open transaction in one partition, whatever its coordinator says. This is for a transaction
-    /// that its coordinator has lost by `mqd recover`. Any other may still be committed in its other partitions.
+    /// Aborts a producer's open transaction in a partition. If a coordinator knows the transaction, the whole of it is
+    /// aborted: otherwise it could still be committed in its other partitions.
     ///
     /// # Errors
-    /// The partition has no leader, or the outcome is unknown.
+    /// The transaction is decided as committed, the partition or a coordinator has no leader, or the outcome is unknown.
     pub async fn abort_in(&self, partition: &ResolvedPartition, producer: Producer) -> Result<(), Error> {
         self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
         let audit = self.inner.audit(self.session(), |_| Some(audit::abort(partition, producer.id)));
+        audited(audit, Box::pin(self.abort_known_and_mark(partition, producer))).await
+    }
+
+    async fn abort_known_and_mark(
+        &self,
+        partition: &ResolvedPartition,
+        producer: Producer,
+    ) -> Result<(), Error> {
+        let is_wanted = |it: &TransactionDescription| unfinished_producer_id(&it.info) == Some(producer.id);
+        if let Some(known) = self.find_transactions("", 1, &is_wanted).await?.pop()
+            && self.count_if_error(needs_abort(&known.info))?
+        {
+            self.fence_and_abort(&known.id, known.info.producer).await?;
+        }
         let marker = Marker { producer, number: Marker::OF_OPERATOR, is_commit: false };
-        audited(audit, self.call_leader(Request::Mark { quorum: partition.quorum, marker })).await.map(drop)
+        self.call_leader(Request::Mark { quorum: partition.quorum, marker }).await.map(drop)
     }
 
     async fn call_transaction(&self, id: &str, action: Action) -> Result<Reply, Error> {
@@ -270,6 +335,17 @@ impl BrokerSession {
         };
         self.count_if_error(check_group_name(id).map_err(invalid))?;
         self.count_if_error(self.inner.call_transaction(&self.caller, id, action).await)
+    }
+}
+
+/// Whether an operator's abort has anything to do. An error if it would claim an outcome that is not true.
+fn needs_abort(info: &TransactionInfo) -> Result<bool, Error> {
+    let not_open = |problem| Err(Error::TransactionNotOpen { producer_id: info.producer.id, problem });
+    match (info.phase(), info.marker.map(|last| last.is_commit)) {
+        (TransactionPhase::Open, _) => Ok(true),
+        (_, Some(false)) => Ok(false),
+        (_, Some(true)) => not_open("its last one is committed, and cannot be aborted"),
+        (_, None) => not_open("none has begun"),
     }
 }
 

@@ -22,6 +22,7 @@ mod read;
 mod readers;
 mod record;
 mod response_stream;
+pub(crate) mod transaction;
 
 use crate::status::rejection_status;
 use crate::transport::calls::Call;

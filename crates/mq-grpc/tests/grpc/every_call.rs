@@ -12,7 +12,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 61] = [
+const SERVED: [&str; 65] = [
     "AccessService/AddRules",
     "AccessService/AlterUser",
     "AccessService/CreateRole",
@@ -74,6 +74,10 @@ const SERVED: [&str; 61] = [
     "QueueService/Purge",
     "QueueService/Redrive",
     "QueueService/StreamingPull",
+    "TransactionService/AbortTransaction",
+    "TransactionService/DescribeTransaction",
+    "TransactionService/ExplainHeldBack",
+    "TransactionService/ListTransactions",
 ];
 
 fn services() -> Vec<(String, Vec<String>)> {

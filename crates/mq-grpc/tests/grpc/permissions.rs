@@ -138,6 +138,10 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
         "Peek" | "Redrive" | "Purge" | "DescribeQueue" | "ConfigureQueue" | "DeleteQueue" => {
             request!(DescribeQueueRequest { topic: "t", group: "g" })
         }
+        "ExplainHeldBack" => request!(ExplainHeldBackRequest { topic: "t" }),
+        "DescribeTransaction" | "AbortTransaction" => {
+            request!(DescribeTransactionRequest { transactional_id: "x" })
+        }
         _ => return None,
     })
 }
@@ -157,11 +161,12 @@ async fn is_refused(running: &Running, user: &str, call: &str, request: &[u8]) -
     }
 }
 
-/// Every permission on `t`, `g` and the cluster that does not include `missing`.
+/// Every permission on `t`, `g`, the transactional id `x` and the cluster that does not include `missing`.
 fn all_but(missing: &str, method: &str) -> Vec<String> {
     let resources = [
         (ResourceType::Topic, "topic:t"),
         (ResourceType::Group, "group:g"),
+        (ResourceType::Transaction, "transaction:x"),
         (ResourceType::Cluster, "cluster"),
     ];
     let all = resources.into_iter().flat_map(|(kind, name)| {
@@ -210,9 +215,11 @@ async fn every_call_works_with_what_it_declares_and_not_with_all_the_rest() {
         let method = call.split_once('/').expect("a service and a method").1;
         let request = request(method, &topic_id, &lock_token)
             .unwrap_or_else(|| panic!("{call} needs a request in this test"));
-        let needs = Vec::from_iter(
-            needs.split(", ").map(|need| need.replace("topic", "topic:t").replace("group", "group:g")),
-        );
+        let needs = Vec::from_iter(needs.split(", ").map(|need| {
+            need.replace("topic", "topic:t")
+                .replace("group", "group:g")
+                .replace("transaction", "transaction:x")
+        }));
         set_rules(&running, &needs).await;
         assert!(!is_refused(&running, "u", &call, &request).await, "{call} is refused with {needs:?}");
         restore_queue(&running).await;

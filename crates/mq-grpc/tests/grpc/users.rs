@@ -89,7 +89,8 @@ pub(crate) fn rules(user: &str, permissions: &[&str]) -> Rules {
     let rule = |text: &&str| {
         let (operation, resource) = text.split_once(' ').expect("two words");
         let (kind, name) = resource.split_once(':').unwrap_or((resource, ""));
-        let kinds = [ResourceType::Topic, ResourceType::Group, ResourceType::Cluster];
+        let kinds =
+            [ResourceType::Topic, ResourceType::Group, ResourceType::Transaction, ResourceType::Cluster];
         let kind = kinds.into_iter().find(|known| known.to_string() == kind).expect("a type");
         let operation =
             *kind.operations().iter().find(|known| known.to_string() == operation).expect("an operation");

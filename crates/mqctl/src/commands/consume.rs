@@ -1,5 +1,6 @@
 //! `mqctl consume`: prints the records of one or more topics, up to an end or until ctrl-C.
 
+mod held_back;
 mod member;
 mod offsets;
 mod printer;
@@ -10,7 +11,10 @@ use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 use anyhow::Context;
 use mq_client::{
     ClientError, ReaderOptions,
-    v1::{FetchedPartition, OffsetSpec, PartitionOffsetSpec, Topic, TopicPartition, offset_spec::Spec},
+    v1::{
+        FetchedPartition, HealthFinding, OffsetSpec, PartitionOffsetSpec, Topic, TopicPartition,
+        offset_spec::Spec,
+    },
 };
 
 pub(super) use self::offsets::offsets;
@@ -47,12 +51,18 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> any
     let mut printer = Printer::new(format, args.count);
     if let Some(group) = &args.member.group {
         let options = member::options(&args)?;
-        return member::run(&Session::open(globals, output).await?, group, &args, options, &mut printer)
-            .await;
+        let session = Session::open(globals, output).await?;
+        return tokio::select! {
+            exit = member::run(&session, group, &args, options, &mut printer) => exit,
+            never = held_back::report(&session, &args.topics, &[]) => match never {},
+        };
     }
     let session = Session::open(globals, output).await?;
     if let Some(group) = &args.queue {
-        return worker::run(&session, group, &args, &mut printer).await;
+        return tokio::select! {
+            exit = worker::run(&session, group, &args, &mut printer) => exit,
+            never = held_back::report(&session, &args.topics, &[]) => match never {},
+        };
     }
     let mut plan = ReadPlan::default();
     for topic in &args.topics {
@@ -68,6 +78,7 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> any
         pressed = tokio::signal::ctrl_c() => pressed.map(|()| true)?,
         () = stdout_closed() => return Ok(Exit::Ok),
         never = report_lost_broker(&session) => match never {},
+        never = held_back::report(&session, &args.topics, &args.partitions), if args.offset.to.is_none() => match never {},
     };
     printer.flush().context(NOT_PRINTED)?;
     if interrupted && has_end {
@@ -96,6 +107,8 @@ struct ReadPlan {
     stops: BTreeMap<(String, i32), Option<i64>>,
     /// Topics read as a whole and without an end. Partitions added to them later are read too.
     followed: Vec<Topic>,
+    /// The transactions at which the range ends early.
+    held_back: Vec<HealthFinding>,
 }
 
 impl ReadPlan {
@@ -120,6 +133,14 @@ impl ReadPlan {
                 offsets(session, name, &partitions, OffsetBound::End).await?,
             )),
         };
+        if let Some((stop_offsets, ends)) = &range {
+            let is_short = |i: &usize| match args.offset.to {
+                Some(OffsetBound::Offset(to)) => to > ends[*i],
+                _ => stop_offsets[*i] >= ends[*i],
+            };
+            let short = (0..partitions.len()).filter(is_short).map(|i| partitions[i]).collect();
+            self.held_back.extend(held_back::ending_range(session, name, short).await);
+        }
         for (i, (partition, from)) in partitions.into_iter().zip(first_offsets).enumerate() {
             let stop = range.as_ref().map(|(stop_offsets, ends)| stop_offsets[i].min(ends[i]));
             // A partition with nothing in the range is skipped. A range that begins beyond the end is kept, so that the
@@ -163,8 +184,10 @@ async fn report_lost_broker(session: &Session) -> Infallible {
 }
 
 async fn read(session: &Session, plan: ReadPlan, printer: &mut Printer) -> anyhow::Result<()> {
-    let ReadPlan { starts, mut stops, followed } = plan;
+    let ReadPlan { starts, mut stops, followed, held_back } = plan;
+    let say_why_short = || held_back.iter().for_each(|finding| held_back::say(session, finding));
     if starts.is_empty() {
+        say_why_short();
         return Ok(());
     }
     let mut reader = session.wait_for(session.client.reader(starts, ReaderOptions::default())).await?;
@@ -199,5 +222,7 @@ async fn read(session: &Session, plan: ReadPlan, printer: &mut Printer) -> anyho
         // Printing never awaits. Without this yield, ctrl-C would be handled only when no records are ready.
         tokio::task::yield_now().await;
     }
+    printer.flush().context(NOT_PRINTED)?;
+    say_why_short();
     Ok(())
 }

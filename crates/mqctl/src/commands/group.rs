@@ -178,13 +178,13 @@ pub(super) fn table_text<const N: usize>(
 }
 
 /// Partitions as one word: "orders/0,1;refunds/2".
-fn partitions_cell(partitions: &Partitions) -> Cell {
+pub(super) fn partitions_cell(partitions: &Partitions) -> Cell {
     let topics =
         partitions.iter().map(|(topic, numbers)| format!("{topic}/{}", joined(numbers.iter().copied())));
     or_dash(topics.reduce(|all, next| format!("{all};{next}")))
 }
 
-fn time_cell(time_ms: Option<i64>) -> Cell {
+pub(super) fn time_cell(time_ms: Option<i64>) -> Cell {
     or_dash(time_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok()).map(|time| format!("{time:.0}")))
 }
 

@@ -30,6 +30,7 @@ mod topic_alter;
 mod topic_delete;
 mod topic_trash;
 mod topic_trim;
+mod transaction;
 mod user;
 mod version;
 
@@ -62,6 +63,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
         }
         Command::Group(command) => group(&globals, format, command).await,
         Command::Queue(command) => queue(&globals, format, command).await,
+        Command::Transaction(command) => transaction::run(&globals, format, command).await,
         Command::Cluster(command) => cluster(&globals, format, command).await,
         Command::Partition(command) => partition(&globals, format, command).await,
         Command::Explain(Explain::Partition(args)) => {

@@ -1,6 +1,6 @@
 //! `mqctl explain queue`: why nothing is delivered, who holds what, and which records pin the log.
 
-use mq_client::v1::{ErrorReason, PeekRequest, QueuedRecord};
+use mq_client::v1::{ErrorReason, ExplainHeldBackRequest, PeekRequest, QueuedRecord};
 use mq_types::{FindingCode, printable::printable};
 
 use super::{
@@ -30,8 +30,14 @@ pub(super) async fn run(session: &Session, args: OneQueue) -> anyhow::Result<Exi
         since_ms: None,
     }));
     all.extend(found.partitions.iter().flat_map(|of| findings(topic, of)));
+    // Brokers of older versions do not know this call.
+    let request = ExplainHeldBackRequest { topic: topic.clone(), ..Default::default() };
+    let held_back = session.wait_for(session.client.explain_held_back(request)).await.unwrap_or_default();
+    all.extend(held_back.into_iter().map(Finding::from));
     all.sort_by_key(|finding| finding.severity != "error");
-    let health = Health { healthy: found.summary.unavailable_partition_count == 0, findings: all };
+    let healthy = found.summary.unavailable_partition_count == 0
+        && all.iter().all(|finding| finding.severity != "error");
+    let health = Health { healthy, findings: all };
     let oldest = oldest_records(session, &found).await?;
     let oldest_records =
         oldest.iter().map(|(partition, record)| Queued::new(topic, *partition, record)).collect();

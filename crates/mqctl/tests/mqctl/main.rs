@@ -31,4 +31,5 @@ mod saved_input;
 mod terminal;
 mod times;
 mod topics;
+mod transactions;
 mod typed_input;

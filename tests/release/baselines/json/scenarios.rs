@@ -30,6 +30,7 @@ pub(super) fn run_all(runs: &mut Runs) {
     topics_and_records(runs, dir.path());
     groups(runs, &runtime, &client);
     queues(runs, &runtime, &client);
+    transactions(runs, kafka);
     benches(runs);
     cluster(runs, dir.path(), &kafka.to_string());
 
@@ -88,6 +89,12 @@ fn groups(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
     runs.ok(&["group list", "group history g", &format!("group remove-member g {id} --dry-run")]);
     runtime.block_on(member.close()).expect("it leaves");
     runs.ok(&["group seek idle -t t --to 1", "group delete idle --dry-run"]);
+}
+
+fn transactions(runs: &mut Runs, kafka: std::net::SocketAddr) {
+    runs.ok(&["topic create ledger -p 1"]);
+    crate::fixtures::leave_transaction_open(kafka, "job", "ledger");
+    runs.ok(&["transaction list", "transaction describe job", "transaction abort job"]);
 }
 
 /// Leaves one record dead, one parked and one locked.

@@ -1,0 +1,52 @@
+//! The calls that show and abort the transactions of Kafka's producers.
+
+use mq_proto::v1;
+
+use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
+
+impl Client {
+    /// Lists transactional ids in their order, without partitions. The page fields of `request` are ignored.
+    pub async fn list_transactions(
+        &self,
+        request: v1::ListTransactionsRequest,
+    ) -> Result<Vec<v1::Transaction>, ClientError> {
+        self.all_pages("a list of transactions without an end", usize::MAX, |page_token| {
+            let page = v1::ListTransactionsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
+            async move {
+                let response = self
+                    .query(page, |c, r| async move { c.transaction().list_transactions(r).await })
+                    .await?;
+                Ok((response.transactions, response.next_page_token))
+            }
+        })
+        .await
+    }
+
+    /// Describes a transactional id with its last transaction; `None`: the id is not known.
+    pub async fn describe_transaction(&self, id: &str) -> Result<Option<v1::Transaction>, ClientError> {
+        let request = v1::DescribeTransactionRequest { transactional_id: id.to_owned() };
+        let response =
+            self.query(request, |c, r| async move { c.transaction().describe_transaction(r).await }).await?;
+        Ok(response.transaction)
+    }
+
+    /// Aborts an open transaction and fences its producer. Returns the transaction as it was before.
+    pub async fn abort_transaction(
+        &self,
+        request: v1::AbortTransactionRequest,
+    ) -> Result<v1::Transaction, ClientError> {
+        let response =
+            self.call(request, |c, r| async move { c.transaction().abort_transaction(r).await }).await?;
+        response.transaction.ok_or_else(|| self.unexpected("AbortTransaction without its transaction"))
+    }
+
+    /// Names the transactions at which readers of a topic stop, the oldest first.
+    pub async fn explain_held_back(
+        &self,
+        request: v1::ExplainHeldBackRequest,
+    ) -> Result<Vec<v1::HealthFinding>, ClientError> {
+        let response =
+            self.query(request, |c, r| async move { c.transaction().explain_held_back(r).await }).await?;
+        Ok(response.findings)
+    }
+}

@@ -1,0 +1,28 @@
+//! The examples below the help texts of the commands about transactions.
+
+pub(crate) const TRANSACTION: &str = "\
+Examples:
+  mqctl transaction list --unfinished
+  mqctl transaction describe billing-1
+  mqctl transaction abort billing-1 --dry-run";
+
+pub(crate) const LIST: &str = "\
+Examples:
+  mqctl transaction list
+  mqctl transaction list --unfinished
+  mqctl transaction list -o json";
+
+pub(crate) const DESCRIBE: &str = "\
+Examples:
+  mqctl transaction describe billing-1
+  mqctl transaction describe billing-1 -o json
+  mqctl transaction describe billing-1 --profile production";
+
+pub(crate) const ABORT: &str = "\
+Examples:
+  mqctl transaction abort billing-1 --dry-run
+  mqctl transaction abort billing-1
+  mqctl transaction abort billing-1 -o json
+
+No reader of committed records ever gets the transaction's records, and its staged offsets are dropped. A producer \
+that still runs fails at its next call. A transaction that is decided as committed is refused.";
