@@ -72,8 +72,12 @@ impl<D: Disk> Ballast<D> {
             Some(file) => file.clone(),
             None => self.file.insert(self.disk.create(Path::new(NAME))?).clone(),
         };
-        // The length tells the next process how much space is held, so it must not grow before the space is allocated.
-        let grown = file.allocate(self.size_bytes).and_then(|()| file.set_len(self.size_bytes));
+        // Two allocations, because btrfs frees the space of one only as a whole. The length tells the next process how
+        // much space is held, so it must not grow before the space is allocated.
+        let grown = file
+            .allocate(self.size_bytes / KEPT_FOR_START_DIVISOR)
+            .and_then(|()| file.allocate(self.size_bytes))
+            .and_then(|()| file.set_len(self.size_bytes));
         if let Err(error) = grown {
             // A failed allocation may have taken some space.
             file.set_len(self.held_bytes)?;

@@ -25,6 +25,8 @@ mod mem_crash;
 mod mem_dir;
 mod mem_file;
 mod os;
+mod os_scan;
+mod os_space;
 
 pub use mem::{Fault, MemDisk, MemFile, MemMap};
 pub use mem_crash::{ChangedPart, Crash, UnsyncedChange};

@@ -2,13 +2,13 @@
 //! `unsafe` (a memory map and a system call), and the only one of this crate that uses `std::fs`.
 
 use super::descriptor_pool::{Closable, DescriptorPool};
-use super::{Capacity, DirEntry, Disk, DiskFile};
-use rustix::fs::{Advice, FallocateFlags};
+use super::{Capacity, DirEntry, Disk, DiskFile, os_scan, os_space};
+use rustix::fs::Advice;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
 use std::ops::{Deref, Range};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,8 +17,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const SLICES_MAX: usize = 1024;
 /// A large write is made in parts of at least this size, in bytes. The disk stores one while the next is copied.
 const PART_BYTES_MIN: usize = 512 << 10;
-/// The unit of `stat`'s block count, whatever the block size of the file system is.
-const STAT_BLOCK_BYTES: u64 = 512;
 
 /// The type that `statfs` returns for ext4 (and ext2 and ext3).
 const EXT4_MAGIC: rustix::fs::FsWord = 0xEF53;
@@ -113,6 +111,7 @@ impl Disk for OsDisk {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true).mode(0o640);
         let created = self.descriptors.open(|| options.open(&file.path))?;
+        os_space::overwrite_in_place(created.as_fd());
         file.set_open(&mut file.descriptor(), created);
         self.give_to_owner(&file.path)?;
         Ok(OsFile(file))
@@ -232,6 +231,8 @@ struct Descriptor {
     /// Whether the sync before closing has failed. Every later change is refused, since another sync would report
     /// success.
     has_failed: bool,
+    /// All bytes below this position are known to be allocated.
+    allocated_end: u64,
 }
 
 impl PooledFile {
@@ -330,36 +331,6 @@ fn start_writeback(file: &File, position: u64, len: usize) -> io::Result<()> {
     }
 }
 
-/// Reads only what is in the page cache, up to the first missing page. Returns the number of bytes read.
-fn read_cached(file: &File, position: u64, bytes: &mut [u8]) -> usize {
-    let into = IoSliceMut::new(bytes);
-    let flags = rustix::io::ReadWriteFlags::NOWAIT;
-    // Where the file system does not support this, the whole range counts as not cached.
-    rustix::io::preadv2(file, &mut [into], position, flags).unwrap_or(0)
-}
-
-/// Reads a range and then drops from the page cache everything from the first page on that was not cached before.
-fn read_for_scan(file: &File, position: u64, wanted: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; wanted];
-    let mut count = read_cached(file, position, &mut bytes);
-    let dropped_from = position + count as u64;
-    while count < wanted {
-        let from = position + count as u64;
-        match rustix::io::pread(file, &mut bytes[count..], from) {
-            Ok(0) => break,
-            Ok(read) => count += read,
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    let dropped_bytes = position + count as u64 - dropped_from;
-    if let Some(len) = NonZeroU64::new(dropped_bytes) {
-        rustix::fs::fadvise(file, dropped_from, Some(len), Advice::DontNeed)?;
-    }
-    bytes.truncate(count);
-    Ok(bytes)
-}
-
 impl DiskFile for OsFile {
     type Map = OsMap;
 
@@ -369,7 +340,7 @@ impl DiskFile for OsFile {
         let there = usize::try_from(file.metadata()?.len().saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = len_max.min(there);
         if self.0.is_for_scan {
-            return read_for_scan(&file, position, wanted);
+            return os_scan::read(file.as_fd(), position, wanted);
         }
         let mut bytes = Vec::with_capacity(wanted);
         while bytes.len() < wanted {
@@ -426,30 +397,20 @@ impl DiskFile for OsFile {
     }
 
     fn allocate(&self, end: u64) -> io::Result<()> {
-        // KEEP_SIZE leaves the length at the end of the frames, so that recovery need not read through zeros. Syncs
-        // cost the same either way, because the allocated blocks must be marked as written in both cases.
-        if end == 0 {
-            return Ok(());
+        let allocated_end = self.0.descriptor().allocated_end;
+        if end > allocated_end {
+            os_space::allocate(self.file_for_writing()?.as_fd(), allocated_end..end)?;
+            self.0.descriptor().allocated_end = end;
         }
-        let file = self.file_for_writing()?;
-        // Check the free space first: when `fallocate` runs out of space half way, the first half stays allocated.
-        let stats = rustix::fs::fstatvfs(&*file)?;
-        let allocated_bytes = file.metadata()?.blocks() * STAT_BLOCK_BYTES;
-        // Some file systems report no size at all. Skip the check there.
-        if stats.f_blocks > 0 && end.saturating_sub(allocated_bytes) > stats.f_bavail * stats.f_frsize {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        let allocate = || rustix::fs::fallocate(&*file, FallocateFlags::KEEP_SIZE, 0, end);
-        match rustix::io::retry_on_intr(allocate) {
-            // The file system cannot allocate space ahead. A later write may then fail on a full disk, which ends the
-            // process.
-            Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
-            other => Ok(other?),
-        }
+        Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file_for_writing()?.set_len(len)
+        let file = self.file_for_writing()?;
+        let mut descriptor = self.0.descriptor();
+        descriptor.allocated_end = descriptor.allocated_end.min(len);
+        drop(descriptor);
+        file.set_len(len)
     }
 
     fn len_bytes(&self) -> io::Result<u64> {

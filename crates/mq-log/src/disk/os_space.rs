@@ -1,0 +1,60 @@
+//! Allocates space on the real disk, so that a later write cannot find the disk full. ext4, XFS and btrfs each need
+//! something else for that.
+
+use rustix::fs::{FallocateFlags, FsWord, IFlags, SeekFrom};
+use rustix::io::Errno;
+use std::io;
+use std::ops::Range;
+use std::os::fd::BorrowedFd;
+
+/// The unit of `stat`'s block count, whatever the block size of the file system is.
+const STAT_BLOCK_BYTES: u64 = 512;
+/// The type that `statfs` returns for btrfs.
+const BTRFS_MAGIC: FsWord = 0x9123_683E_u32 as FsWord;
+
+/// Allocates a range of a file whose bytes before the range are allocated. The length does not change.
+pub(super) fn allocate(file: BorrowedFd<'_>, range: Range<u64>) -> io::Result<()> {
+    let stat = rustix::fs::fstat(file)?;
+    let (len, allocated_bytes) = (stat.st_size as u64, stat.st_blocks as u64 * STAT_BLOCK_BYTES);
+    // XFS needs free space for the whole range of a call, also for the part that is allocated already. So begin after
+    // what the file holds, unless it has holes, as it may in a copied directory.
+    let held_end = match allocated_bytes >= len {
+        true => len,
+        false => rustix::fs::seek(file, SeekFrom::Hole(0)).unwrap_or(0),
+    };
+    let start = range.start.max(held_end);
+    if start >= range.end {
+        return Ok(());
+    }
+    // Check the free space first: when `fallocate` runs out of space half way, the first half stays allocated. Some
+    // file systems report no size at all. btrfs counts freed space only after its next commit, which `fallocate` forces.
+    let stats = rustix::fs::fstatvfs(file)?;
+    let is_short = range.end.saturating_sub(allocated_bytes) > stats.f_bavail * stats.f_frsize;
+    let exceeds_disk = range.end > stats.f_blocks * stats.f_frsize;
+    if stats.f_blocks > 0 && is_short && (exceeds_disk || !is_on_btrfs(file)) {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    // KEEP_SIZE leaves the length at the end of the frames, so that recovery need not read through zeros. Syncs cost
+    // the same either way, because the allocated blocks must be marked as written in both cases.
+    let allocate = || rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, start, range.end - start);
+    match rustix::io::retry_on_intr(allocate) {
+        // The file system cannot allocate space ahead. A later write may then fail on a full disk, which ends the
+        // process.
+        Err(Errno::OPNOTSUPP) => Ok(()),
+        other => Ok(other?),
+    }
+}
+
+/// Turns copy-on-write off for an empty file on btrfs, as `chattr +C` does. Nearly every append writes the file's last
+/// block again, and a copy of that block would need free space, however much is allocated.
+pub(super) fn overwrite_in_place(file: BorrowedFd<'_>) {
+    if is_on_btrfs(file) {
+        // Zoned devices and compressed directories refuse the flag. The file works without it until the disk is full.
+        let _ = rustix::fs::ioctl_getflags(file)
+            .and_then(|flags| rustix::fs::ioctl_setflags(file, flags | IFlags::NOCOW));
+    }
+}
+
+fn is_on_btrfs(file: BorrowedFd<'_>) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|stats| stats.f_type == BTRFS_MAGIC)
+}
