@@ -51,6 +51,7 @@ impl Writer {
         let round = self.writer.next_round(now_ms);
         let mut inputs = Vec::new();
         if !round.is_empty() {
+            self.writer.check_files(&round, now_ms)?;
             let began = Instant::now();
             let done = self.writer.persist(round, now_ms, &mut self.context)?;
             self.context.metrics.observe_round(began.elapsed(), &done);

@@ -18,6 +18,7 @@ mod cached_tail;
 pub mod compaction;
 pub mod deletion;
 pub mod disk;
+mod file_checks;
 pub mod format_1;
 mod frame;
 mod gap;
@@ -50,6 +51,7 @@ mod walk;
 mod write_plan;
 
 pub use disk::{Disk, DiskFile, MemDisk, OsDisk};
+pub use file_checks::FileChecks;
 pub use options::Options;
 pub use reader::{CorruptRange, ReadBatches, ReadError, Reader};
 pub use recovery::{OpenError, OpenedShard, open};

@@ -107,6 +107,15 @@ impl<F: DiskFile> StateLog<F> {
         &self.paths
     }
 
+    pub(crate) fn copies(&self) -> &[F; 2] {
+        &self.copies
+    }
+
+    /// The length of each copy, in bytes.
+    pub(crate) fn len_bytes(&self) -> u64 {
+        self.end
+    }
+
     /// Whether a new file would be much smaller: this one is larger than `size_bytes_max`, and more than four times
     /// as large as its first block.
     pub(crate) fn is_overgrown(&self, size_bytes_max: u64) -> bool {

@@ -8,7 +8,7 @@
 
 use crate::queue::{QueuedWrite, WriteQueue};
 use mq_engine::{Input, WriteNumber};
-use mq_log::{Disk, PersistError, Reader, RoundReport, ShardStore};
+use mq_log::{Disk, FileChecks, PersistError, Reader, RoundReport, ShardStore};
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaWrite;
 use std::collections::BTreeMap;
@@ -36,6 +36,7 @@ pub trait DiskSpace {
 pub struct ShardWriter<D: Disk> {
     store: ShardStore<D>,
     queue: WriteQueue,
+    file_checks: FileChecks,
     /// Whether the disk has room for records, as the engine was last told.
     has_room: bool,
     /// When free space was last measured. `None`: not yet, and a process may have started on a full disk.
@@ -70,6 +71,7 @@ impl<D: Disk> ShardWriter<D> {
         ShardWriter {
             store,
             queue: WriteQueue::default(),
+            file_checks: FileChecks::default(),
             has_room: true,
             checked_at_ms: None,
             unchecked_bytes: 0,
@@ -90,6 +92,14 @@ impl<D: Disk> ShardWriter<D> {
             self.retried_at_ms = now_ms;
         }
         self.queue.next_round(if self.store.can_sync_all() { usize::MAX } else { ROUND_QUORUMS_MAX })
+    }
+
+    /// To be called before [`ShardWriter::persist`] on a disk that other programs can change.
+    ///
+    /// # Errors
+    /// A file that the round relies on was deleted or replaced, and the process must end.
+    pub fn check_files(&mut self, round: &[QueuedWrite], now_ms: u64) -> Result<(), PersistError> {
+        self.file_checks.before_round(&self.store, round.iter().map(|queued| &*queued.write), now_ms)
     }
 
     /// Makes a round durable. If the disk has no room for the whole round, the writes of each quorum are tried

@@ -145,6 +145,12 @@ pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Whether the path by which the file was opened names another file now, or one of fewer than `len_min` bytes.
+    /// Fails with `NotFound` if the path names nothing. Only another program can bring either about for a file in use.
+    fn is_replaced(&self, _len_min: u64) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Drops this range of the file from the page cache where it is already on the disk, so that the next read comes
     /// from the disk. May drop more of the file than asked.
     fn drop_cached(&self, range: Range<u64>) -> io::Result<()>;

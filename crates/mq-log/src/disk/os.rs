@@ -12,6 +12,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The most slices that one call accepts (Linux's IOV_MAX).
 const SLICES_MAX: usize = 1024;
@@ -112,7 +113,7 @@ impl Disk for OsDisk {
         options.read(true).write(true).create_new(true).mode(0o640);
         let created = self.descriptors.open(|| options.open(&file.path))?;
         os_space::overwrite_in_place(created.as_fd());
-        file.set_open(&mut file.descriptor(), created);
+        file.set_open(&mut file.descriptor(), created)?;
         self.give_to_owner(&file.path)?;
         Ok(OsFile(file))
     }
@@ -233,6 +234,24 @@ struct Descriptor {
     has_failed: bool,
     /// All bytes below this position are known to be allocated.
     allocated_end: u64,
+    /// The file that the path named when it was first opened.
+    identity: Option<FileIdentity>,
+}
+
+/// Tells a file from another one of the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct FileIdentity {
+    device: u64,
+    inode: u64,
+    /// The time of creation, where the file system has one. A new file may get the inode number of a deleted one.
+    created: Option<Duration>,
+}
+
+impl FileIdentity {
+    fn of(metadata: &fs::Metadata) -> FileIdentity {
+        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        FileIdentity { device: metadata.dev(), inode: metadata.ino(), created }
+    }
 }
 
 impl PooledFile {
@@ -245,10 +264,13 @@ impl PooledFile {
         self.descriptor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set_open(self: &Arc<Self>, descriptor: &mut Descriptor, file: File) -> Arc<File> {
+    fn set_open(self: &Arc<Self>, descriptor: &mut Descriptor, file: File) -> io::Result<Arc<File>> {
+        if descriptor.identity.is_none() {
+            descriptor.identity = Some(FileIdentity::of(&file.metadata()?));
+        }
         let file = Arc::new(file);
         descriptor.open = Some((Arc::clone(&file), self.descriptors.add(self)));
-        file
+        Ok(file)
     }
 
     fn open(&self) -> io::Result<File> {
@@ -302,7 +324,7 @@ impl OsFile {
             return Ok(Arc::clone(file));
         }
         let file = self.0.open()?;
-        Ok(self.0.set_open(&mut descriptor, file))
+        self.0.set_open(&mut descriptor, file)
     }
 
     /// The open file, for operations that change the file or make changes durable.
@@ -419,6 +441,11 @@ impl DiskFile for OsFile {
 
     fn is_hard_linked(&self) -> io::Result<bool> {
         Ok(self.file_for_reading()?.metadata()?.nlink() > 1)
+    }
+
+    fn is_replaced(&self, len_min: u64) -> io::Result<bool> {
+        let named = fs::metadata(&self.0.path)?;
+        Ok(named.len() < len_min || self.0.descriptor().identity != Some(FileIdentity::of(&named)))
     }
 
     fn drop_cached(&self, range: Range<u64>) -> io::Result<()> {

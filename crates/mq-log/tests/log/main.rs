@@ -10,6 +10,7 @@ mod watched_disk;
 
 mod disk_conformance;
 mod disk_errors;
+mod file_checks;
 mod forgeries;
 mod format_1;
 mod full_disk;
