@@ -1,35 +1,76 @@
 //! A disk without a free byte: records are refused, everything else still works, and the broker recovers by itself.
 //!
-//! The data directory is a small file system of its own. That needs root and loop devices; where they are missing, the
-//! test says so.
+//! The data directory is a small ext4, XFS or btrfs of its own. That needs root, loop devices and the file system's
+//! tools; where they are missing, the test says so.
 
 use mq_tests::file_system::{FileSystem, Filler};
 use mq_tests::process::{Mqd, pause, scratch};
 use mq_tests::recorded::{RecordedTopic, reason};
-use std::path::Path;
 use std::time::{Duration, Instant};
 use tonic::Code;
 use tonic::transport::Channel;
 
+/// The most free space that a file system begins with.
 const SIZE_BYTES: u64 = 96 << 20;
-/// The most that the ballast takes, and the most that the reserve takes: a twentieth of the file system each.
-const PART_BYTES_MAX: u64 = SIZE_BYTES / 20;
 /// Ends a test that hangs. Filling the disk takes thousands of syncs, which are slow beside other tests.
 const LIMIT: Duration = Duration::from_secs(120);
 /// More records than the file system can hold.
 const RECORDS_MAX: usize = 1_000;
 /// A few blocks, which may be freed while the test looks.
-const HARDLY_ANY_BYTES: u64 = 64 << 10;
+const HARDLY_ANY_BYTES: u64 = 1 << 20;
 const SMALL_BYTES: usize = 1_000;
 const LARGE_BYTES: usize = 400_000;
 
-/// A small file system for a data directory; `None` if this machine cannot mount one.
-fn small_file_system(dir: &Path) -> Option<FileSystem> {
-    FileSystem::ext4(&dir.join("image"), &dir.join("data"), SIZE_BYTES)
-        .inspect_err(|why| {
-            mq_tests::print_always(&format!("skipped: no small file system can be mounted here: {why}"));
-        })
-        .ok()
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Ext4,
+    Xfs,
+    Btrfs,
+}
+
+/// Runs a test on a small file system, if this machine can mount one.
+async fn run_on(kind: Kind, test: impl AsyncFnOnce(&FileSystem)) {
+    let dir = scratch();
+    let (image, at) = (dir.path().join("image"), dir.path().join("data"));
+    let mounted = match kind {
+        Kind::Ext4 => FileSystem::ext4(&image, &at, SIZE_BYTES),
+        Kind::Xfs => FileSystem::xfs(&image, &at, 300 << 20),
+        Kind::Btrfs => FileSystem::btrfs(&image, &at, SIZE_BYTES + (80 << 20)),
+    };
+    match mounted {
+        Ok(disk) => {
+            disk.shrink_to(SIZE_BYTES);
+            test(&disk).await;
+        }
+        Err(why) => mq_tests::print_always(&format!("skipped: no {kind:?} can be mounted here: {why}")),
+    }
+}
+
+macro_rules! tests_on {
+    ($name:ident, $kind:expr) => {
+        mod $name {
+            use super::{Kind, filled_by_others, filled_by_the_broker, run_on};
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn on_a_disk_filled_by_others_the_broker_works_and_restarts_with_its_ballast() {
+                run_on($kind, filled_by_others).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn a_broker_that_filled_the_disk_accepts_records_again_after_a_trim_and_a_deletion() {
+                run_on($kind, filled_by_the_broker).await;
+            }
+        }
+    };
+}
+
+tests_on!(ext4, Kind::Ext4);
+tests_on!(xfs, Kind::Xfs);
+tests_on!(btrfs, Kind::Btrfs);
+
+/// The size of the ballast, and that of the reserve: a twentieth of the file system each.
+fn part_bytes(disk: &FileSystem) -> u64 {
+    disk.total_bytes() / 20
 }
 
 /// The value of a metric.
@@ -98,10 +139,7 @@ async fn send_until_taken(topic: &mut RecordedTopic, channel: &Channel, mqd: &Mq
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn on_a_disk_filled_by_others_the_broker_works_and_restarts_with_its_ballast() {
-    let dir = scratch();
-    let Some(disk) = small_file_system(dir.path()) else { return };
+async fn filled_by_others(disk: &FileSystem) {
     let mut mqd = Mqd::start(disk.path());
     let channel = mqd.channel().await;
     let mut kept = RecordedTopic::create(&channel, "kept").await;
@@ -112,7 +150,7 @@ async fn on_a_disk_filled_by_others_the_broker_works_and_restarts_with_its_balla
         trimmed.send(&channel, LARGE_BYTES / 4).await.expect("there is room");
     }
     let whole_bytes = wait_for_ballast(&mqd, None);
-    assert!(whole_bytes > PART_BYTES_MAX / 2 && whole_bytes <= PART_BYTES_MAX, "{whole_bytes} bytes");
+    assert_eq!(whole_bytes, part_bytes(disk));
 
     let mut fillers = vec![disk.fill("somebody-elses-file")];
     send_until_refused(&mut kept, &channel, SMALL_BYTES).await;
@@ -164,10 +202,7 @@ async fn alter_until_use(topic: &RecordedTopic, channel: &Channel, mqd: &Mqd, wh
     unreachable!("the loop ends by returning")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_filled_the_disk_accepts_records_again_after_a_trim_and_after_a_deletion() {
-    let dir = scratch();
-    let Some(disk) = small_file_system(dir.path()) else { return };
+async fn filled_by_the_broker(disk: &FileSystem) {
     let mut mqd = Mqd::start(disk.path());
     let channel = mqd.channel().await;
     let mut kept = RecordedTopic::create(&channel, "kept").await;
@@ -177,6 +212,7 @@ async fn a_broker_that_filled_the_disk_accepts_records_again_after_a_trim_and_af
 
     let taken = send_until_refused(&mut bulk, &channel, LARGE_BYTES).await;
     assert!(taken * LARGE_BYTES > SIZE_BYTES as usize / 2, "{taken} records is too little for this disk");
+    assert!(disk.available_bytes() < 2 * part_bytes(disk), "records are refused only near the reserve");
     assert!(disk.available_bytes() > 0, "the reserve is not used up by records");
     wait_for_all_shards(&mqd);
     let taken = send_until_refused(&mut kept, &channel, SMALL_BYTES).await;

@@ -1,7 +1,7 @@
 //! Small file systems for tests: they can be filled to the last byte, lose their power, or have a disk that fails.
 //!
-//! Mounting them takes root, `mkfs.ext4` and loop devices. Where one of these is missing, the error says so, and the
-//! test can say why it is skipped. Dropping a file system unmounts it.
+//! Mounting them takes root, the file system's `mkfs` and its support in the kernel, and loop devices. Where one of
+//! these is missing, the error says so, and the test can say why it is skipped. Dropping a file system unmounts it.
 
 use crate::process::{pause, run};
 use std::fs::{self, File};
@@ -34,13 +34,33 @@ impl FileSystem {
     /// # Errors
     /// This machine cannot mount such a file system; the text says why.
     pub fn ext4(image: &Path, at: &Path, size_bytes: u64) -> Result<FileSystem, String> {
-        let file = File::create(image).map_err(|error| format!("no image: {error}"))?;
-        file.set_len(size_bytes).map_err(|error| format!("no image: {error}"))?;
+        create_image(image, size_bytes)?;
         // Everything is initialised now rather than lazily, and every block can be used by every user.
         let options = "lazy_itable_init=0,lazy_journal_init=0,nodiscard";
         let mkfs = ["-q", "-F", "-b", "4096", "-m", "0", "-N", "1024", "-E", options];
         run(Command::new("mkfs.ext4").args(mkfs).arg(image))?;
         FileSystem::mount_ext4(image, at)
+    }
+
+    /// Like [`FileSystem::ext4`], but an XFS, which needs at least 300 MiB.
+    ///
+    /// # Errors
+    /// This machine cannot mount such a file system; the text says why.
+    pub fn xfs(image: &Path, at: &Path, size_bytes: u64) -> Result<FileSystem, String> {
+        create_image(image, size_bytes)?;
+        run(Command::new("mkfs.xfs").arg("-q").arg(image))?;
+        FileSystem::mount_image("xfs", "loop", image, at)
+    }
+
+    /// Like [`FileSystem::ext4`], but a btrfs, of which about 80 MiB go to its metadata.
+    ///
+    /// # Errors
+    /// This machine cannot mount such a file system; the text says why.
+    pub fn btrfs(image: &Path, at: &Path, size_bytes: u64) -> Result<FileSystem, String> {
+        create_image(image, size_bytes)?;
+        run(Command::new("mkfs.btrfs").args(["-q", "--metadata", "dup"]).arg(image))?;
+        // Freed space is counted at the next commit, by default after 30 seconds.
+        FileSystem::mount_image("btrfs", "loop,commit=1", image, at)
     }
 
     /// Mounts an existing ext4 file system again, after repairing it as a machine does when it starts.
@@ -63,10 +83,14 @@ impl FileSystem {
     /// # Errors
     /// The file system cannot be mounted; the text says why.
     pub fn mount_ext4(image: &Path, at: &Path) -> Result<FileSystem, String> {
+        // After an error the file system becomes read-only, as distributions set it up.
+        FileSystem::mount_image("ext4", "loop,errors=remount-ro", image, at)
+    }
+
+    fn mount_image(kind: &str, options: &str, image: &Path, at: &Path) -> Result<FileSystem, String> {
         fs::create_dir_all(at).map_err(|error| format!("no mount point: {error}"))?;
         wait_until_released(image);
-        // After an error the file system becomes read-only, as distributions set it up.
-        run(Command::new("mount").args(["-t", "ext4", "-o", "loop,errors=remount-ro"]).args([image, at]))?;
+        run(Command::new("mount").args(["-t", kind, "-o", options]).args([image, at]))?;
         Ok(FileSystem { at: at.to_owned() })
     }
 
@@ -90,6 +114,22 @@ impl FileSystem {
     pub fn available_bytes(&self) -> u64 {
         let stats = rustix::fs::statvfs(&self.at).expect("it is mounted");
         stats.f_bavail * stats.f_frsize
+    }
+
+    /// The size that the file system reports, in bytes.
+    pub fn total_bytes(&self) -> u64 {
+        let stats = rustix::fs::statvfs(&self.at).expect("it is mounted");
+        stats.f_blocks * stats.f_frsize
+    }
+
+    /// Takes all free space but `left_bytes` for good, without writing to it.
+    pub fn shrink_to(&self, left_bytes: u64) {
+        let surplus_bytes = self.available_bytes().saturating_sub(left_bytes);
+        if surplus_bytes > 0 {
+            let file = File::create(self.at.join(".surplus")).expect("there is room");
+            rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, surplus_bytes)
+                .expect("there is room");
+        }
     }
 
     /// Fills the file system to the last block.
@@ -123,6 +163,12 @@ impl FileSystem {
     fn unmount(&self) -> Result<(), String> {
         run(Command::new("umount").arg(&self.at))
     }
+}
+
+fn create_image(image: &Path, size_bytes: u64) -> Result<(), String> {
+    File::create(image)
+        .and_then(|file| file.set_len(size_bytes))
+        .map_err(|error| format!("no image: {error}"))
 }
 
 /// Waits until no loop device has this image. A container that is starting holds a copy of all mounts for a moment, and
