@@ -62,6 +62,8 @@ pub struct Metrics {
     inbox_depth: Family<ByShard, Gauge>,
     disk_full: Family<ByShard, Gauge>,
     disk_ballast_bytes: Gauge,
+    disk_available_bytes: Gauge,
+    disk_reserve_bytes: Gauge,
     errors: Family<ByReason, Counter>,
     corrupt_frames: Counter,
     /// AMQP's messages that no queue has got, and that were not returned.
@@ -98,6 +100,8 @@ impl Metrics {
             inbox_depth: Family::default(),
             disk_full: Family::default(),
             disk_ballast_bytes: Gauge::default(),
+            disk_available_bytes: Gauge::default(),
+            disk_reserve_bytes: Gauge::default(),
             errors: Family::default(),
             corrupt_frames: Counter::default(),
             unroutable: Counter::default(),
@@ -196,6 +200,11 @@ impl Metrics {
             "Requests and other inputs that waited for a shard before its last turn",
             self.inbox_depth.clone(),
         );
+        self.register_disk_space(registry);
+        registry.register("errors", "Requests that failed, by reason", self.errors.clone());
+    }
+
+    fn register_disk_space(&self, registry: &mut Registry) {
         registry.register(
             "disk_full",
             "1 while a shard refuses records because the disk is full",
@@ -207,7 +216,18 @@ impl Metrics {
             Unit::Bytes,
             self.disk_ballast_bytes.clone(),
         );
-        registry.register("errors", "Requests that failed, by reason", self.errors.clone());
+        registry.register_with_unit(
+            "disk_available",
+            "Free space on the file system of the data directory",
+            Unit::Bytes,
+            self.disk_available_bytes.clone(),
+        );
+        registry.register_with_unit(
+            "disk_reserve",
+            "The free space below which records are refused",
+            Unit::Bytes,
+            self.disk_reserve_bytes.clone(),
+        );
     }
 
     fn register_replication(&self, registry: &mut Registry) {
@@ -292,6 +312,20 @@ impl Metrics {
     /// Whether this shard refuses records because the disk is full.
     pub(crate) fn is_disk_full(&self, shard: ShardId) -> bool {
         self.disk_full.get(&ByShard { shard: shard.0 }).is_some_and(|full| full.get() != 0)
+    }
+
+    pub(crate) fn set_disk_space(&self, available_bytes: u64, reserve_bytes: u64) {
+        // Some network file systems report 8 EiB or more.
+        self.disk_available_bytes.set(i64::try_from(available_bytes).unwrap_or(i64::MAX));
+        self.disk_reserve_bytes.set(reserve_bytes as i64);
+    }
+
+    pub(crate) fn disk_available_bytes(&self) -> i64 {
+        self.disk_available_bytes.get()
+    }
+
+    pub(crate) fn disk_reserve_bytes(&self) -> i64 {
+        self.disk_reserve_bytes.get()
     }
 
     pub(crate) fn set_disk_ballast(&self, bytes: u64) {

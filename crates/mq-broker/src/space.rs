@@ -66,6 +66,11 @@ impl Space {
         self.reserve().reserve_bytes()
     }
 
+    /// The free space when it was last measured, in bytes.
+    pub(crate) fn available_bytes(&self) -> u64 {
+        self.reserve().available_bytes()
+    }
+
     /// The present size of the ballast, in bytes.
     pub(crate) fn ballast_bytes(&self) -> u64 {
         self.reserve().ballast_bytes()

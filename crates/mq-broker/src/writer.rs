@@ -102,6 +102,7 @@ impl Writer {
 impl DiskSpace for WriterContext {
     fn has_room(&mut self, had_room: bool) -> bool {
         let has_room = self.space.has_room(had_room);
+        self.metrics.set_disk_space(self.space.available_bytes(), self.space.reserve_bytes());
         self.metrics.set_disk_ballast(self.space.ballast_bytes());
         has_room
     }

@@ -68,6 +68,9 @@ codes! {
     /// The broker's disk is full, and records are refused. Free space, lower retention or purge topics; writing resumes by
     /// itself.
     DiskFull = "DISK_FULL";
+    /// The broker's disk has less free space than four times its reserve, and records will be refused at the reserve. Free
+    /// space, lower retention or enlarge the disk.
+    DiskNearlyFull = "DISK_NEARLY_FULL";
     /// Some members of the group have no partition. Check what they subscribe to, or add partitions.
     IdleMembers = "IDLE_MEMBERS";
     /// Records have a header `mq-deliver-at`, `mq-ttl-ms` or `mq-priority` that is not a whole number, or a time in seconds
