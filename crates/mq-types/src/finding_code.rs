@@ -41,6 +41,9 @@ codes! {
     BrokerDrained = "BROKER_DRAINED";
     /// The broker is connected, but has not answered in time: it is starting, paused or overloaded. See its log.
     BrokerSilent = "BROKER_SILENT";
+    /// The broker runs, but serves no clients yet. The message says what it waits for, usually a majority of the brokers.
+    /// On its machine, `mqctl --local DATA_DIR cluster health` names those that are missing.
+    BrokerStarting = "BROKER_STARTING";
     /// A certificate of the broker expires soon, or has expired. Replace the file, which needs no restart.
     CertificateExpires = "CERTIFICATE_EXPIRES";
     /// The certificate files have changed, and cannot be loaded. The earlier certificates stay in use, and a restart would
@@ -55,8 +58,8 @@ codes! {
     /// The group's coordinator has no leader or cannot be read, so members cannot join or commit. The findings that follow
     /// say why.
     CoordinatorUnavailable = "COORDINATOR_UNAVAILABLE";
-    /// A replica's log has corrupt ranges. All other records are read and written as before. When the broker is stopped,
-    /// `mqctl log verify` lists the ranges.
+    /// A replica's log has corrupt ranges. An error if no sound replica answers, since reads of these records fail then.
+    /// Otherwise the message says how to replace the replica with a copy of a sound one.
     DamagedReplica = "DAMAGED_REPLICA";
     /// A partition of the queue has dead letters. See them with `mqctl queue peek --state dead`, then redrive or purge.
     DeadLetters = "DEAD_LETTERS";
@@ -81,7 +84,8 @@ codes! {
     /// The controller has no leader, so topics cannot be created, altered, moved or deleted. The message names the brokers
     /// that are missing for a majority.
     LeaderlessController = "LEADERLESS_CONTROLLER";
-    /// The partition has no leader, so nothing can be written to it. `mqctl explain partition` says why.
+    /// The partition has no leader, so nothing can be written to it. `mqctl explain partition` says why. Not an error for
+    /// an exclusive AMQP queue whose broker is down, which is deleted by itself.
     LeaderlessPartition = "LEADERLESS_PARTITION";
     /// All brokers support a newer level than the cluster has. Once you will not go back to the older version, run
     /// `mqctl cluster raise-level`.
@@ -141,6 +145,7 @@ codes! {
     TooFewBrokers = "TOO_FEW_BROKERS";
     /// Records were deleted from the log before the queue had settled them. `cleanup.policy=acked` keeps such records.
     TrimmedUnsettled = "TRIMMED_UNSETTLED";
-    /// A partition or the controller has too few replicas in sync. The message says why each of the others is behind.
+    /// A partition or the controller has too few replicas in sync. The message says why each of the others is behind. An
+    /// error if the rest is no majority.
     UnderReplicated = "UNDER_REPLICATED";
 }
