@@ -222,7 +222,7 @@ fn a_flipped_byte_costs_only_its_batch_and_is_reported_everywhere() {
     assert!(refused.contains("is damaged at byte"), "{refused}");
     let name = segment.file_name().expect("a file has a name").to_string_lossy().into_owned();
     let said = until_health_says(&mqd, "DAMAGED_REPLICA");
-    for words in [name.as_str(), "ssh/0", "offset", "mqctl log verify", "mqctl log repair"] {
+    for words in [name.as_str(), "ssh/0", "offset", "mqctl log verify"] {
         assert!(said.contains(words), "{words:?} is not in: {said}");
     }
     assert_eq!(ok(&mqd, &["consume", "ssh", "-o", "-1:end"], b""), "the last line\n");

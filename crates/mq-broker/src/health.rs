@@ -2,14 +2,16 @@
 //!
 //! Nothing here asks another broker or repairs anything. `diagnosis` has the problems of the whole cluster.
 
+mod replica;
+
+pub(crate) use replica::refill_advice;
+
 use crate::broker::Inner;
-use crate::corrupt_ranges::CorruptionReport;
 use crate::peers::PeerStatus;
 use mq_engine::PartitionView;
-use mq_engine::controller::{Assignment, Image, PartitionInfo, Topic};
-use mq_types::persist::ReplicaHealth;
+use mq_engine::controller::{Image, PartitionInfo, Topic};
 use mq_types::{BrokerId, FindingCode, QuorumId, ShardId};
-use std::path::Path;
+use replica::check_replica;
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,8 +76,9 @@ const FILES_PER_LOG: usize = 2;
 pub(crate) const WITHOUT_CONTROLLER: &str = "topics cannot be created, altered, moved or deleted";
 /// What clients cannot do while nobody leads a coordinator.
 pub(crate) const WITHOUT_COORDINATOR: &str = "the groups kept there cannot be joined, and cannot commit";
-/// Corrupt ranges of one log that a message names.
-const RANGES_NAMED_MAX: usize = 3;
+/// The way out of a lost majority.
+pub(crate) const RECOVER: &str =
+    "stop all brokers and run `mqd recover`, which says what may be lost before it changes anything";
 /// The most findings that one health check returns. An operator with more problems begins with the first ones.
 const FINDINGS_MAX: usize = 1_000;
 
@@ -212,69 +215,9 @@ fn disk_full_finding(broker: BrokerId, ballast_bytes: i64) -> Finding {
     }
 }
 
-/// The message for a damaged replica: which ranges of its log are corrupt, and what to do.
-fn damaged_message(broker: BrokerId, report: Option<&CorruptionReport>, data_dir: &Path) -> String {
-    let (dir, ranges) = (data_dir.display(), report.map_or(&[][..], |report| &report.ranges));
-    let named: Vec<String> = ranges.iter().take(RANGES_NAMED_MAX).map(ToString::to_string).collect();
-    let unnamed = ranges.len() - named.len();
-    let what = match (named.is_empty(), unnamed) {
-        (true, _) => "is damaged, as was found earlier (the next scrub says where)".to_owned(),
-        (false, 0) => format!("is damaged below its end; in {dir}: {}", named.join("; ")),
-        (false, _) => format!("is damaged below its end; in {dir}: {}; and {unnamed} more", named.join("; ")),
-    };
-    let more = if report.is_some_and(|report| report.has_more) {
-        ", and in places beyond those counted"
-    } else {
-        ""
-    };
-    format!(
-        "broker {broker}'s copy {what}{more}. All else is read and written as before. When the broker is stopped, \
-         `mqctl log verify {dir}` shows everything that is bad, and `mqctl log repair {dir}` what can be done"
-    )
-}
-
 /// Whether a quorum has a leader, as far as this broker's replica knows.
 fn has_leader(view: Option<&PartitionView>) -> bool {
     view.is_some_and(|view| view.serving || view.leader.is_some())
-}
-
-/// A finding if this broker's replica of a quorum is damaged or lost.
-fn check_replica(
-    inner: &Inner,
-    quorum: QuorumId,
-    assignment: &Assignment,
-    subject: impl FnOnce() -> String,
-) -> Option<Finding> {
-    let (broker, data_dir) = (inner.meta.broker_id, inner.corrupt_ranges.data_dir());
-    let (view, is_only) = (inner.views.view(quorum)?, assignment.replicas.len() <= 1);
-    let (code, message) = match view.health {
-        ReplicaHealth::Damaged => {
-            let report = inner.corrupt_ranges.report(quorum, view.log_start);
-            (FindingCode::DamagedReplica, damaged_message(broker, report.as_ref(), data_dir))
-        }
-        ReplicaHealth::Lost(reason) => {
-            let effect = match (is_only || view.serving, quorum) {
-                (false, _) => "it is replaced by itself once the other replicas have a leader".to_owned(),
-                (true, QuorumId::CONTROLLER) => WITHOUT_CONTROLLER.to_owned(),
-                (true, _) if quorum.is_coordinator() => WITHOUT_COORDINATOR.to_owned(),
-                (true, _) => format!(
-                    "its records before offset {} can be read, acknowledged records from there on may be gone, and \
-                     nothing can be written to it",
-                    view.high_watermark
-                ),
-            };
-            let message = format!(
-                "broker {broker}'s copy has lost something that it had promised to keep ({reason:?}): {effect}. \
-                 When the broker is stopped, `mqctl log repair {} --dry-run` says what is gone",
-                data_dir.display()
-            );
-            (FindingCode::LostReplica, message)
-        }
-        ReplicaHealth::Sound | ReplicaHealth::Deleted => return None,
-    };
-    // Other replicas still have what is corrupt here. A lost replica serves only if no other one has a vote.
-    let is_final = is_only || (view.serving && view.health != ReplicaHealth::Damaged);
-    Some(Finding::new(if is_final { Severity::Error } else { Severity::Warning }, code, subject(), message))
 }
 
 #[cfg(test)]

@@ -1,27 +1,27 @@
 //! Why a quorum has no leader, or too few replicas in sync.
 //!
 //! Messages here name brokers in ascending order, and nothing that differs between partitions with the same problem.
-//! Otherwise they could not be merged.
+//! Otherwise they could not be merged. Only advice with a command for one partition names it.
 
 use crate::health::{
-    CONTROLLER, Finding, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
+    CONTROLLER, Finding, RECOVER, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
+    refill_advice,
 };
-use crate::survey::{QuorumState, ReplicaState, Survey};
+use crate::survey::{QuorumState, ReplicaState, Survey, is_ahead_of};
 use mq_engine::controller::{Assignment, PartitionInfo, ReportedHealth, Topic};
-use mq_types::persist::ReplicaHealth;
+use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{BrokerId, FindingCode};
 use std::collections::BTreeSet;
-
-/// The way out of a lost majority.
-const RECOVER: &str =
-    "stop all brokers and run `mqd recover`, which says what may be lost before it changes anything";
 
 /// What keeps a replica from voting or from storing records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Obstacle {
     Lost,
+    /// The broker runs on another data directory, and the controller has not given up the old one.
+    OtherDirectory,
     Silent,
     NotCreated,
+    Diverged,
     DiskFull,
 }
 
@@ -37,23 +37,35 @@ impl Survey {
         // The other replicas of quorum 0 are learners on purpose.
         let wanted = self.image.controller_voters();
         state.replicas.retain(|replica| replica.is_voter || wanted.contains(&replica.id));
-        self.under_replicated_finding(CONTROLLER, assignment, &state)
+        self.under_replicated_finding(CONTROLLER, WITHOUT_CONTROLLER, assignment, &state)
     }
 
     pub(super) fn partition_findings(&self, topic: &Topic, partition: &PartitionInfo) -> Vec<Finding> {
         let (assignment, state) = (&partition.assignment, self.partition(partition));
         let subject = partition_subject(topic, partition);
+        let effect =
+            if partition.quorum.is_coordinator() { WITHOUT_COORDINATOR } else { "nothing can be written" };
         if state.leader.is_none() {
-            let effect = if partition.quorum.is_coordinator() {
-                WITHOUT_COORDINATOR
-            } else {
-                "nothing can be written"
-            };
-            let message = format!("{effect}: {}", self.why_leaderless(assignment, &state));
-            let finding = Finding::new(Severity::Error, FindingCode::LeaderlessPartition, subject, message);
+            let (severity, message) = self.exclusive_queue_end(topic).unwrap_or_else(|| {
+                let why =
+                    why_repair_is_enough(&state).unwrap_or_else(|| self.why_leaderless(assignment, &state));
+                (Severity::Error, format!("{effect}: {why}"))
+            });
+            let finding = Finding::new(severity, FindingCode::LeaderlessPartition, subject, message);
             return vec![finding.since(leaderless_since_ms(&state))];
         }
-        let mut findings = Vec::from_iter(self.under_replicated_finding(&subject, assignment, &state));
+        let mut findings = Vec::from_iter(unreadable_finding(&subject, &state));
+        if let Some(mut finding) = self.under_replicated_finding(&subject, effect, assignment, &state) {
+            if let Some(diverged) = state.replicas.iter().find(|replica| has_diverged(&state, replica)) {
+                let broker = diverged.id.broker();
+                finding.message += &format!(
+                    ". To keep these records, stop broker {broker}, copy its data directory and start it. To replace its \
+                     replica with a copy of the leader's, {}",
+                    refill_advice(&subject, assignment, broker)
+                );
+            }
+            findings.push(finding);
+        }
         let (placed, wanted) = (assignment.replicas.len(), partition.replication_factor as usize);
         // Who runs a single broker knows that there is one copy.
         if placed < wanted && self.image.brokers.len() > 1 && !state.is_under_replicated {
@@ -63,9 +75,12 @@ impl Survey {
         if state.moving().is_some() {
             let new = state.replicas.iter().filter(|replica| !replica.is_voter && !replica.is_removing);
             let stuck = new.filter(|replica| {
-                matches!(self.obstacle(assignment, replica), Some(Obstacle::Silent | Obstacle::DiskFull))
+                matches!(
+                    self.obstacle(assignment, &state, replica),
+                    Some(Obstacle::Silent | Obstacle::DiskFull)
+                )
             });
-            findings.push(match self.describe(assignment, stuck) {
+            findings.push(match self.describe(assignment, &state, stuck) {
                 Some(stuck) => {
                     let message =
                         format!("{stuck}; mend that, or choose other brokers with `mqctl partition move`");
@@ -99,18 +114,41 @@ impl Survey {
         state.replicas.iter().filter_map(finding).collect()
     }
 
+    /// An exclusive queue has one replica, on the broker of its connection, and ends with that connection.
+    fn exclusive_queue_end(&self, topic: &Topic) -> Option<(Severity, String)> {
+        let broker = BrokerId(self.image.declared_queue(topic)?.owner?.broker);
+        let what = format!("the queue is exclusive to a connection of broker {broker}");
+        Some(match self.reports.contains_key(&broker) {
+            true => (
+                Severity::Error,
+                format!("{what}, and takes no messages; it is deleted when that connection ends"),
+            ),
+            false => (Severity::Info, format!("{what}, which does not answer; it is deleted by itself")),
+        })
+    }
+
     fn why_leaderless(&self, assignment: &Assignment, state: &QuorumState<'_>) -> String {
         let voters = || state.replicas.iter().filter(|replica| replica.is_voter);
         let needed = voters().count() / 2 + 1;
         // The worst obstacle that must be overcome for a majority decides what to do.
         for (worst, advice) in [
             (Obstacle::Lost, format!("the majority is lost for good: {RECOVER}")),
+            (
+                Obstacle::OtherDirectory,
+                format!(
+                    "the majority is lost, unless the earlier data directories are put back (is the disk mounted?); if \
+                     they are gone for good, {RECOVER}"
+                ),
+            ),
             (Obstacle::Silent, format!("start what is down; if its data is gone for good, {RECOVER}")),
             (Obstacle::NotCreated, "new replicas need the controller and room on the disk".to_owned()),
         ] {
-            let (out, left): (Vec<_>, Vec<_>) = voters()
-                .partition(|voter| self.obstacle(assignment, voter).is_some_and(|found| found <= worst));
-            if let Some(out) = self.describe(assignment, out.into_iter()).filter(|_| left.len() < needed) {
+            let (out, left): (Vec<_>, Vec<_>) = voters().partition(|voter| {
+                self.obstacle(assignment, state, voter).is_some_and(|found| found <= worst)
+            });
+            if let Some(out) =
+                self.describe(assignment, state, out.into_iter()).filter(|_| left.len() < needed)
+            {
                 return format!("a leader needs {needed} of {} votes, but {out}; {advice}", voters().count());
             }
         }
@@ -118,9 +156,11 @@ impl Survey {
             .to_owned()
     }
 
+    /// `effect` says what clients cannot do while the leader commits nothing.
     fn under_replicated_finding(
         &self,
         subject: &str,
+        effect: &str,
         assignment: &Assignment,
         state: &QuorumState<'_>,
     ) -> Option<Finding> {
@@ -133,26 +173,46 @@ impl Survey {
             1 => "only 1 replica is".to_owned(),
             count => format!("only {count} replicas are"),
         };
-        let message = match (state.leader_view, self.describe(assignment, behind.into_iter())) {
+        let message = match (state.leader_view, self.describe(assignment, state, behind.into_iter())) {
             (None, _) => format!("the leader, broker {leader}, has not said which replicas are in sync"),
             (Some(_), Some(behind)) => format!("{count} in sync: {behind}"),
             (Some(_), None) => {
                 format!("{count} placed; the rest follows when another broker is up and has room")
             }
         };
-        Some(Finding::new(Severity::Warning, FindingCode::UnderReplicated, subject, message).since(since_ms))
+        let (severity, message) = match self.has_working_majority(assignment, state) {
+            true => (Severity::Warning, message),
+            false => (Severity::Error, format!("{effect}: {message}")),
+        };
+        Some(Finding::new(severity, FindingCode::UnderReplicated, subject, message).since(since_ms))
+    }
+
+    /// Whether a majority of the voters can store what the leader sends. A leader takes seconds to notice that it has none.
+    fn has_working_majority(&self, assignment: &Assignment, state: &QuorumState<'_>) -> bool {
+        let voters = || state.replicas.iter().filter(|replica| replica.is_voter);
+        let works =
+            |voter: &&ReplicaState<'_>| voter.is_in_sync || self.obstacle(assignment, state, voter).is_none();
+        // The leader's broker may reach voters that this one does not, and only its view would show that.
+        let is_unknown = state.leader.is_some_and(|leader| !self.reports.contains_key(&leader));
+        is_unknown || voters().filter(works).count() * 2 > voters().count()
     }
 
     /// Says of each of these replicas why it does not count; `None`: there are none.
     fn describe<'state>(
         &self,
         assignment: &Assignment,
+        state: &QuorumState<'_>,
         replicas: impl Iterator<Item = &'state ReplicaState<'state>>,
     ) -> Option<String> {
-        let sorted: BTreeSet<(BrokerId, _)> =
-            replicas.map(|replica| (replica.id.broker(), self.obstacle(assignment, replica))).collect();
+        let sorted: BTreeSet<(BrokerId, _)> = replicas
+            .map(|replica| (replica.id.broker(), self.obstacle(assignment, state, replica)))
+            .collect();
         let texts = sorted.into_iter().map(|(broker, obstacle)| match obstacle {
             Some(Obstacle::Lost) => format!("broker {broker} has lost its replica"),
+            Some(Obstacle::OtherDirectory) => format!("broker {broker} runs on another data directory"),
+            Some(Obstacle::Diverged) => {
+                format!("broker {broker} has committed records that the leader lacks, and cannot catch up")
+            }
             Some(Obstacle::Silent) => format!("broker {broker} does not answer"),
             Some(Obstacle::NotCreated) => format!("broker {broker} is still creating its replica"),
             Some(Obstacle::DiskFull) => format!("broker {broker} has a full disk"),
@@ -161,23 +221,62 @@ impl Survey {
         texts.reduce(|all, next| format!("{all} and {next}"))
     }
 
-    fn obstacle(&self, assignment: &Assignment, replica: &ReplicaState<'_>) -> Option<Obstacle> {
+    fn obstacle(
+        &self,
+        assignment: &Assignment,
+        state: &QuorumState<'_>,
+        replica: &ReplicaState<'_>,
+    ) -> Option<Obstacle> {
         let info =
             assignment.replicas.iter().chain(&assignment.removing).find(|info| info.replica == replica.id)?;
         let broker = self.image.brokers.get(&replica.id.broker())?;
         let is_lost = info.health == ReportedHealth::Lost
             || info.accepted_directory.is_some_and(|directory| directory != broker.directory)
             || replica.view.is_some_and(|view| matches!(view.health, ReplicaHealth::Lost(_)));
+        let directories = info.accepted_directory.zip(self.directories.get(&replica.id.broker()));
         if is_lost {
             Some(Obstacle::Lost)
+        } else if directories.is_some_and(|(accepted, present)| accepted != *present) {
+            Some(Obstacle::OtherDirectory)
         } else if !self.reports.contains_key(&replica.id.broker()) {
             Some(Obstacle::Silent)
         } else if replica.view.is_none() || info.accepted_directory.is_none() {
             Some(Obstacle::NotCreated)
+        } else if has_diverged(state, replica) {
+            Some(Obstacle::Diverged)
         } else {
             broker.disk_full.then_some(Obstacle::DiskFull)
         }
     }
+}
+
+/// Whether a follower has committed records beyond the leader's, as after a restore from copies of different times.
+fn has_diverged(state: &QuorumState<'_>, replica: &ReplicaState<'_>) -> bool {
+    state.leader_view.zip(replica.view).is_some_and(|(leader, view)| is_ahead_of(leader, view))
+}
+
+/// The cause and its cure, if a partition's only replica has lost the end of its log. Its broker alone has to stop.
+fn why_repair_is_enough(state: &QuorumState<'_>) -> Option<String> {
+    let [only] = state.replicas.as_slice() else { return None };
+    let is_cut =
+        matches!(only.view?.health, ReplicaHealth::Lost(LostReason::CorruptEnd | LostReason::MissingSegment));
+    is_cut.then(|| {
+        format!(
+            "the only replica, on broker {}, has lost a part of its log; stop that broker, run `mqctl log repair DATA_DIR`, \
+             which says what is gone before it changes anything, and start it",
+            only.id.broker()
+        )
+    })
+}
+
+/// A finding if only damaged replicas answer, and others do not. If all are damaged, their brokers say so themselves.
+fn unreadable_finding(subject: &str, state: &QuorumState<'_>) -> Option<Finding> {
+    let mut views = state.replicas.iter().filter_map(|replica| replica.view);
+    let is_unreadable = state.leader_view?.health == ReplicaHealth::Damaged
+        && views.all(|view| view.health != ReplicaHealth::Sound)
+        && state.replicas.iter().any(|replica| replica.view.is_none());
+    let message = "reads of corrupt records fail, since no sound replica answers; start what is down";
+    is_unreadable.then(|| Finding::new(Severity::Error, FindingCode::DamagedReplica, subject, message))
 }
 
 /// Since when the first of the working replicas has been without a leader.

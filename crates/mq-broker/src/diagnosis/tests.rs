@@ -6,7 +6,8 @@ use crate::survey::MoveProgress;
 use crate::tests::{replica_on, view};
 use mq_engine::controller::{Assignment, BrokerInfo, Image, ReplicaInfo, ReportedHealth};
 use mq_engine::{MemberView, PartitionView};
-use mq_types::{DirectoryId, Level, PartitionId, QuorumId, Term, TopicId};
+use mq_types::persist::ReplicaHealth;
+use mq_types::{DirectoryId, Level, Offset, PartitionId, QuorumId, Term, TopicId};
 use std::sync::Arc;
 
 const TOPIC: TopicId = TopicId([1; 16]);
@@ -58,7 +59,7 @@ fn cluster(brokers: u32, partitions: u32) -> Survey {
         topics: [(TOPIC, Arc::new(topic))].into(),
         ..Image::default()
     };
-    Survey { image: Arc::new(image), reports }
+    Survey { image: Arc::new(image), reports, directories: BTreeMap::new() }
 }
 
 impl Survey {
@@ -185,6 +186,41 @@ fn recovery_is_advised_only_if_no_majority_is_left() {
     );
     survey.info_of(3).directory = DirectoryId([3; 16]);
     says(&survey, "the majority is lost for good: stop all brokers and run `mqd recover`");
+}
+
+#[test]
+fn a_leader_whose_followers_are_paused_is_an_error() {
+    let mut survey = cluster(3, 1);
+    for (broker, severity) in [(3, Severity::Warning), (2, Severity::Error)] {
+        survey.reports.remove(&BrokerId(broker));
+        survey.lags(broker, true);
+        assert_eq!(survey.health()[0].severity, severity);
+    }
+    let message = survey.explain_first().remove(0).message;
+    assert!(message.starts_with("nothing can be written: only 1 replica is in sync"), "{message}");
+}
+
+#[test]
+fn corrupt_records_are_an_error_when_the_last_sound_replica_does_not_answer() {
+    let mut survey = cluster(3, 1);
+    for broker in [1, 2] {
+        survey.change_views(broker, |view| view.health = ReplicaHealth::Damaged);
+    }
+    assert!(survey.health().iter().all(|finding| finding.severity != Severity::Error));
+    survey.reports.remove(&BrokerId(3));
+    assert_eq!(lines(&survey.health())[0], "Error DAMAGED_REPLICA t/0");
+}
+
+#[test]
+fn a_follower_that_is_ahead_of_its_leader_has_diverged() {
+    let mut survey = cluster(3, 1);
+    survey.lags(3, true);
+    assert!(survey.explain_first()[0].message.ends_with("broker 3 has yet to catch up"));
+    survey.change_views(3, |view| view.high_watermark = Offset(2));
+    let message = survey.explain_first().remove(0).message;
+    for words in ["broker 3 has committed records that the leader lacks", "move t/0 --to 1,2 --yes`"] {
+        assert!(message.contains(words), "{message}");
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::clock::wall_ms;
 use crate::forward;
 use mq_peer::wire::{self, Purpose};
 use mq_peer::{HANDSHAKE_BYTES_MAX, Hello, Lane};
-use mq_types::BrokerId;
+use mq_types::{BrokerId, DirectoryId};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -37,6 +37,10 @@ pub struct PeerStatus {
     pub since_ms: i64,
     /// Why it is not connected; `None` also before the first attempt has ended.
     pub problem: Option<String>,
+    /// Its data directory when it was last connected.
+    pub directory: Option<DirectoryId>,
+    /// Whether that directory had a replica of quorum 0 then. A new one has none.
+    pub has_controller_replica: bool,
     /// How far its wall clock is behind that of this broker, in ms, while it is connected.
     pub clock_behind_ms: Option<i64>,
     /// Votes, heartbeats, responses and commands that wait to be sent, in bytes.
@@ -118,6 +122,12 @@ impl Link {
         }
     }
 
+    fn note_directory(&self, peer: &Hello) {
+        let mut status = lock(&self.status);
+        status.directory = Some(peer.directory);
+        status.has_controller_replica = peer.controller_replica.is_some();
+    }
+
     /// Returns whether the link has come up or gone down by this.
     fn set_problem(&self, problem: Option<String>) -> bool {
         let mut status = lock(&self.status);
@@ -139,6 +149,7 @@ impl Link {
         if peers.identity.age() == age_at_start {
             peers.store_roster(age_at_start + 1).await;
         }
+        self.note_directory(&peer);
         self.set_problem(None);
         tracing::info!("connected to broker {} at {endpoint}", self.broker);
         let mut calls = pin!(forward::call(peers.broker.wait().await.clone(), self.broker, forward));

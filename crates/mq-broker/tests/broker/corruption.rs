@@ -87,7 +87,7 @@ async fn the_scrub_finds_a_flipped_bit_and_all_other_records_stay_readable() {
     let found = wait_for_finding(&broker, |found| found.code == "DAMAGED_REPLICA").await;
     assert_eq!((found.subject.as_str(), found.severity), ("orders/0", Severity::Error));
     let name = file.strip_prefix(directory.path()).expect("it is below").display().to_string();
-    for words in [name.as_str(), "at byte ", "offset 3 ", "mqctl log verify", "mqctl log repair"] {
+    for words in [name.as_str(), "at byte ", "offset 3 ", "mqctl log verify"] {
         assert!(found.message.contains(words), "{words:?} is not in: {}", found.message);
     }
     produce(&broker, "orders", 0, &[&value(20)]).await;

@@ -1,8 +1,10 @@
 //! What the health check says of a broker that lacks room, descriptors or leaders.
 
+use crate::cluster::Cluster;
 use crate::running::*;
+use mq_broker::amqp::QueueDeclaration;
 use mq_broker::api::Error;
-use mq_broker::{Broker, Limits, Options, WhenFull};
+use mq_broker::{Broker, Limits, Options, Severity, WhenFull};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_refused_while_there_is_no_room_and_writing_resumes_by_itself() {
@@ -58,4 +60,25 @@ async fn a_stopped_broker_leads_nothing() {
         findings(&broker),
         ["Error LEADERLESS_CONTROLLER controller", "Error LEADERLESS_PARTITION orders/0"]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_exclusive_queue_of_a_broker_that_is_down_needs_no_recovery() {
+    let mut cluster = Cluster::of_three().await;
+    let owner = cluster.lasting_leader(mq_types::QuorumId::CONTROLLER, 3).await % 3 + 1;
+    let host = client(&cluster[owner]).virtual_host("/");
+    let declared = QueueDeclaration { is_exclusive: true, ..QueueDeclaration::default() };
+    host.declare_queue("replies", Some(declared)).await.expect("it is declared");
+    let other = client(&cluster[owner % 3 + 1]);
+    wait_until("the queue is known", || other.image().partitions().next().is_some()).await;
+    cluster.stop(owner).await;
+    drop(host);
+
+    let findings = other.cluster_health().await.expect("it is open");
+    let found = findings.iter().find(|found| found.code == "LEADERLESS_PARTITION").expect("it has no leader");
+    assert_eq!(found.severity, Severity::Info);
+    assert!(found.message.ends_with("it is deleted by itself"), "{}", found.message);
+
+    cluster.start(&[owner]).await;
+    wait_until("the queue is deleted", || other.image().names.is_empty()).await;
 }
