@@ -38,6 +38,10 @@ const VERSION: u16 = 1;
 const HEAD_BYTES: usize = 36;
 const CLUSTER_ID_BYTES_MAX: usize = u8::MAX as usize;
 
+/// A broker that does not start cannot know whether its directory has the last copy of a partition.
+const MOVE_AWAY: &str = "Only if other brokers serve all its partitions, you can instead move the data directory \
+                         away, keep it, and start again";
+
 /// Why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
@@ -105,8 +109,8 @@ pub enum DataDirError {
     },
     /// The directory has a broker's data, but no `broker.meta` that says whose.
     #[error(
-        "{} has a {found}/ but no broker.meta, so it is not known whose data this is; put broker.meta back, or start \
-         with an empty directory",
+        "{} has a {found}/ but no broker.meta, so it is not known whose data this is; put broker.meta back. \
+         {MOVE_AWAY}",
         .path.display()
     )]
     MetaMissing {
@@ -116,7 +120,7 @@ pub enum DataDirError {
         found: &'static str,
     },
     /// `broker.meta` is damaged, or not written by mq.
-    #[error("{} is damaged ({problem}); put it back from a copy, or replace the broker", .path.display())]
+    #[error("{} is damaged ({problem}); put it back from a copy. {MOVE_AWAY}", .path.display())]
     MetaDamaged {
         /// The file.
         path: PathBuf,
@@ -125,8 +129,8 @@ pub enum DataDirError {
     },
     /// `roster` is damaged.
     #[error(
-        "{} is damaged; a broker with peers needs an empty data directory, and gets its records from them; on a single \
-         broker, or for `mqd recover`, delete only this file",
+        "{} is damaged; on a single broker, or for `mqd recover`, move only this file away. If other brokers serve \
+         all its partitions, move the whole data directory away, keep it, and start again",
         .path.display()
     )]
     RosterDamaged {

@@ -70,17 +70,21 @@ pub struct Options {
     pub catch_up: CatchUpLimits,
 }
 
+/// The engine cannot know whether the data directory has the last copy of a partition.
+const MOVE_AWAY: &str = "Only if other brokers serve all its partitions, you can instead move the data directory \
+                         away, keep it, and start again";
+
 /// Why an engine cannot continue from what recovery found. The broker must not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// The controller's replica has no snapshot. Its log alone does not hold the whole metadata.
-    #[error("quorum 0 has no snapshot (`mqctl log verify` names it): put it back, or replace the broker")]
+    #[error("quorum 0 has no snapshot (`mqctl log verify` names it): put it back. {MOVE_AWAY}")]
     NoImage,
     /// The snapshot cannot be read.
-    #[error("{0}; start a newer mq if a newer one wrote it, or replace the broker")]
+    #[error("{0}; start a newer mq if a newer one wrote it. {MOVE_AWAY}")]
     Image(#[from] RecoverError),
     /// The snapshot of a coordinator cannot be read.
-    #[error("the groups of quorum {quorum} cannot be read: {error}; start a newer mq, or replace the broker")]
+    #[error("the groups of quorum {quorum} cannot be read: {error}; start a newer mq. {MOVE_AWAY}")]
     Groups {
         /// The coordinator's quorum.
         quorum: QuorumId,

@@ -58,8 +58,8 @@ pub enum OpenError {
     /// Both copies of a state file are corrupt before a position that was known to be durable.
     #[error(
         "what this broker promised is not known any more: {} and {} are both bad at byte {position}. The broker must \
-         not start from them. Run `mqctl log repair`, or replace the broker: move the data directory away and start \
-         with an empty one",
+         not start from them. Run `mqctl log repair`. Only if other brokers serve all its partitions, you can \
+         instead move the data directory away, keep it, and start again",
         .files[0].display(), .files[1].display()
     )]
     StateUnknown {
@@ -71,7 +71,8 @@ pub enum OpenError {
     /// There are replicas, but no complete set of state files.
     #[error(
         "{} holds {replicas} replicas but {} has no complete set of state files. The broker must not start without \
-         them. Put the directory back, or replace the broker: move the data directory away and start with an empty one",
+         them. Put the directory back. Only if other brokers serve all its partitions, you can instead move the data \
+         directory away, keep it, and start again",
         .quorums.display(), .state.display()
     )]
     StateMissing {
@@ -85,8 +86,8 @@ pub enum OpenError {
     /// The state files list two replicas of one quorum, which no broker ever writes.
     #[error(
         "the state files say that replicas {} and {} of quorum {quorum} both live here, and a broker never has two of \
-         one quorum. The broker must not start from them. Replace the broker: move the data directory away and start \
-         with an empty one",
+         one quorum. The broker must not start from them. Keep the data directory. If other brokers serve all its \
+         partitions, move it away and start again",
         .replicas[0], .replicas[1]
     )]
     TwoReplicas {

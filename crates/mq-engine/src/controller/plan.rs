@@ -359,7 +359,7 @@ fn plan_reassign(
 
 pub(super) fn all_replicas_lost(field: &'static str, partitions: &str) -> api::Error {
     let problem = format!(
-        "every replica of {partitions} is lost and cannot be copied; run `mqctl log repair`, or purge the topic"
+        "every replica of {partitions} is lost and cannot be copied; run `mqctl log repair` on a stopped broker that has one"
     );
     invalid(field, problem)
 }

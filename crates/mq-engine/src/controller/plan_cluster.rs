@@ -64,7 +64,7 @@ pub(super) fn remove(image: &Image, view: &LeaderView, broker: BrokerId) -> Resu
     };
     if let Some(stuck) = name_partitions(&layout, has_only_copy) {
         return refuse(format!(
-            "broker {broker} has the only copy of {stuck}; drain the broker while it runs, or purge the topic"
+            "broker {broker} has the only copy of {stuck}; drain the broker while it runs. It cannot be removed while a topic has its only copy there"
         ));
     }
     let loses_majority = |draft: &Draft<'_>| {

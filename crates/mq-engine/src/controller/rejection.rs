@@ -110,7 +110,7 @@ pub enum Rejection {
     },
     /// The data directory belongs to a broker that was removed.
     #[error(
-        "the broker with data directory {directory} was removed; it can join with an empty directory only"
+        "the broker with data directory {directory} was removed; to let it join again, move that directory away"
     )]
     DirectoryRemoved {
         /// The data directory.

@@ -158,8 +158,8 @@ pub enum Refusal {
     /// The replica holds the cluster's metadata.
     #[error(
         "it holds the cluster's metadata: after a cut, ids could be given out a second time, and new topics would find \
-         old records. Put its files back from a copy, or replace the broker: move the data directory away; \
-         `mqctl log dump` still prints what can be read"
+         old records. Keep the data directory, and put its files back from a copy. If other brokers serve all its \
+         partitions, move the directory away instead; `mqctl log dump` still prints what can be read"
     )]
     Metadata,
     /// The replica is a coordinator, and a cut would leave it without the snapshot that its log builds on.
@@ -191,8 +191,9 @@ pub enum RepairError {
     /// No complete set of state files has a readable first block, so the replicas' state is unknown.
     #[error(
         "the state of this broker's replicas is unknown: {} has no complete set of state files whose first block, \
-         which lists every replica, is good in either copy. Replace the broker: move the data directory away and \
-         start with an empty one; `mqctl log dump` on a directory below quorums/ still prints its records",
+         which lists every replica, is good in either copy. Keep the data directory: `mqctl log dump` on a \
+         directory below quorums/ still prints its records. If other brokers serve all its partitions, move it away \
+         and start again",
         .state.display()
     )]
     StateUnrecoverable {

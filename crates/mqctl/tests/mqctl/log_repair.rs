@@ -107,7 +107,7 @@ fn a_destroyed_state_is_unhealthy_and_the_message_says_to_replace_the_broker() {
     }
     let ran = mqctl(&["--yes"], dir.path());
     assert_eq!(ran.status.code(), Some(10));
-    assert!(text(&ran.stderr).contains("Replace the broker"), "{}", text(&ran.stderr));
+    assert!(text(&ran.stderr).contains("Keep the data directory"), "{}", text(&ran.stderr));
 }
 
 #[test]
