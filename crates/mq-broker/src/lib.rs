@@ -69,7 +69,7 @@ pub use mq_engine::fetch::Isolation;
 pub use mq_engine::partition::RESUMING_PRODUCERS;
 pub use mq_engine::{PartitionView, access, api, controller, groups, queues, shares};
 pub use mq_log::ScrubOptions;
-pub use mq_peer::{BROKERS_MAX, RecoveryPlan};
+pub use mq_peer::{BROKERS_MAX, Objection, RecoveryPlan};
 pub use mq_tls as tls;
 pub use options::{FatalError, FatalHook, Limits, Options, Settings, StartError, StopError};
 pub use peers::PeerStatus;

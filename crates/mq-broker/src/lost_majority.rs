@@ -4,9 +4,11 @@
 //! while it is there, and a second attempt continues with the same plan.
 
 use crate::data_dir::{DataDir, DataDirError, Meta, RECOVERING};
+use crate::peers::inquire;
 use mq_log::{OpenError, OpenedShard, OsDisk, PersistError};
 use mq_peer::wire::{Survivor, Survivors};
-use mq_peer::{Frame, PlanError, RecoveryPlan};
+use mq_peer::{Frame, Inquiry, Objection, PlanError, RecoveryPlan, Roster};
+use mq_tls::{LoadError, Tls};
 use mq_types::QuorumId;
 use mq_types::persist::{ReplicaHealth, ReplicaWrite, Snapshot, TrimPoint};
 use std::path::{Path, PathBuf};
@@ -27,6 +29,8 @@ pub enum RecoverError {
     Write(PersistError),
     #[error(transparent)]
     Plan(#[from] PlanError),
+    #[error(transparent)]
+    Tls(#[from] LoadError),
     #[error("{} is no description of a survivor ({why}); `mqd recover --describe` writes one, which is \
          binary: copy it unchanged, not as text", .file.display())]
     Description { file: PathBuf, why: String },
@@ -98,16 +102,51 @@ impl SurvivingBroker {
         Ok(RecoveryPlan::new(&self.survivors, cluster_id.to_string())?)
     }
 
-    /// Carries out the plan on this broker.
+    /// Asks the other brokers of the cluster whether they still run, with the certificates in `tls_dir`. A recovery
+    /// that was interrupted asks nobody: the directory is of no use until it is completed.
+    ///
+    /// # Errors
+    /// The roster or the certificates cannot be read.
+    pub async fn objections(&self, tls_dir: Option<&Path>) -> Result<Vec<Objection>, RecoverError> {
+        if self.data_dir.path().join(RECOVERING).exists() {
+            return Ok(Vec::new());
+        }
+        let own = self.data_dir.meta().broker_id;
+        let options = tls_dir.map(|dir| mq_tls::Options {
+            dir: dir.to_owned(),
+            peer_dir: dir.to_owned(),
+            broker_id: own.0,
+            allow_plaintext: true,
+        });
+        let tls = options.map(Tls::open).transpose()?;
+        let inquiry = Inquiry::new(own, &self.survivors, &self.data_dir.read_roster()?);
+        Ok(inquire(&inquiry, own, tls.as_ref()).await)
+    }
+
+    /// Carries out the plan on this broker, which from then on turns the brokers of the old cluster away.
     ///
     /// # Errors
     /// The disk has failed. The broker does not start until this was repeated with success.
     pub fn recover(self) -> Result<(), RecoverError> {
+        self.carry_out(Roster::give_up_cluster)
+    }
+
+    /// Carries out the plan on a copy of a broker whose cluster goes on. The copy never tells that cluster's brokers
+    /// to stop.
+    ///
+    /// # Errors
+    /// As for [`SurvivingBroker::recover`].
+    pub fn recover_copy(self) -> Result<(), RecoverError> {
+        self.carry_out(|roster, _| roster.forget_all())
+    }
+
+    /// `leave` gets the roster and the id of the old cluster.
+    fn carry_out(self, leave: fn(&mut Roster, &str)) -> Result<(), RecoverError> {
         let plan = self.plan()?;
         self.data_dir.write_file(RECOVERING, &self.describe())?;
         rewrite(self.shard, &plan).map_err(RecoverError::Write)?;
         let mut roster = self.data_dir.read_roster()?;
-        roster.give_up_cluster(&self.survivors[0].cluster_id);
+        leave(&mut roster, &self.survivors[0].cluster_id);
         self.data_dir.write_roster(&roster)?;
         let cluster_id = plan.image.cluster_id;
         self.data_dir.write_meta(&Meta {

@@ -1,6 +1,8 @@
 //! The rules of the handshake: which brokers may talk to each other. Both ends of a connection apply them.
 //!
 //! They guard against mistakes, not against attackers: nothing that a broker says about itself is proved yet.
+//!
+//! A refused directory may have the last copy of a record, so no refusal advises deleting one.
 
 use crate::wire::{self, Consequence};
 use crate::{Hello, Roster};
@@ -12,8 +14,8 @@ use mq_types::{BrokerId, Level, Levels, QuorumId};
 #[expect(missing_docs, reason = "the messages say what the variants and their fields are")]
 pub enum Refusal {
     #[error(
-        "broker {broker} belongs to the cluster {its}, not to {ours}; correct peer.seeds, or give the broker that is \
-         in the wrong cluster an empty data directory"
+        "broker {broker} belongs to the cluster {its}, not to {ours}; correct peer.seeds, and check that each \
+         broker has the right data directory"
     )]
     OtherCluster { broker: BrokerId, its: String, ours: String },
     #[error(
@@ -33,30 +35,43 @@ pub enum Refusal {
     Level { broker: BrokerId, levels: Levels, level: Level },
     #[error(
         "the data directory of broker {0} is an old copy, perhaps from a backup, and has forgotten votes and \
-         acknowledged records; start the broker with an empty directory, and it gets the records from the others"
+         acknowledged records; start the broker with its newest directory. If that is gone, and `mqctl cluster \
+         health` shows that the others serve all partitions, move the copy away and start again: the broker gets the \
+         records from them. If most brokers are copies, keep all directories, and run `mqd recover` on them"
     )]
     OldCopy(BrokerId),
     #[error(
-        "broker {0} has joined with another data directory since it last used this one; start it with that one, or \
-         with an empty one"
+        "the data directory of broker {0} is an old copy, perhaps from a backup, and its cluster has no majority; \
+         keep the directory, and start the other brokers first. If most brokers are copies, stop all, and run \
+         `mqd recover` with all of them as survivors (see `mqd recover --help`)"
+    )]
+    OldCopyWithoutMajority(BrokerId),
+    #[error(
+        "broker {0} has joined with another data directory since it last used this one; start it with that one. \
+         If that one is gone, and the other brokers serve all partitions, move this one away and start again"
     )]
     Replaced(BrokerId),
-    #[error("broker {0} was removed from the cluster; it can join again with an empty data directory")]
+    #[error("broker {0} was removed from the cluster; to let it join again, move its data directory away")]
     Removed(BrokerId),
     #[error(
-        "broker {0} belongs to a cluster that was given up by `mqd recover`; it can join the new one with an empty data \
-         directory"
+        "broker {broker} belongs to a cluster that was given up by `mqd recover`, and may have records that the new \
+         one lacks, so keep its data directory. To go on with the old cluster, stop the recovered brokers; to join \
+         the new one, move the directory away"
     )]
-    GivenUp(BrokerId),
+    GivenUp { broker: BrokerId, has_peers: bool },
 }
 
 impl Refusal {
     /// What the refused broker is told.
     pub fn encode(&self) -> wire::Refusal {
         let consequence = match self {
-            Refusal::OldCopy(_) | Refusal::Replaced(_) | Refusal::Removed(_) | Refusal::GivenUp(_) => {
-                Consequence::Stop
-            }
+            // A broker of a version without `Expulsion` would obey even as a part of a working majority.
+            Refusal::GivenUp { has_peers: true, .. } => Consequence::Retry,
+            Refusal::OldCopy(_)
+            | Refusal::OldCopyWithoutMajority(_)
+            | Refusal::Replaced(_)
+            | Refusal::Removed(_)
+            | Refusal::GivenUp { .. } => Consequence::Stop,
             Refusal::Level { levels, level, .. } if levels.newest < *level => Consequence::Stop,
             Refusal::IdInUse(_) => Consequence::DoNotStart,
             // A broker may only seem too new, to one that has not heard yet that the level was raised.
@@ -66,6 +81,25 @@ impl Refusal {
             }
         };
         wire::Refusal { message: self.to_string(), consequence: consequence.into() }
+    }
+}
+
+/// How a refusal that says to stop binds the refused broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expulsion {
+    /// The broker's own cluster, or the one that it wants to join, has refused it.
+    Certain,
+    /// `mqd recover` has given the broker's cluster up. The broker stops unless it or a peer has had a majority
+    /// ([`Hello::has_had_majority`]): otherwise a recovery by mistake would end a cluster that works.
+    UnlessClusterWorks,
+}
+
+impl Expulsion {
+    /// What follows for `own` from a refusal by `refuser`. `None`: the broker need not stop.
+    pub fn of(own: &Hello, refuser: &Hello, refusal: &wire::Refusal) -> Option<Expulsion> {
+        let is_foreign = own.has_cluster() && own.cluster_id != refuser.cluster_id;
+        let expulsion = if is_foreign { Expulsion::UnlessClusterWorks } else { Expulsion::Certain };
+        (refusal.consequence() == Consequence::Stop).then_some(expulsion)
     }
 }
 
@@ -118,7 +152,7 @@ impl Admission<'_> {
     fn check_member(self, other: &Hello) -> Result<(), Refusal> {
         let (image, broker) = (self.image, other.broker);
         if self.roster.given_up_clusters.contains(&other.cluster_id) {
-            return Err(Refusal::GivenUp(broker));
+            return Err(Refusal::GivenUp { broker, has_peers: !other.contacts.is_empty() });
         }
         if other.cluster_id != self.own.cluster_id {
             let (its, ours) = (other.cluster_id.clone(), self.own.cluster_id.clone());
@@ -136,7 +170,10 @@ impl Admission<'_> {
             return Err(Refusal::Replaced(broker));
         }
         if self.roster.is_old_copy(other) {
-            return Err(Refusal::OldCopy(broker));
+            return Err(match image.is_known() {
+                true => Refusal::OldCopy(broker),
+                false => Refusal::OldCopyWithoutMajority(broker),
+            });
         }
         Ok(())
     }

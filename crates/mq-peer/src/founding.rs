@@ -2,10 +2,41 @@
 //!
 //! Two clusters must never be founded from one list of seeds. So only the seed with the lowest id founds, and only when
 //! every seed has answered that it belongs to no cluster. A majority would not do: the silent seed may have the data.
+//! So may a broker that is no seed. Such a broker keeps calling the seeds, and the founder listens for that first.
 
-use crate::Hello;
+use crate::{BROKERS_MAX, Hello};
 use mq_types::Level;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// For how long a caller counts after its last call.
+const CALLER_KEPT: Duration = Duration::from_secs(10);
+
+/// The members of a cluster that have called a broker which belongs to none. Times count from that broker's start.
+#[derive(Clone, Debug, Default)]
+pub struct Callers {
+    last_call_by_endpoint: BTreeMap<String, Duration>,
+}
+
+impl Callers {
+    /// Notes a call. A caller with wholly other seeds means an earlier owner of the address, and does not count.
+    pub fn note(&mut self, own: &Hello, caller: &Hello, now: Duration) {
+        if own.has_cluster() || !caller.has_cluster() || own.seeds.is_disjoint(&caller.seeds) {
+            return;
+        }
+        let calls = &mut self.last_call_by_endpoint;
+        calls.retain(|_, called_at| now <= *called_at + CALLER_KEPT);
+        if calls.len() < BROKERS_MAX || calls.contains_key(&caller.endpoint) {
+            calls.insert(caller.endpoint.clone(), now);
+        }
+    }
+
+    /// The endpoints to ask besides the seeds.
+    pub fn endpoints(&self, now: Duration) -> impl Iterator<Item = &String> {
+        let calls = self.last_call_by_endpoint.iter();
+        calls.filter(move |(_, called_at)| now <= **called_at + CALLER_KEPT).map(|(endpoint, _)| endpoint)
+    }
+}
 
 /// What a broker does that belongs to no cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,27 +50,44 @@ pub enum Founding {
 }
 
 impl Founding {
-    /// Decides by the `answers` of all seeds: who has let this broker in, or why the handshake has failed.
-    pub fn decide(own: &Hello, answers: &BTreeMap<String, Result<Hello, String>>) -> Founding {
-        assert!(answers.keys().eq(&own.seeds), "every seed was asked");
-        let seeds = || answers.values().flatten();
-        let members = seeds().filter(|seed| seed.has_cluster());
-        let clusters: BTreeSet<&String> = members.map(|seed| &seed.cluster_id).collect();
-        match Vec::from_iter(clusters)[..] {
-            [] => {}
-            [cluster_id] => return Founding::Join(cluster_id.clone()),
-            [one, other, ..] => {
-                return Founding::Wait(format!(
-                    "the seeds belong to two clusters, {one} and {other}; correct peer.seeds"
-                ));
+    /// How often a member of a cluster calls a seed that is down or empty.
+    pub const CALL_INTERVAL: Duration = Duration::from_millis(250);
+    /// How long a broker with seeds listens for such calls before it founds a cluster.
+    pub const LISTEN_FIRST: Duration = Duration::from_secs(1);
+
+    /// Decides by the `answers` of all seeds and [`Callers`], by endpoint: who has let this broker in, or why the
+    /// handshake has failed. The broker had `listened` for so long when it looked at its callers.
+    pub fn decide(
+        own: &Hello,
+        answers: &BTreeMap<String, Result<Hello, String>>,
+        listened: Duration,
+    ) -> Founding {
+        assert!(own.seeds.iter().all(|seed| answers.contains_key(seed)), "every seed was asked");
+        let (of_seeds, of_callers): (Vec<Answer<'_>>, Vec<Answer<'_>>) =
+            answers.iter().partition(|(endpoint, _)| own.seeds.contains(*endpoint));
+        // The seeds come first: a caller may be left over from a cluster that was given up.
+        for (who, answers) in [("the seeds", &of_seeds), ("the brokers that call this one", &of_callers)] {
+            let members = hellos(answers).filter(|hello| hello.has_cluster());
+            let clusters: BTreeSet<&String> = members.map(|member| &member.cluster_id).collect();
+            match Vec::from_iter(clusters)[..] {
+                [] => {}
+                [cluster_id] => return Founding::Join(cluster_id.clone()),
+                [one, other, ..] => {
+                    return Founding::Wait(format!(
+                        "{who} belong to two clusters, {one} and {other}; correct peer.seeds"
+                    ));
+                }
             }
         }
-        let failed =
-            answers.iter().filter_map(|(seed, answer)| Some(format!("{seed}: {}", answer.as_ref().err()?)));
-        let failed: Vec<String> = failed.collect();
-        if !failed.is_empty() {
-            return Founding::Wait(format!("not every seed has agreed ({})", failed.join("; ")));
+        if let Some(failed) = failures(&of_seeds) {
+            return Founding::Wait(format!("not every seed has agreed ({failed})"));
         }
+        if let Some(failed) = failures(&of_callers) {
+            return Founding::Wait(format!(
+                "a broker of an existing cluster calls this one, and cannot be joined ({failed})"
+            ));
+        }
+        let seeds = || hellos(&of_seeds);
         let mut by_id = BTreeMap::new();
         if let Some(twice) = seeds().find(|seed| by_id.insert(seed.broker, seed.run).is_some()) {
             let broker = twice.broker;
@@ -50,10 +98,25 @@ impl Founding {
         if let Some((founder, _)) = by_id.first_key_value().filter(|(_, run)| **run != own.run) {
             return Founding::Wait(format!("broker {founder} has not founded the cluster yet"));
         }
+        if !own.seeds.is_empty() && listened < Founding::LISTEN_FIRST {
+            return Founding::Wait("a broker of an existing cluster may still call".to_owned());
+        }
         let level = seeds().map(|seed| seed.levels.newest).fold(own.levels.newest, Level::min);
         match seeds().all(|seed| seed.levels.contains(level)) {
             true => Founding::Found(level),
             false => Founding::Wait("the seeds have no level in common; run one version on all".to_owned()),
         }
     }
+}
+
+/// An endpoint, and who has answered there or why nobody has.
+type Answer<'a> = (&'a String, &'a Result<Hello, String>);
+
+fn hellos<'a>(answers: &[Answer<'a>]) -> impl Iterator<Item = &'a Hello> {
+    answers.iter().copied().filter_map(|(_, answer)| answer.as_ref().ok())
+}
+
+fn failures(answers: &[Answer<'_>]) -> Option<String> {
+    let failed = answers.iter().filter_map(|(at, answer)| Some(format!("{at}: {}", answer.as_ref().err()?)));
+    failed.reduce(|all, next| format!("{all}; {next}"))
 }

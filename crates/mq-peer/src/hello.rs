@@ -34,6 +34,8 @@ pub struct Hello {
     pub seeds: BTreeSet<String>,
     /// The endpoints of the brokers that this one is connected to.
     pub contacts: BTreeMap<BrokerId, String>,
+    /// Whether this process has got the metadata, which takes a majority of its cluster.
+    pub has_had_majority: bool,
 }
 
 impl Hello {
@@ -62,6 +64,7 @@ impl Hello {
             endpoint: self.endpoint,
             seeds: self.seeds.into_iter().collect(),
             contacts: self.contacts.into_iter().map(|(broker, endpoint)| (broker.0, endpoint)).collect(),
+            has_had_majority: self.has_had_majority,
         }
     }
 
@@ -96,6 +99,7 @@ impl Hello {
                 .into_iter()
                 .map(|(broker, endpoint)| (BrokerId(broker), endpoint))
                 .collect(),
+            has_had_majority: hello.has_had_majority,
         })
     }
 }

@@ -3,13 +3,14 @@
 //!
 //! Reading order: `proto/mq/peer/v1`, [`Frame`] (bytes and checksums), [`Packet`] (the engines' messages), [`Outbox`]
 //! (what waits for a peer), [`Hello`] and [`Admission`] (who may connect), [`Roster`] (what a broker remembers of its
-//! peers), [`Founding`] (how a cluster begins).
+//! peers), [`Founding`] (how a cluster begins), [`Inquiry`] and [`RecoveryPlan`] (how it goes on without its majority).
 
 mod admission;
 mod clock_skew;
 mod founding;
 mod frame;
 mod hello;
+mod inquiry;
 mod outbox;
 mod packet;
 mod recovery;
@@ -21,11 +22,12 @@ pub mod wire {
     include!(concat!(env!("OUT_DIR"), "/mq.peer.v1.rs"));
 }
 
-pub use admission::{Admission, Refusal};
+pub use admission::{Admission, Expulsion, Refusal};
 pub use clock_skew::clock_skew_ms;
-pub use founding::Founding;
+pub use founding::{Callers, Founding};
 pub use frame::{DecodeError, FRAME_BYTES_MAX, Frame, HANDSHAKE_BYTES_MAX, HEADER_BYTES, Header};
 pub use hello::{BROKERS_MAX, Hello};
+pub use inquiry::{Heard, Inquiry, Objection};
 pub use outbox::{Lane, Outbox, OutboxLimits, size_bytes};
 pub use packet::Packet;
 pub use recovery::{Loss, PlanError, RecoveryPlan};

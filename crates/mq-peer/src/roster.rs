@@ -44,6 +44,11 @@ impl Roster {
         self.peers.values_mut().for_each(|known| known.age = 0);
     }
 
+    /// Forgets all peers, for a copy that leaves a cluster which goes on without it.
+    pub fn forget_all(&mut self) {
+        self.peers.clear();
+    }
+
     /// Whether another process has announced a higher age of this peer's directory than the peer started with.
     pub fn is_old_copy(&self, peer: &Hello) -> bool {
         self.peers.get(&peer.broker.0).is_some_and(|known| {

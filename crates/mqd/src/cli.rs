@@ -24,7 +24,9 @@ Examples:
 
 const RECOVER_EXAMPLES: &str = "\
 A last resort: acknowledged records may be lost. If the other brokers can come back with their data, wait for them.
-Stop all brokers first. A survivor from a backup also lacks all that came after the backup.
+Stop all brokers first: it refuses while one still answers with its data.
+It also brings a cluster back from copies of its directories, even if they were taken at different times. Each copy is
+a survivor then, and lacks all that came after it was taken.
 
 Examples:
   mqd recover --data-dir mq-data --dry-run      the only survivor: what would be lost?
@@ -163,10 +165,16 @@ pub(crate) struct Recover {
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
     /// Only writes a description of this broker, for the other survivors.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["descriptions", "dry_run", "yes"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["descriptions", "dry_run", "yes", "copy"])]
     pub(crate) describe: Option<PathBuf>,
     /// The descriptions of all survivors, this one included [default: this broker is the only survivor].
     pub(crate) descriptions: Vec<PathBuf>,
+    /// This broker's certificates for its peers (tls.peer_dir, or tls.dir), to ask brokers that use TLS.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) tls_dir: Option<PathBuf>,
+    /// The directory is a copy, and its cluster goes on: calls no broker, and never tells one to stop.
+    #[arg(long)]
+    pub(crate) copy: bool,
     /// Only says what would be lost.
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     };
     let ended = match &cli.command {
         Some(cli::Command::Demo(demo)) => runtime.block_on(demo::run(demo)),
-        Some(cli::Command::Recover(flags)) => recover::run(flags),
+        Some(cli::Command::Recover(flags)) => runtime.block_on(recover::run(flags)),
         Some(cli::Command::Generate(what)) => generate::run(what),
         None => runtime.block_on(serve::run(&cli.serve)),
     };

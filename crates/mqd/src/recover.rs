@@ -3,7 +3,7 @@
 use crate::cli::Recover;
 use crate::serve::print;
 use anyhow::{Context, bail, ensure};
-use mq_broker::{RecoveryPlan, SurvivingBroker};
+use mq_broker::{Objection, RecoveryPlan, SurvivingBroker};
 use mq_types::BrokerId;
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;
@@ -11,8 +11,8 @@ use std::os::unix::fs::MetadataExt;
 /// Does what the flags ask for.
 ///
 /// # Errors
-/// The directory cannot be used, or the operator has not agreed.
-pub(crate) fn run(flags: &Recover) -> anyhow::Result<()> {
+/// The directory cannot be used, another broker still runs, or the operator has not agreed.
+pub(crate) async fn run(flags: &Recover) -> anyhow::Result<()> {
     if let Ok(found) = std::fs::metadata(flags.data_dir.join("broker.meta")) {
         let (owner, user) = (found.uid(), rustix::process::geteuid().as_raw());
         ensure!(
@@ -28,18 +28,41 @@ pub(crate) fn run(flags: &Recover) -> anyhow::Result<()> {
     }
     let plan = survivor.plan()?;
     print(&account(&plan))?;
-    if flags.dry_run {
-        return Ok(());
+    let objections =
+        if flags.copy { Vec::new() } else { survivor.objections(flags.tls_dir.as_deref()).await? };
+    match (objections.is_empty(), flags.dry_run) {
+        (true, true) => return Ok(()),
+        (false, true) => return print(&format!("This would be refused: {}\n", refusal(&objections))),
+        (false, false) => bail!("nothing was changed: {}", refusal(&objections)),
+        (true, false) => {}
     }
     if !flags.yes {
         ask()?;
     }
-    survivor.recover()?;
-    print(&format!(
-        "This broker now belongs to the new cluster {}. Start the survivors, and then the other brokers with empty \
-         data directories. Restart the clients.\n",
-        plan.image.cluster_id
-    ))
+    match flags.copy {
+        true => survivor.recover_copy()?,
+        false => survivor.recover()?,
+    }
+    let next = match (flags.copy, plan.given_up.is_empty()) {
+        (true, _) => "Start it with other addresses and peer.seeds than the cluster that it was copied from.",
+        (false, true) => "Start the survivors, and restart the clients.",
+        (false, false) => {
+            "Start the survivors first, and then the other brokers with new data directories and the same \
+             peer.seeds. If their old directories turn up, move them away and keep them: they may have records that \
+             this cluster lacks. Restart the clients."
+        }
+    };
+    print(&format!("This broker now belongs to the new cluster {}. {next}\n", plan.image.cluster_id))
+}
+
+fn refusal(objections: &[Objection]) -> String {
+    let lines = Vec::from_iter(objections.iter().map(|objection| format!("  {objection}")));
+    format!(
+        "not all other brokers are gone.\n{}\nIf they are a majority, just start this broker. If not, stop them, and \
+         make them survivors too (--describe). If this directory is a copy that is to become a cluster of its own, \
+         add --copy.",
+        lines.join("\n")
+    )
 }
 
 fn account(plan: &RecoveryPlan) -> String {

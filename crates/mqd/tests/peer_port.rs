@@ -5,7 +5,7 @@
 #[allow(dead_code, reason = "shared with other tests")]
 mod mqd;
 
-use mqd::{Mqd, command, directory};
+use mqd::{Mqd, command, directory, output};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Stdio};
@@ -105,6 +105,29 @@ fn an_advertised_address_that_nobody_reaches_is_named_on_both_sides() {
         (Started::new(30, &[30, 31], &[]), Started::new(31, &[30, 31], &["--peer-advertise", &wrong]));
     first.says(&format!("cannot reach broker 31 at {wrong}: Connection refused"));
     second.says(&format!("broker 30 cannot reach this broker at {wrong}: Connection refused"));
+}
+
+#[test]
+fn recover_refuses_while_another_broker_runs_unless_the_directory_is_a_copy() {
+    let (_first, mut second) = (Started::new(40, &[40, 41], &[]), Started::new(41, &[40, 41], &[]));
+    second.says("started");
+    second.0.kill().unwrap();
+    second.0.wait().unwrap();
+    let data = second.1.path().join("data");
+    let recover = |flags: &[&str]| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_mqd"));
+        command.args(["recover", "--data-dir"]).arg(&data).args(flags);
+        output(command)
+    };
+    let meta = || std::fs::read(data.join("broker.meta")).unwrap();
+    let before = meta();
+    let (code, _, refusal) = recover(&["--yes"]);
+    assert!(code == Some(1) && refusal.contains(&address(40)), "{refusal}");
+    let (code, account, _) = recover(&["--dry-run"]);
+    assert!(code == Some(0) && account.contains("This would be refused"), "{account}");
+    assert_eq!(meta(), before);
+    assert_eq!(recover(&["--yes", "--copy"]).0, Some(0));
+    assert_ne!(meta(), before);
 }
 
 #[test]

@@ -13,8 +13,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// How long a broker waits for its seeds before the log says so. Brokers are seldom started at the same instant.
-const QUIET_WAIT: Duration = Duration::from_secs(1);
+/// How long a broker waits for its seeds before the log says so. Brokers are seldom started at the same instant,
+/// and the founder listens first.
+const QUIET_WAIT: Duration = Founding::LISTEN_FIRST.saturating_add(Duration::from_secs(1));
 /// How long a broker waits for its id to become free. After a power loss, its peers take a while to notice that the
 /// earlier process is gone.
 const ID_WAIT: Duration = Duration::from_secs(4);
@@ -35,8 +36,10 @@ impl Peers {
         }
         let began = Instant::now();
         let (cluster_id, cluster_created, answers) = loop {
-            let answers = self.ask_for_admission(&own.seeds).await?;
-            match Founding::decide(&own, &answers) {
+            let (listened, mut endpoints) = (began.elapsed(), own.seeds.clone());
+            endpoints.extend(lock(&self.callers).endpoints(self.created_at.elapsed()).cloned());
+            let answers = self.ask_for_admission(&endpoints).await?;
+            match Founding::decide(&own, &answers, listened) {
                 Founding::Join(cluster_id) => break (cluster_id, true, answers),
                 Founding::Found(level) => {
                     lock(&self.identity.roster).cluster_level = Some(level);
@@ -60,13 +63,11 @@ impl Peers {
         Ok(meta)
     }
 
-    /// Asks who is at these endpoints, and connects to those that are peers.
-    pub(super) async fn probe(self: &Arc<Peers>, endpoints: &BTreeSet<String>) -> Answers<PeerError> {
-        let probes = endpoints.iter().map(|endpoint| async move {
-            let answer = self.dial(endpoint, Purpose::Probe, None).await.map(|(peer, _)| peer);
-            (endpoint.clone(), answer.inspect(|peer| drop(self.meet(peer))))
-        });
-        join_all(probes).await.into_iter().collect()
+    /// Asks who is at this endpoint, and connects to it if it is a peer.
+    pub(super) async fn probe(self: &Arc<Peers>, endpoint: &str) -> Result<Hello, PeerError> {
+        let (peer, _) = self.dial(endpoint, Purpose::Probe, None).await?;
+        self.meet(&peer);
+        Ok(peer)
     }
 
     /// Probes, and fails if an answer forbids this broker to start.
@@ -77,7 +78,14 @@ impl Peers {
         let began = Instant::now();
         loop {
             let is_last = began.elapsed() > ID_WAIT;
-            let answers = self.probe(endpoints).await;
+            let probes = endpoints.iter().map(|at| async move { (at.clone(), self.probe(at).await) });
+            let answers: Answers<PeerError> = join_all(probes).await.into_iter().collect();
+            // A peer that is slow to answer may be the one that shows that the cluster works.
+            let is_any_silent = answers.values().any(|answer| matches!(answer, Err(PeerError::Silent)));
+            if is_any_silent && !is_last && self.given_up.get().is_some() {
+                continue;
+            }
+            self.stop_if_given_up();
             if let Some(why) = self.expelled.get() {
                 return Err(StartError::Refused(why.clone()));
             }

@@ -4,10 +4,11 @@ use super::connection::{Connection, PeerError, in_time};
 use super::link::Link;
 use super::{Peers, lock};
 use crate::clock::wall_ms;
-use mq_peer::wire::{self, Consequence, Purpose};
-use mq_peer::{Admission, Frame, HANDSHAKE_BYTES_MAX, Hello, Refusal};
+use mq_peer::wire::{self, Purpose};
+use mq_peer::{Admission, Expulsion, Frame, HANDSHAKE_BYTES_MAX, Hello, Refusal};
 use mq_types::BrokerId;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl Peers {
     /// Opens a connection. Returns who is at `endpoint`, if both brokers let each other in.
@@ -30,16 +31,44 @@ impl Peers {
         .await?;
         let peer = Hello::decode(answer.hello)?;
         certified.check(&peer)?;
+        let own = self.identity.hello();
         let Some(refusal) = answer.refusal else {
             self.check(&peer)?;
+            if peer.is_peer_of(&own) && peer.has_had_majority {
+                self.has_met_working_peer.store(true, Ordering::SeqCst);
+            }
             return Ok((peer, connection));
         };
-        let must_stop = refusal.consequence() == Consequence::Stop && to.is_none_or(|to| to == peer.broker);
+        let expulsion =
+            Expulsion::of(&own, &peer, &refusal).filter(|_| to.is_none_or(|to| to == peer.broker));
         let error = PeerError::Refused(refusal);
-        if must_stop && self.expelled.set(format!("refused by broker {}: {error}", peer.broker)).is_ok() {
-            self.tasks.cancel();
+        let why = format!("refused by broker {}: {error}", peer.broker);
+        match expulsion {
+            Some(Expulsion::Certain) => self.expel(why),
+            Some(Expulsion::UnlessClusterWorks) => {
+                let _ = self.given_up.set(why);
+                // Before the engines run, the answers of the other peers may still be on their way.
+                if self.broker.get().is_some() {
+                    self.stop_if_given_up();
+                }
+            }
+            None => {}
         }
         Err(error)
+    }
+
+    /// Expels this broker if its cluster was given up, and has shown no sign of a majority.
+    pub(super) fn stop_if_given_up(&self) {
+        let works = self.images.current().is_known() || self.has_met_working_peer.load(Ordering::SeqCst);
+        if let Some(why) = self.given_up.get().filter(|_| !works) {
+            self.expel(why.clone());
+        }
+    }
+
+    fn expel(&self, why: String) {
+        if self.expelled.set(why).is_ok() {
+            self.tasks.cancel();
+        }
     }
 
     /// Answers a greeting.
@@ -87,6 +116,7 @@ impl Peers {
     fn introduction(&self) -> wire::Hello {
         let connected = self.statuses().into_iter().filter(|peer| peer.is_connected);
         let contacts = connected.map(|peer| (peer.broker, peer.endpoint)).collect();
-        Hello { contacts, ..self.identity.hello() }.encode()
+        let has_had_majority = self.images.current().is_known();
+        Hello { contacts, has_had_majority, ..self.identity.hello() }.encode()
     }
 }

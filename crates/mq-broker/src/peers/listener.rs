@@ -83,6 +83,9 @@ async fn serve(peers: &Arc<Peers>, stream: TcpStream, handshake: CancellationTok
     let greeted = handshake.run_until_cancelled(in_time(read_greeting(peers, stream))).await;
     handshake.cancel();
     let (mut connection, peer, purpose) = greeted.ok_or(PeerError::Silent)??;
+    if purpose == Purpose::Inquiry {
+        return peers.answer(&mut connection, None).await;
+    }
     if let Err(refusal) = peers.check(&peer) {
         peers.answer(&mut connection, Some(&refusal)).await?;
         return Err(refusal.into());
@@ -107,14 +110,17 @@ async fn serve(peers: &Arc<Peers>, stream: TcpStream, handshake: CancellationTok
     Err(error)
 }
 
-/// Reads a greeting. Unless it is a probe, waits until the engines run.
+/// Reads a greeting. Unless it is a probe or an inquiry, waits until the engines run.
 async fn read_greeting(peers: &Peers, stream: TcpStream) -> Result<(Connection, Hello, Purpose), PeerError> {
     let (mut connection, certified) = peers.accept(stream).await?;
     let greeting: wire::Greeting = connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head;
-    let purpose = if greeting.to == peers.id.0 { greeting.purpose() } else { Purpose::Probe };
+    let is_meant = greeting.to == peers.id.0 || greeting.purpose() == Purpose::Inquiry;
+    let purpose = if is_meant { greeting.purpose() } else { Purpose::Probe };
     let peer = Hello::decode(greeting.hello)?;
     certified.check(&peer)?;
-    if purpose != Purpose::Probe {
+    let own = peers.identity.hello();
+    lock(&peers.callers).note(&own, &peer, peers.created_at.elapsed());
+    if !matches!(purpose, Purpose::Probe | Purpose::Inquiry) {
         peers.broker.wait().await;
     }
     Ok((connection, peer, purpose))
@@ -136,7 +142,7 @@ fn enter(link: &Link, peer: &Hello, purpose: Purpose) -> Option<Arc<Inbound>> {
         }
         Purpose::Bulk => current.clone().filter(|inbound| is_first(&inbound.has_bulk)),
         Purpose::Forward => current.clone().filter(|inbound| is_first(&inbound.has_forward)),
-        Purpose::Probe | Purpose::Unspecified => None,
+        Purpose::Probe | Purpose::Inquiry | Purpose::Unspecified => None,
     }
 }
 

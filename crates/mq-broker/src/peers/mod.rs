@@ -9,6 +9,7 @@ mod connection;
 mod discovery;
 mod handshake;
 mod identity;
+mod inquiry;
 mod link;
 mod listener;
 mod sender;
@@ -18,6 +19,7 @@ mod upkeep;
 
 pub(crate) use connection::{Connection, FrameReader, FrameWriter, PeerError};
 pub(crate) use identity::Identity;
+pub(crate) use inquiry::inquire;
 pub use link::PeerStatus;
 
 use crate::broker::Inner;
@@ -27,10 +29,10 @@ use crate::security::Security;
 use complaints::Complaints;
 use link::Link;
 use mq_engine::{Input, PeerMessage, Recipient};
-use mq_peer::BROKERS_MAX;
+use mq_peer::{BROKERS_MAX, Callers};
 use mq_types::{BrokerId, QuorumId};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Instant;
 use tasks::Tasks;
@@ -55,6 +57,13 @@ pub(crate) struct Peers {
     broker: SetOnce<Weak<Inner>>,
     /// Why this broker must not take part in its cluster.
     expelled: SetOnce<String>,
+    /// The refusal of a broker that has given this one's cluster up.
+    given_up: SetOnce<String>,
+    /// Whether a peer has answered that it has had a majority.
+    has_met_working_peer: AtomicBool,
+    callers: Mutex<Callers>,
+    /// The zero point of the times in `callers`.
+    created_at: Instant,
     complaints: Mutex<Complaints>,
     refused_count: AtomicU64,
     tasks: Tasks,
@@ -79,6 +88,10 @@ impl Peers {
             received_bytes: std::array::from_fn(|_| Arc::new(Semaphore::new(RECEIVED_BYTES_MAX))),
             broker: SetOnce::new(),
             expelled: SetOnce::new(),
+            given_up: SetOnce::new(),
+            has_met_working_peer: AtomicBool::new(false),
+            callers: Mutex::default(),
+            created_at: Instant::now(),
             complaints: Mutex::default(),
             refused_count: AtomicU64::new(0),
             tasks: Tasks::until(ended),
@@ -94,7 +107,9 @@ impl Peers {
     pub(crate) fn start(self: &Arc<Peers>, broker: &Arc<Inner>) {
         assert!(self.broker.set(Arc::downgrade(broker)).is_ok(), "a broker starts once");
         self.tasks.spawn(upkeep::run(Arc::clone(self)));
-        self.tasks.spawn(upkeep::search(Arc::clone(self)));
+        for seed in self.identity.hello().seeds {
+            self.tasks.spawn(upkeep::call_seed(Arc::clone(self), seed));
+        }
     }
 
     /// Closes the peer port and all connections.

@@ -5,6 +5,7 @@ use super::connection::PeerError;
 use super::{Peers, lock};
 use crate::clock::wall_ms;
 use mq_engine::Input;
+use mq_peer::Founding;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
@@ -44,20 +45,26 @@ pub(super) async fn run(peers: Arc<Peers>) {
     }
 }
 
-/// Asks the seeds while a peer is missing: it may have another address by now, which they know.
-pub(super) async fn search(peers: Arc<Peers>) {
-    let seeds = peers.identity.hello().seeds;
+/// Calls a seed while a peer is missing: it may have another address by now, which the seed knows. Also calls until
+/// the seed answers as a member, since seeds with empty disks found a second cluster if nobody calls them.
+pub(super) async fn call_seed(peers: Arc<Peers>, seed: String) {
+    let (mut is_member, mut pause) = (false, INTERVAL);
     loop {
-        sleep(INTERVAL).await;
-        let statuses = peers.statuses();
-        if statuses.len() + 1 >= seeds.len() && statuses.iter().all(|peer| peer.is_connected) {
+        sleep(pause).await;
+        if is_member && peers.statuses().iter().all(|peer| peer.is_connected) {
             continue;
         }
-        for (seed, answer) in peers.probe(&seeds).await {
-            if let Err(error @ (PeerError::Refused(_) | PeerError::Http)) = answer {
+        let answer = peers.probe(&seed).await;
+        is_member = answer.as_ref().is_ok_and(mq_peer::Hello::has_cluster);
+        pause = match answer {
+            Ok(_) if is_member => INTERVAL,
+            Ok(_) | Err(PeerError::Io(_) | PeerError::Silent) => Founding::CALL_INTERVAL,
+            Err(error @ (PeerError::Refused(_) | PeerError::Http)) => {
                 peers.complain(&format!("refused by the seed {seed}: {error}"));
+                INTERVAL
             }
-        }
+            Err(_) => INTERVAL,
+        };
     }
 }
 

@@ -16,5 +16,6 @@ mod produce;
 mod queues;
 mod read;
 mod running;
+mod safe_recovery;
 mod stop;
 mod topics;

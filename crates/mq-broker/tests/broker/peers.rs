@@ -38,7 +38,7 @@ pub(crate) async fn refusal(options: Options) -> String {
     try_start(options).await.err().expect("the broker is refused").to_string()
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("there is cp").success());
 }
 

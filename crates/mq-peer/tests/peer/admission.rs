@@ -2,12 +2,13 @@
 
 use mq_engine::controller::Image;
 use mq_peer::wire::Consequence::{DoNotStart, Retry, Stop};
-use mq_peer::{Admission, Founding, Hello, Refusal, Roster, clock_skew_ms};
+use mq_peer::{Admission, Callers, Expulsion, Founding, Hello, Refusal, Roster, clock_skew_ms};
 use mq_types::{BrokerId, DirectoryId, Level, Levels};
+use std::time::Duration;
 
 const SEEDS: [&str; 3] = ["a:1", "b:1", "c:1"];
 
-fn empty(broker: u8) -> Hello {
+pub(crate) fn empty(broker: u8) -> Hello {
     let (directory, seeds) = (DirectoryId([broker; 16]), SEEDS.map(str::to_owned).into());
     Hello {
         broker: BrokerId(broker.into()),
@@ -19,11 +20,11 @@ fn empty(broker: u8) -> Hello {
     }
 }
 
-fn member(broker: u8) -> Hello {
+pub(crate) fn member(broker: u8) -> Hello {
     Hello { cluster_id: "ours".to_owned(), cluster_level: Some(Level(2)), ..empty(broker) }
 }
 
-fn foreign(broker: u8) -> Hello {
+pub(crate) fn foreign(broker: u8) -> Hello {
     Hello { cluster_id: "theirs".to_owned(), ..member(broker) }
 }
 
@@ -38,7 +39,11 @@ fn check(own: &Hello, roster: &Roster, other: &Hello) -> Result<(), Refusal> {
 
 fn decide(own: &Hello, answers: [Option<Hello>; 3]) -> Founding {
     let answers = answers.map(|answer| answer.ok_or("no answer".to_owned()));
-    Founding::decide(own, &SEEDS.map(str::to_owned).into_iter().zip(answers).collect())
+    Founding::decide(
+        own,
+        &SEEDS.map(str::to_owned).into_iter().zip(answers).collect(),
+        Founding::LISTEN_FIRST,
+    )
 }
 
 #[test]
@@ -77,7 +82,7 @@ fn only_another_process_that_starts_below_an_announced_age_is_an_old_copy() {
     let wiped = Hello { directory: DirectoryId([9; 16]), ..started(13, 0) };
     let checked = [&started(10, 5), &started(12, 7), &wiped, &started(12, 6)]
         .map(|peer| check(&member(1), &roster, peer));
-    assert_eq!(checked, [Ok(()), Ok(()), Ok(()), Err(Refusal::OldCopy(BrokerId(2)))]);
+    assert_eq!(checked, [Ok(()), Ok(()), Ok(()), Err(Refusal::OldCopyWithoutMajority(BrokerId(2)))]);
     roster.note(&wiped, 1);
     assert!(roster.is_old_copy(&Hello { run: 14, ..wiped }), "the age of a new directory counts from 0");
 }
@@ -110,6 +115,65 @@ fn a_broker_that_waits_says_for_whom() {
 }
 
 #[test]
+fn a_recovered_broker_cannot_expel_a_broker_of_a_cluster_that_works() {
+    let mut roster = Roster::default();
+    roster.give_up_cluster("ours");
+    let expulsion = |own: &Hello| {
+        let refusal = check(&foreign(3), &roster, own).expect_err("its cluster was given up");
+        Expulsion::of(own, &foreign(3), &refusal.encode())
+    };
+    assert_eq!(expulsion(&member(1)), Some(Expulsion::UnlessClusterWorks));
+    assert_eq!(expulsion(&Hello { contacts: [(BrokerId(2), "b:1".to_owned())].into(), ..member(1) }), None);
+    let removed = Refusal::Removed(BrokerId(1)).encode();
+    for own in [member(1), empty(1)] {
+        assert_eq!(Expulsion::of(&own, &member(3), &removed), Some(Expulsion::Certain));
+    }
+}
+
+#[test]
+fn the_refusal_of_an_old_copy_names_the_command_that_brings_copies_back() {
+    let (with, without) = (Refusal::OldCopy(BrokerId(2)), Refusal::OldCopyWithoutMajority(BrokerId(2)));
+    for refusal in [with.encode(), without.encode()] {
+        assert!(refusal.message.contains("`mqd recover`") && refusal.consequence() == Stop, "{refusal:?}");
+    }
+    assert!(with.to_string().contains("move the copy away"));
+    assert!(without.to_string().contains("keep the directory") && !without.to_string().contains("away"));
+}
+
+#[test]
+fn empty_seeds_listen_first_and_found_nothing_while_a_member_calls_them() {
+    let decide = |third: Hello, caller: Option<Result<Hello, String>>, listened| {
+        let seeds = SEEDS.map(str::to_owned).into_iter().zip([empty(1), empty(2), third].map(Ok));
+        let answers = seeds.chain(caller.map(|answer| ("d:1".to_owned(), answer)));
+        Founding::decide(&empty(1), &answers.collect(), listened)
+    };
+    let (enough, join) = (Founding::LISTEN_FIRST, Founding::Join("ours".to_owned()));
+    assert!(matches!(decide(empty(3), None, enough / 2), Founding::Wait(_)));
+    assert_eq!(decide(empty(3), Some(Ok(member(4))), enough), join);
+    assert_eq!(decide(member(3), Some(Ok(foreign(4))), Duration::ZERO), join);
+    assert_eq!(decide(empty(3), Some(Ok(empty(4))), enough), Founding::Found(Level(2)));
+    let unreachable = decide(empty(3), Some(Err("no answer".to_owned())), enough);
+    assert!(
+        matches!(&unreachable, Founding::Wait(why) if why.ends_with("(d:1: no answer)")),
+        "{unreachable:?}"
+    );
+    let single = Hello { seeds: [].into(), ..empty(1) };
+    assert_eq!(Founding::decide(&single, &[].into(), Duration::ZERO), Founding::Found(Level(2)));
+}
+
+#[test]
+fn only_a_member_that_shares_a_seed_counts_as_a_caller_and_only_for_a_while() {
+    let at = |endpoint: &str, hello| Hello { endpoint: endpoint.to_owned(), ..hello };
+    let stranger = Hello { seeds: ["x:1".to_owned()].into(), ..foreign(6) };
+    let mut callers = Callers::default();
+    for caller in [at("d:1", member(4)), at("e:1", empty(5)), at("f:1", stranger)] {
+        callers.note(&empty(1), &caller, Duration::from_secs(5));
+    }
+    assert_eq!(Vec::from_iter(callers.endpoints(Duration::from_secs(15))), ["d:1"]);
+    assert_eq!(callers.endpoints(Duration::from_secs(16)).count(), 0);
+}
+
+#[test]
 fn a_new_cluster_has_the_newest_level_that_all_seeds_support() {
     let old = Hello { levels: levels(1, 1), ..empty(3) };
     assert_eq!(decide(&empty(1), [empty(1), empty(2), old].map(Some)), Founding::Found(Level(1)));
@@ -121,6 +185,7 @@ fn a_hello_arrives_whole_unless_it_could_forge_lines_of_the_log() {
         ([(BrokerId(2), "b:1".to_owned())].into(), Some(mq_types::ReplicaId(6)));
     let hello =
         Hello { endpoint: "a:1".to_owned(), age_at_start: 5, controller_replica, contacts, ..member(7) };
+    let hello = Hello { has_had_majority: true, ..hello };
     assert_eq!(Hello::decode(Some(hello.clone().encode())), Ok(hello));
     for bad in [
         Hello { endpoint: "a\nb".to_owned(), ..empty(1) },

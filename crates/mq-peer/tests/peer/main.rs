@@ -2,4 +2,5 @@
 
 mod admission;
 mod frames;
+mod inquiry;
 mod outbox;
