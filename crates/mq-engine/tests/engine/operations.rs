@@ -155,9 +155,11 @@ fn a_refused_join_is_not_answered_with_the_replica_of_another_directory() {
 
 #[test]
 fn an_old_version_starts_until_the_level_is_raised() {
+    let present = broker_options(0).info.levels.newest.0;
+    let next = present + 1;
     for is_raised in [false, true] {
         let (disk, mut options) = (MemDisk::new(), broker_options(0));
-        options.info.levels.newest = Level(3);
+        options.info.levels.newest = Level(next);
         let mut broker = Broker::start_on_log(options, disk.clone());
         broker.settle();
         broker.ask(api::Request::Controller(Request::RaiseLevel { level: None, validate_only: !is_raised }));
@@ -166,7 +168,10 @@ fn an_old_version_starts_until_the_level_is_raised() {
             mq_log::open(disk.crash(Crash::Machine { seed: 7 }), mq_log::Options::new(1, [3; 32])).unwrap();
         let refusal =
             Engine::new(broker_options(0), opened.remove(0).recovered).err().map(|error| error.to_string());
-        let said = "the cluster has level 3, and this version supports levels 1 to 2; run a version that supports level 3";
-        assert_eq!(refusal.as_deref(), is_raised.then_some(said));
+        let said = format!(
+            "the cluster has level {next}, and this version supports levels 1 to {present}; run a version that \
+             supports level {next}"
+        );
+        assert_eq!(refusal, is_raised.then_some(said));
     }
 }
