@@ -9,6 +9,7 @@ mod deleted_files;
 mod failed_sync;
 mod full_disk;
 mod grpc_web;
+mod health;
 mod hostile;
 mod kill_loop;
 mod security;

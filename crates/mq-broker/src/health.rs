@@ -3,8 +3,10 @@
 //! Nothing here asks another broker or repairs anything. `diagnosis` has the problems of the whole cluster.
 
 mod replica;
+mod starting;
 
 pub(crate) use replica::refill_advice;
+pub use starting::StartProgress;
 
 use crate::broker::Inner;
 use crate::peers::PeerStatus;

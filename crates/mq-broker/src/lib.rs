@@ -61,7 +61,7 @@ pub use clock::wall_ms;
 pub use compaction::CompactionOptions;
 pub use data_dir::{ConfiguredFiles, DataDirError};
 pub use group_lag::{GroupStatus, PartitionLag};
-pub use health::{Finding, Severity};
+pub use health::{Finding, Severity, StartProgress};
 pub use lost_majority::{RecoverError, SurvivingBroker};
 pub use metrics::Metrics;
 pub use mq_auth::{self as auth, Session};

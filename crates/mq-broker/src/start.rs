@@ -7,6 +7,7 @@ use crate::compaction::{self, Compaction};
 use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::{DataDir, Meta};
 use crate::forward::Forwarding;
+use crate::health::StartProgress;
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
 use crate::options::{Options, StartError};
@@ -77,7 +78,7 @@ impl Broker {
     /// # Errors
     /// The broker does not run. The message says what to do.
     pub async fn start(options: Options) -> Result<Broker, StartError> {
-        start_boxed(options, None).await
+        start_boxed(options, None, StartProgress::default()).await
     }
 
     /// Locks the data directory, recovers its logs, starts, and waits until the partitions have leaders. A broker with a
@@ -87,7 +88,16 @@ impl Broker {
     /// # Errors
     /// The broker does not run. The message says what to do.
     pub async fn start_listening(options: Options, peer_port: TcpListener) -> Result<Broker, StartError> {
-        start_boxed(options, Some(peer_port)).await
+        Broker::start_reporting(options, peer_port, StartProgress::default()).await
+    }
+
+    /// The same as [`Broker::start_listening`], while `progress` shows what the start waits for.
+    pub fn start_reporting(
+        options: Options,
+        peer_port: TcpListener,
+        progress: StartProgress,
+    ) -> BoxFuture<'static, Result<Broker, StartError>> {
+        start_boxed(options, Some(peer_port), progress)
     }
 }
 
@@ -96,18 +106,23 @@ impl Broker {
 fn start_boxed(
     options: Options,
     peer_port: Option<TcpListener>,
+    progress: StartProgress,
 ) -> BoxFuture<'static, Result<Broker, StartError>> {
-    Box::pin(start(options, peer_port))
+    Box::pin(start(options, peer_port, progress))
 }
 
-async fn start(options: Options, peer_port: Option<TcpListener>) -> Result<Broker, StartError> {
+async fn start(
+    options: Options,
+    peer_port: Option<TcpListener>,
+    progress: StartProgress,
+) -> Result<Broker, StartError> {
     options.check()?;
     let security = Security::open(&options).await?;
     let on_disk = options.clone();
     let opened = tokio::task::spawn_blocking(move || open_storage(&on_disk));
     let opened = opened.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?;
     let data_dir = Arc::clone(&opened.data_dir);
-    let broker = assemble(&options, opened, security, peer_port).await?;
+    let broker = assemble(&options, opened, security, peer_port, &progress).await?;
     let inner = &broker.inner;
     let joined = async {
         wait_for_cluster(inner, &data_dir, options.seeds.len()).await?;
@@ -209,6 +224,7 @@ async fn assemble(
     opened: OpenedStorage,
     security: Arc<Security>,
     peer_port: Option<TcpListener>,
+    progress: &StartProgress,
 ) -> Result<Broker, StartError> {
     let identity = identity(options, &opened);
     let OpenedStorage { data_dir, disk, shards, space, clock, .. } = opened;
@@ -223,6 +239,7 @@ async fn assemble(
     let peers =
         Peers::new(identity, Arc::clone(&security), Arc::clone(&inboxes), Arc::clone(&images), ended.token());
     peer_port.into_iter().for_each(|port| peers.listen(port));
+    progress.set_recovered(&peers, &images);
     let metrics = Arc::new(metrics.with_peers(&peers).with_security(&security));
     let corrupt_ranges = Arc::new(CorruptRanges {
         data_dir: data_dir.path().to_owned(),
@@ -245,11 +262,9 @@ async fn assemble(
         metrics,
         corrupt_ranges,
         clock: Arc::new(clock),
-        produce_bytes: Arc::new(Semaphore::new(
-            limits.produce_inflight_bytes_max.min(Semaphore::MAX_PERMITS),
-        )),
+        produce_bytes: semaphore(limits.produce_inflight_bytes_max),
         producer_ids: tokio::sync::Mutex::default(),
-        fetch_reads: Arc::new(Semaphore::new(limits.fetch_reads_max)),
+        fetch_reads: semaphore(limits.fetch_reads_max),
         surveys: Semaphore::new(crate::survey::SURVEYS_MAX),
         forwarding: Forwarding::new(&limits),
         coordinators: Default::default(),
@@ -272,6 +287,10 @@ async fn assemble(
     let inner = Arc::new(broker);
     start_tasks(options, &inner);
     Ok(Broker { end: Arc::new(EndOnDrop(Arc::clone(&inner))), inner })
+}
+
+fn semaphore(permits: usize) -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS)))
 }
 
 /// Starts the shards and compaction. Returns their threads, and [`ShardContext::files_to_delete`].

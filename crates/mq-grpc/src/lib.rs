@@ -7,10 +7,12 @@
 
 mod server;
 mod services;
+mod starting;
 mod status;
 mod transport;
 
 pub use server::{Options, Server};
+pub use starting::serve_while_starting;
 
 #[cfg(test)]
 mod tests;

@@ -27,8 +27,9 @@ use mq_proto::v1::group_service_server::GroupServiceServer;
 use mq_proto::v1::producer_service_server::ProducerServiceServer;
 use mq_proto::v1::queue_service_server::QueueServiceServer;
 use mq_proto::v1::transaction_service_server::TransactionServiceServer;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio_util::sync::CancellationToken;
 use tonic::server::NamedService;
 use tonic::service::Routes;
@@ -119,6 +120,7 @@ pub struct Server {
     pool: Arc<Pool>,
     options: Arc<Options>,
     socket: Option<UnixListener>,
+    held: Vec<(TcpStream, SocketAddr)>,
 }
 
 impl Server {
@@ -129,13 +131,19 @@ impl Server {
 
     /// A front end that shares a pool with others. The pool was made with [`Options::shared_limits`].
     pub fn in_pool(pool: Arc<Pool>, options: Options) -> Server {
-        Server { pool, options: Arc::new(options), socket: None }
+        Server { pool, options: Arc::new(options), socket: None, held: Vec::new() }
     }
 
     /// Also serves on this socket, where root and the user of this process are administrators without a login.
     #[must_use]
     pub fn with_socket(self, socket: Option<UnixListener>) -> Server {
         Server { socket, ..self }
+    }
+
+    /// Also serves these connections, which were accepted on the port and not read from.
+    #[must_use]
+    pub fn with_held(self, held: Vec<(TcpStream, SocketAddr)>) -> Server {
+        Server { held, ..self }
     }
 
     /// Serves on this listener until `stopped` is ready. Then no new connections are accepted, health becomes
@@ -149,7 +157,7 @@ impl Server {
     }
 
     async fn run(self, listener: TcpListener, stopped: BoxFuture<'static, ()>) {
-        let Server { pool, options, socket } = self;
+        let Server { pool, options, socket, held } = self;
         let broker = pool.broker.clone();
         let stopping = CancellationToken::new();
         let _end_streams = stopping.clone().drop_guard();
@@ -203,7 +211,7 @@ impl Server {
             stop_serving(reporter).await;
             stopping.cancel();
         };
-        connections.serve(Listeners { port: listener, socket }, calls, stopped).await;
+        connections.serve(Listeners { port: listener, socket, held }, calls, stopped).await;
     }
 }
 

@@ -21,6 +21,7 @@ pub mod queue_headers;
 pub mod record_format;
 pub mod rule;
 pub mod session;
+mod starting;
 pub mod suggest;
 mod table;
 mod target;

@@ -17,6 +17,7 @@ use crate::{
     cli::Globals,
     exit::usage,
     output::{Output, joined, print_message},
+    starting::LOCAL_HINT,
     suggest::nearest,
     target::Target,
 };
@@ -100,7 +101,10 @@ impl Session {
                 None => format!("{} answers, but has not done this yet", self.client.endpoint()),
             },
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("{} does not answer", self.client.endpoint()),
+            Err(_) => format!(
+                "{} does not answer; a broker that starts waits for a majority of the brokers, and {LOCAL_HINT}",
+                self.client.endpoint()
+            ),
         }
     }
 

@@ -18,7 +18,7 @@ use mq_broker::access::{Mode, Operation};
 use mq_broker::api::Error;
 use mq_broker::auth::{AuditedChange, ConnectionLogins, Permission, choose_eviction};
 use mq_broker::tls::{self, Accepted, Port, Stream, Tls};
-use mq_broker::{Broker, Session};
+use mq_broker::{Broker, Session, StartProgress};
 use mq_port::{HttpGuard, HttpOptions, Protection};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,6 +56,8 @@ const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset
 pub(crate) struct Admin {
     /// Set once the broker has started.
     broker: OnceLock<Broker>,
+    /// What the broker waits for until then.
+    pub(crate) progress: StartProgress,
     level_handle: LogLevelHandle,
     tls: Option<Arc<Tls>>,
     public_health_checks: bool,
@@ -94,6 +96,7 @@ impl Admin {
         let guard = HttpGuard::new("admin", http);
         Admin {
             broker: OnceLock::new(),
+            progress: StartProgress::default(),
             level_handle,
             tls,
             public_health_checks,
@@ -145,6 +148,11 @@ pub(crate) async fn serve(listener: TcpListener, admin: Arc<Admin>, stopped: Can
         });
         connections.push(Connection { ip: address.ip(), has_user, task });
     }
+}
+
+/// Serves a connection that was accepted on another port.
+pub(crate) async fn serve_one(admin: &Arc<Admin>, stream: TcpStream, address: SocketAddr) {
+    serve_connection(admin, stream, Session::anonymous(address, "admin"), routes(Arc::clone(admin))).await;
 }
 
 /// If no place is free, ends the oldest connection of the address that has most. Those of users go last.
@@ -289,7 +297,8 @@ async fn in_time(request: Request, next: Next) -> Response {
 async fn ready(State(admin): State<Arc<Admin>>, session: Option<Extension<Session>>) -> (StatusCode, String) {
     let unready = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
     let Some(broker) = admin.broker.get() else {
-        return unready("the broker is starting: its log says how far it is\n");
+        let state = admin.progress.awaited().unwrap_or("its log says how far it is");
+        return unready(&format!("the broker is starting: {state}\n"));
     };
     if broker.is_stopping() {
         return unready("the broker is stopping\n");

@@ -16,6 +16,7 @@ mod running_broker;
 mod security;
 mod serve;
 mod signals;
+mod slow_start;
 mod telemetry;
 
 use clap::Parser;

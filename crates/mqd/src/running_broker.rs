@@ -5,6 +5,7 @@ use crate::admin::{self, Admin};
 use crate::config::Config;
 use crate::open_files::OpenFileLimits;
 use crate::security::{Security, SocketFile, path};
+use crate::slow_start::{self, Opened};
 use crate::telemetry::LogLevelHandle;
 use anyhow::{Context, anyhow};
 use mq_broker::Broker;
@@ -12,7 +13,7 @@ use mq_types::BrokerId;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -76,13 +77,13 @@ impl RunningBroker {
         let begun = Instant::now();
         let options = broker_options(config, grpc_address, &kafka_addresses, peer_address, files, security);
         crate::security::warn_of_missing_host(&options);
-        let broker = Broker::start_listening(options, peer_listener).await?;
+        let start = Broker::start_reporting(options, peer_listener, admin.progress.clone());
+        let (broker, Opened { socket, held }) =
+            slow_start::answer_during(start, &grpc_listener, &admin, &config.data_dir).await;
+        let broker = broker?;
         let start_duration = begun.elapsed();
         admin.started(broker.clone());
-        let bound = SocketFile::bind(&config.data_dir).inspect_err(|error| {
-            tracing::warn!(%error, "there is no socket in the data directory, so mqctl --local does not work");
-        });
-        let (socket_file, socket) = bound.ok().unzip();
+        let (socket_file, socket) = socket.or_else(|| bind_socket(config)).unzip();
         let pool = mq_port::Pool::new(broker.clone(), grpc_options.shared_limits());
         let kafka = mq_kafka::Server::new(Arc::clone(&pool), kafka_options(config))
             .serve(kafka_listeners, broker.stopping());
@@ -90,6 +91,7 @@ impl RunningBroker {
             serve_amqp(mq_amqp::Server::new(Arc::clone(&pool), amqp_options(config)), amqp_listeners);
         let grpc = mq_grpc::Server::in_pool(pool, grpc_options)
             .with_socket(socket)
+            .with_held(held)
             .serve(grpc_listener, broker.stopping());
         let front_ends = tokio::spawn(async {
             tokio::join!(grpc, kafka, amqp);
@@ -203,6 +205,13 @@ fn serve_amqp(server: mq_amqp::Server, listeners: Vec<TcpListener>) -> (impl Fut
         done.cancel();
     };
     (serving, stop)
+}
+
+fn bind_socket(config: &Config) -> Option<(SocketFile, UnixListener)> {
+    let bound = SocketFile::bind(&config.data_dir).inspect_err(|error| {
+        tracing::warn!(%error, "there is no socket in the data directory, so mqctl --local does not work");
+    });
+    bound.ok()
 }
 
 async fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {

@@ -62,7 +62,10 @@ fn damaged_finding(
              and start it"
         ),
         (true, _) => {
-            format!("To replace it with a copy of a sound one, {}", refill_advice(subject, assignment, broker))
+            format!(
+                "To replace it with a copy of a sound one, {}",
+                refill_advice(subject, assignment, broker)
+            )
         }
         (false, _) => format!(
             "No other copy is sound. Only reads of corrupt records fail, and readers can seek past them. When the broker \

@@ -79,7 +79,7 @@ pub(super) fn partition_move(named: v1::TopicPartition, progress: MoveProgress) 
     }
 }
 
-pub(super) fn findings(findings: Vec<Finding>) -> Vec<v1::HealthFinding> {
+pub(crate) fn findings(findings: Vec<Finding>) -> Vec<v1::HealthFinding> {
     let finding = |Finding { code, subject, message, severity, since_ms }| {
         let severity = match severity {
             Severity::Info => v1::Severity::Info,

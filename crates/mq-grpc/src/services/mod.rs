@@ -11,7 +11,7 @@ pub(crate) mod consumer;
 mod convert;
 mod cursor;
 pub(crate) mod deadline;
-mod describe;
+pub(crate) mod describe;
 mod fetch_stream;
 pub(crate) mod group;
 mod paced_requests;

@@ -81,8 +81,12 @@ impl Connections {
 
     /// Serves until `stopped` is ready. Then accepts no more connections, and returns when the last one has ended. Each
     /// request carries its [`Connection`] in its extensions. Dropping the future closes all connections.
-    pub(crate) async fn serve<S>(self, listeners: Listeners, service: S, stopped: impl Future<Output = ()>)
-    where
+    pub(crate) async fn serve<S>(
+        self,
+        mut listeners: Listeners,
+        service: S,
+        stopped: impl Future<Output = ()>,
+    ) where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send + 'static,
     {

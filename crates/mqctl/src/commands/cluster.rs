@@ -16,6 +16,7 @@ use crate::{
     json,
     output::{NOT_PRINTED, stdout_closed},
     session::Session,
+    starting::{LOCAL_HINT, waiting_broker},
     table::{Cell, Table, coloured, table},
 };
 
@@ -84,18 +85,23 @@ async fn watch_health(session: &Session, health: &mut json::Health) -> anyhow::R
 }
 
 async fn check(session: &Session) -> anyhow::Result<json::Health> {
-    Ok(session.wait_for(session.client.check_health()).await?.into())
+    tokio::select! {
+        biased;
+        health = session.wait_for(session.client.check_health()) => Ok(health?.into()),
+        (endpoint, said) = waiting_broker(&session.client) => {
+            Ok(one_error(FindingCode::BrokerStarting, endpoint, format!("{said}; {LOCAL_HINT}")))
+        }
+    }
 }
 
 /// The health to show when no broker answers. Watching continues: an outage is what people watch for.
 fn no_answer(error: &anyhow::Error) -> json::Health {
-    let finding = json::Finding {
-        severity: "error",
-        code: FindingCode::NoAnswer.name().to_owned(),
-        subject: "cluster".to_owned(),
-        message: error.to_string(),
-        since_ms: None,
-    };
+    one_error(FindingCode::NoAnswer, "cluster".to_owned(), error.to_string())
+}
+
+fn one_error(code: FindingCode, subject: String, message: String) -> json::Health {
+    let finding =
+        json::Finding { severity: "error", code: code.name().to_owned(), subject, message, since_ms: None };
     json::Health { healthy: false, findings: vec![finding] }
 }
 

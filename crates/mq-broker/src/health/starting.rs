@@ -1,0 +1,88 @@
+//! What a broker waits for while it starts, when it has no metadata and knows only the peers that it has met.
+
+use super::{Finding, RECOVER, Severity, broker_subject};
+use crate::peers::{PeerStatus, Peers};
+use crate::routing::Images;
+use mq_types::{BrokerId, FindingCode};
+use std::sync::{Arc, Weak};
+use tokio::sync::SetOnce;
+
+const FOR_SEEDS: &str = "it waits for its seeds, to found or join a cluster";
+const FOR_MAJORITY: &str = "it waits for a majority of the brokers";
+
+/// Shows how far the start of a broker is. Clones show the same.
+#[derive(Clone, Default)]
+pub struct StartProgress(Arc<SetOnce<Recovered>>);
+
+/// A broker that has recovered its logs.
+struct Recovered {
+    broker: BrokerId,
+    peers: Weak<Peers>,
+    images: Weak<Images>,
+}
+
+impl StartProgress {
+    pub(crate) fn set_recovered(&self, peers: &Arc<Peers>, images: &Arc<Images>) {
+        let broker = peers.identity.hello().broker;
+        let recovered = Recovered { broker, peers: Arc::downgrade(peers), images: Arc::downgrade(images) };
+        assert!(self.0.set(recovered).is_ok(), "a broker starts once");
+    }
+
+    /// Waits until the broker has locked its data directory and recovered its logs.
+    pub async fn recovered(&self) {
+        self.0.wait().await;
+    }
+
+    /// What the broker needs of other brokers, in words that name none and so are fit for strangers. `None`: nothing.
+    pub fn awaited(&self) -> Option<&'static str> {
+        let recovered = self.0.get()?;
+        let (peers, images) = (recovered.peers.upgrade()?, recovered.images.upgrade()?);
+        let hello = peers.identity.hello();
+        let is_alone = hello.seeds.is_empty() && peers.statuses().is_empty();
+        if is_alone || !images.current().cluster_id.is_empty() {
+            return None;
+        }
+        Some(if hello.has_cluster() { FOR_MAJORITY } else { FOR_SEEDS })
+    }
+
+    /// For administrators: what the broker waits for, for whom, and what to do.
+    pub async fn finding(&self) -> Finding {
+        let Recovered { broker, peers, .. } = self.0.wait().await;
+        let message = match self.awaited().zip(peers.upgrade()) {
+            None => "it is about to serve; its log says how far it is".to_owned(),
+            Some((FOR_SEEDS, peers)) => {
+                let seeds = Vec::from_iter(peers.identity.hello().seeds).join(", ");
+                format!("{FOR_SEEDS}; start the brokers at {seeds}; its log says which are missing")
+            }
+            Some((_, peers)) => {
+                let is_new = peers.identity.hello().controller_replica.is_none();
+                format!("{FOR_MAJORITY}: {}", why_no_majority(is_new, &peers.statuses()))
+            }
+        };
+        Finding::new(Severity::Error, FindingCode::BrokerStarting, broker_subject(*broker), message)
+    }
+}
+
+/// `is_new`: this broker's own data directory has no metadata.
+fn why_no_majority(is_new: bool, peers: &[PeerStatus]) -> String {
+    let (up, down): (Vec<&PeerStatus>, Vec<_>) = peers.iter().partition(|peer| peer.is_connected);
+    let own = is_new.then(|| "this broker".to_owned());
+    let others =
+        up.iter().filter(|peer| !peer.has_controller_replica).map(|peer| broker_subject(peer.broker));
+    let new = Vec::from_iter(own.into_iter().chain(others));
+    let silent =
+        down.iter().map(|peer| format!("broker {} does not answer at {}", peer.broker, peer.endpoint));
+    let causes =
+        Vec::from_iter(new.iter().map(|who| format!("{who} has a new data directory")).chain(silent));
+    let advice = if !down.is_empty() {
+        format!("start what is down, or check the network; if its data is gone for good, {RECOVER}")
+    } else if new.len() * 2 > peers.len() {
+        format!(
+            "if that lasts, the majority is lost, unless the earlier data directories are put back (is the disk \
+             mounted?); if they are gone for good, {RECOVER}"
+        )
+    } else {
+        return "all that it knows answer, and an election or a copy of the metadata is under way".to_owned();
+    };
+    format!("{}; {advice}", causes.join(" and "))
+}

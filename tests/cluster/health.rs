@@ -1,0 +1,206 @@
+//! Brings about a bad day, does what `mqctl cluster health` advises, and ends healthy.
+
+use mq_tests::cluster::Cluster;
+use mq_tests::process::{program, scratch};
+use mq_tests::secured::{mqctl, stderr, stdout};
+use std::fs;
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::process::{Command, Output};
+use std::time::Duration;
+
+const UNHEALTHY: i32 = 10;
+const RECORD: &str = "the-first-record";
+/// What a client of HTTP/2 begins with: the preface, and a frame without settings.
+const HTTP2_START: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+/// Three brokers with the partition t/0 on these brokers, which has [`RECORD`].
+fn with_partition(dir: &Path, brokers: &str) -> Cluster {
+    let mut cluster = Cluster::new(dir);
+    for broker in 0..3 {
+        cluster.hosts[broker].environment = vec![
+            ("MQ__BROKER__SHARDS", "1".to_owned()),
+            ("MQ__LIMITS__DISK_BALLAST_BYTES", "1MiB".to_owned()),
+            ("MQ__LOG__SYNCFS", "false".to_owned()),
+            ("MQ__SCRUB__INTERVAL", "1s".to_owned()),
+        ];
+        cluster.start(broker);
+    }
+    cluster.wait_until_ready();
+    stdout(&run(&cluster, "topic create t -p 1 -r 3"));
+    wait_until_healthy(&mut cluster);
+    stdout(&run(&cluster, &format!("partition move t/0 --to {brokers} --yes")));
+    stdout(&run(&cluster, &format!("produce t {RECORD}")));
+    wait_until_healthy(&mut cluster);
+    cluster
+}
+
+/// Runs mqctl against broker 1.
+fn run(cluster: &Cluster, line: &str) -> Output {
+    mqctl(&format!("--brokers {} {line}", cluster.hosts[0].grpc))
+}
+
+fn printed(ran: &Output) -> String {
+    String::from_utf8_lossy(&ran.stdout).into_owned() + &String::from_utf8_lossy(&ran.stderr)
+}
+
+/// Repeats a command until it exits with this code and says these words. Returns all that it has said.
+fn wait_for_words(cluster: &mut Cluster, line: &str, code: i32, words: &str) -> String {
+    cluster.wait_for(|_| {
+        let ran = mqctl(line);
+        let said = printed(&ran);
+        if ran.status.code() == Some(code) && said.contains(words) { Ok(said) } else { Err(said) }
+    })
+}
+
+fn wait_for_health(cluster: &mut Cluster, code: i32, words: &str) -> String {
+    let line = format!("--brokers {} cluster health", cluster.hosts[0].grpc);
+    wait_for_words(cluster, &line, code, words)
+}
+
+/// Findings about the machine, such as little free space, do not count.
+fn wait_until_healthy(cluster: &mut Cluster) {
+    cluster.wait_for(|cluster| {
+        let ran = run(cluster, "cluster health");
+        let said = printed(&ran);
+        if ran.status.success() && !said.contains("REPLICA") { Ok(()) } else { Err(said) }
+    });
+}
+
+fn assert_has_record(cluster: &Cluster) {
+    assert_eq!(stdout(&run(cluster, "consume t -o start:end")).trim_end(), RECORD);
+}
+
+/// Flips a bit in a record of a data directory. `None`: no segment has the record.
+fn flip_bit(data_dir: &Path, record: &str) -> Option<()> {
+    let replicas = fs::read_dir(data_dir.join("quorums")).expect("there are quorums");
+    let files = replicas.flat_map(|dir| fs::read_dir(dir.expect("readable").path()).into_iter().flatten());
+    let paths = files.map(|file| file.expect("readable").path());
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == "seg")).find_map(|path| {
+        let bytes = fs::read(&path).ok()?;
+        let at = bytes.windows(record.len()).position(|window| window == record.as_bytes())?;
+        let file = fs::OpenOptions::new().write(true).open(&path).expect("writable");
+        file.write_all_at(&[bytes[at] ^ 1], at as u64).ok()
+    })
+}
+
+#[test]
+fn a_broker_without_a_majority_says_what_it_waits_for_and_holds_its_clients() {
+    let dir = scratch();
+    let mut cluster = with_partition(dir.path(), "1,2,3");
+    (0..3).for_each(|broker| cluster.kill(broker));
+    cluster.start(0);
+
+    let local = format!("--local {}", cluster.hosts[0].data_dir.display());
+    let said = wait_for_words(&mut cluster, &format!("{local} cluster health"), UNHEALTHY, "BROKER_STARTING");
+    for words in
+        ["waits for a majority", "broker 2 does not answer", "broker 3 does not", "start what is down"]
+    {
+        assert!(said.contains(words), "{words:?} is not in: {said}");
+    }
+    let refused = stderr(&mqctl(&format!("{local} healthcheck --timeout 1m")));
+    assert!(refused.contains("broker 1 is starting: it waits for a majority"), "{refused}");
+
+    let mut client = TcpStream::connect(cluster.hosts[0].grpc).expect("the port is open");
+    client.write_all(HTTP2_START).expect("it is connected");
+    let said = wait_for_health(&mut cluster, UNHEALTHY, "it waits for a majority of the brokers;");
+    assert!(!said.contains("broker 2"), "a stranger learns no more than from /readyz: {said}");
+    client.set_nonblocking(true).expect("it is a socket");
+    assert_eq!(client.read(&mut [0]).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
+
+    cluster.start(1);
+    cluster.start(2);
+    client.set_nonblocking(false).expect("it is a socket");
+    client.set_read_timeout(Some(Duration::from_secs(60))).expect("it is a socket");
+    client.read_exact(&mut [0; 9]).expect("the connection is served after the start");
+    wait_until_healthy(&mut cluster);
+    wait_for_words(&mut cluster, &format!("{local} cluster health"), 0, "healthy");
+    assert_has_record(&cluster);
+}
+
+/// Starts the brokers 2 and 3 on empty directories, and waits until the majority is called lost. Returns the advice.
+fn replace_two_disks(cluster: &mut Cluster) -> String {
+    (1..3).for_each(|broker| cluster.kill(broker));
+    for broker in 1..3 {
+        let data_dir = &cluster.hosts[broker].data_dir;
+        fs::rename(data_dir, data_dir.with_extension("away")).expect("it is writable");
+        cluster.start(broker);
+    }
+    let why = "nothing can be written: a leader needs 2 of 3 votes, but broker 2 runs on another data directory and \
+               broker 3 runs on another data directory; the majority is lost";
+    wait_for_health(cluster, UNHEALTHY, why)
+}
+
+#[test]
+fn a_majority_on_empty_disks_is_called_lost_until_the_old_ones_are_back() {
+    let dir = scratch();
+    let mut cluster = with_partition(dir.path(), "1,2,3");
+    assert!(replace_two_disks(&mut cluster).contains("unless the earlier data directories are put back"));
+    let local = format!("--local {} cluster health", cluster.hosts[1].data_dir.display());
+    wait_for_words(&mut cluster, &local, UNHEALTHY, "the majority is lost");
+
+    (1..3).for_each(|broker| cluster.kill(broker));
+    for broker in 1..3 {
+        let data_dir = &cluster.hosts[broker].data_dir;
+        fs::remove_dir_all(data_dir).expect("it is writable");
+        fs::rename(data_dir.with_extension("away"), data_dir).expect("it is writable");
+        cluster.start(broker);
+    }
+    wait_until_healthy(&mut cluster);
+    assert_has_record(&cluster);
+}
+
+#[test]
+fn a_majority_that_is_gone_for_good_is_recovered_from() {
+    let dir = scratch();
+    let mut cluster = with_partition(dir.path(), "1,2,3");
+    assert!(replace_two_disks(&mut cluster).contains("stop all brokers and run `mqd recover`"));
+    (0..3).for_each(|broker| cluster.kill(broker));
+    let mut recover = Command::new(program("mqd"));
+    recover.args(["recover", "--yes", "--data-dir"]).arg(&cluster.hosts[0].data_dir);
+    stdout(&recover.output().expect("mqd starts"));
+    cluster.start(0);
+    wait_until_healthy(&mut cluster);
+    stdout(&run(&cluster, "produce t more"));
+}
+
+#[test]
+fn a_damaged_replica_is_replaced_by_the_advised_commands() {
+    let dir = scratch();
+    let mut cluster = with_partition(dir.path(), "1,2,3");
+    stdout(&run(&cluster, "produce t the-second-record"));
+    let data_dir = cluster.hosts[1].data_dir.clone();
+    cluster.wait_for(|_| flip_bit(&data_dir, RECORD).ok_or_else(|| "broker 2 lacks the record".to_owned()));
+
+    let said = wait_for_health(&mut cluster, 0, "To replace it");
+    let commands = Vec::from_iter(said.split('`').filter_map(|part| part.strip_prefix("mqctl partition ")));
+    assert_eq!(commands, ["move t/0 --to 1,3 --yes", "move t/0 --to 1,2,3"]);
+    for command in commands {
+        stdout(&run(&cluster, &format!("partition {command}")));
+    }
+    wait_until_healthy(&mut cluster);
+    assert!(cluster.take(1).terminate().success());
+    let verified = mqctl(&format!("log verify {}", data_dir.display()));
+    assert!(verified.status.success(), "{}", printed(&verified));
+}
+
+#[test]
+fn the_only_replica_is_repaired_without_a_recovery_of_the_cluster() {
+    let dir = scratch();
+    let mut cluster = with_partition(dir.path(), "2");
+    stdout(&run(&cluster, "produce t the-last-record"));
+    assert!(cluster.take(1).terminate().success());
+    let data_dir = cluster.hosts[1].data_dir.clone();
+    flip_bit(&data_dir, "the-last-record").expect("it was acknowledged");
+    cluster.start(1);
+
+    let said = wait_for_health(&mut cluster, UNHEALTHY, "stop that broker, run `mqctl log repair DATA_DIR`");
+    assert!(!said.contains("mqd recover"), "{said}");
+    assert!(cluster.take(1).terminate().success());
+    stdout(&mqctl(&format!("log repair {} --yes", data_dir.display())));
+    cluster.start(1);
+    wait_until_healthy(&mut cluster);
+    assert_has_record(&cluster);
+}
