@@ -5,6 +5,7 @@ mod bad_input;
 mod bench;
 mod chaos;
 mod cli;
+mod cuts;
 mod deleted_files;
 mod failed_sync;
 mod full_disk;

@@ -334,6 +334,9 @@ fn start_tasks(options: &Options, broker: &Arc<Inner>) {
     tokio::spawn(
         broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).end_overdue_transactions()),
     );
+    tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).end_orphans()));
+    let report_cuts = Arc::clone(broker).report_cuts(options.data_dir.clone());
+    tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(report_cuts));
     tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).do_chores()));
     tokio::spawn(
         broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).sweep_exclusive_queues()),

@@ -5,7 +5,7 @@
 //! ordinary rules give the votes back, and add replicas when brokers join. The plan itself deletes no records.
 
 use crate::wire::{SurvivingReplica, Survivor};
-use mq_engine::controller::{self, Assignment, Controller, Image, ReplicaInfo, ReportedHealth, Topic};
+use mq_engine::controller::{self, Assignment, Controller, Cut, Image, ReplicaInfo, ReportedHealth, Topic};
 use mq_types::persist::{Membership, RecoveredReplica, ReplicaHealth};
 use mq_types::{Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,6 +135,7 @@ impl RecoveryPlan {
         }
         (plan.image.topics, plan.image.coordinators_topic) = (topics, coordinators);
         plan.give_up_unknown_coordinators(&survivors);
+        plan.record_cuts(&survivors);
         assert_eq!(plan.image.check(), Ok(()), "the planned image is sound");
         Ok(plan)
     }
@@ -210,6 +211,22 @@ impl RecoveryPlan {
                 self.image.replicas_to_delete.insert(quorum, ids(&copies));
             }
         }
+    }
+
+    /// Lets the coordinators move their groups back to where the logs end. Logs without a known loss count too: the
+    /// survivors may be copies, of which that of a coordinator was taken last.
+    fn record_cuts(&mut self, survivors: &[&Survivor]) {
+        if self.moves_groups_back() {
+            let end_of = |quorum| best(&copies_of(survivors, quorum)).map_or(0, |(_, held)| held.next_offset);
+            let quorums = self.image.partitions().map(|(_, partition)| partition.quorum);
+            let cuts = Vec::from_iter(quorums.map(|quorum| Cut::new(quorum, Offset(end_of(quorum)))));
+            self.image.record_cuts(&cuts, self.image.revision);
+        }
+    }
+
+    /// Whether groups that have committed lost records go back by themselves. Otherwise an operator must seek them.
+    pub fn moves_groups_back(&self) -> bool {
+        self.image.has(Cut::FEATURE)
     }
 
     fn begin_anew(&mut self, broker: BrokerId) -> Assignment {

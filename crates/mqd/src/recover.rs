@@ -89,8 +89,16 @@ fn account(plan: &RecoveryPlan) -> String {
     }
     let losses = plan.losses.iter().filter(|loss| !loss.quorum.is_coordinator()).count();
     if losses > 0 && plan.image.coordinators_topic.is_some() {
-        text += "Groups that have committed lost records would skip the new records that get those offsets. Before \
-                 producers write again, seek all offsets that `mqctl explain group` shows as out of range.\n";
+        text += match plan.moves_groups_back() {
+            true => {
+                "Groups that have committed lost records go back to where the logs end. Readers that keep their own \
+                 offsets must be set back by hand, or they skip the new records that get those offsets.\n"
+            }
+            false => {
+                "Groups that have committed lost records would skip the new records that get those offsets. Before \
+                 producers write again, seek all offsets that `mqctl explain group` shows as out of range.\n"
+            }
+        };
     }
     let all = plan.image.partition_count();
     text + &format!(

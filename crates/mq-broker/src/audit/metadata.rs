@@ -58,6 +58,7 @@ pub(super) fn metadata_change(image: &Image, request: &Request) -> String {
         }
         Request::ChangeAccess { change, .. } => change.to_string(),
         Request::ChangeQueues(change) => queue_change(image, change),
+        Request::RecordCuts(_) => "record the cuts of a repair".to_owned(),
         Request::CreateCoordinators => "create the coordinators".to_owned(),
         Request::AllocateProducerIds => "allocate producer ids".to_owned(),
     }

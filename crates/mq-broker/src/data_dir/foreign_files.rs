@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 /// What a broker creates in its data directory, besides [`DATA_DIRECTORIES`].
-const OTHER_OWN_FILES: [&str; 10] = [
+const OTHER_OWN_FILES: [&str; 11] = [
     LOCK,
     META,
     ROSTER,
@@ -18,6 +18,7 @@ const OTHER_OWN_FILES: [&str; 10] = [
     "ballast",
     "deleting",
     "quarantine",
+    mq_log::repair::CUTS_DIRECTORY,
     mq_log::format_1::MARKER,
     clock::NAME,
 ];

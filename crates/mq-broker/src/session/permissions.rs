@@ -102,6 +102,7 @@ impl BrokerSession {
             | Rebalance { .. }
             | RaiseLevel { .. }
             | CreateCoordinators
+            | RecordCuts(_)
             | AllocateProducerIds => self.authorize(Permission::cluster(Alter)),
         }
     }

@@ -83,9 +83,11 @@ async fn two_survivors_of_five_keep_the_longer_log_and_the_newer_metadata() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_keeps_the_offsets_of_groups_and_begins_a_coordinator_without_a_snapshot_again() {
+async fn a_survivor_moves_groups_back_to_its_end_and_begins_a_coordinator_without_a_snapshot_again() {
     let mut cluster = Cluster::of_three().await;
-    cluster.create("orders", None).await;
+    let quorum = cluster.create("orders", None).await.partitions[0].quorum;
+    cluster.wait_for_voters(quorum, 3).await;
+    append(&cluster, quorum, "a").await;
     // These groups belong to the quorums 4 and 7.
     let groups = ["abc", "foobar"].map(str::to_owned);
     for group in &groups {
@@ -116,7 +118,7 @@ async fn a_survivor_keeps_the_offsets_of_groups_and_begins_a_coordinator_without
     assert_eq!(losses(&survivor)[6], ("@groups/6".to_owned(), None));
     survivor.recover().expect("the disk works");
     cluster.start(&[kept]).await;
-    for (group, expected) in groups.into_iter().zip([Some(7), None]) {
+    for (group, expected) in groups.into_iter().zip([Some(1), None]) {
         let fetch = Request::FetchOffsets(FetchOffsets { group, ..FetchOffsets::default() });
         let fetched = client(&cluster[kept]).call_group(fetch).await;
         let Ok(Reply::Offsets(found)) = fetched else { panic!("{fetched:?}") };

@@ -11,6 +11,7 @@ mod limits;
 mod lost_majority;
 mod metrics;
 mod options;
+mod orphans;
 mod peers;
 mod produce;
 mod queues;

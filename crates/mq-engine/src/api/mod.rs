@@ -62,6 +62,16 @@ pub enum Request {
         /// The marker.
         marker: groups::Marker,
     },
+    /// End a transaction that no coordinator is going to end. Refused if its producer has written or ended anything
+    /// since it was `seen`, because the marker would then end a transaction that a coordinator knows.
+    EndOrphan {
+        /// The partition's quorum.
+        quorum: QuorumId,
+        /// The producer, as it was before the coordinators were asked.
+        seen: ProducerState,
+        /// Whether to commit.
+        is_commit: bool,
+    },
     /// List the producers that a partition remembers.
     Producers {
         /// The partition's quorum.
@@ -115,6 +125,7 @@ impl Request {
             | Request::ReadIndex { quorum }
             | Request::Mark { quorum, .. }
             | Request::Producers { quorum }
+            | Request::EndOrphan { quorum, .. }
             | Request::DeleteRecords { quorum, .. }
             | Request::Group { quorum, .. }
             | Request::Queue { quorum, .. }
@@ -160,7 +171,7 @@ pub enum Reply {
         /// The new log start; with `validate_only`, the one that would be set.
         log_start: Offset,
     },
-    /// The reply to [`Request::Mark`]: the marker is committed.
+    /// The reply to [`Request::Mark`] and [`Request::EndOrphan`]: the marker is committed.
     Marked,
     /// The reply to [`Request::Producers`].
     Producers(Vec<ProducerState>),

@@ -35,6 +35,10 @@ impl Image {
             ClusterCommand::RaiseLevel { level } => self.raise_level(*level),
             ClusterCommand::ChangeQueues(change) => self.change_queues(change),
             ClusterCommand::ConfigureBroker(change) => self.configure_broker(change),
+            ClusterCommand::RecordCuts(cuts) => {
+                self.record_cuts(cuts, self.revision.next());
+                Ok(Reply::Done)
+            }
             ClusterCommand::ChangeAccess(change) => {
                 self.access = self.access.changed(change).map_err(Rejection::Access)?.into();
                 if let crate::access::Change::DeleteUser(name) = change {

@@ -13,8 +13,8 @@ use prost::Message;
 pub(super) struct ClusterCommandWire {
     #[prost(message, repeated, tag = "1")]
     moves: Vec<PlannedMoveWire>,
-    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"))]
-    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 100"))]
+    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"))]
+    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 100"))]
     kind: Option<Kind>,
 }
 
@@ -42,6 +42,8 @@ enum Kind {
     ChangeQueues(super::QueueChange),
     #[prost(message, tag = "12")]
     ConfigureBroker(super::BrokerConfigs),
+    #[prost(message, tag = "13")]
+    RecordCuts(RecordCuts),
     #[cfg(mq_next_level)]
     #[prost(uint32, tag = "100")]
     Greeting(u32),
@@ -65,6 +67,12 @@ struct Move {
 struct CreateCoordinators {
     #[prost(message, repeated, tag = "1")]
     placement: Vec<Brokers>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct RecordCuts {
+    #[prost(message, repeated, tag = "1")]
+    cuts: Vec<super::Cut>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -111,6 +119,7 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             ClusterCommand::RaiseLevel { level } => (Kind::RaiseLevel(level.0), &[]),
             ClusterCommand::ChangeQueues(change) => (Kind::ChangeQueues(change.clone()), &[]),
             ClusterCommand::ConfigureBroker(change) => (Kind::ConfigureBroker(change.clone()), &[]),
+            ClusterCommand::RecordCuts(cuts) => (Kind::RecordCuts(RecordCuts { cuts: cuts.clone() }), &[]),
             ClusterCommand::ChangeAccess(change) => (Kind::ChangeAccess(change.clone().into()), &[]),
         };
         let moves = moves.iter().map(|planned| PlannedMoveWire {
@@ -156,6 +165,7 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
             }
             Kind::ChangeQueues(change) => ClusterCommand::ChangeQueues(change),
             Kind::ConfigureBroker(change) => ClusterCommand::ConfigureBroker(change),
+            Kind::RecordCuts(wire) => ClusterCommand::RecordCuts(wire.cuts),
             Kind::ChangeAccess(wire) => ClusterCommand::ChangeAccess(wire.try_into()?),
         })
     }

@@ -205,6 +205,8 @@ pub enum ClusterCommand {
         /// The brokers of each coordinator's replicas.
         placement: Vec<Vec<BrokerId>>,
     },
+    /// Record where a repair has cut logs.
+    RecordCuts(Vec<super::Cut>),
     /// Give one broker's vote in quorum 0 to another.
     SwapVoter {
         /// The broker that votes now.

@@ -59,6 +59,8 @@ pub struct Image {
     pub group_configs: Arc<BTreeMap<String, super::GroupConfigs>>,
     /// The configs that Kafka's tools have set on brokers; under `None`, the defaults of all. Shared in the same way.
     pub broker_configs: Arc<BTreeMap<Option<BrokerId>, BTreeMap<String, String>>>,
+    /// Where operators have cut logs, ordered by quorum and then by offset. Shared in the same way.
+    pub cuts: Arc<Vec<super::Cut>>,
 }
 
 /// What a broker has registered with the controller.
@@ -165,6 +167,7 @@ impl Default for Image {
             topology: Arc::default(),
             group_configs: Arc::default(),
             broker_configs: Arc::default(),
+            cuts: Arc::default(),
         }
     }
 }

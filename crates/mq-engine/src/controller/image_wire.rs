@@ -76,6 +76,8 @@ struct ImageWire {
     group_configs: BTreeMap<String, super::GroupConfigs>,
     #[prost(message, repeated, tag = "19")]
     broker_configs: Vec<BrokerConfigs>,
+    #[prost(message, repeated, tag = "20")]
+    cuts: Vec<super::Cut>,
     #[cfg(mq_next_level)]
     #[prost(uint32, repeated, tag = "100")]
     greetings: Vec<u32>,
@@ -166,6 +168,7 @@ impl From<&Image> for ImageWire {
             topology: (!image.topology.hosts.is_empty()).then(|| (*image.topology).clone()),
             group_configs: (*image.group_configs).clone(),
             broker_configs: broker_configs.collect(),
+            cuts: image.cuts.to_vec(),
             access: (!image.access.users.is_empty()).then(|| Access::clone(&image.access)),
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
             controller_assignment: (image.controller_assignment != Assignment::default())
@@ -205,6 +208,7 @@ impl TryFrom<ImageWire> for Image {
             topology: Arc::new(wire.topology.unwrap_or_default()),
             group_configs: Arc::new(wire.group_configs),
             broker_configs: Arc::new(broker_configs.collect()),
+            cuts: Arc::new(wire.cuts),
             access: Arc::new(wire.access.unwrap_or_default()),
             #[cfg(mq_next_level)]
             greetings: brokers_from_wire(wire.greetings),

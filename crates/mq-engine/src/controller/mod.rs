@@ -14,6 +14,7 @@ mod config_def;
 #[expect(clippy::module_inception, reason = "a file is named for the noun it holds")]
 mod controller;
 mod coordinators;
+mod cuts;
 mod feature;
 mod group_configs;
 mod image;
@@ -42,6 +43,7 @@ pub use broker_configs::BrokerConfigs;
 pub use command::{ClusterCommand, Command, PlannedMove};
 pub use config_def::{ConfigDef, ConfigEntry, ConfigError, ValueType};
 pub use controller::{Controller, Options, RecoverError};
+pub use cuts::Cut;
 pub use feature::Feature;
 pub use group_configs::GroupConfigs;
 pub use image::{BrokerInfo, Drain, Image, InvalidImage, PartitionInfo, Topic};

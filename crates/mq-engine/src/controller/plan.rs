@@ -107,6 +107,10 @@ fn plan_request(
             change.check(image)?;
             propose(ClusterCommand::ConfigureBroker(change))
         }
+        Request::RecordCuts(cuts) => {
+            image.require(super::Cut::FEATURE)?;
+            propose(ClusterCommand::RecordCuts(cuts))
+        }
         Request::AllocateProducerIds => {
             propose(ClusterCommand::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK_COUNT })
         }

@@ -96,6 +96,8 @@ pub enum Request {
     },
     /// Create the quorums of the groups' coordinators, unless they exist.
     CreateCoordinators,
+    /// Record where a repair has cut logs, so that groups go back to there.
+    RecordCuts(Vec<super::Cut>),
     /// Take leadership, and perhaps all replicas, off a broker. The reply lists the moves, which have only begun.
     DrainBroker {
         /// The broker.
@@ -172,6 +174,7 @@ impl Request {
             Request::RestoreTopic { .. }
             | Request::ChangeQueues(_)
             | Request::AllocateProducerIds
+            | Request::RecordCuts(_)
             | Request::CreateCoordinators => false,
         }
     }
@@ -181,6 +184,7 @@ impl Request {
         match self {
             Request::Placed { .. } => Some(PLACED),
             Request::Charged { .. } => Some(SHARES),
+            Request::RecordCuts(_) => Some(super::Cut::FEATURE),
             Request::ConfigureBroker { .. } => Some(BrokerConfigs::FEATURE),
             _ => None,
         }

@@ -52,6 +52,8 @@ struct RequestWire {
     /// If there is one, the request is the [`Request::Placed`] of what the other fields say.
     #[prost(message, optional, tag = "18")]
     placement: Option<PlacementWire>,
+    #[prost(message, repeated, tag = "19")]
+    cuts: Vec<super::Cut>,
     /// If not empty, the request is the [`Request::Charged`] of what the other fields say.
     #[prost(string, tag = "31")]
     charged_to: String,
@@ -81,6 +83,7 @@ enum Kind {
     ChangeAccess = 14,
     ChangeQueues = 15,
     ConfigureBroker = 16,
+    RecordCuts = 17,
 }
 
 impl Request {
@@ -121,6 +124,7 @@ impl Request {
             Request::RestoreTopic { topic_id } => {
                 RequestWire { topic_id: id(topic_id), ..of(Kind::RestoreTopic) }
             }
+            Request::RecordCuts(cuts) => RequestWire { cuts, ..of(Kind::RecordCuts) },
             Request::CreateCoordinators => of(Kind::CreateCoordinators),
             Request::DrainBroker { broker, leaders_only, .. } => {
                 RequestWire { broker: broker.0, leaders_only, ..of(Kind::DrainBroker) }
@@ -195,6 +199,7 @@ impl Request {
                 Request::ReassignPartition { topic: name, partition: wire.partition, brokers, validate_only }
             }
             Kind::RestoreTopic => Request::RestoreTopic { topic_id: required_id? },
+            Kind::RecordCuts => Request::RecordCuts(wire.cuts),
             Kind::CreateCoordinators => Request::CreateCoordinators,
             Kind::DrainBroker => {
                 Request::DrainBroker { broker, leaders_only: wire.leaders_only, validate_only }

@@ -5,6 +5,7 @@
 //! true.
 
 mod classic;
+mod cuts;
 mod heartbeats;
 mod members;
 mod migration;
@@ -29,7 +30,7 @@ use crate::turn::{NO_LEADER_RETRY_MS, Turn};
 use bytes::Bytes;
 use classic::Barriers;
 use heartbeats::Sessions;
-use mq_types::Term;
+use mq_types::{Index, Term};
 use prost::Message;
 use rebalance::Schedule;
 use room::Payer;
@@ -70,6 +71,8 @@ pub(super) struct Leader {
     pub(super) draft: State,
     options: Options,
     image: Arc<Image>,
+    /// The revision of the last image that was searched for new cuts.
+    cuts_checked_at: Index,
     wall_ms: i64,
     monotonic_ms: u64,
     /// For how long this leader has been able to hear from members. It never runs faster than their leases do.
@@ -101,6 +104,7 @@ impl Leader {
             draft: committed.clone(),
             options,
             image: Arc::clone(&turn.image),
+            cuts_checked_at: Index(0),
             wall_ms: turn.now.wall_ms,
             monotonic_ms: turn.now.monotonic_ms,
             clock_ms: if mq_types::planted!("new_coordinator_expires_all") { u32::MAX.into() } else { 0 },
@@ -127,6 +131,7 @@ impl Leader {
         // With the time of a clock that was set back, retention would strike too early once the clock is set right.
         self.wall_ms = turn.expected_wall_ms.unwrap_or(turn.now.wall_ms);
         self.image = Arc::clone(&turn.image);
+        self.follow_cuts();
     }
 
     pub(super) fn judge(&mut self, id: RequestId, charged_to: String, request: Request) {

@@ -14,6 +14,7 @@ mod coordinator;
 mod group;
 mod leader;
 mod options;
+mod orphans;
 mod patterns;
 mod places;
 mod reply;
@@ -30,6 +31,7 @@ pub use classic::{
 };
 pub(crate) use coordinator::{Coordinator, empty_snapshot};
 pub use options::{Options, STATE_BYTES_MAX};
+pub use orphans::{orphan_outcome_in_group, orphan_outcome_in_partition};
 pub use patterns::{compile_filter, may_fold_unicode};
 pub use reply::{
     Assignment, Changes, CommittedOffset, GroupDescription, GroupKind, GroupPage, HeartbeatReply,

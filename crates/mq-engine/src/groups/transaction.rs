@@ -12,7 +12,7 @@ pub struct TransactionRequest {
     #[prost(string, tag = "1")]
     pub name: String,
     /// What is asked for.
-    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 15")]
     pub action: Option<Action>,
 }
 
@@ -48,6 +48,10 @@ pub enum Action {
     /// Commits or drops the offsets that a transaction has staged in a group. Replied to with `Reply::Done`.
     #[prost(message, tag = "10")]
     Mark(Marker),
+    /// Replied to with `Reply::Endings`: for all offsets that are staged in one coordinator's groups, the group as the id,
+    /// and the marker that would drop them. Never sent to another broker.
+    #[prost(message, tag = "15")]
+    ListStaged(()),
 }
 
 /// One instance of a transactional producer.
@@ -253,7 +257,12 @@ impl TransactionRequest {
     pub(super) fn only_reads(&self) -> bool {
         matches!(
             self.action,
-            Some(Action::Describe(()) | Action::List(()) | Action::Enlist(Enlist { verify_only: true, .. }))
+            Some(
+                Action::Describe(())
+                    | Action::List(())
+                    | Action::ListStaged(())
+                    | Action::Enlist(Enlist { verify_only: true, .. })
+            )
         )
     }
 
@@ -265,7 +274,7 @@ impl TransactionRequest {
     }
 
     pub(super) fn is_for_every_coordinator(&self) -> bool {
-        matches!(self.action, Some(Action::List(()) | Action::Overdue(())))
+        matches!(self.action, Some(Action::List(()) | Action::ListStaged(()) | Action::Overdue(())))
     }
 }
 

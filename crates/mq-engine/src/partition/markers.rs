@@ -79,11 +79,16 @@ impl Partition {
         builder: &mut Option<EntryBuilder>,
         turn: &mut Turn,
     ) {
-        for (id, marker) in std::mem::take(&mut self.markers) {
+        for (id, marker, seen) in std::mem::take(&mut self.markers) {
             let Some(builder) = builder.as_mut().filter(|_| status.serving) else {
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
                 continue;
             };
+            if seen.is_some_and(|seen| !self.is_unchanged(seen)) {
+                let problem = "its producer has gone on";
+                turn.reply(id, Err(Error::TransactionNotOpen { producer_id: marker.producer.id, problem }));
+                continue;
+            }
             match self.admit_marker(marker, builder, turn) {
                 Ok(Some(of)) => {
                     let batch = Batch::marker(of, marker.is_commit, builder.appended_at_ms());
@@ -101,6 +106,13 @@ impl Partition {
                 Err(error) => turn.reply(id, Err(error)),
             }
         }
+    }
+
+    /// Whether nothing of the producer was appended since it had this state.
+    fn is_unchanged(&self, seen: ProducerState) -> bool {
+        let is_same =
+            |now: &ProducerState| ProducerState { appended_at_ms: seen.appended_at_ms, ..*now } == seen;
+        !self.producers.in_flight.has_any(seen.id) && self.producers.table().states().iter().any(is_same)
     }
 
     /// The producer's fields of the marker to append; `None`: the transaction has ended already.

@@ -16,7 +16,7 @@ pub use control::{Control, ControlError};
 pub use producers::{ProducerTable, RESUMING_PRODUCERS};
 
 use crate::controller::{QueueOfTopic, TopicConfig};
-use crate::groups::Marker;
+use crate::groups::{Marker, Producer};
 use crate::queues::Queues;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::state_machine::StateMachine;
@@ -59,8 +59,8 @@ pub(crate) struct Partition {
     log_start: Offset,
     /// Produce requests that arrived in this turn, or that wait until this leader serves.
     produces: Vec<(RequestId, api::Produce)>,
-    /// Markers to propose in this turn.
-    markers: Vec<(RequestId, Marker)>,
+    /// Markers to propose in this turn. That of an orphan comes with the state that its producer must still have.
+    markers: Vec<(RequestId, Marker, Option<api::ProducerState>)>,
     /// Copies of records to propose in this turn, with the offsets of their originals.
     copies: Vec<(RequestId, Vec<u64>, ValidatedBatch)>,
     /// Control entries to propose in this turn, with the request to reply to. Those of retention have no request.
@@ -216,7 +216,15 @@ impl StateMachine for Partition {
     fn request(&mut self, id: RequestId, request: api::Request, status: &ReplicaStatus, turn: &mut Turn) {
         match request {
             api::Request::Produce(produce) => self.produces.push((id, produce)),
-            api::Request::Mark { marker, .. } => self.markers.push((id, marker)),
+            api::Request::Mark { marker, .. } => self.markers.push((id, marker, None)),
+            api::Request::EndOrphan { seen, is_commit, .. } => {
+                let producer = Producer { id: seen.id, epoch: seen.epoch.into() };
+                self.markers.push((
+                    id,
+                    Marker { producer, number: Marker::OF_OPERATOR, is_commit },
+                    Some(seen),
+                ));
+            }
             api::Request::Queue { request, .. } => match self.check_serving(status, turn) {
                 Ok(()) => self.queues.request(id, request),
                 Err(error) => turn.reply(id, Err(error)),
@@ -359,7 +367,7 @@ impl StateMachine for Partition {
         self.queues.abandon(quorum, turn);
         self.copies.drain(..).for_each(|(id, ..)| turn.reply(id, Err(refusal.clone())));
         let produces =
-            self.produces.drain(..).map(|(id, _)| id).chain(self.markers.drain(..).map(|(id, _)| id));
+            self.produces.drain(..).map(|(id, _)| id).chain(self.markers.drain(..).map(|(id, ..)| id));
         let controls = self.controls.drain(..).filter_map(|(id, _)| id);
         for id in produces.chain(controls).chain(self.reads.take_all()) {
             turn.reply(id, Err(refusal.clone()));

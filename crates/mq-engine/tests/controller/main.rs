@@ -7,6 +7,7 @@ mod acting_users;
 mod assignments;
 mod commands;
 mod coordinators;
+mod cuts;
 mod formats;
 mod group_configs;
 mod images;

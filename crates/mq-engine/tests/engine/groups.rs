@@ -1,6 +1,7 @@
 //! A coordinator with the group "g", on one broker or on three.
 
 mod classic;
+mod cuts;
 mod failover;
 mod formats;
 mod limits;

@@ -372,3 +372,23 @@ fn open_and_aborted_transactions_and_markers_are_not_delivered() {
     }
     assert_eq!(queue.counts(), [0, 3, 0, 0]);
 }
+
+#[test]
+fn an_orphan_is_ended_and_delivered_only_if_its_producer_has_not_gone_on() {
+    let mut queue = Queue::with(&[]);
+    queue.broker.control(controller::Request::AllocateProducerIds).unwrap();
+    let [before, after] = [0, 1].map(|base_sequence| {
+        let mut records = batch(&[PLAIN]).into_batch();
+        records.set_producer(Some(ProducerIdentity { id: 1, epoch: 0, base_sequence }));
+        let records = records.into_part(TransactionPart::Records);
+        queue.append(validate_in(Some(1), &records, &LIMITS).unwrap()).unwrap();
+        let listed = queue.broker.call(api::Request::Producers { quorum: QUORUM });
+        let Ok(api::Reply::Producers(producers)) = listed else { panic!("{listed:?}") };
+        producers[0]
+    });
+    let end = |seen| api::Request::EndOrphan { quorum: QUORUM, seen, is_commit: true };
+    assert!(matches!(queue.broker.call(end(before)), Err(Error::TransactionNotOpen { .. })));
+    assert_eq!(queue.pull(9), []);
+    queue.broker.call(end(after)).unwrap();
+    assert_eq!(queue.pull_all(), [0, 1]);
+}

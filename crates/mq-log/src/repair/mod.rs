@@ -15,7 +15,10 @@
 //! until the plan was carried out.
 
 pub(crate) mod cut;
+mod notes;
 mod state;
+
+pub use notes::{CUTS_DIRECTORY, forget_cuts, note_cuts, noted_cuts};
 
 use crate::disk::Disk;
 use crate::recovery::{OpenError, open_state, prepare, replica_directories};

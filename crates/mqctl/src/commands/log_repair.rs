@@ -25,6 +25,9 @@ use crate::{
     session::confirm,
 };
 
+const OFFSETS_ARE_REUSED: &str = "new records get the offsets that were cut off. From cluster level 3 on, groups go back \
+    to the cut when the broker starts; below it, seek them back. Set back each reader that keeps its own offsets";
+
 /// Plans the repair, asks for confirmation and repairs, holding the lock of the data directory throughout.
 pub(super) fn run(output: Output, args: &LogRepair, quiet: bool) -> anyhow::Result<Exit> {
     let dir = &args.dir;
@@ -75,7 +78,9 @@ pub(super) fn run(output: Output, args: &LogRepair, quiet: bool) -> anyhow::Resu
     // The number of shards given here is ignored: the directory keeps the one it has.
     let options = Options::new(1, rand::random());
     let disk = OsDisk::for_tool(dir).with_context(|| format!("could not look at {}", dir.display()))?;
-    let outcomes = repair::apply(disk, options, &plan)
+    let outcomes = repair::note_cuts(&disk, &plan)
+        .map_err(RepairError::from)
+        .and_then(|()| repair::apply(disk, options, &plan))
         .map_err(|error| anyhow!("could not repair {}; it can be begun again: {error}", dir.display()))?;
     output.print_json(&plan_json(dir, &plan, true))?;
     let still: Vec<String> = outcomes
@@ -84,6 +89,9 @@ pub(super) fn run(output: Output, args: &LogRepair, quiet: bool) -> anyhow::Resu
         .map(|outcome| format!("quorum {} is {}", outcome.quorum, describe_health(outcome.health)))
         .collect();
     say(&format!("repaired: {} cut, {refused} left as they are", cuts.len()));
+    if cuts_a_partition(&plan) {
+        say(OFFSETS_ARE_REUSED);
+    }
     if !still.is_empty() {
         say(&format!("not sound: {}", still.join("; ")));
     }
@@ -127,6 +135,10 @@ fn lock(dir: &Path, dry_run: bool) -> anyhow::Result<Option<File>> {
 fn cuts(plan: &Plan) -> Vec<&Cut> {
     let actions = plan.replicas.iter().map(|replica| &replica.action);
     actions.filter_map(|action| if let RepairAction::Cut(cut) = action { Some(cut) } else { None }).collect()
+}
+
+fn cuts_a_partition(plan: &Plan) -> bool {
+    plan.replicas.iter().any(|it| !it.quorum.is_coordinator() && matches!(it.action, RepairAction::Cut(_)))
 }
 
 fn question(dir: &Path, plan: &Plan) -> String {

@@ -8,7 +8,9 @@ use crate::api::Error;
 use crate::controller::Feature;
 use crate::groups::command::{Fact, Staged, StagedRank};
 use crate::groups::validate::invalid;
-use crate::groups::{Commit, Marker, PartitionOffset, Reply, StageOffsets, TopicPartition};
+use crate::groups::{
+    Commit, Ending, Endings, Marker, PartitionOffset, Producer, Reply, StageOffsets, TopicPartition,
+};
 use mq_types::Level;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,6 +137,17 @@ impl Leader {
                 self.record(&group, Fact::StagedForgotten(producer_id));
             }
         }
+    }
+
+    /// Needs no pages: each item is far smaller than the memory that its offsets are charged with.
+    pub(super) fn list_staged(&self) -> Endings {
+        let open = self.draft.transactions.staged.iter().filter(|(_, staged)| !staged.has_ended);
+        let endings = open.map(|((group, _), staged)| {
+            let producer = Producer { id: staged.producer_id, epoch: 0 };
+            let marker = Marker { producer, number: staged.number, is_commit: false };
+            Ending { id: group.clone(), marker, ..Ending::default() }
+        });
+        Endings { endings: endings.collect(), ended: None }
     }
 
     /// Drops all that is staged in a group that an operator deletes.

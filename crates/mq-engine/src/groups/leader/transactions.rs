@@ -63,6 +63,7 @@ impl Leader {
                 });
                 Ok(Reply::Transactions(TransactionPage { transactions: listed.collect() }))
             }
+            Action::ListStaged(()) => Ok(Reply::Endings(self.list_staged())),
             Action::StageOffsets(stage) => self.stage(stage),
             Action::Mark(marker) => {
                 self.end_staged(&name, marker);
@@ -200,8 +201,7 @@ impl Leader {
         let mut size_bytes = 0;
         for (id, info) in due {
             if info.phase() == Open {
-                let has_timed_out = !mq_types::planted!("timeout_does_not_fence");
-                self.record_info(&id, TransactionInfo { has_timed_out, ..decided(info, false) });
+                self.time_out(&id);
             }
             page.endings.extend(self.ending(&id).inspect(|ending| size_bytes += ending.encoded_len()));
             if size_bytes >= PAGE_BYTES {
@@ -209,6 +209,13 @@ impl Leader {
             }
         }
         page
+    }
+
+    /// Aborts an open transaction without its producer, which is refused from then on.
+    pub(super) fn time_out(&mut self, id: &str) {
+        let info = self.draft.transactions.by_id[id].info;
+        let has_timed_out = !mq_types::planted!("timeout_does_not_fence");
+        self.record_info(id, TransactionInfo { has_timed_out, ..decided(info, false) });
     }
 
     /// Forgets the transactional ids that have not been used for long, by a wall clock that is believed.
@@ -288,7 +295,7 @@ fn check_producer(id: &str, info: &TransactionInfo, producer: Producer) -> Resul
         return Err(fenced(
             id,
             info,
-            "has kept a transaction open for longer than its timeout, which has aborted it",
+            "has kept a transaction open for longer than its timeout, or over a repair of a log, which has aborted it",
         ));
     }
     Ok(())

@@ -69,6 +69,11 @@ impl SequencesInFlight {
         self.markers.iter().any(|(_, of)| of.id == producer_id && of.base_sequence >= number)
     }
 
+    /// Whether a batch or a marker of the producer is in flight.
+    pub(crate) fn has_any(&self, producer_id: i64) -> bool {
+        self.batches.contains_key(&producer_id) || self.markers.iter().any(|(_, of)| of.id == producer_id)
+    }
+
     /// The producer's batch at this index is in the table now.
     pub(super) fn applied(&mut self, id: i64, index: Index) {
         self.markers.pop_front_if(|oldest| oldest.0 == index);

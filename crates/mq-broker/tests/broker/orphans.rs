@@ -1,0 +1,79 @@
+//! Transactions that a repair and a recovery have left open.
+
+use crate::cluster::eventually;
+use crate::running::{LONG, batch, client, create, partition, request, resolved, segments, start, stop};
+use mq_broker::groups::{
+    Commit, Enlist, FetchOffsets, Offsets, Participants, PartitionOffset, Producer, Reply, Request,
+};
+use mq_broker::{Broker, Enlisted, SurvivingBroker};
+use mq_log::{OsDisk, repair};
+use mq_types::batch::{ProducerIdentity, TransactionPart};
+use mq_types::{Offset, QuorumId};
+use std::fs;
+use std::time::Duration;
+
+/// These names belong to the coordinators of the quorums 4 and 7.
+const KEPT: &str = "abc";
+const LOST: &str = "foobar";
+
+/// Begins a transaction that has the group [`KEPT`], and one record in a new topic.
+async fn begin(broker: &Broker, id: &str, topic: &str) -> (Producer, Enlisted, QuorumId) {
+    create(broker, topic, 1).await;
+    let (session, to) = (client(broker), resolved(broker, topic, 0));
+    let producer = session.init_transactions(id, 600_000, None).await.expect("it has a coordinator");
+    let participants = Participants { partitions: vec![to.key()], groups: vec![KEPT.to_owned()] };
+    let enlist = Enlist { producer, participants, verify_only: false };
+    let enlisted = session.enlist(id, enlist).await.expect("it begins");
+    let mut records = batch(["a"]);
+    records.set_producer(Some(ProducerIdentity { id: producer.id, epoch: 0, base_sequence: 0 }));
+    let produce = request(partition(topic, 0), records.into_part(TransactionPart::Records));
+    let queued = session.produce_in(&enlisted, produce).await.expect("it is accepted");
+    queued.outcome().await.expect("it is appended");
+    (producer, enlisted, to.quorum)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_ends_as_decided_without_its_marker_and_is_aborted_without_its_coordinator() {
+    let directory = tempfile::tempdir().expect("there is a temporary directory");
+    let (path, broker) = (directory.path(), start(directory.path()).await);
+    let (producer, _, decided) = begin(&broker, KEPT, "decided").await;
+    client(&broker).end_transaction(KEPT, producer, true, false).await.expect("it is committed");
+    eventually("it has its marker", || {
+        client(&broker).view(decided).filter(|it| it.last_stable == Offset(2))
+    })
+    .await;
+    let (_, enlisted, forgotten) = begin(&broker, LOST, "forgotten").await;
+    let offset = PartitionOffset { partition: resolved(&broker, "forgotten", 0).key(), ..Default::default() };
+    let commit = Commit { group: KEPT.to_owned(), offsets: vec![offset], ..Commit::default() };
+    client(&broker).stage_offsets(&enlisted, commit).await.expect("they are staged");
+    let coordinator = client(&broker).view(QuorumId(7)).expect("it is here").replica;
+    stop(&broker).await;
+    drop(broker);
+
+    let segment = segments(path, decided).remove(0);
+    let mut bytes = fs::read(&segment).expect("it exists");
+    *bytes.iter_mut().rfind(|byte| **byte != 0).expect("it has a marker") ^= 0x80;
+    fs::write(&segment, bytes).expect("it is writable");
+    let plan = repair::plan(&OsDisk::new(path)).expect("it is readable");
+    repair::apply(OsDisk::new(path), mq_log::Options::new(1, [7; 32]), &plan).expect("it is repaired");
+    fs::remove_file(path.join(format!("quorums/7-{coordinator}/00000000000000000001.snap")))
+        .expect("it exists");
+    SurvivingBroker::open(path, &[]).expect("it is stopped").recover().expect("the disk works");
+
+    let broker = start(path).await;
+    let (_, _, running) = begin(&broker, "running", "running").await;
+    let session = client(&broker);
+    let fetch = Request::FetchOffsets(FetchOffsets { group: KEPT.to_owned(), ..FetchOffsets::default() });
+    let dropped = async {
+        while session.call_group(fetch.clone()).await.ok() != Some(Reply::Offsets(Offsets::default())) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(LONG, dropped).await.expect("the staged offset is dropped");
+    for (quorum, aborted_count) in [(decided, 0), (forgotten, 1)] {
+        let view =
+            eventually("it ends", || session.view(quorum).filter(|it| it.last_stable == Offset(2))).await;
+        assert_eq!(view.outcomes.aborted.len(), aborted_count, "quorum {quorum}");
+    }
+    assert_eq!(session.view(running).expect("it is here").last_stable, Offset(0));
+}

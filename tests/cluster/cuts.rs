@@ -1,0 +1,43 @@
+//! A group goes on after `mqctl log repair` has cut off records that it had committed.
+
+use mq_tests::process::{Mqd, pause, scratch};
+use mq_tests::secured::{mqctl, stdout};
+use std::fs;
+use std::time::Instant;
+
+fn ok(mqd: &Mqd, line: &str) -> String {
+    stdout(&mqctl(&format!("--brokers {} {line}", mqd.grpc)))
+}
+
+#[test]
+fn a_group_reads_the_records_that_get_the_offsets_which_a_repair_has_cut_off() {
+    let dir = scratch();
+    let data = dir.path().join("data");
+    let mut mqd = Mqd::start(&data);
+    ok(&mqd, "topic create t --partitions 1");
+    ok(&mqd, "produce t kept");
+    ok(&mqd, "produce t doomed");
+    assert_eq!(ok(&mqd, "consume t -g g -n 2"), "kept\ndoomed\n");
+    assert!(mqd.terminate().success());
+
+    let list =
+        |path| fs::read_dir(path).expect("it exists").map(|entry| entry.expect("it is readable").path());
+    for file in list(data.join("quorums")).flat_map(list) {
+        let mut bytes = fs::read(&file).expect("it is readable");
+        if let Some(at) = bytes.windows(6).position(|window| window == b"doomed") {
+            bytes[at] ^= 1;
+            fs::write(&file, bytes).expect("it is writable");
+        }
+    }
+    stdout(&mqctl(&format!("log repair {} --yes", data.display())));
+    assert_eq!(list(data.join("cuts")).count(), 1);
+
+    let (mqd, begun) = (Mqd::start(&data), Instant::now());
+    ok(&mqd, "produce t first");
+    ok(&mqd, "produce t second");
+    while list(data.join("cuts")).count() > 0 {
+        assert!(begun.elapsed().as_secs() < 60, "the cut is not reported:\n{}", mqd.log());
+        pause();
+    }
+    assert_eq!(ok(&mqd, "consume t -g g -n 1"), "first\n");
+}
