@@ -68,7 +68,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: mq}
     spec:
-      terminationGracePeriodSeconds: 60 # longer than the drain and broker.stop_timeout together
+      terminationGracePeriodSeconds: 180 # longer than the wait of preStop and broker.stop_timeout together
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -107,11 +107,13 @@ spec:
             - {name: peer, containerPort: 9651}
             - {name: admin, containerPort: 9652}
           lifecycle:
+            # Delays a stop while a quorum needs this broker. A hook cannot refuse it, so after the wait the pod stops anyway.
+            # On SIGTERM, mqd hands over its leadership.
             preStop:
               exec:
-                command: [mqctl, --local=/data, cluster, drain, --self, --leaders-only, --timeout=20s]
-          # Ends the drain of the last stop. A probe is repeated until it succeeds. A postStart hook would run once,
-          # before the broker answers, and its failure would kill the container.
+                command: [mqctl, --local=/data, cluster, can-stop, --self, --wait=2m]
+          # Ends a drain of leadership from before the stop. A probe is repeated until it succeeds. A postStart hook would
+          # run once, before the broker answers, and its failure would kill the container.
           startupProbe:
             exec:
               command: [mqctl, --local=/data, cluster, undrain, --self, --leaders-only]

@@ -48,6 +48,7 @@ mod shared_limits;
 mod shutdown;
 mod space;
 mod start;
+mod stop_check;
 mod survey;
 mod ticker;
 mod timestamp_index;
@@ -82,6 +83,7 @@ pub use queueing::{
 };
 pub use session::{BrokerSession, Enlisted, FoundRecord};
 pub use shared_limits::{Connections, CountedConnection};
+pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};
 pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 pub use unsent_records::FetchedRecords;
 

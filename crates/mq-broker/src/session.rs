@@ -13,6 +13,7 @@ mod groups;
 mod held_back;
 mod permissions;
 mod queues;
+mod stop_check;
 mod timestamps;
 mod transactions;
 

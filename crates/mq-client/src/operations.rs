@@ -21,6 +21,12 @@ impl Client {
         response.map(tonic::Response::into_inner).map_err(|status| broker.error(&status))
     }
 
+    /// Asks whether each quorum of this broker keeps a majority that is in sync without it.
+    pub async fn check_stop(&self, broker_id: i32) -> Result<v1::CheckStopResponse, ClientError> {
+        let request = v1::CheckStopRequest { broker_id };
+        self.query(request, |c, r| async move { c.cluster().check_stop(r).await }).await
+    }
+
     /// Begins to move the replicas of a partition to other brokers.
     pub async fn move_partition(
         &self,

@@ -226,6 +226,15 @@ Examples:
   mqctl cluster health -w
   mqctl cluster health -o json";
 
+pub(crate) const CLUSTER_CAN_STOP: &str = "\
+Examples:
+  mqctl cluster can-stop 2
+  mqctl cluster can-stop 2 --wait 10m
+  mqctl --local /var/lib/mq cluster can-stop --self -o json
+
+Only exit code 0 means yes. Quorums that are meant to have one or two voters stop with the broker: they are named, and \
+do not make the answer no. Nothing is reserved, so ask about one broker at a time.";
+
 pub(crate) const CLUSTER_BROKERS: &str = "\
 Examples:
   mqctl cluster brokers

@@ -15,7 +15,10 @@ use mq_types::TopicId;
 use serde::Serialize;
 
 use crate::record_format::timestamp_ms;
-pub use cluster::{Broker, Change, Cluster, Finding, Health, Healthcheck, Move, RaisedLevel, Transfer};
+pub use cluster::{
+    AffectedQuorum, Broker, Change, Cluster, Finding, Health, Healthcheck, Move, RaisedLevel, StopCheck,
+    Transfer,
+};
 
 /// A topic. Lists of topics leave out `partitions`.
 #[derive(Debug, Serialize)]

@@ -16,7 +16,7 @@ use mq_types::{BrokerId, ReplicaId};
 use std::ops::Bound;
 
 /// What health and plans call an exclusive queue, for those who may not know its name.
-const HIDDEN_NAME: &str = "(exclusive)";
+pub(super) const HIDDEN_NAME: &str = "(exclusive)";
 
 impl Inner {
     /// Calls `judge` with what a permission comes to, which differs from it if it is for the topic of an AMQP queue.
@@ -121,7 +121,7 @@ impl BrokerSession {
         reply
     }
 
-    fn hides(&self, image: &Image, topic: &str) -> bool {
+    pub(super) fn hides(&self, image: &Image, topic: &str) -> bool {
         image.topic(topic).is_some_and(|topic| image.is_exclusive(topic) && !self.lists(image, topic))
     }
 

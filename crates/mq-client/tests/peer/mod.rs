@@ -360,6 +360,7 @@ service! {
     undrain_broker(UndrainBrokerRequest) -> UndrainBrokerResponse;
     remove_broker(RemoveBrokerRequest) -> RemoveBrokerResponse;
     rebalance(RebalanceRequest) -> RebalanceResponse;
+    check_stop(CheckStopRequest) -> CheckStopResponse;
     raise_level(RaiseLevelRequest) -> RaiseLevelResponse;
 }
 

@@ -8,7 +8,9 @@ use crate::status::{invalid, rejection_status, status};
 use crate::transport::calls::Call;
 use mq_broker::api::Error;
 use mq_broker::controller::{Drain, Image, Move, Reply, Request as MetadataRequest};
-use mq_broker::{BROKERS_MAX, BrokerSession, BrokerState, MoveProgress, ResolvedPartition, Severity};
+use mq_broker::{
+    AffectedQuorum, BROKERS_MAX, BrokerSession, BrokerState, MoveProgress, ResolvedPartition, Severity,
+};
 use mq_proto::v1;
 use mq_proto::v1::cluster_service_server::ClusterService;
 use mq_proto::v1::explain_request::Subject;
@@ -76,6 +78,23 @@ impl ClusterService for Cluster {
         let findings = broker.cluster_health().await.map_err(|error| status(&error))?;
         let healthy = findings.iter().all(|finding| finding.severity != Severity::Error);
         Ok(Response::new(v1::CheckHealthResponse { healthy, findings: describe::findings(findings) }))
+    }
+
+    async fn check_stop(
+        &self,
+        request: Request<v1::CheckStopRequest>,
+    ) -> Result<Response<v1::CheckStopResponse>, Status> {
+        let broker = Call::of(request.extensions()).broker;
+        let stopping = broker_id(&broker, request.get_ref().broker_id)?;
+        let check = broker.check_stop(stopping).await.map_err(|error| status(&error))?;
+        let affected = |AffectedQuorum { subject, reason }| v1::AffectedQuorum { subject, reason };
+        Ok(Response::new(v1::CheckStopResponse {
+            can_stop: check.blocking.count == 0,
+            blocking_count: check.blocking.count as i32,
+            blocking: check.blocking.named.into_iter().map(affected).collect(),
+            without_redundancy_count: check.without_redundancy.count as i32,
+            without_redundancy: check.without_redundancy.named.into_iter().map(affected).collect(),
+        }))
     }
 
     async fn list_partitions(

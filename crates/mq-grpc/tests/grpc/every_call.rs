@@ -12,7 +12,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 65] = [
+const SERVED: [&str; 66] = [
     "AccessService/AddRules",
     "AccessService/AlterUser",
     "AccessService/CreateRole",
@@ -35,6 +35,7 @@ const SERVED: [&str; 65] = [
     "AdminService/ListTopics",
     "AdminService/RestoreTopic",
     "ClusterService/CheckHealth",
+    "ClusterService/CheckStop",
     "ClusterService/DescribeCluster",
     "ClusterService/DrainBroker",
     "ClusterService/Explain",

@@ -24,5 +24,6 @@ mod queues;
 mod read;
 mod running;
 mod stop;
+mod stop_check;
 mod timestamps;
 mod users;

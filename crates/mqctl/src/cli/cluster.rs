@@ -20,6 +20,9 @@ pub enum Cluster {
     /// List the brokers
     #[command(after_help = examples::CLUSTER_BROKERS)]
     Brokers(ClusterInfo),
+    /// Say whether every quorum keeps a majority in sync without a broker; exit with 10 if not, or if that is not known
+    #[command(after_help = examples::CLUSTER_CAN_STOP)]
+    CanStop(ClusterCanStop),
     /// Move all replicas away from a broker, or only its leadership
     #[command(after_help = examples::CLUSTER_DRAIN)]
     Drain(ClusterDrain),
@@ -80,6 +83,18 @@ pub struct BrokerChoice {
     /// The broker at the address that --brokers names
     #[arg(long = "self")]
     pub is_self: bool,
+}
+
+/// `cluster can-stop`.
+#[derive(Debug, Args)]
+pub struct ClusterCanStop {
+    #[command(flatten)]
+    pub broker: BrokerChoice,
+    /// While the answer is no, ask again for this long
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    pub wait: Option<Duration>,
+    #[command(flatten)]
+    pub output: OutputArgs,
 }
 
 /// `cluster drain`.

@@ -115,7 +115,7 @@ pub(super) async fn undrain(session: &Session, args: ClusterUndrain) -> anyhow::
     Ok(Exit::Ok)
 }
 
-async fn chosen_id(session: &Session, choice: BrokerChoice) -> anyhow::Result<i32> {
+pub(super) async fn chosen_id(session: &Session, choice: BrokerChoice) -> anyhow::Result<i32> {
     match (choice.id, session.given_endpoints.as_slice()) {
         (Some(id), _) => Ok(id),
         (None, [endpoint]) => {

@@ -3,6 +3,7 @@
 mod acl;
 mod auth;
 pub mod bench;
+mod can_stop;
 mod certs;
 mod change;
 mod cluster;
@@ -152,6 +153,7 @@ async fn cluster(globals: &Globals, before: Option<OutputFormat>, command: Clust
         Cluster::Info(args) => cluster::info(&open(args.output).await?).await,
         Cluster::Brokers(args) => cluster::brokers(&open(args.output).await?).await,
         Cluster::Health(args) => cluster::health(&open(args.output).await?, args.watch).await,
+        Cluster::CanStop(args) => can_stop::run(&open(args.output).await?, args).await,
         Cluster::Drain(args) => cluster_change::drain(&open(args.change.output).await?, args).await,
         Cluster::Undrain(args) => cluster_change::undrain(&open(args.output).await?, args).await,
         Cluster::Remove(args) => cluster_change::remove(&open(args.change.output).await?, args).await,

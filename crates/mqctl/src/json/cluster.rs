@@ -42,6 +42,38 @@ pub struct Health {
     pub findings: Vec<Finding>,
 }
 
+/// `cluster can-stop`. The lists have the first 100 quorums.
+#[derive(Debug, Serialize)]
+pub struct StopCheck {
+    pub broker_id: i32,
+    pub can_stop: bool,
+    pub blocking: Vec<AffectedQuorum>,
+    pub blocking_count: i32,
+    pub without_redundancy: Vec<AffectedQuorum>,
+    pub without_redundancy_count: i32,
+}
+
+/// A quorum that would not go on without a broker.
+#[derive(Debug, Serialize)]
+pub struct AffectedQuorum {
+    pub subject: String,
+    pub reason: String,
+}
+
+impl StopCheck {
+    pub fn new(broker_id: i32, response: v1::CheckStopResponse) -> StopCheck {
+        let affected = |v1::AffectedQuorum { subject, reason }| AffectedQuorum { subject, reason };
+        StopCheck {
+            broker_id,
+            can_stop: response.can_stop,
+            blocking: response.blocking.into_iter().map(affected).collect(),
+            blocking_count: response.blocking_count,
+            without_redundancy: response.without_redundancy.into_iter().map(affected).collect(),
+            without_redundancy_count: response.without_redundancy_count,
+        }
+    }
+}
+
 /// `healthcheck`: whether the brokers are ready, or why one is not.
 #[derive(Debug, Serialize)]
 pub struct Healthcheck {

@@ -22,6 +22,8 @@ pub(crate) struct Cluster {
     hangs: bool,
     /// The broker is not ready.
     catches_up: bool,
+    /// The answers to CheckStop, in turn. Further checks say no.
+    can_stop: Mutex<VecDeque<bool>>,
 }
 
 impl Cluster {
@@ -108,6 +110,18 @@ fn endless_move() -> v1::PartitionMove {
     }
 }
 
+fn stop_check(can_stop: bool) -> v1::CheckStopResponse {
+    let quorum =
+        |subject: &str| vec![v1::AffectedQuorum { subject: subject.to_owned(), reason: "why".to_owned() }];
+    v1::CheckStopResponse {
+        can_stop,
+        blocking: if can_stop { Vec::new() } else { quorum("t/1") },
+        blocking_count: if can_stop { 0 } else { 3 },
+        without_redundancy: quorum("one/0"),
+        without_redundancy_count: 1,
+    }
+}
+
 type Answer<T> = Result<Response<T>, Status>;
 
 /// Implements the service. The calls listed are those that these tests do not make.
@@ -133,6 +147,11 @@ macro_rules! service_without {
             ) -> Answer<v1::ListPartitionsResponse> {
                 let partitions = vec![partition(0, 1, true), partition(1, 1, false), partition(2, 0, true)];
                 Ok(Response::new(v1::ListPartitionsResponse { partitions, ..Default::default() }))
+            }
+
+            async fn check_stop(&self, _: Request<v1::CheckStopRequest>) -> Answer<v1::CheckStopResponse> {
+                let next = self.can_stop.lock().expect("no panic while it is held").pop_front();
+                Ok(Response::new(stop_check(next.unwrap_or(false))))
             }
 
             async fn rebalance(&self, _: Request<v1::RebalanceRequest>) -> Answer<v1::RebalanceResponse> {
@@ -285,4 +304,22 @@ async fn the_level_is_raised_only_after_a_confirmation() {
     assert!(mqctl.fails(2, "cluster raise-level").await.contains("add --yes"));
     let expected = json!({ "dry_run": false, "previous_level": 1, "level": 2 });
     assert_eq!(mqctl.json("cluster raise-level --yes").await, expected);
+}
+
+#[tokio::test]
+async fn can_stop_answers_by_its_exit_code_and_waits_for_a_yes() {
+    let can_stop = Mutex::new([false, false, true].into());
+    let mqctl = Cluster { can_stop, ..Cluster::default() }.start().await;
+    let no = "broker 1 cannot stop: 3 quorums may have no majority in sync without it\n\
+              QUORUM  REASON\nt/1     why\nand 2 more\n";
+    assert_eq!(outcome(&mqctl.run("-q cluster can-stop 1").await), (10, no, ""));
+
+    let waited = mqctl.run("cluster can-stop 1 --wait 1h").await;
+    let (code, printed, said) = outcome(&waited);
+    let yes =
+        "broker 1 can stop, but 1 quorum without redundancy will stop with it\nQUORUM  REASON\none/0   why\n";
+    assert_eq!((code, printed), (0, yes));
+    assert!(said.contains("waiting for 3 quorums; t/1: why"), "{said}");
+
+    assert_eq!(outcome(&mqctl.run("-q cluster can-stop 1 --wait 10ms").await), (10, no, ""));
 }

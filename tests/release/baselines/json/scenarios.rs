@@ -53,6 +53,7 @@ fn topics_and_records(runs: &mut Runs, dir: &Path) {
     runs.ok(&[
         "version",
         "healthcheck --timeout 1m",
+        "cluster can-stop 1",
         "topic create t -p 1 --config retention.ms=-1",
         "topic alter t --set max.message.bytes=1024",
         "produce t -k key -H h=1 a b c",
@@ -172,6 +173,7 @@ fn cluster(runs: &mut Runs, dir: &Path, kafka: &str) {
     runs.until("cluster undrain 3", &["/complete"]);
 
     cluster.kill(2);
+    runs.until("cluster can-stop 1", &["/blocking/0"]);
     runs.until("cluster health", &["/findings/0/since_ms"]);
     runs.until("explain partition t/0", &["/findings/0/since_ms"]);
     runs.until("cluster remove 3 --dry-run", &["/moves/0"]);
