@@ -5,12 +5,13 @@ use std::{env, error::Error, fs, path::PathBuf};
 use protox::{prost::Message, prost_reflect::DescriptorPool};
 
 /// The files with services that brokers serve, and their imports.
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
     "mq/v1/access_service.proto",
     "mq/v1/admin_service.proto",
     "mq/v1/cluster_service.proto",
     "mq/v1/consumer_service.proto",
     "mq/v1/error.proto",
+    "mq/v1/exchange_service.proto",
     "mq/v1/group_service.proto",
     "mq/v1/producer_service.proto",
     "mq/v1/queue_service.proto",

@@ -9,8 +9,9 @@ use std::{
 use mq_proto::v1::{
     access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
     cluster_service_client::ClusterServiceClient, consumer_service_client::ConsumerServiceClient,
-    group_service_client::GroupServiceClient, producer_service_client::ProducerServiceClient,
-    queue_service_client::QueueServiceClient, transaction_service_client::TransactionServiceClient,
+    exchange_service_client::ExchangeServiceClient, group_service_client::GroupServiceClient,
+    producer_service_client::ProducerServiceClient, queue_service_client::QueueServiceClient,
+    transaction_service_client::TransactionServiceClient,
 };
 use tonic::{
     Request, Status,
@@ -158,6 +159,10 @@ impl Connection {
 
     pub(crate) fn transaction(&self) -> TransactionServiceClient<Intercepted> {
         TransactionServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
+    }
+
+    pub(crate) fn exchange(&self) -> ExchangeServiceClient<Intercepted> {
+        ExchangeServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
     }
 
     pub(crate) fn group(&self) -> GroupServiceClient<Intercepted> {

@@ -81,6 +81,7 @@ mod client;
 mod connection;
 mod consumer;
 mod error;
+mod exchanges;
 mod groups;
 mod metadata;
 mod operations;

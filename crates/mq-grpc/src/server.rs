@@ -4,6 +4,7 @@ use crate::services::access::Access;
 use crate::services::admin::Admin;
 use crate::services::cluster::Cluster;
 use crate::services::consumer::Consumer;
+use crate::services::exchange::Exchange;
 use crate::services::group::Group;
 use crate::services::group::budget::WaitingRequests;
 use crate::services::producer::Producer;
@@ -23,6 +24,7 @@ use mq_proto::v1::access_service_server::AccessServiceServer;
 use mq_proto::v1::admin_service_server::AdminServiceServer;
 use mq_proto::v1::cluster_service_server::ClusterServiceServer;
 use mq_proto::v1::consumer_service_server::ConsumerServiceServer;
+use mq_proto::v1::exchange_service_server::ExchangeServiceServer;
 use mq_proto::v1::group_service_server::GroupServiceServer;
 use mq_proto::v1::producer_service_server::ProducerServiceServer;
 use mq_proto::v1::queue_service_server::QueueServiceServer;
@@ -175,6 +177,7 @@ impl Server {
             .add_service(reflection().build_v1alpha().expect("our own descriptors are well formed"))
             .add_service(producer)
             .add_service(AccessServiceServer::new(Access))
+            .add_service(ExchangeServiceServer::new(Exchange))
             .add_service(ConsumerServiceServer::new(consumer()))
             .add_service(AdminServiceServer::new(Admin { options: options.clone() }))
             .add_service(ClusterServiceServer::new(Cluster { options: options.clone() }))
@@ -233,13 +236,14 @@ fn meter(
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
 
 /// The names whose health grpc.health.v1 reports: the whole server, and every service.
-const HEALTH_NAMES: [&str; 9] = [
+const HEALTH_NAMES: [&str; 10] = [
     "",
     AccessServiceServer::<Access>::NAME,
     ProducerServiceServer::<Producer>::NAME,
     ConsumerServiceServer::<Consumer>::NAME,
     AdminServiceServer::<Admin>::NAME,
     ClusterServiceServer::<Cluster>::NAME,
+    ExchangeServiceServer::<Exchange>::NAME,
     GroupServiceServer::<Group>::NAME,
     QueueServiceServer::<Queue>::NAME,
     TransactionServiceServer::<Transactions>::NAME,

@@ -4,6 +4,7 @@
 pub mod access;
 pub mod bench;
 pub mod cluster;
+pub mod exchange;
 pub mod group;
 pub(crate) mod habits;
 pub mod log;
@@ -100,6 +101,9 @@ pub enum Command {
     /// Show the transactions of Kafka's producers; abort one that holds readers back
     #[command(subcommand, after_help = examples::transaction::TRANSACTION)]
     Transaction(transaction::Transaction),
+    /// Show AMQP's exchanges and their bindings; trace the route of a message
+    #[command(subcommand, after_help = examples::exchange::EXCHANGE)]
+    Exchange(exchange::Exchange),
     /// Show the cluster and its health; drain, remove and rebalance brokers
     #[command(subcommand, after_help = examples::CLUSTER)]
     Cluster(cluster::Cluster),

@@ -3,6 +3,7 @@
 
 pub mod access;
 mod cluster;
+pub mod exchange;
 pub mod group;
 pub mod mirror;
 pub mod queue;

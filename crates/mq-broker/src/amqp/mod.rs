@@ -5,13 +5,14 @@
 //!
 //! Reading order: `host` and `exchanges` (what a client can declare), `arguments`, `publishing`, `routing` and `storing`,
 //! `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues), `replies`, `streams`,
-//! `names` (queues as topics), `server_named`, `user_ids`.
+//! `names` (queues as topics), `server_named`, `user_ids`, `inspection` (what operators see).
 
 mod arguments;
 mod dead_letters;
 mod deaths;
 mod exchanges;
 mod host;
+mod inspection;
 mod message;
 mod names;
 mod owners;
@@ -26,11 +27,14 @@ mod user_ids;
 pub use arguments::age_ms;
 pub(crate) use dead_letters::DeadLetterExchange;
 pub use host::VirtualHost;
+pub use inspection::{Exchanges, TracedMessage, arguments_text};
 pub use message::Message;
+pub use mq_amqp_wire::Value;
 pub(crate) use owners::Owners;
 pub use publishing::{Published, Routed};
 pub(crate) use replies::Mailboxes;
 pub use replies::{REPLY_ADDRESS_PREFIX, ReplyAddress};
+pub use routing::Hop;
 pub(crate) use server_named::needs_no_rule;
 pub(crate) use storing::ArgumentCache;
 pub(crate) use streams::{check_added_partitions, correct_for_stream};

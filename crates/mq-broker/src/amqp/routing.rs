@@ -1,11 +1,13 @@
 //! Finds the queues that a message goes to.
 
 mod budget;
+mod hop;
 #[cfg(test)]
 mod tests;
 mod topic;
 
 pub(super) use budget::{KEY_STEPS_MAX_COUNT, OverBudget};
+pub use hop::Hop;
 
 use super::arguments::is_same;
 use super::{Message, stored};
@@ -59,8 +61,20 @@ pub(super) fn keys(message: &Message) -> impl Iterator<Item = &str> {
 /// Follows the bindings from the message's exchange, through each exchange once.
 pub(super) async fn route<'a>(host: &'a Host, message: &Message) -> Result<Route<'a>, OverBudget> {
     let keys = distinct(keys(message));
-    let key_steps_max = if keys.len() > 1 { KEY_STEPS_MAX_COUNT } else { usize::MAX };
-    Search::new(host, message, &keys, key_steps_max).run().await
+    Search::new(host, message, &keys, key_steps_max(&keys)).run().await
+}
+
+/// The same search as [`route`], which returns each step that it has taken.
+pub(super) async fn trace<'a>(host: &'a Host, message: &Message) -> Result<Vec<Hop<'a>>, OverBudget> {
+    let keys = distinct(keys(message));
+    let mut search = Search::new(host, message, &keys, key_steps_max(&keys));
+    search.hops = Some(Vec::new());
+    search.run().await?;
+    Ok(search.hops.unwrap_or_default())
+}
+
+fn key_steps_max(keys: &[&str]) -> usize {
+    if keys.len() > 1 { KEY_STEPS_MAX_COUNT } else { usize::MAX }
 }
 
 /// The same as [`route`] for a dead letter, which has other routing keys than its message. It takes as many steps as it
@@ -88,15 +102,26 @@ struct Search<'a, 'm> {
     route: Route<'a>,
     /// The exchanges that the message has reached, and that are yet to be visited.
     pending: Vec<String>,
+    /// Where the steps are noted, if the route is traced.
+    hops: Option<Vec<Hop<'a>>>,
 }
 
 impl<'a, 'm> Search<'a, 'm> {
     fn new(host: &'a Host, message: &'m Message, keys: &'m [&'m str], key_steps_max: usize) -> Self {
         let budget = Budget::new(key_steps_max);
-        Search { host, message, keys, headers: None, budget, route: Route::default(), pending: Vec::new() }
+        Search {
+            host,
+            message,
+            keys,
+            headers: None,
+            budget,
+            route: Route::default(),
+            pending: Vec::new(),
+            hops: None,
+        }
     }
 
-    async fn run(mut self) -> Result<Route<'a>, OverBudget> {
+    async fn run(&mut self) -> Result<Route<'a>, OverBudget> {
         let (message, mut seen) = (self.message, BTreeSet::new());
         self.visit(&message.exchange).await?;
         while let Some(name) = self.pending.pop() {
@@ -106,14 +131,16 @@ impl<'a, 'm> Search<'a, 'm> {
         }
         self.route.queues.sort_unstable();
         self.route.queues.dedup();
-        Ok(self.route)
+        Ok(std::mem::take(&mut self.route))
     }
 
     async fn visit(&mut self, name: &str) -> Result<(), OverBudget> {
         let (host, keys) = (self.host, self.keys);
         if name.is_empty() {
-            let queues = keys.iter().filter_map(|key| host.queues.get_key_value(*key));
-            self.route.queues.extend(queues.map(|(queue, _)| queue.as_str()));
+            for (queue, _) in keys.iter().filter_map(|key| host.queues.get_key_value(*key)) {
+                self.note(|| Hop::Default(queue));
+                self.route.queues.push(queue);
+            }
             return Ok(());
         }
         let Some(exchange) = exchange(Some(host), name) else { return Ok(()) };
@@ -140,10 +167,19 @@ impl<'a, 'm> Search<'a, 'm> {
             }
             _ => self.follow(host.bindings(name, None)),
         }
-        if self.found_count() == found_before {
-            self.pending.extend(argument(exchange, ALTERNATE_EXCHANGE));
+        if self.found_count() == found_before
+            && let Some(alternate) = argument(exchange, ALTERNATE_EXCHANGE)
+        {
+            self.note(|| Hop::Alternate { source: name.to_owned(), destination: alternate.clone() });
+            self.pending.push(alternate);
         }
         Ok(())
+    }
+
+    fn note(&mut self, hop: impl FnOnce() -> Hop<'a>) {
+        if let Some(hops) = &mut self.hops {
+            hops.push(hop());
+        }
     }
 
     fn found_count(&self) -> usize {
@@ -152,6 +188,7 @@ impl<'a, 'm> Search<'a, 'm> {
 
     fn follow(&mut self, bindings: &'a [Binding]) {
         for binding in bindings {
+            self.note(|| Hop::Binding(binding));
             match binding.is_to_exchange {
                 true => self.pending.push(binding.destination.clone()),
                 false => self.route.queues.push(&binding.destination),

@@ -38,7 +38,7 @@ pub(super) fn set_and_unset(set: &BTreeMap<String, String>, unset: &[String]) ->
 }
 
 /// The arguments of an AMQP queue, exchange or binding, from the bytes that the image holds.
-pub(super) fn amqp_arguments(stored: &bytes::Bytes) -> String {
+pub(crate) fn amqp_arguments(stored: &bytes::Bytes) -> String {
     let mut arguments = Table::from_bytes(stored.clone()).unwrap_or_default();
     let first = FORWARDING_ARGUMENTS.map(|name| Some((name.to_owned(), arguments.get(name)?.clone())));
     arguments.0.retain(|(name, _)| !FORWARDING_ARGUMENTS.contains(&name.as_str()));

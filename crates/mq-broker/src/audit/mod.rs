@@ -9,6 +9,7 @@ mod metadata;
 mod partitions;
 mod queues;
 
+pub(crate) use arguments::amqp_arguments;
 pub(crate) use groups::group_change;
 pub(crate) use partitions::{abort, abort_transaction, leader_transfer, trim};
 pub(crate) use queues::records_change;

@@ -63,7 +63,7 @@ impl BrokerSession {
     }
 
     /// Whether lists show this topic to the client.
-    pub(super) fn lists(&self, image: &Image, topic: &Topic) -> bool {
+    pub(crate) fn lists(&self, image: &Image, topic: &Topic) -> bool {
         let operation = if image.is_exclusive(topic) { Read } else { Describe };
         self.allows(Permission::topic(operation, &topic.name))
     }

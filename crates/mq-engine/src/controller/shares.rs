@@ -88,7 +88,9 @@ impl Limit {
     fn advice(self) -> &'static str {
         match self {
             Limit::Partitions => "purge topics, also from the trash, or raise limits.cluster_partitions_max",
-            Limit::TopologyBytes => "delete unused queues and exchanges",
+            Limit::TopologyBytes => {
+                "delete unused queues and exchanges (`mqctl queue list`, `mqctl exchange list`)"
+            }
             Limit::GroupConfigs => "delete the configs of unused groups",
             Limit::QueuesOf(_) => "delete unused queues with `mqctl queue delete`",
         }

@@ -146,8 +146,8 @@ impl Topology {
         self.hosts.get(host)?.queues.get(name)
     }
 
-    /// Names the queue or exchange that is largest with the bindings that lead to it. No call lists the topology, so an
-    /// operator could not find out what to delete. An exclusive queue is not named, since not only administrators read this.
+    /// Names the queue or exchange that is largest with the bindings that lead to it. The list of exchanges has no
+    /// sizes, so this tells an operator what to delete. An exclusive queue is not named: not only administrators read this.
     pub(super) fn largest(&self) -> Option<String> {
         let mut sizes = BTreeMap::<_, usize>::new();
         for (host_name, host) in &self.hosts {
@@ -168,6 +168,10 @@ impl Topology {
 }
 
 impl Host {
+    /// The exchanges that every virtual host has from the start.
+    pub const PREDECLARED_EXCHANGES: [&'static str; 6] =
+        ["", "amq.direct", "amq.fanout", "amq.headers", "amq.match", "amq.topic"];
+
     /// The type of the exchange with this name, if every virtual host has it from the start.
     pub fn predeclared_kind(name: &str) -> Option<&'static str> {
         Some(match name {

@@ -12,6 +12,7 @@ mod convert;
 mod cursor;
 pub(crate) mod deadline;
 pub(crate) mod describe;
+pub(crate) mod exchange;
 mod fetch_stream;
 pub(crate) mod group;
 mod paced_requests;

@@ -12,7 +12,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 66] = [
+const SERVED: [&str; 69] = [
     "AccessService/AddRules",
     "AccessService/AlterUser",
     "AccessService/CreateRole",
@@ -50,6 +50,9 @@ const SERVED: [&str; 66] = [
     "ConsumerService/FetchStream",
     "ConsumerService/ListOffsets",
     "ConsumerService/Read",
+    "ExchangeService/DescribeExchange",
+    "ExchangeService/ListExchanges",
+    "ExchangeService/TraceRoute",
     "GroupService/CommitOffsets",
     "GroupService/Consume",
     "GroupService/DeleteGroup",

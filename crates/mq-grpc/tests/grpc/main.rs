@@ -7,6 +7,7 @@ mod compaction;
 mod consume;
 mod error_counts;
 mod every_call;
+mod exchanges;
 mod fetch;
 mod fetch_stream;
 mod forward;

@@ -9,6 +9,7 @@ mod change;
 mod cluster;
 mod cluster_change;
 mod consume;
+mod exchange;
 mod explain;
 mod generate;
 mod group;
@@ -42,6 +43,7 @@ use crate::{
         Cli, Command, Generate, Globals, OutputArgs, Topic, Trash,
         access::{Acl, Auth, Effect, Profile, Quota, Role, User},
         cluster::{Cluster, Explain, Partition},
+        exchange::Exchange,
         group::Group,
         log::Log,
         queue::Queue,
@@ -65,6 +67,12 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
         Command::Group(command) => group(&globals, format, command).await,
         Command::Queue(command) => queue(&globals, format, command).await,
         Command::Transaction(command) => transaction::run(&globals, format, command).await,
+        Command::Exchange(Exchange::List(args)) => {
+            exchange::list(&Session::open(&globals, output(args.output)).await?, args).await
+        }
+        Command::Exchange(Exchange::Describe(args)) => {
+            exchange::describe(&Session::open(&globals, output(args.output)).await?, args).await
+        }
         Command::Cluster(command) => cluster(&globals, format, command).await,
         Command::Partition(command) => partition(&globals, format, command).await,
         Command::Explain(Explain::Partition(args)) => {

@@ -16,6 +16,7 @@ mod cluster;
 mod command_line;
 mod consume;
 mod endpoints;
+mod exchanges;
 mod formats;
 mod groups;
 mod json_shapes;

@@ -1,7 +1,9 @@
 //! Runs every command of mqctl that prints JSON, in states in which its lists have items and its fields have values.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
+use mq_amqp_wire::{Method, Table};
 use mq_client::v1::{Ack, AckAction};
 use mq_client::{Client, ConsumerOptions, Options, QueueOptions};
 use mq_tests::cluster::{BROKERS, Cluster};
@@ -9,6 +11,7 @@ use mq_tests::process::{Mqd, command, free_address, scratch};
 
 use super::super::wait_until_ready;
 use super::Runs;
+use crate::fixtures::clients::Amqp;
 
 /// The value of the last record in a log, which is damaged in the end.
 const LAST_VALUE: &str = "a-value-that-is-stored-once";
@@ -16,10 +19,10 @@ const LAST_VALUE: &str = "a-value-that-is-stored-once";
 pub(super) fn run_all(runs: &mut Runs) {
     let dir = scratch();
     runs.config_home = dir.path().to_owned();
-    let (data_dir, [grpc, admin, kafka]) =
+    let (data_dir, [grpc, admin, kafka, amqp]) =
         (dir.path().join("single"), std::array::from_fn(|_| free_address()));
     let mut single = command(&data_dir, grpc, admin);
-    single.args(["--kafka-listen", &kafka.to_string()]);
+    single.args(["--kafka-listen", &kafka.to_string(), "--amqp-listen", &amqp.to_string()]);
     let mut mqd = Mqd::start_by(single, &data_dir, grpc, admin);
     wait_until_ready(&mqd);
 
@@ -31,6 +34,7 @@ pub(super) fn run_all(runs: &mut Runs) {
     groups(runs, &runtime, &client);
     queues(runs, &runtime, &client);
     transactions(runs, kafka);
+    exchanges(runs, amqp);
     benches(runs);
     cluster(runs, dir.path(), &kafka.to_string());
 
@@ -139,6 +143,27 @@ fn queues(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
         "queue take-over jobs q",
         "queue delete jobs q --yes",
     ]);
+}
+
+fn exchanges(runs: &mut Runs, address: SocketAddr) {
+    let mut amqp = Amqp::connect(address, ("guest", "guest"));
+    amqp.ok(&Method::QueueDeclare {
+        queue: "inbox".to_owned(),
+        passive: false,
+        durable: true,
+        exclusive: false,
+        auto_delete: false,
+        no_wait: false,
+        arguments: Table::default(),
+    });
+    amqp.ok(&Method::QueueBind {
+        queue: "inbox".to_owned(),
+        exchange: "amq.topic".to_owned(),
+        routing_key: "a.*".to_owned(),
+        no_wait: false,
+        arguments: Table::default(),
+    });
+    runs.ok(&["exchange list", "exchange describe amq.topic --route a.b"]);
 }
 
 fn benches(runs: &mut Runs) {

@@ -1,0 +1,183 @@
+//! Shows operators the exchanges, their bindings, and the route that a message would take.
+//!
+//! A queue or an exchange that the client may not describe is left out, and so are the bindings that lead to it.
+
+use super::Message;
+use super::publishing::KEYS_MAX_COUNT;
+use super::routing::{self, Hop, KEY_STEPS_MAX_COUNT, OverBudget};
+use crate::BrokerSession;
+use crate::api::Error;
+use crate::audit;
+use mq_amqp_wire::{Table, Value};
+use mq_auth::Permission;
+use mq_engine::access::DEFAULT_HOST;
+use mq_engine::access::Operation::Describe;
+use mq_engine::controller::{Exchange, Host, Image};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// The longest name or routing key that AMQP can carry.
+const NAME_BYTES_MAX: usize = 255;
+
+/// The exchanges at one moment, as one client may see them.
+pub struct Exchanges {
+    session: BrokerSession,
+    image: Arc<Image>,
+}
+
+/// What decides the route of a message.
+#[derive(Clone, Debug, Default)]
+pub struct TracedMessage {
+    /// Its routing key.
+    pub routing_key: String,
+    /// The further routing keys that its headers `CC` and `BCC` would have.
+    pub cc: Vec<String>,
+    /// Its other headers.
+    pub headers: Vec<(String, Value)>,
+}
+
+/// Stored arguments as text for people, bounded and without secrets. Empty if there are none.
+pub fn arguments_text(stored: &bytes::Bytes) -> String {
+    if stored.is_empty() { String::new() } else { audit::amqp_arguments(stored) }
+}
+
+impl BrokerSession {
+    /// The exchanges that this broker routes by now.
+    pub fn exchanges(&self) -> Exchanges {
+        Exchanges { session: self.clone(), image: self.inner().images.current() }
+    }
+}
+
+impl Exchanges {
+    /// The exchanges of one virtual host or of all, by host and name, beginning at the host and the name in `from`.
+    pub fn list<'a>(
+        &'a self,
+        only_host: Option<&'a str>,
+        from: (&'a str, &'a str),
+    ) -> impl Iterator<Item = (&'a str, &'a str, &'a Exchange)> {
+        let hosts = self.hosts().into_iter().filter(move |host| only_host.is_none_or(|only| only == *host));
+        let names = hosts.flat_map(move |host| {
+            let declared = self.host(host).into_iter().flat_map(|it| it.exchanges.keys()).map(String::as_str);
+            let names: BTreeSet<&str> = declared.chain(Host::PREDECLARED_EXCHANGES).collect();
+            names.into_iter().map(move |name| (host, name))
+        });
+        names
+            .filter(move |&(host, name)| (host, name) >= from && self.shows_exchange(host, name))
+            .filter_map(move |(host, name)| Some((host, name, routing::exchange(self.host(host), name)?)))
+    }
+
+    /// The exchange with this name.
+    ///
+    /// # Errors
+    /// The client may not describe it, or it does not exist.
+    pub fn find(&self, host: &str, name: &str) -> Result<&Exchange, Error> {
+        self.check_length("virtual_host", host)?;
+        self.check_length("exchange", name)?;
+        let known_as = self.session.inner().amqp_name(&self.image, host, name);
+        let authorized = self.session.authorize(Permission::amqp(Describe, &known_as));
+        authorized.inspect_err(|error| self.session.count_rejection(error))?;
+        let found = routing::exchange(self.host(host), name).filter(|_| self.hosts().contains(host));
+        found.ok_or_else(|| self.invalid("exchange", format!("there is no {name:?} in vhost {host:?}")))
+    }
+
+    /// The bindings whose source is this exchange, by key and destination, beginning at those in `from`.
+    ///
+    /// # Errors
+    /// As for [`Exchanges::find`].
+    pub fn bindings<'a>(
+        &'a self,
+        host: &'a str,
+        name: &'a str,
+        from: (&'a str, &'a str),
+    ) -> Result<impl Iterator<Item = Hop<'a>>, Error> {
+        self.find(host, name)?;
+        let all = self.host(host).map(|it| it.bindings(name, None)).unwrap_or_default();
+        let first = all.partition_point(|it| (it.key.as_str(), it.destination.as_str()) < from);
+        Ok(all[first..].iter().map(Hop::Binding).filter(move |hop| self.shows_destination(host, hop)))
+    }
+
+    /// The hops of a message that is published to this exchange, the nearest first.
+    ///
+    /// # Errors
+    /// As for [`Exchanges::find`], or a publisher could not send such a message.
+    pub async fn trace(&self, host: &str, name: &str, traced: TracedMessage) -> Result<Vec<Hop<'_>>, Error> {
+        self.find(host, name)?;
+        let message = self.message(name, traced)?;
+        let Some(declared) = self.host(host) else { return Ok(Vec::new()) };
+        let hops = routing::trace(declared, &message).await.map_err(|OverBudget| {
+            self.invalid("cc", format!("matching the keys may take {KEY_STEPS_MAX_COUNT} steps; use fewer"))
+        })?;
+        let mut by_source = BTreeMap::<String, Vec<Hop<'_>>>::new();
+        for hop in hops {
+            by_source.entry(hop.source().to_owned()).or_default().push(hop);
+        }
+        // The walk ends at a hidden exchange: what lies behind it would tell its bindings.
+        let (mut shown, mut pending) = (Vec::new(), VecDeque::from([name.to_owned()]));
+        while let Some(source) = pending.pop_front() {
+            for hop in by_source.remove(&source).unwrap_or_default() {
+                tokio::task::coop::consume_budget().await;
+                if self.shows_destination(host, &hop) {
+                    pending.extend(hop.is_to_exchange().then(|| hop.destination().to_owned()));
+                    shown.push(hop);
+                }
+            }
+        }
+        Ok(shown)
+    }
+
+    fn message(&self, exchange: &str, traced: TracedMessage) -> Result<Message, Error> {
+        let TracedMessage { routing_key, cc, headers } = traced;
+        self.check_length("routing_key", &routing_key)?;
+        cc.iter().try_for_each(|key| self.check_length("cc", key))?;
+        if cc.len() >= KEYS_MAX_COUNT {
+            return Err(self.invalid("cc", format!("a message may have {KEYS_MAX_COUNT} routing keys")));
+        }
+        let mut headers = Table(headers);
+        if headers.get("CC").or(headers.get("BCC")).is_some() {
+            return Err(self.invalid("headers", "give the keys of CC and BCC as cc".to_owned()));
+        }
+        if !cc.is_empty() {
+            headers.set("CC", Value::Array(cc.iter().map(|key| key.as_str().into()).collect()));
+        }
+        let mut message = Message { exchange: exchange.to_owned(), routing_key, ..Message::default() };
+        message.properties.headers = Some(headers);
+        Ok(message)
+    }
+
+    fn hosts(&self) -> BTreeSet<&str> {
+        self.session.inner().virtual_hosts(&self.image).chain([DEFAULT_HOST]).collect()
+    }
+
+    fn host(&self, name: &str) -> Option<&Host> {
+        self.image.topology.hosts.get(name)
+    }
+
+    fn shows_exchange(&self, host: &str, name: &str) -> bool {
+        self.session
+            .allows(Permission::amqp(Describe, &self.session.inner().amqp_name(&self.image, host, name)))
+    }
+
+    fn shows_destination(&self, host: &str, hop: &Hop<'_>) -> bool {
+        if hop.is_to_exchange() {
+            return self.shows_exchange(host, hop.destination());
+        }
+        let queue = self.image.topology.queue(host, hop.destination());
+        let topic = queue.and_then(|queue| self.image.topics.get(&queue.topic()));
+        topic.is_some_and(|topic| self.session.lists(&self.image, topic))
+    }
+
+    fn check_length(&self, field: &'static str, text: &str) -> Result<(), Error> {
+        if text.len() > NAME_BYTES_MAX {
+            return Err(
+                self.invalid(field, format!("{} bytes; expected {NAME_BYTES_MAX} at most", text.len()))
+            );
+        }
+        Ok(())
+    }
+
+    fn invalid(&self, field: &'static str, problem: String) -> Error {
+        let error = Error::InvalidRequest { field, problem };
+        self.session.count_rejection(&error);
+        error
+    }
+}

@@ -1,0 +1,162 @@
+//! ExchangeService: shows AMQP's exchanges, their bindings, and the route of a message.
+
+use super::admin::page_size;
+use crate::status::{invalid, status};
+use crate::transport::calls::Call;
+use mq_broker::BrokerSession;
+use mq_broker::access::DEFAULT_HOST;
+use mq_broker::amqp::{Hop, TracedMessage, Value, arguments_text};
+use mq_broker::controller;
+use mq_proto::v1;
+use mq_proto::v1::exchange_service_server::ExchangeService;
+use mq_proto::v1::route_header::Value as Given;
+use tonic::{Request, Response, Status};
+
+/// A page ends with the item that passes this size. The arguments of one item may have tens of KiB.
+const PAGE_BYTES_MAX: usize = 1 << 20;
+
+/// Serves ExchangeService.
+pub(crate) struct Exchange;
+
+#[tonic::async_trait]
+impl ExchangeService for Exchange {
+    async fn list_exchanges(
+        &self,
+        request: Request<v1::ListExchangesRequest>,
+    ) -> Result<Response<v1::ListExchangesResponse>, Status> {
+        let broker = Call::of(request.extensions()).broker;
+        let request = request.into_inner();
+        let page = Page::parse(&broker, request.page_size, &request.page_token)?;
+        let only_host = Some(request.virtual_host.as_str()).filter(|host| !host.is_empty());
+        let known = broker.exchanges();
+        let listed = known.list(only_host, page.from).map(|(host, name, it)| describe(host, name, it));
+        let (exchanges, next_page_token) =
+            page.take(listed, |it| (it.virtual_host.as_str(), it.name.as_str()));
+        Ok(Response::new(v1::ListExchangesResponse { exchanges, next_page_token }))
+    }
+
+    async fn describe_exchange(
+        &self,
+        request: Request<v1::DescribeExchangeRequest>,
+    ) -> Result<Response<v1::DescribeExchangeResponse>, Status> {
+        let broker = Call::of(request.extensions()).broker;
+        let request = request.into_inner();
+        let page = Page::parse(&broker, request.page_size, &request.page_token)?;
+        let (host, name) = (host_or_default(&request.virtual_host), request.exchange.as_str());
+        let known = broker.exchanges();
+        let hops = known.bindings(host, name, page.from).map_err(|error| status(&error))?;
+        let (bindings, next_page_token) =
+            page.take(hops.map(|hop| binding(&hop)), |it| (it.routing_key.as_str(), it.destination.as_str()));
+        let exchange = Some(describe(host, name, known.find(host, name).map_err(|error| status(&error))?));
+        Ok(Response::new(v1::DescribeExchangeResponse { exchange, bindings, next_page_token }))
+    }
+
+    async fn trace_route(
+        &self,
+        request: Request<v1::TraceRouteRequest>,
+    ) -> Result<Response<v1::TraceRouteResponse>, Status> {
+        let broker = Call::of(request.extensions()).broker;
+        let v1::TraceRouteRequest { virtual_host, exchange, routing_key, cc, headers, page_size, page_token } =
+            request.into_inner();
+        let page = Page::parse(&broker, page_size, &page_token)?;
+        let traced = TracedMessage { routing_key, cc, headers: headers.into_iter().map(header).collect() };
+        let known = broker.exchanges();
+        let hops = known.trace(host_or_default(&virtual_host), &exchange, traced).await;
+        let hops = hops.map_err(|error| status(&error))?;
+        // A route is not sorted, so its pages go by position alone.
+        let (bindings, next_page_token) = page.take(hops.iter().map(binding), |_| ("", ""));
+        Ok(Response::new(v1::TraceRouteResponse { bindings, next_page_token }))
+    }
+}
+
+/// A page of a list that is sorted by two names. Its token is `SKIPPED:LENGTH:NAMES`, with the length of the first name.
+struct Page<'token> {
+    size: usize,
+    /// The names of the page's first item.
+    from: (&'token str, &'token str),
+    /// How many items with the same names were on earlier pages. Bindings may differ in their arguments alone.
+    skipped: usize,
+}
+
+impl<'token> Page<'token> {
+    fn parse(broker: &BrokerSession, size: i32, token: &'token str) -> Result<Page<'token>, Status> {
+        let size = page_size(broker, size)?;
+        let parsed = || {
+            let (skipped, rest) = token.split_once(':')?;
+            let (length, names) = rest.split_once(':')?;
+            let from = names.split_at_checked(length.parse().ok()?)?;
+            Some(Page { size, from, skipped: skipped.parse().ok()? })
+        };
+        let page = if token.is_empty() { Some(Page { size, from: ("", ""), skipped: 0 }) } else { parsed() };
+        page.ok_or_else(|| {
+            invalid(broker, "page_token", "it is not one that this call gave; begin with an empty one")
+        })
+    }
+
+    /// The items of this page, and the token of the next. `items` begin at the names in `from`.
+    fn take<T: prost::Message>(
+        &self,
+        items: impl Iterator<Item = T>,
+        names: impl Fn(&T) -> (&str, &str),
+    ) -> (Vec<T>, String) {
+        let (mut taken, mut size_bytes) = (Vec::new(), 0);
+        for (position, item) in items.enumerate() {
+            let (first, second) = names(&item);
+            let has_first_names = (first, second) == self.from;
+            if has_first_names && position < self.skipped {
+                continue;
+            }
+            if taken.len() == self.size || size_bytes > PAGE_BYTES_MAX {
+                let same_count = taken.iter().filter(|it: &&T| names(it) == (first, second)).count();
+                let skipped = if has_first_names { position } else { same_count };
+                return (taken, format!("{skipped}:{}:{first}{second}", first.len()));
+            }
+            size_bytes += item.encoded_len();
+            taken.push(item);
+        }
+        (taken, String::new())
+    }
+}
+
+fn host_or_default(given: &str) -> &str {
+    if given.is_empty() { DEFAULT_HOST } else { given }
+}
+
+fn header(given: v1::RouteHeader) -> (String, Value) {
+    let value = match given.value {
+        Some(Given::Text(text)) => Value::Text(text.into()),
+        Some(Given::Integer(number)) => Value::I64(number),
+        Some(Given::Real(number)) => Value::F64(number),
+        Some(Given::Flag(flag)) => Value::Bool(flag),
+        None => Value::Void,
+    };
+    (given.name, value)
+}
+
+fn describe(host: &str, name: &str, exchange: &controller::Exchange) -> v1::Exchange {
+    v1::Exchange {
+        virtual_host: host.to_owned(),
+        name: name.to_owned(),
+        r#type: exchange.kind.clone(),
+        durable: exchange.is_durable,
+        auto_delete: exchange.is_auto_delete,
+        internal: exchange.is_internal,
+        arguments: arguments_text(&exchange.arguments),
+    }
+}
+
+fn binding(hop: &Hop<'_>) -> v1::Binding {
+    let (kind, routing_key, arguments) = match hop {
+        Hop::Binding(it) => (v1::BindingKind::Declared, it.key.as_str(), arguments_text(&it.arguments)),
+        Hop::Default(queue) => (v1::BindingKind::Default, *queue, String::new()),
+        Hop::Alternate { .. } => (v1::BindingKind::Alternate, "", String::new()),
+    };
+    v1::Binding {
+        source: hop.source().to_owned(),
+        destination: hop.destination().to_owned(),
+        to_exchange: hop.is_to_exchange(),
+        routing_key: routing_key.to_owned(),
+        arguments,
+        kind: kind.into(),
+    }
+}

@@ -1,0 +1,107 @@
+//! `mqctl exchange`: AMQP's exchanges, their bindings, and the route of a message.
+
+use mq_client::v1::TraceRouteRequest;
+
+use crate::{
+    cli::exchange::{ExchangeDescribe, ExchangeList},
+    exit::Exit,
+    json::exchange::{Binding, Description, Exchange, Route},
+    output::counted,
+    session::Session,
+    table::table,
+};
+
+/// What RabbitMQ's tools call the exchange without a name. No client can declare one with this name.
+const DEFAULT_EXCHANGE: &str = "amq.default";
+
+/// `exchange list`.
+pub(super) async fn list(session: &Session, args: ExchangeList) -> anyhow::Result<Exit> {
+    let listed = session.call(session.client.list_exchanges(args.vhost.as_deref())).await?;
+    let exchanges = Vec::from_iter(listed.into_iter().map(Exchange::from));
+    session.output.print(&exchanges, |_| exchange_table(&exchanges))?;
+    Ok(Exit::Ok)
+}
+
+/// `exchange describe`.
+pub(super) async fn describe(session: &Session, args: ExchangeDescribe) -> anyhow::Result<Exit> {
+    let name = if args.exchange == DEFAULT_EXCHANGE { "" } else { args.exchange.as_str() };
+    let (exchange, bindings) = session.call(session.client.describe_exchange(&args.vhost, name)).await?;
+    let bindings = bindings.into_iter().map(Binding::from).collect();
+    let mut described = Description { exchange: exchange.into(), bindings, route: None };
+    if let Some(routing_key) = args.route {
+        let request = TraceRouteRequest {
+            virtual_host: args.vhost,
+            exchange: name.to_owned(),
+            routing_key,
+            cc: args.cc,
+            headers: [args.header, args.typed_header].concat(),
+            ..TraceRouteRequest::default()
+        };
+        described.route = Some(session.call(session.client.trace_route(request)).await?.into());
+    }
+    session.output.print(&described, |_| {
+        let below = match &described.route {
+            Some(route) => route_text(route),
+            None if name.is_empty() => "leads to the queue that the routing key names".to_owned(),
+            None if described.bindings.is_empty() => "has no binding that you may see".to_owned(),
+            None => binding_table(&described.bindings),
+        };
+        format!("{}\n\n{below}", exchange_table(std::slice::from_ref(&described.exchange)))
+    })?;
+    Ok(Exit::Ok)
+}
+
+fn route_text(route: &Route) -> String {
+    let reached = match route.queues.len() {
+        0 => "the message would reach no queue that you may see".to_owned(),
+        count => format!("the message would reach {}", counted(count as u64, "queue")),
+    };
+    if route.bindings.is_empty() { reached } else { format!("{reached}\n{}", binding_table(&route.bindings)) }
+}
+
+fn exchange_table(exchanges: &[Exchange]) -> String {
+    let mut table = table(&["VHOST", "EXCHANGE", "TYPE", "FLAGS", "ARGUMENTS"]);
+    for exchange in exchanges {
+        let flags = [
+            (exchange.durable, "durable"),
+            (exchange.auto_delete, "auto-delete"),
+            (exchange.internal, "internal"),
+        ];
+        let flags =
+            Vec::from_iter(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag))).join(",");
+        table.add_row([
+            exchange.virtual_host.as_str(),
+            shown_name(&exchange.name),
+            exchange.kind.as_str(),
+            or_dash(&flags),
+            or_dash(&exchange.arguments),
+        ]);
+    }
+    table.trim_fmt()
+}
+
+fn binding_table(bindings: &[Binding]) -> String {
+    let mut table = table(&["FROM", "KEY", "TO", "NAME", "ARGUMENTS"]);
+    for binding in bindings {
+        let key = match binding.kind {
+            "alternate" => "(alternate)".to_owned(),
+            _ => format!("{:?}", binding.routing_key),
+        };
+        table.add_row([
+            shown_name(&binding.source),
+            key.as_str(),
+            if binding.to_exchange { "exchange" } else { "queue" },
+            shown_name(&binding.destination),
+            or_dash(&binding.arguments),
+        ]);
+    }
+    table.trim_fmt()
+}
+
+fn shown_name(name: &str) -> &str {
+    if name.is_empty() { DEFAULT_EXCHANGE } else { name }
+}
+
+fn or_dash(text: &str) -> &str {
+    if text.is_empty() { "-" } else { text }
+}
