@@ -7,7 +7,8 @@ use crate::broker::Inner;
 use crate::reports::{BrokerReport, ReportRequest};
 use mq_auth::Session;
 use mq_engine::PartitionView;
-use mq_engine::controller::{Assignment, Drain, Image, PartitionInfo};
+use mq_engine::controller::{Assignment, Drain, Image, PartitionInfo, ReportedHealth};
+use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, Term};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,6 +68,10 @@ pub struct ReplicaState<'survey> {
     /// Whether it is being removed.
     pub is_removing: bool,
     /// Whether the leader confirms that it keeps up.
+    pub keeps_up: bool,
+    /// Whether its log has a corrupt entry. A damaged replica still stores records and votes.
+    pub is_damaged: bool,
+    /// Whether it keeps up and is not damaged, and so is a whole copy.
     pub is_in_sync: bool,
     /// How many committed entries it lacks, if the leader has said so.
     pub lag_entries: Option<u64>,
@@ -178,6 +183,18 @@ pub(crate) fn wanted_voters(image: &Image, partition: &PartitionInfo) -> usize {
     possible.max(partition.assignment.replicas.len())
 }
 
+/// Whether a replica is damaged: by its own view, or else by what its broker has told the controller.
+pub(crate) fn is_damaged(
+    assignment: &Assignment,
+    replica: ReplicaId,
+    own_view: Option<&PartitionView>,
+) -> bool {
+    match own_view {
+        Some(view) => view.health == ReplicaHealth::Damaged,
+        None => assignment.get(replica).is_some_and(|info| info.health == ReportedHealth::Damaged),
+    }
+}
+
 impl Survey {
     /// The state of a partition that this survey has asked about.
     pub fn partition(&self, partition: &PartitionInfo) -> QuorumState<'_> {
@@ -208,14 +225,18 @@ impl Survey {
                 |view: &PartitionView| view.members.iter().find(|member| member.replica == id).copied();
             // Without anybody's list of members, only a new replica that has none is known not to vote.
             let is_empty = assignment.get(id).is_some_and(|info| info.begins_empty)
-                && view_of(id).is_some_and(|view| view.health == mq_types::persist::ReplicaHealth::Sound);
+                && view_of(id).is_some_and(|view| view.health == ReplicaHealth::Sound);
             let progress = leader_view.and_then(member);
+            let keeps_up = progress.is_some_and(|member| member.in_sync);
+            let is_damaged = is_damaged(assignment, id, view_of(id));
             ReplicaState {
                 id,
                 view: view_of(id),
                 is_voter: best.map_or(!is_empty, |view| member(view).is_some_and(|member| member.voter)),
                 is_removing: assignment.is_being_removed(id),
-                is_in_sync: progress.is_some_and(|member| member.in_sync),
+                keeps_up,
+                is_damaged,
+                is_in_sync: keeps_up && !is_damaged,
                 lag_entries: progress.map(|member| member.lag_entries),
                 behind_since_ms: progress.and_then(|member| member.behind_since_ms),
             }

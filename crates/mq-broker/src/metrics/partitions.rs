@@ -98,7 +98,11 @@ fn encode_counts(
     let led = || replicas.iter().filter(|replica| replica.view.serving);
     let is_lost = |view: &PartitionView| matches!(view.health, ReplicaHealth::Lost(_));
     let is_under_replicated = |replica: &&LocalReplica<'_>| {
-        let in_sync = replica.view.members.iter().filter(|member| member.voter && member.in_sync);
+        let in_sync = replica.view.members.iter().filter(|member| {
+            let own_view = (member.replica == replica.view.replica).then_some(replica.view);
+            let is_damaged = survey::is_damaged(&replica.partition.assignment, member.replica, own_view);
+            member.voter && member.in_sync && !is_damaged
+        });
         in_sync.count() < survey::wanted_voters(image, replica.partition)
     };
     let counts = [

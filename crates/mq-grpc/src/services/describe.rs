@@ -39,6 +39,7 @@ fn partition(info: &PartitionInfo, state: &QuorumState<'_>) -> v1::Partition {
         in_sync: replica.is_in_sync,
         lag_entries: replica.lag_entries.map_or(-1, signed),
         removing: replica.is_removing,
+        keeps_up: replica.keeps_up,
     };
     v1::Partition {
         id: info.id.0 as i32,

@@ -154,7 +154,7 @@ fn describe(survey: &Survey, brokers: &Brokers, partition: &PartitionInfo) -> Me
     // Only the leader knows who keeps up, and a survey of leaders does not ask it.
     let is_in_sync = |replica: &ReplicaState<'_>| match state.leader_view {
         Some(_) => replica.is_voter && replica.is_in_sync,
-        None => replica.is_voter && brokers.is_up(replica.id.broker()),
+        None => replica.is_voter && !replica.is_damaged && brokers.is_up(replica.id.broker()),
     };
     MetadataResponsePartition {
         error_code: if leader.is_some() { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE },

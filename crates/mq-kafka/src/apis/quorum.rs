@@ -27,8 +27,8 @@ pub(super) async fn describe_quorum(call: &Call, request: Request) -> Response {
     let describe = |replica: &mq_broker::ReplicaState<'_>| ReplicaState {
         replica_id: node_id(replica.id.broker()),
         log_end_offset: replica.lag_entries.map_or(-1, |lag| (high_watermark - lag as i64).max(0)),
-        last_fetch_timestamp: if replica.is_in_sync { now_ms } else { -1 },
-        last_caught_up_timestamp: if replica.is_in_sync {
+        last_fetch_timestamp: if replica.keeps_up { now_ms } else { -1 },
+        last_caught_up_timestamp: if replica.keeps_up {
             now_ms
         } else {
             replica.behind_since_ms.unwrap_or(-1)

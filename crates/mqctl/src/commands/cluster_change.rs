@@ -51,6 +51,8 @@ async fn leadership_left(session: &Session, id: i32) -> Result<Progress, ClientE
     let is_up = |id| {
         cluster.brokers.iter().any(|broker| broker.broker_id == id && broker.state() == v1::BrokerState::Up)
     };
+    // A damaged replica is never in sync, but counts for a majority. Older brokers set only `in_sync`.
+    let keeps_up = |voter: &&v1::Replica| voter.in_sync || voter.keeps_up;
     let (mut led, mut catching_up, mut dependent) = (0_u64, 0_u64, 0_u64);
     for partition in listed.iter().filter_map(|status| status.partition.as_ref()) {
         let voters = || partition.replicas.iter().filter(|replica| replica.voter);
@@ -62,7 +64,7 @@ async fn leadership_left(session: &Session, id: i32) -> Result<Progress, ClientE
         led += u64::from(partition.leader_id == id && voters().count() > 1);
         if others().count() < majority {
             dependent += 1;
-        } else if others().filter(|voter| voter.in_sync).count() < majority {
+        } else if others().filter(keeps_up).count() < majority {
             // Also during a transfer, and until the new leader has heard from its followers.
             catching_up += 1;
         }

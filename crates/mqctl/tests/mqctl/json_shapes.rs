@@ -25,6 +25,7 @@ fn topic() -> v1::Topic {
                 in_sync: false,
                 lag_entries: -1,
                 removing: false,
+                keeps_up: false,
             }],
         }],
         deleted_at: None,

@@ -12,6 +12,8 @@ fn cancel(voters: [u32; 2]) -> Result<Vec<BrokerId>, ErrorCode> {
         view: None,
         is_voter: voters.contains(&broker),
         is_removing: broker == 1,
+        keeps_up: true,
+        is_damaged: false,
         is_in_sync: true,
         lag_entries: None,
         behind_since_ms: None,
