@@ -9,8 +9,8 @@ use crate::broker::{Bounds, Fetched, FoundOffset, Inner, NO_LEADER, OffsetSpec, 
 use crate::{clock, routing};
 use mq_engine::PartitionView;
 use mq_engine::fetch::{FetchStart, Isolation, confirmed_start, fetch_start, serving_view, trimmed_error};
-use mq_log::{OsDisk, ReadError, Reader};
-use mq_types::Offset;
+use mq_log::{OsDisk, ReadBatches, ReadError, Reader};
+use mq_types::{Batch, Offset};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,9 +53,13 @@ impl Inner {
             }
         };
         assert!(next_offset <= until.max(from), "read up to {next_offset}, beyond {until}");
+        self.count_fetched(&batches);
+        Ok(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
+    }
+
+    pub(crate) fn count_fetched(&self, batches: &[Batch]) {
         let records = batches.iter().map(|batch| u64::from(batch.record_count())).sum();
         self.metrics.count_fetched(records, batches.iter().map(|batch| batch.len_bytes() as u64).sum());
-        Ok(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
     }
 
     /// The bounds of a partition that this broker leads. While they are the `known` ones, waits for `POLL_WAIT`.
@@ -107,41 +111,55 @@ impl Inner {
         spec: OffsetSpec,
     ) -> Result<FoundOffset, Error> {
         let view = self.live_view(partition)?;
-        let found = |offset, term, appended_at_ms, bounds: Bounds| FoundOffset {
-            offset,
-            term,
-            appended_at_ms,
-            log_start: bounds.log_start,
-            high_watermark: bounds.high_watermark,
-            last_stable: bounds.last_stable,
-        };
         let offset = match spec {
-            OffsetSpec::Latest => {
-                let end = self.confirmed_bounds(partition).await?;
-                return Ok(found(end.high_watermark, end.term, None, end));
-            }
+            OffsetSpec::Latest => return Ok(found_at_end(self.confirmed_bounds(partition).await?)),
             OffsetSpec::TimeMs(time_ms) => {
-                let until = self.confirmed_bounds(partition).await?;
-                let (end, log_start) = (until.high_watermark, until.log_start);
-                let now_ms = clock::wall_ms();
-                let search = move |reader: &Reader<OsDisk>| reader.offset_for_time(time_ms, now_ms, end);
-                let first = self.read(partition, log_start, search).await?;
-                return Ok(match first {
-                    // A batch may begin below the log start. Its records are read from the log start on.
-                    Some((offset, ms, term)) => found(offset.max(log_start), term, Some(ms), until),
-                    None => found(end, until.term, None, until),
-                });
+                let bounds = self.confirmed_bounds(partition).await?;
+                return self.find_first_since(partition, time_ms, bounds).await;
             }
             OffsetSpec::Earliest => view.log_start,
             OffsetSpec::Offset(asked) => self.readable_offset(partition, asked).await?,
         };
         let bounds = Bounds::of(&self.live_view(partition)?);
         if offset >= bounds.high_watermark {
-            return Ok(found(offset, bounds.term, None, bounds));
+            return Ok(FoundOffset { offset, ..found_at_end(bounds) });
         }
+        self.find_entry_at(partition, offset, bounds).await
+    }
+
+    /// The first record within `bounds` that was appended at or after this time, or else the end.
+    pub(crate) async fn find_first_since(
+        &self,
+        partition: &ResolvedPartition,
+        time_ms: i64,
+        bounds: Bounds,
+    ) -> Result<FoundOffset, Error> {
+        let (now_ms, end) = (clock::wall_ms(), found_at_end(bounds));
+        let search = move |reader: &Reader<OsDisk>| reader.offset_for_time(time_ms, now_ms, end.offset);
+        Ok(match self.read(partition, bounds.log_start, search).await? {
+            // A batch may begin below the log start. Its records are read from the log start on.
+            Some((offset, ms, term)) => {
+                FoundOffset { offset: offset.max(bounds.log_start), term, appended_at_ms: Some(ms), ..end }
+            }
+            None => end,
+        })
+    }
+
+    /// The term and the append time of a record that this replica has committed.
+    pub(crate) async fn find_entry_at(
+        &self,
+        partition: &ResolvedPartition,
+        offset: Offset,
+        bounds: Bounds,
+    ) -> Result<FoundOffset, Error> {
         let meta = self.read(partition, offset, move |reader| reader.meta_at(offset)).await?;
         let meta = meta.ok_or(Error::Internal { what: "a committed offset is not in the log" })?;
-        Ok(found(offset, meta.term, Some(meta.appended_at_ms), bounds))
+        Ok(FoundOffset {
+            offset,
+            term: meta.term,
+            appended_at_ms: Some(meta.appended_at_ms),
+            ..found_at_end(bounds)
+        })
     }
 
     pub(crate) async fn delete_records(
@@ -152,7 +170,10 @@ impl Inner {
     ) -> Result<Offset, Error> {
         let before = match before {
             OffsetSpec::Latest => None,
-            other => Some(self.find_offset(partition, other).await?.offset),
+            // Without a read of the log, which may be corrupt just there.
+            OffsetSpec::Offset(asked) => Some(self.readable_offset(partition, asked).await?),
+            OffsetSpec::Earliest => Some(self.live_view(partition)?.log_start),
+            OffsetSpec::TimeMs(_) => Some(self.find_offset(partition, before).await?.offset),
         };
         let request = api::Request::DeleteRecords { quorum: partition.quorum, before, validate_only };
         match self.submit_and_wait(partition.quorum, request).await? {
@@ -203,7 +224,7 @@ impl Inner {
     }
 
     /// Waits for a permit, and then reads the log on the blocking pool.
-    async fn read<T: Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static>(
         &self,
         partition: &ResolvedPartition,
         from: Offset,
@@ -248,4 +269,23 @@ impl Inner {
         let live = routing::check_live(&self.images.current(), partition);
         live.err().unwrap_or(NO_LEADER)
     }
+}
+
+fn found_at_end(Bounds { log_start, high_watermark, last_stable, term }: Bounds) -> FoundOffset {
+    FoundOffset { offset: high_watermark, term, appended_at_ms: None, log_start, high_watermark, last_stable }
+}
+
+/// What a reader with this isolation gets of a read by `view`, with the append times of those batches.
+pub(crate) fn filter_read(
+    view: &PartitionView,
+    isolation: Isolation,
+    read: ReadBatches,
+) -> Result<ReadBatches, Error> {
+    let mut times =
+        Vec::from_iter(read.batches.iter().map(Batch::base_offset).zip(read.appended_at_ms)).into_iter();
+    let batches = isolation.filter(view, read.batches)?;
+    let appended_at_ms = Vec::from_iter(
+        batches.iter().filter_map(|batch| Some(times.find(|time| time.0 == batch.base_offset())?.1)),
+    );
+    Ok(ReadBatches { batches, next_offset: read.next_offset, appended_at_ms })
 }

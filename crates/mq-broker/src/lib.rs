@@ -14,6 +14,7 @@ mod classic_members;
 mod clock;
 mod compaction;
 mod coordinators;
+mod copies;
 mod corrupt_ranges;
 mod cuts;
 mod data_dir;

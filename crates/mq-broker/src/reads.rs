@@ -1,15 +1,17 @@
 //! Decides where a client's read is served: by this broker as the leader, by its follower replica, or by the leader.
+//! What the leader cannot read from its disk is left to `copies`.
 //!
 //! A follower reads the records that it has from its own disk, but asks the leader for the bounds. Its own may be
 //! behind: a reader would stop before records that were acknowledged, or get records whose deletion was.
 
 use crate::api::Error;
-use crate::broker::{Bounds, Fetched, Inner, ResolvedPartition};
+use crate::broker::{Bounds, Fetched, FoundOffset, Inner, OffsetSpec, ResolvedPartition};
+use crate::copies::is_unreadable;
 use crate::forward::{Caller, Reply, Request, WRONG_REPLY, is_not_leading};
 use crate::routing;
 use crate::unsent_records::FetchedRecords;
 use mq_engine::fetch::follower_can_read;
-use mq_types::Offset;
+use mq_types::{ErrorReason, Offset};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,15 +27,53 @@ impl Inner {
         if let Some(fetched) = self.fetch_as_follower(caller, partition, from, bytes_max).await {
             return Ok(fetched);
         }
-        match self
-            .call_leader(
-                caller,
-                Request::Fetch { partition: partition.clone(), from, bytes_max, isolation: caller.isolation },
-            )
-            .await?
-        {
-            Reply::Fetched(fetched) => Ok(fetched),
-            _ => Err(WRONG_REPLY),
+        let request =
+            Request::Fetch { partition: partition.clone(), from, bytes_max, isolation: caller.isolation };
+        match self.call_leader(caller, request).await {
+            Ok(Reply::Fetched(fetched)) => Ok(fetched),
+            Ok(_) => Err(WRONG_REPLY),
+            // Boxed, because every fetch carries this future, and few poll it.
+            Err(error) if is_unreadable(&error) => {
+                Box::pin(self.fetch_from_copies(caller, partition, from, bytes_max, error)).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Finds an offset at the leader, or else in another replica.
+    pub(crate) async fn look_up_offset(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        spec: OffsetSpec,
+    ) -> Result<FoundOffset, Error> {
+        match self.call_leader(caller, Request::FindOffset { partition: partition.clone(), spec }).await {
+            Ok(Reply::Found(found)) => Ok(found),
+            Ok(_) => Err(WRONG_REPLY),
+            Err(error) if is_unreadable(&error) => {
+                Box::pin(self.find_in_copies(caller, partition, spec, error)).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Has the leader delete records. If the leader cannot search its log for a time, another replica does.
+    pub(crate) async fn trim(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        before: OffsetSpec,
+        validate_only: bool,
+    ) -> Result<Reply, Error> {
+        let request = |before| Request::DeleteRecords { partition: partition.clone(), before, validate_only };
+        match self.call_leader(caller, request(before)).await {
+            Err(error)
+                if error.reason() == ErrorReason::CorruptLog && matches!(before, OffsetSpec::TimeMs(_)) =>
+            {
+                let found = Box::pin(self.find_in_copies(caller, partition, before, error)).await?;
+                self.call_leader(caller, request(OffsetSpec::Offset(found.offset.as_i64()))).await
+            }
+            outcome => outcome,
         }
     }
 

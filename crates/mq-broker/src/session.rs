@@ -317,14 +317,12 @@ impl BrokerSession {
         spec: OffsetSpec,
     ) -> Result<FoundOffset, Error> {
         self.count_if_error(self.authorize_partition(Describe, partition))?;
-        match self.call_leader(Request::FindOffset { partition: partition.clone(), spec }).await? {
-            Reply::Found(found) if spec == OffsetSpec::Latest => Ok(FoundOffset {
-                offset: self.isolation().end(found.last_stable, found.high_watermark),
-                ..found
-            }),
-            Reply::Found(found) => Ok(found),
-            _ => Err(WRONG_REPLY),
+        let mut found =
+            self.count_if_error(self.inner.look_up_offset(&self.caller, partition, spec).await)?;
+        if spec == OffsetSpec::Latest {
+            found.offset = self.isolation().end(found.last_stable, found.high_watermark);
         }
+        Ok(found)
     }
 
     /// Moves a partition's log start up to `before` and returns the new log start. With `validate_only` nothing is
@@ -341,9 +339,8 @@ impl BrokerSession {
         self.count_if_error(self.authorize_partition(Delete, partition))?;
         let audit =
             self.inner.audit(self.session(), |_| (!validate_only).then(|| audit::trim(partition, before)));
-        let deleted =
-            self.call_leader(Request::DeleteRecords { partition: partition.clone(), before, validate_only });
-        match audited(audit, deleted).await? {
+        let deleted = self.inner.trim(&self.caller, partition, before, validate_only);
+        match self.count_if_error(audited(audit, deleted).await)? {
             Reply::DeletedBefore(log_start) => Ok(log_start),
             _ => Err(WRONG_REPLY),
         }

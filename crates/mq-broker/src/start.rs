@@ -318,6 +318,7 @@ fn start_threads(
 }
 
 fn start_tasks(options: &Options, broker: &Arc<Inner>) {
+    broker.queues.broker.get_or_init(|| Arc::downgrade(broker));
     // Nobody could take over from a single broker, so it waits for a hung disk.
     let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
     tokio::spawn(ticker::run(Arc::clone(&broker.inboxes), if_hung, broker.ended.clone()));

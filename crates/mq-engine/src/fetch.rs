@@ -83,6 +83,12 @@ pub fn follower_can_read(view: &PartitionView, from: Offset) -> bool {
         && (view.log_start..view.high_watermark).contains(&from)
 }
 
+/// Whether a replica may be read, up to its own high watermark, for records that are corrupt in another. A damaged one
+/// may: every read verifies checksums, and its corrupt entries may be other ones.
+pub fn is_readable_copy(view: &PartitionView) -> bool {
+    matches!(view.health, ReplicaHealth::Sound | ReplicaHealth::Damaged)
+}
+
 /// Where a fetch from the offset `asked` begins.
 ///
 /// # Errors

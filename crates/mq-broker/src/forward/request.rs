@@ -4,11 +4,13 @@ use super::leaders::Leader;
 use crate::api::{self, Error, Produced};
 use crate::broker::{Bounds, Fetched, FoundOffset, Inner, NO_LEADER, OffsetSpec, ResolvedPartition};
 use crate::coordinators;
+use crate::copies::CopyRead;
 use crate::group_lag::{Position, Tail};
 use crate::produce::Append;
 use crate::reports::{BrokerReport, ReportRequest};
 use mq_engine::fetch::Isolation;
 use mq_engine::{controller, groups, queues};
+use mq_log::ReadBatches;
 use mq_peer::wire::call::DirectReply;
 use mq_types::{BrokerId, Index, Offset, QuorumId, Term};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +36,12 @@ pub(crate) enum Request {
     FindOffset {
         partition: ResolvedPartition,
         spec: OffsetSpec,
+    },
+    /// For any replica, whether it leads or not. `bounds` are the leader's.
+    ReadCopy {
+        partition: ResolvedPartition,
+        bounds: Bounds,
+        read: CopyRead,
     },
     DeleteRecords {
         partition: ResolvedPartition,
@@ -74,6 +82,7 @@ pub(crate) enum Reply {
     Fetched(Fetched),
     Bounds(Bounds),
     Found(FoundOffset),
+    Copied(ReadBatches),
     DeletedBefore(Offset),
     TransferredTo(BrokerId),
     Changed { reply: controller::Reply, revision: Index },
@@ -90,7 +99,7 @@ pub(crate) enum Reply {
 pub(crate) type Outcome = Result<Reply, Error>;
 
 impl Request {
-    /// The partition whose leader must carry out this request.
+    /// The partition that this request is about.
     pub(super) fn partition(&self) -> Option<&ResolvedPartition> {
         match self {
             Request::Produce(Append { partition, .. })
@@ -98,6 +107,7 @@ impl Request {
             | Request::Bounds { partition, .. }
             | Request::Queue { partition, .. }
             | Request::FindOffset { partition, .. }
+            | Request::ReadCopy { partition, .. }
             | Request::DeleteRecords { partition, .. }
             | Request::TransferLeader { partition, .. } => Some(partition),
             Request::ChangeMetadata(_)
@@ -129,6 +139,7 @@ impl Request {
             Request::Fetch { .. }
             | Request::Bounds { .. }
             | Request::FindOffset { .. }
+            | Request::ReadCopy { .. }
             | Request::AwaitRevision(_)
             | Request::FindLeader(_)
             | Request::Report(_)
@@ -154,6 +165,9 @@ impl Inner {
             }
             Request::FindOffset { partition, spec } => {
                 self.find_offset(&partition, spec).await.map(Reply::Found)
+            }
+            Request::ReadCopy { partition, bounds, read } => {
+                self.read_copy_here(&partition, bounds, read).await
             }
             Request::DeleteRecords { partition, before, validate_only } => {
                 self.delete_records(&partition, before, validate_only).await.map(Reply::DeletedBefore)

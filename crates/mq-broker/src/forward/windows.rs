@@ -86,7 +86,7 @@ impl Windows {
                 let bytes = u32::try_from(prost::Message::encoded_len(call)).unwrap_or(u32::MAX);
                 (&self.direct_reply_bytes, bytes.clamp(DIRECT_REPLY_BYTES_MIN, DIRECT_REPLY_BYTES_MAX))
             }
-            Request::Fetch { .. } => (&self.fetches, 1),
+            Request::Fetch { .. } | Request::ReadCopy { .. } => (&self.fetches, 1),
             Request::Bounds { known: Some(_), .. } => (&self.polls, 1),
             Request::Queue { request, .. } if request.is_pull() => (&self.polls, 1),
             Request::Queue { request, .. } => {

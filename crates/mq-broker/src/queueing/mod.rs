@@ -34,7 +34,7 @@ use mq_engine::queues::{ConsumerId, Delivery, LOCK_SECRETS, Operation, Pull, Pul
 use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use tokio::sync::{Semaphore, oneshot};
 
 /// How many bytes of each kind of request about queues may wait in the engines of one broker.
@@ -183,6 +183,8 @@ pub(crate) struct Queues {
     anonymous_pull_bytes: Arc<Semaphore>,
     request_bytes: Arc<Semaphore>,
     pub(crate) cache: Arc<RecordCache>,
+    /// See [`ScanReader::broker`].
+    pub(crate) broker: Arc<OnceLock<Weak<Inner>>>,
     pub(crate) publisher: Publisher,
     partly_passed: dead_letters::PartlyPassed,
     quota_waits: dead_letter_route::QuotaWaits,
@@ -201,6 +203,7 @@ impl Default for Queues {
             anonymous_pull_bytes: permits(),
             request_bytes: permits(),
             cache,
+            broker: Arc::default(),
             publisher,
             partly_passed,
             quota_waits,

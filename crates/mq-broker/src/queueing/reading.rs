@@ -2,19 +2,22 @@
 
 use super::cache::{RecordCache, Span};
 use crate::api::Error;
-use crate::broker::{Inner, NO_LEADER, ResolvedPartition};
+use crate::broker::{Bounds, Inner, NO_LEADER, ResolvedPartition};
+use crate::copies::is_unreadable;
 use crate::corrupt_ranges::CorruptRanges;
+use crate::fetch::filter_read;
 use crate::forward::Caller;
 use crate::inbox::Inbox;
 use crate::views::Views;
+use mq_auth::Session;
 use mq_engine::Input;
 use mq_engine::fetch::Isolation;
 use mq_engine::queues::{Facts, Scan, Scanned};
-use mq_log::ReadError;
+use mq_log::{ReadBatches, ReadError};
 use mq_types::batch::Record;
 use mq_types::{Offset, QuorumId};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -30,6 +33,8 @@ fn read_bytes(records_count: u64) -> usize {
 
 /// What a shard needs to carry out scans.
 pub(crate) struct ScanReader {
+    /// Asks other replicas for what cannot be read here. Set after the shards have started.
+    pub(crate) broker: Arc<OnceLock<Weak<Inner>>>,
     pub(crate) cache: Arc<RecordCache>,
     pub(crate) views: Arc<Views>,
     pub(crate) corrupt_ranges: Arc<CorruptRanges>,
@@ -43,15 +48,12 @@ impl ScanReader {
     pub(crate) fn scan(self: &Arc<Self>, scan: Scan, inbox: &Arc<Inbox>, runtime: &Handle) {
         let cached = self.cache.get(scan.quorum, scan.locations.start);
         if let Some(span) = cached.filter(|span| span.has_times()) {
-            return inbox.push([Input::Scanned { outcome: Ok(facts(&span, &scan)), scan }]);
+            return inbox.push([scanned(scan, Ok(span))]);
         }
         let (reader, inbox) = (Arc::clone(self), Arc::clone(inbox));
-        let work = move |_permit| {
-            let outcome = reader
-                .read(scan.quorum, &scan.locations)
-                .map(|span| facts(&span, &scan))
-                .map_err(|error| error.to_string());
-            inbox.push([Input::Scanned { scan, outcome }]);
+        let work = move |_permit| match reader.read(scan.quorum, &scan.locations) {
+            Err(error) if is_unreadable(&error) => reader.scan_copies(scan, inbox, error),
+            span => inbox.push([scanned(scan, span)]),
         };
         match Arc::clone(&self.reads).try_acquire_owned() {
             Ok(permit) => drop(runtime.spawn_blocking(move || work(Some(permit)))),
@@ -65,6 +67,18 @@ impl ScanReader {
         }
     }
 
+    /// Goes on with a scan that has failed here with `error`. Must be called within the runtime.
+    fn scan_copies(&self, scan: Scan, inbox: Arc<Inbox>, error: Error) {
+        let Some(broker) = self.broker.get().and_then(Weak::upgrade) else {
+            return inbox.push([scanned(scan, Err(error))]);
+        };
+        tokio::spawn(async move {
+            let reading = broker.span_from_copies(scan.quorum, scan.locations.clone(), error);
+            let span = broker.stopping.run_until_cancelled(reading).await.unwrap_or(Err(NO_LEADER));
+            inbox.push([scanned(scan, span)]);
+        });
+    }
+
     fn read(&self, quorum: QuorumId, locations: &Range<u64>) -> Result<Arc<Span>, Error> {
         let (view, reader) = self.views.view(quorum).zip(self.views.reader(quorum)).ok_or(NO_LEADER)?;
         let (from, bytes_max) = (Offset(locations.start), read_bytes(locations.end - locations.start));
@@ -74,20 +88,19 @@ impl ScanReader {
             }
             Error::CorruptLog { offset: from, what: error.to_string() }
         })?;
-        let mut times = read
-            .batches
-            .iter()
-            .map(mq_types::Batch::base_offset)
-            .zip(read.appended_at_ms)
-            .collect::<Vec<_>>()
-            .into_iter();
-        let batches = Isolation::Committed.filter(&view, read.batches)?;
-        let times = Vec::from_iter(
-            batches.iter().filter_map(|batch| Some(times.find(|time| time.0 == batch.base_offset())?.1)),
-        );
-        let span = Span::decode(from.0..read.next_offset.0, &batches, &times, self.decompressed_bytes_max)?;
+        self.decode(quorum, from, &filter_read(&view, Isolation::Committed, read)?)
+    }
+
+    fn decode(&self, quorum: QuorumId, from: Offset, read: &ReadBatches) -> Result<Arc<Span>, Error> {
+        let offsets = from.0..read.next_offset.0;
+        let span = Span::decode(offsets, &read.batches, &read.appended_at_ms, self.decompressed_bytes_max)?;
         Ok(self.cache.insert(quorum, span))
     }
+}
+
+fn scanned(scan: Scan, span: Result<Arc<Span>, Error>) -> Input {
+    let outcome = span.map(|span| facts(&span, &scan)).map_err(|error| error.to_string());
+    Input::Scanned { scan, outcome }
 }
 
 fn facts(span: &Span, scan: &Scan) -> Scanned {
@@ -112,6 +125,7 @@ pub(crate) struct RecordReader<'a> {
 impl Inner {
     pub(crate) fn scan_reader(&self) -> ScanReader {
         ScanReader {
+            broker: Arc::clone(&self.queues.broker),
             cache: Arc::clone(&self.queues.cache),
             views: Arc::clone(&self.views),
             corrupt_ranges: Arc::clone(&self.corrupt_ranges),
@@ -120,15 +134,42 @@ impl Inner {
         }
     }
 
-    /// When the record at this location was appended, as this broker's replica has it; `None`: there is none.
+    /// Reads from other replicas what this broker's replica has failed to read with `error`.
+    async fn span_from_copies(
+        &self,
+        quorum: QuorumId,
+        locations: Range<u64>,
+        error: Error,
+    ) -> Result<Arc<Span>, Error> {
+        let (image, view) = (self.images.current(), self.views.view(quorum).ok_or(NO_LEADER)?);
+        let (topic, info) = image.partition(quorum).ok_or(NO_LEADER)?;
+        let partition = ResolvedPartition::of(topic, info.id.0.into())?;
+        let caller = Caller { isolation: Isolation::Committed, ..Caller::new(Session::local("queues")) };
+        let (from, bytes_max) = (Offset(locations.start), read_bytes(locations.end - locations.start));
+        let read = self.batches_from_copies(&caller, &partition, Bounds::of(&view), from, bytes_max).await?;
+        let read = read.ok_or(error)?;
+        let (reader, _permit) = (self.scan_reader(), self.fetch_reads.acquire().await);
+        tokio::task::spawn_blocking(move || reader.decode(quorum, from, &read))
+            .await
+            .map_err(|_| NO_LEADER)?
+    }
+
+    /// When the record at this location was appended; `None`: there is none. This broker must have a replica.
     pub(super) async fn appended_at_ms(&self, quorum: QuorumId, location: u64) -> Result<Option<i64>, Error> {
         let span = match self.queues.cache.get(quorum, location).filter(|span| span.has_times()) {
             Some(span) => span,
             None => {
-                let (reader, _permit) = (self.scan_reader(), self.fetch_reads.acquire().await);
+                let (reader, permit) = (self.scan_reader(), self.fetch_reads.acquire().await);
                 let read =
                     tokio::task::spawn_blocking(move || reader.read(quorum, &(location..location + 1)));
-                read.await.map_err(|_| NO_LEADER)??
+                let read = read.await.map_err(|_| NO_LEADER)?;
+                drop(permit);
+                match read {
+                    Err(error) if is_unreadable(&error) => {
+                        Box::pin(self.span_from_copies(quorum, location..location + 1, error)).await?
+                    }
+                    read => read?,
+                }
             }
         };
         Ok(span.get(location).and_then(|_| span.appended_at_ms.get(span.position(location)).copied()))

@@ -90,6 +90,7 @@ fn shard() -> (TempDir, Shard) {
         fatal: Arc::new(|error| panic!("{error}")),
         inboxes,
         scans: Arc::new(crate::queueing::ScanReader {
+            broker: Arc::default(),
             cache: Arc::default(),
             views: Arc::clone(&views),
             corrupt_ranges: Arc::clone(&corrupt_ranges),

@@ -2,6 +2,7 @@
 
 mod clock;
 mod cluster;
+mod copies;
 mod corruption;
 mod data_dir;
 mod forward;

@@ -3,6 +3,7 @@
 use super::{decode_bounds, decode_position, encode_bounds, encode_position};
 use crate::api::{Acks, Error};
 use crate::broker::{NO_LEADER, OffsetSpec, ResolvedPartition, TopicPartition, WhenFull};
+use crate::copies::CopyRead;
 use crate::forward::{Call, Request};
 use crate::produce::{Append, deadline_after};
 use crate::reports::ReportRequest;
@@ -14,6 +15,7 @@ use mq_engine::groups::{self, Marker, Producer};
 use mq_peer::Frame;
 use mq_peer::wire::call::Request as Wire;
 use mq_peer::wire::call::offset_spec::Spec;
+use mq_peer::wire::call::read_copy::Read;
 use mq_peer::wire::{self, call};
 use mq_types::batch::{Offer, Provenance};
 use mq_types::{Batch, BrokerId, Index, Offset, QuorumId, Term, TopicId};
@@ -46,10 +48,12 @@ pub(crate) fn encode_call(id: u64, Call { session, term, request }: Call) -> Fra
                 offer: encode_offer(append.provenance.offer).into(),
             })
         }
-        Request::Fetch { from, bytes_max, isolation, .. } => Wire::Fetch(call::Fetch {
-            from,
-            bytes_max: bytes_max as u64,
-            only_committed: isolation == Isolation::Committed,
+        Request::Fetch { from, bytes_max, isolation, .. } => {
+            Wire::Fetch(encode_fetch(from, bytes_max, isolation))
+        }
+        Request::ReadCopy { bounds, read, .. } => Wire::ReadCopy(call::ReadCopy {
+            bounds: Some(encode_bounds(bounds)),
+            read: Some(encode_read(read)),
         }),
         Request::Bounds { known, .. } => Wire::GetBounds(call::GetBounds { known: known.map(encode_bounds) }),
         Request::FindOffset { spec, .. } => Wire::FindOffset(encode_spec(spec)),
@@ -152,10 +156,15 @@ fn decode_request(
                 provenance: decode_provenance(&produce),
             })
         }
-        Wire::Fetch(call::Fetch { from, bytes_max, only_committed }) => {
-            let isolation = if only_committed { Isolation::Committed } else { Isolation::Uncommitted };
-            Request::Fetch { partition: partition?, from, bytes_max: bytes_max.try_into().ok()?, isolation }
+        Wire::Fetch(fetch) => {
+            let (from, bytes_max, isolation) = decode_fetch(fetch)?;
+            Request::Fetch { partition: partition?, from, bytes_max, isolation }
         }
+        Wire::ReadCopy(call::ReadCopy { bounds, read }) => Request::ReadCopy {
+            partition: partition?,
+            bounds: decode_bounds(bounds?),
+            read: decode_read(read?)?,
+        },
         Wire::GetBounds(get) => {
             Request::Bounds { partition: partition?, known: get.known.map(decode_bounds) }
         }
@@ -188,6 +197,38 @@ fn decode_request(
         Wire::Report(call::Report { quorums, findings }) => {
             Request::Report(ReportRequest { quorums: quorums.into_iter().map(QuorumId).collect(), findings })
         }
+    })
+}
+
+fn encode_fetch(from: i64, bytes_max: usize, isolation: Isolation) -> call::Fetch {
+    call::Fetch { from, bytes_max: bytes_max as u64, only_committed: isolation == Isolation::Committed }
+}
+
+fn decode_fetch(
+    call::Fetch { from, bytes_max, only_committed }: call::Fetch,
+) -> Option<(i64, usize, Isolation)> {
+    let isolation = if only_committed { Isolation::Committed } else { Isolation::Uncommitted };
+    Some((from, bytes_max.try_into().ok()?, isolation))
+}
+
+fn encode_read(read: CopyRead) -> Read {
+    match read {
+        CopyRead::Batches { from, bytes_max, isolation } => {
+            Read::Fetch(encode_fetch(from.as_i64(), bytes_max, isolation))
+        }
+        CopyRead::EntryAt(offset) => Read::EntryAt(offset.0),
+        CopyRead::FirstSince { time_ms } => Read::FirstSinceMs(time_ms),
+    }
+}
+
+fn decode_read(read: Read) -> Option<CopyRead> {
+    Some(match read {
+        Read::Fetch(fetch) => {
+            let (from, bytes_max, isolation) = decode_fetch(fetch)?;
+            CopyRead::Batches { from: Offset(from.try_into().ok()?), bytes_max, isolation }
+        }
+        Read::EntryAt(offset) => CopyRead::EntryAt(Offset(offset)),
+        Read::FirstSinceMs(time_ms) => CopyRead::FirstSince { time_ms },
     })
 }
 

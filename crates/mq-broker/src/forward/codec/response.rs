@@ -8,6 +8,7 @@ use crate::forward::leaders::Leader;
 use crate::forward::{Outcome, Reply};
 use crate::group_lag::{Position, Tail};
 use mq_engine::{controller, groups};
+use mq_log::ReadBatches;
 use mq_peer::Frame;
 use mq_peer::wire::call::Acks;
 use mq_peer::wire::response::Outcome as Wire;
@@ -35,6 +36,10 @@ pub(crate) fn encode_response(id: u64, outcome: Outcome) -> Frame<wire::Response
             fetched_batches = batches;
             let bounds = Some(encode_bounds(Bounds { log_start, high_watermark, last_stable, term }));
             Wire::Fetched(response::Fetched { next_offset: next_offset.0, bounds })
+        }
+        Ok(Reply::Copied(ReadBatches { batches, next_offset, appended_at_ms })) => {
+            fetched_batches = batches;
+            Wire::Copied(response::Copied { next_offset: next_offset.0, appended_at_ms })
         }
         Ok(Reply::Bounds(bounds)) => Wire::Bounds(encode_bounds(bounds)),
         Ok(Reply::Found(FoundOffset {
@@ -99,6 +104,10 @@ pub(crate) fn decode_response(Frame { head, batches }: Frame<wire::Response>) ->
             let Bounds { log_start, high_watermark, last_stable, term } = decode_bounds(fetched.bounds?);
             let next_offset = Offset(fetched.next_offset);
             Reply::Fetched(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
+        }
+        Wire::Copied(response::Copied { next_offset, appended_at_ms }) => {
+            let appended_at_ms = Some(appended_at_ms).filter(|times| times.len() == batches.len())?;
+            Reply::Copied(ReadBatches { batches, next_offset: Offset(next_offset), appended_at_ms })
         }
         Wire::Bounds(bounds) => Reply::Bounds(decode_bounds(bounds)),
         Wire::Found(found) => {

@@ -1,0 +1,217 @@
+//! What is corrupt in one replica is read from another.
+
+use crate::cluster::{Cluster, eventually};
+use crate::running::{LONG, client, metric, one, partition, read_all, request, resolved, segments, unary};
+use mq_broker::{Credit, Isolation, OffsetSpec};
+use mq_types::batch::{ProducerIdentity, TransactionPart};
+use mq_types::{ErrorReason, QuorumId};
+use std::collections::BTreeSet;
+use std::os::unix::fs::FileExt;
+
+const TOPIC: &str = "orders";
+const RECORDS_COUNT: u64 = 15;
+/// This many bytes before the value of a batch's first record lies the header of its frame.
+const IN_FRAME_HEADER: usize = 100;
+
+/// Three brokers, each with a replica of one partition.
+struct Replicas {
+    cluster: Cluster,
+    quorum: QuorumId,
+    first_leader: u32,
+}
+
+impl Replicas {
+    async fn new() -> Replicas {
+        let cluster = Cluster::of_three().await;
+        let quorum = cluster.create(TOPIC, Some(3)).await.partitions[0].quorum;
+        let first_leader = cluster.lasting_leader(quorum, 3).await;
+        Replicas { cluster, quorum, first_leader }
+    }
+
+    /// Each record is in a batch of its own.
+    async fn filled() -> Replicas {
+        let replicas = Replicas::new().await;
+        let session = client(&replicas.cluster[replicas.first_leader]);
+        for (_, value) in records() {
+            unary(&session, one(TOPIC, &value)).await.expect("it is appended");
+        }
+        replicas.wait_for_end(RECORDS_COUNT).await;
+        replicas
+    }
+
+    async fn wait_for_end(&self, end: u64) {
+        for broker in self.cluster.brokers.values() {
+            let view = || client(broker).view(self.quorum).filter(|view| view.high_watermark.0 == end);
+            eventually("each replica has all records", view).await;
+        }
+    }
+
+    /// Flips a bit in one replica, `bytes_before` this value.
+    fn corrupt(&self, broker: u32, value: &str, bytes_before: usize) {
+        let path = &segments(&self.cluster.data_dir(broker), self.quorum)[0];
+        let bytes = std::fs::read(path).expect("readable");
+        let at = bytes.windows(value.len()).position(|window| window == value.as_bytes());
+        let at = at.expect("the value is stored") - bytes_before;
+        let file = std::fs::OpenOptions::new().write(true).open(path).expect("writable");
+        file.write_all_at(&[bytes[at] ^ 1], at as u64).expect("writable");
+    }
+
+    /// Corrupts the records 0, 5 and 10, each in another replica.
+    fn corrupt_all(&self, bytes_before: usize) {
+        for (broker, offset) in [(1, 0), (2, 5), (3, 10)] {
+            self.corrupt(broker, &value(offset), bytes_before);
+        }
+    }
+
+    /// Appends a transaction of one record, and leaves it open if there is no outcome.
+    async fn transact(&self, value: &str, is_commit: Option<bool>) {
+        let broker = &self.cluster[self.first_leader];
+        let (session, partitions) = (client(broker), [resolved(broker, TOPIC, 0)]);
+        let producer = session.init_transactions(value, 600_000, None).await.expect("it has a coordinator");
+        let enlisted =
+            session.enlist_for_batches(value, producer, &partitions, false).await.expect("it opens");
+        let mut batch = crate::running::batch([value]);
+        batch.set_producer(Some(ProducerIdentity {
+            id: producer.id,
+            epoch: producer.epoch as i16,
+            base_sequence: 0,
+        }));
+        let produce = request(partition(TOPIC, 0), batch.into_part(TransactionPart::Records));
+        let queued = session.produce_in(&enlisted, produce).await.expect("it is accepted");
+        queued.outcome().await.expect("it is appended");
+        if let Some(is_commit) = is_commit {
+            session.end_transaction(value, producer, is_commit, false).await.expect("it ends");
+        }
+    }
+}
+
+fn value(offset: u64) -> String {
+    format!("record {offset:02}")
+}
+
+fn records() -> Vec<(u64, String)> {
+    Vec::from_iter((0..RECORDS_COUNT).map(|offset| (offset, value(offset))))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_fails_only_at_a_record_that_is_corrupt_in_all_replicas() {
+    let replicas = Replicas::filled().await;
+    replicas.corrupt_all(0);
+    for broker in replicas.cluster.brokers.values() {
+        assert_eq!(read_all(broker, TOPIC, 0, 0).await, records());
+    }
+
+    (1..=3).for_each(|broker| replicas.corrupt(broker, &value(7), 0));
+    for broker in replicas.cluster.brokers.values() {
+        let refused = client(broker).fetch(&resolved(broker, TOPIC, 0), 7, 1).await.unwrap_err();
+        assert_eq!(refused.reason(), ErrorReason::CorruptLog, "{refused}");
+        assert_eq!(read_all(broker, TOPIC, 0, 8).await, records()[8..]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_leader_serves_its_readers_and_is_not_in_sync() {
+    let replicas = Replicas::filled().await;
+    let (cluster, damaged) = (&replicas.cluster, replicas.first_leader);
+    replicas.corrupt(damaged, &value(3), 0);
+    assert_eq!(read_all(&cluster[damaged], TOPIC, 0, 0).await, records());
+
+    let under_replicated = || {
+        let counts = cluster.brokers.values().map(|broker| metric(broker, "mq_partitions_under_replicated"));
+        (counts.sum::<f64>() > 0.0).then_some(())
+    };
+    eventually("a metric counts the partition", under_replicated).await;
+    let session = client(&cluster[damaged]);
+    let topic = session.topic(TOPIC).unwrap();
+    let surveying = async {
+        loop {
+            let survey = session.survey(vec![replicas.quorum]).await;
+            let state = survey.partition(&topic.partitions[0]);
+            if state.replicas.iter().all(|it| it.keeps_up) && state.replicas.iter().any(|it| it.is_damaged) {
+                let out_of_sync = state.replicas.iter().filter(|it| !it.is_in_sync);
+                return (Vec::from_iter(out_of_sync.map(|it| it.id.broker().0)), state.is_under_replicated);
+            }
+        }
+    };
+    assert_eq!(tokio::time::timeout(LONG, surveying).await.unwrap(), (vec![damaged], true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offsets_and_times_are_found_although_each_replica_has_a_corrupt_header() {
+    let replicas = Replicas::filled().await;
+    let (session, orders) = (client(&replicas.cluster[1]), resolved(&replicas.cluster[1], TOPIC, 0));
+    let find = async |spec| {
+        let found = session.find_offset(&orders, spec).await.expect("it is found");
+        (found.offset, found.term, found.appended_at_ms.expect("there is a record"))
+    };
+    let mut specs = vec![OffsetSpec::Earliest];
+    for offset in [0, 5, 10] {
+        specs.extend([
+            OffsetSpec::Offset(offset),
+            OffsetSpec::TimeMs(find(OffsetSpec::Offset(offset)).await.2),
+        ]);
+    }
+    let mut expected = Vec::new();
+    for spec in specs {
+        expected.push((spec, find(spec).await));
+    }
+
+    replicas.corrupt_all(IN_FRAME_HEADER);
+    for (spec, found) in expected {
+        assert_eq!(find(spec).await, found, "{spec:?}");
+        assert_eq!(session.delete_records(&orders, spec, true).await, Ok(found.0), "{spec:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_delivers_all_records_although_each_replica_has_a_corrupt_one() {
+    let replicas = Replicas::filled().await;
+    replicas.corrupt_all(0);
+    let session = client(&replicas.cluster[1]);
+    let configs = [("start".to_owned(), "earliest".to_owned())].into();
+    let queue = session.configure_queue(TOPIC, "workers", configs, Vec::new()).await;
+    let partitions = [queue.and_then(|queue| queue.partition(0)).expect("the queue is created")];
+    let mut delivered = BTreeSet::new();
+    let pulling = async {
+        while delivered.len() < RECORDS_COUNT as usize {
+            let credit = Credit { records: RECORDS_COUNT, bytes: u64::MAX };
+            // A pull may fail while a damaged leader gives way.
+            for locked in session.pull(&partitions, credit, LONG, 0).await.unwrap_or_default() {
+                for (_, record) in session.read_locked(&locked).await {
+                    let value = String::from_utf8_lossy(&record.value.unwrap_or_default()).into_owned();
+                    delivered.insert((record.offset.0, value));
+                }
+            }
+        }
+    };
+    tokio::time::timeout(LONG, pulling).await.expect("all records are delivered");
+    assert_eq!(Vec::from_iter(delivered), records());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_replica_gives_a_committed_reader_no_aborted_or_open_transaction() {
+    let replicas = Replicas::new().await;
+    for (value, is_commit, end) in
+        [("aborted", Some(false), 2), ("committed", Some(true), 4), ("pending", None, 5)]
+    {
+        replicas.transact(value, is_commit).await;
+        replicas.wait_for_end(end).await;
+    }
+    // Whichever replica leads, one of the two ended transactions must come from another.
+    let last = replicas.first_leader % 3 + 1;
+    for broker in 1..=3 {
+        replicas.corrupt(broker, if broker == last { "committed" } else { "aborted" }, 0);
+    }
+    for id in [replicas.first_leader, last] {
+        let broker = &replicas.cluster[id];
+        let (session, orders) = (client(broker).reading(Isolation::Committed), resolved(broker, TOPIC, 0));
+        let (mut next, mut offsets) = (0, Vec::new());
+        while next < 4 {
+            let fetched = session.fetch(&orders, next, 1 << 20).await.expect("it is readable");
+            let data = fetched.batches.iter().filter(|batch| !batch.attributes().is_control());
+            offsets.extend(data.map(|batch| batch.base_offset().0));
+            next = fetched.next_offset.as_i64();
+        }
+        assert_eq!((offsets, next), (vec![2], 4), "at broker {id}");
+    }
+}
