@@ -3,6 +3,8 @@
 //! The data directory is a small ext4, XFS or btrfs of its own. That needs root, loop devices and the file system's
 //! tools; where they are missing, the test says so.
 
+use mq_proto::v1::CheckHealthRequest;
+use mq_proto::v1::cluster_service_client::ClusterServiceClient;
 use mq_tests::file_system::{FileSystem, Filler};
 use mq_tests::process::{Mqd, pause, scratch};
 use mq_tests::recorded::{RecordedTopic, reason};
@@ -229,4 +231,38 @@ async fn filled_by_the_broker(disk: &FileSystem) {
     let mqd = Mqd::start(disk.path());
     let acknowledged = kept.check(&mqd.channel().await).await;
     assert!(acknowledged >= 3, "{acknowledged} records were acknowledged");
+}
+
+/// Waits until health has exactly these findings about the disk.
+async fn wait_for_disk_findings(channel: &Channel, wanted: &[&str]) {
+    let begun = Instant::now();
+    loop {
+        let health = ClusterServiceClient::new(channel.clone()).check_health(CheckHealthRequest {}).await;
+        let findings = health.expect("the broker answers").into_inner().findings;
+        let codes = findings.iter().map(|finding| finding.code.as_str());
+        if codes.filter(|code| code.starts_with("DISK_")).eq(wanted.iter().copied()) {
+            return;
+        }
+        assert!(begun.elapsed() < LIMIT, "not {wanted:?}: {findings:?}");
+        pause();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_warns_of_a_nearly_full_disk_while_records_are_still_accepted() {
+    run_on(Kind::Ext4, async |disk: &FileSystem| {
+        let mqd = Mqd::start(disk.path());
+        let channel = mqd.channel().await;
+        let mut kept = RecordedTopic::create(&channel, "kept").await;
+        kept.send(&channel, SMALL_BYTES).await.expect("there is room");
+        wait_for_ballast(&mqd, None);
+        wait_for_disk_findings(&channel, &[]).await;
+
+        let filler = disk.fill_but("somebody-elses-file", 3 * part_bytes(disk));
+        wait_for_disk_findings(&channel, &["DISK_NEARLY_FULL"]).await;
+        kept.send(&channel, SMALL_BYTES).await.expect("more than the reserve is free");
+        filler.remove();
+        wait_for_disk_findings(&channel, &[]).await;
+    })
+    .await;
 }

@@ -108,6 +108,7 @@ pub(crate) fn own_findings(inner: &Inner) -> Vec<Finding> {
     let shards = u16::try_from(inner.inboxes.len()).expect("options allow no more shards");
     let is_full = (0..shards).any(|shard| inner.metrics.is_disk_full(ShardId(shard)));
     let full = is_full.then(|| disk_full_finding(broker, inner.metrics.disk_ballast_bytes()));
+    let full = full.or_else(|| crate::space::nearly_full_finding(broker, &inner.metrics));
     let jump = Some(inner.clock.note()).filter(|note| !note.is_believed()).map(|note| {
         let message =
             clock_jump_message(note.ahead_ms(), inner.clock.pause_ms().saturating_sub(note.steady_ms));

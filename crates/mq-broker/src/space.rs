@@ -1,12 +1,18 @@
 //! The free space of the data directory's file system. All shards share it.
 //!
-//! [`mq_writer`] decides what to do when the disk is full. This module only locks and logs.
+//! [`mq_writer`] decides what to do when the disk is full. This module only locks, logs and warns.
 
+use crate::health::{Finding, Severity, broker_subject};
+use crate::metrics::Metrics;
 use crate::options::Limits;
 use mq_log::OsDisk;
+use mq_types::{BrokerId, FindingCode};
 use mq_writer::DiskReserve;
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Health warns when less than this many times the reserve is free.
+const NEARLY_FULL_RESERVES: i64 = 4;
 
 /// The reserve and the ballast of the data directory.
 pub(crate) struct Space(Mutex<DiskReserve<OsDisk>>);
@@ -79,6 +85,20 @@ impl Space {
     fn reserve(&self) -> MutexGuard<'_, DiskReserve<OsDisk>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The warning for a disk that will soon reach its reserve.
+pub(crate) fn nearly_full_finding(broker: BrokerId, metrics: &Metrics) -> Option<Finding> {
+    let (available_bytes, reserve_bytes) = (metrics.disk_available_bytes(), metrics.disk_reserve_bytes());
+    (available_bytes < reserve_bytes.saturating_mul(NEARLY_FULL_RESERVES)).then(|| {
+        let message = format!(
+            "the disk has {} MiB free, and records will be refused below {} MiB; free space, lower retention or \
+             enlarge the disk",
+            available_bytes >> 20,
+            reserve_bytes >> 20
+        );
+        Finding::new(Severity::Warning, FindingCode::DiskNearlyFull, broker_subject(broker), message)
+    })
 }
 
 #[cfg(test)]
