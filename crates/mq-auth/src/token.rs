@@ -257,6 +257,11 @@ impl Authority {
         }
     }
 
+    /// Whether there is a key that tokens can be verified with.
+    pub fn has_token_keys(&self) -> bool {
+        self.tokens.as_ref().is_some_and(|tokens| !tokens.keys.load().is_empty())
+    }
+
     /// Why the provider's keys could not be read the last time.
     pub fn token_keys_problem(&self) -> Option<String> {
         lock(&self.tokens.as_ref()?.problem).clone()
@@ -280,9 +285,9 @@ mod tests {
         authority.load_token_keys().await.unwrap();
         drop(file);
         authority.load_token_keys().await.unwrap_err();
-        assert_eq!(tokens.keys.load().len(), 1);
+        assert!(authority.has_token_keys());
         *lock(&tokens.kept_until) = Instant::now();
         authority.load_token_keys().await.unwrap_err();
-        assert_eq!(tokens.keys.load().len(), 0);
+        assert!(!authority.has_token_keys());
     }
 }

@@ -107,10 +107,11 @@ impl Security {
         let reload =
             reload_error.map(|error| warning(FindingCode::CertificatesNotReloaded, not_reloaded(&error)));
         let keys = self.authority.token_keys_problem().map(|problem| {
-            warning(
-                FindingCode::TokenKeysUnreadable,
-                format!("the keys from before are accepted for a day at most: {problem}"),
-            )
+            let (severity, effect) = match self.authority.has_token_keys() {
+                true => (Severity::Warning, "the keys from before are accepted for a day at most"),
+                false => (Severity::Error, "nobody can log in with a token"),
+            };
+            finding(severity, FindingCode::TokenKeysUnreadable, format!("{effect}: {problem}"))
         });
         let has_plaintext = self.tls.as_ref().is_none_or(|tls| tls.allows_plaintext());
         let plaintext = (has_plaintext && self.authority.mode() == Mode::Enforce).then(|| {
