@@ -23,6 +23,8 @@ enum Obstacle {
     NotCreated,
     Diverged,
     DiskFull,
+    /// The replica votes and stores records, but is no full copy.
+    Damaged,
 }
 
 impl Survey {
@@ -100,7 +102,7 @@ impl Survey {
         let state = self.partition(partition);
         let finding = |replica: &ReplicaState<'_>| {
             let (broker, leader) = (replica.id.broker(), state.leader?);
-            let lag = replica.lag_entries.filter(|lag| *lag > 0 && !replica.is_in_sync)?;
+            let lag = replica.lag_entries.filter(|lag| *lag > 0 && !replica.keeps_up)?;
             let message =
                 format!("broker {broker} has not confirmed {lag} of the log entries of broker {leader}");
             let finding = Finding::new(
@@ -190,8 +192,10 @@ impl Survey {
     /// Whether a majority of the voters can store what the leader sends. A leader takes seconds to notice that it has none.
     fn has_working_majority(&self, assignment: &Assignment, state: &QuorumState<'_>) -> bool {
         let voters = || state.replicas.iter().filter(|replica| replica.is_voter);
-        let works =
-            |voter: &&ReplicaState<'_>| voter.is_in_sync || self.obstacle(assignment, state, voter).is_none();
+        let works = |voter: &&ReplicaState<'_>| {
+            voter.keeps_up
+                || matches!(self.obstacle(assignment, state, voter), None | Some(Obstacle::Damaged))
+        };
         // The leader's broker may reach voters that this one does not, and only its view would show that.
         let is_unknown = state.leader.is_some_and(|leader| !self.reports.contains_key(&leader));
         is_unknown || voters().filter(works).count() * 2 > voters().count()
@@ -216,6 +220,7 @@ impl Survey {
             Some(Obstacle::Silent) => format!("broker {broker} does not answer"),
             Some(Obstacle::NotCreated) => format!("broker {broker} is still creating its replica"),
             Some(Obstacle::DiskFull) => format!("broker {broker} has a full disk"),
+            Some(Obstacle::Damaged) => format!("broker {broker} has a damaged replica"),
             None => format!("broker {broker} has yet to catch up"),
         });
         texts.reduce(|all, next| format!("{all} and {next}"))
@@ -244,8 +249,10 @@ impl Survey {
             Some(Obstacle::NotCreated)
         } else if has_diverged(state, replica) {
             Some(Obstacle::Diverged)
+        } else if broker.disk_full {
+            Some(Obstacle::DiskFull)
         } else {
-            broker.disk_full.then_some(Obstacle::DiskFull)
+            replica.is_damaged.then_some(Obstacle::Damaged)
         }
     }
 }
@@ -275,7 +282,7 @@ fn unreadable_finding(subject: &str, state: &QuorumState<'_>) -> Option<Finding>
     let is_unreadable = state.leader_view?.health == ReplicaHealth::Damaged
         && views.all(|view| view.health != ReplicaHealth::Sound)
         && state.replicas.iter().any(|replica| replica.view.is_none());
-    let message = "reads of corrupt records fail, since no sound replica answers; start what is down";
+    let message = "reads of corrupt records can fail, since no sound replica answers; start what is down";
     is_unreadable.then(|| Finding::new(Severity::Error, FindingCode::DamagedReplica, subject, message))
 }
 

@@ -68,7 +68,7 @@ fn damaged_finding(
             )
         }
         (false, _) => format!(
-            "No other copy is sound. Only reads of corrupt records fail, and readers can seek past them. When the broker \
+            "No other copy is sound. Reads of the corrupt records can fail, and readers can seek past them. When the broker \
              is stopped, `mqctl log verify {}` shows everything that is bad",
             data_dir.display()
         ),
