@@ -47,10 +47,11 @@ impl Survey {
         let subject = partition_subject(topic, partition);
         let effect =
             if partition.quorum.is_coordinator() { WITHOUT_COORDINATOR } else { "nothing can be written" };
-        if state.leader.is_none() {
+        // A lost replica that is the only one still serves reads, and so counts as the leader in its view.
+        let repair = why_repair_is_enough(&state);
+        if state.leader.is_none() || repair.is_some() {
             let (severity, message) = self.exclusive_queue_end(topic).unwrap_or_else(|| {
-                let why =
-                    why_repair_is_enough(&state).unwrap_or_else(|| self.why_leaderless(assignment, &state));
+                let why = repair.unwrap_or_else(|| self.why_leaderless(assignment, &state));
                 (Severity::Error, format!("{effect}: {why}"))
             });
             let finding = Finding::new(severity, FindingCode::LeaderlessPartition, subject, message);
