@@ -48,10 +48,10 @@ impl Inner {
             }
             match self.end_orphans_among(&caller, due).await {
                 Ok(checked) => {
-                    due_in.extend(checked.into_iter().map(|it| (it, round + RECHECK_ROUNDS_COUNT)))
+                    due_in.extend(checked.into_iter().map(|it| (it, round + RECHECK_ROUNDS_COUNT)));
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "could not ask the coordinators for their transactions")
+                    tracing::debug!(%error, "could not ask the coordinators for their transactions");
                 }
             }
         }
