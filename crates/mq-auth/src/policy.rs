@@ -33,7 +33,7 @@ pub(crate) struct CompiledUser {
 /// The rules of one subject.
 #[derive(Default)]
 struct RuleSet {
-    /// Those that name no virtual host, by the type of their resource.
+    /// The rules that name no virtual host, by the type of their resource.
     by_type: [RulesByName; 4],
     by_host: HashMap<String, RulesByName>,
 }

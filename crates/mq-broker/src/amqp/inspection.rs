@@ -28,11 +28,11 @@ pub struct Exchanges {
 /// What decides the route of a message.
 #[derive(Clone, Debug, Default)]
 pub struct TracedMessage {
-    /// Its routing key.
+    /// The routing key.
     pub routing_key: String,
     /// The further routing keys that its headers `CC` and `BCC` would have.
     pub cc: Vec<String>,
-    /// Its other headers.
+    /// The other headers.
     pub headers: Vec<(String, Value)>,
 }
 

@@ -37,7 +37,7 @@ pub struct PeerStatus {
     pub since_ms: i64,
     /// Why it is not connected; `None` also before the first attempt has ended.
     pub problem: Option<String>,
-    /// Its data directory when it was last connected.
+    /// The peer's data directory when it was last connected.
     pub directory: Option<DirectoryId>,
     /// Whether that directory had a replica of quorum 0 then. A new one has none.
     pub has_controller_replica: bool,

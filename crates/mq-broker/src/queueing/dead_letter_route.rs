@@ -34,7 +34,7 @@ pub enum DeadLetterTarget {
     Topic(String),
     /// To an exchange of the queue's virtual host.
     Exchange {
-        /// Its name; empty: the default exchange.
+        /// The exchange's name; empty: the default exchange.
         name: String,
         /// Replaces the routing keys of each dead letter.
         routing_key: Option<String>,

@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt;
 
 const TOPIC: &str = "orders";
 const RECORDS_COUNT: u64 = 15;
-/// This many bytes before the value of a batch's first record lies the header of its frame.
+/// How many bytes the header of a frame lies before the value of its batch's first record.
 const IN_FRAME_HEADER: usize = 100;
 
 /// Three brokers, each with a replica of one partition.

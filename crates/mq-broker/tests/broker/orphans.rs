@@ -12,7 +12,7 @@ use mq_types::{Offset, QuorumId};
 use std::fs;
 use std::time::Duration;
 
-/// These names belong to the coordinators of the quorums 4 and 7.
+/// Names that belong to the coordinators of the quorums 4 and 7.
 const KEPT: &str = "abc";
 const LOST: &str = "foobar";
 

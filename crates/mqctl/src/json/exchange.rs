@@ -13,7 +13,7 @@ pub struct Exchange {
     pub virtual_host: String,
     /// Empty for the default exchange.
     pub name: String,
-    /// Its type, such as "topic".
+    /// The type, such as "topic".
     pub kind: String,
     pub durable: bool,
     pub auto_delete: bool,

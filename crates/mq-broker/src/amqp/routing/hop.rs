@@ -13,7 +13,7 @@ pub enum Hop<'a> {
     Alternate {
         /// The exchange without a match.
         source: String,
-        /// Its alternate exchange.
+        /// The alternate exchange of `source`.
         destination: String,
     },
 }
