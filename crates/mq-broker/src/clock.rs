@@ -8,6 +8,7 @@
 //! 16 expected i64, ms since the Unix epoch   24 shown i64, ms since the Unix epoch     32 steady u64, ms
 //! ```
 
+use crate::flipped_byte;
 use mq_engine::ClockNote;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -45,7 +46,11 @@ impl Clock {
         let path = data_dir.join(NAME);
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path)?;
         let mut bytes = [0; BYTES];
-        let found = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| decode(&bytes));
+        let is_read = file.read_exact_at(&mut bytes, 0).is_ok();
+        let sound = is_read.then(|| decode(&bytes)).flatten();
+        let is_damaged = is_read && sound.is_none();
+        let corrected = is_damaged.then(|| flipped_byte::correct(&path, &bytes, decode)).flatten();
+        let found = sound.or(corrected);
         if found.is_none() && !is_new {
             tracing::warn!(file = %path.display(), "the note of when this broker last ran is missing or damaged");
         }
@@ -53,6 +58,8 @@ impl Clock {
         let clock = Clock { file, note: Mutex::new(found.unwrap_or(unknown)), pause_ms };
         if is_new {
             clock.write(&clock.note())?;
+        } else if let Some(note) = corrected {
+            clock.store(note);
         }
         Ok(clock)
     }
@@ -98,7 +105,8 @@ pub(crate) fn encode(note: &ClockNote) -> [u8; BYTES] {
 }
 
 /// Reads what [`encode`] has written; `None` for anything else.
-fn decode(bytes: &[u8; BYTES]) -> Option<ClockNote> {
+fn decode(bytes: &[u8]) -> Option<ClockNote> {
+    let bytes: &[u8; BYTES] = bytes.try_into().ok()?;
     let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
     let note =
         ClockNote { expected_ms: number(16) as i64, shown_ms: number(24) as i64, steady_ms: number(32) };

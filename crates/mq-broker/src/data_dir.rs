@@ -15,15 +15,19 @@
 
 mod foreign_files;
 mod logs;
+mod small_files;
 
 pub use foreign_files::ConfiguredFiles;
 
 use crate::clock::{self, Clock};
+use bytes::Bytes;
 use mq_peer::Roster;
 use mq_types::{BrokerId, DirectoryId, Level, Levels};
+use small_files::{decode_or_correct, replace_file};
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 const LOCK: &str = "lock";
 const META: &str = "broker.meta";
@@ -215,6 +219,8 @@ impl Meta {
 pub(crate) struct DataDir {
     path: PathBuf,
     meta: Meta,
+    /// Held while `broker.meta` is read or written, so that a correction never replaces a newer file.
+    meta_file: Mutex<()>,
     /// The system releases the lock when the file is closed, however this process ends.
     _lock: File,
 }
@@ -233,7 +239,7 @@ impl DataDir {
         foreign_files::refuse(path, configured)?;
         let lock = lock(path)?;
         let meta = match fs::read(path.join(META)) {
-            Ok(bytes) => decode(&path.join(META), &bytes)?,
+            Ok(bytes) => decode_or_correct(path, META, &bytes, decode, encode)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 refuse_data_without_meta(path)?;
                 replace_file(path, META, &encode(fresh))?;
@@ -248,14 +254,21 @@ impl DataDir {
             let (recorded, asked) = (meta.broker_id, fresh.broker_id);
             return Err(DataDirError::OtherBroker { path: path.to_owned(), recorded, asked });
         }
-        Ok(DataDir { path: path.to_owned(), meta, _lock: lock })
+        Ok(DataDir { path: path.to_owned(), meta, meta_file: Mutex::default(), _lock: lock })
     }
 
     /// Locks the directory of whichever broker has used it.
     pub(crate) fn open_existing(path: &Path) -> Result<DataDir, DataDirError> {
         let file = path.join(META);
-        let meta = decode(&file, &fs::read(&file).map_err(failed("read", &file))?)?;
-        Ok(DataDir { path: path.to_owned(), meta, _lock: lock(path)? })
+        // Checked first, so that no `lock` is created in a directory that is not a broker's.
+        fs::metadata(&file).map_err(failed("read", &file))?;
+        let lock = lock(path)?;
+        Ok(DataDir {
+            path: path.to_owned(),
+            meta: read_meta(path)?,
+            meta_file: Mutex::default(),
+            _lock: lock,
+        })
     }
 
     /// Creates or replaces a small file, durably.
@@ -285,8 +298,15 @@ impl DataDir {
         Clock::open(&self.path, !self.meta.cluster_created, pause_ms).map_err(failed)
     }
 
+    /// Reads `broker.meta` again, and corrects a flipped byte in the file.
+    pub(crate) fn read_meta(&self) -> Result<Meta, DataDirError> {
+        let _held = self.meta_file.lock().unwrap_or_else(PoisonError::into_inner);
+        read_meta(&self.path)
+    }
+
     /// Replaces `broker.meta`, durably.
     pub(crate) fn write_meta(&self, meta: &Meta) -> Result<(), DataDirError> {
+        let _held = self.meta_file.lock().unwrap_or_else(PoisonError::into_inner);
         replace_file(&self.path, META, &encode(meta))
     }
 
@@ -294,7 +314,7 @@ impl DataDir {
     pub(crate) fn read_roster(&self) -> Result<Roster, DataDirError> {
         let path = self.path.join(ROSTER);
         let roster = match fs::read(&path) {
-            Ok(bytes) => Roster::decode(&bytes.into()).map_err(|_| DataDirError::RosterDamaged { path })?,
+            Ok(bytes) => decode_or_correct(&self.path, ROSTER, &bytes, decode_roster, Roster::encode)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Roster::default(),
             Err(error) => return Err(failed("read", &path)(error)),
         };
@@ -365,20 +385,19 @@ fn refuse_data_without_meta(path: &Path) -> Result<(), DataDirError> {
     Ok(())
 }
 
-/// Writes a new file, syncs it, renames it and syncs the directory. After a crash, either the old or the new file is
-/// there.
-fn replace_file(path: &Path, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
-    let (new, file) = (path.join(format!("{name}.new")), path.join(name));
-    let mut written = File::create(&new).map_err(failed("create", &new))?;
-    written.write_all(bytes).map_err(failed("write", &new))?;
-    written.sync_all().map_err(failed("sync", &new))?;
-    fs::rename(&new, &file).map_err(failed("rename", &new))?;
-    sync_directory(path)
-}
-
 fn sync_directory(path: &Path) -> Result<(), DataDirError> {
     let directory = File::open(path).map_err(failed("open", path))?;
     directory.sync_all().map_err(failed("sync", path))
+}
+
+fn read_meta(path: &Path) -> Result<Meta, DataDirError> {
+    let file = path.join(META);
+    decode_or_correct(path, META, &fs::read(&file).map_err(failed("read", &file))?, decode, encode)
+}
+
+fn decode_roster(path: &Path, bytes: &[u8]) -> Result<Roster, DataDirError> {
+    Roster::decode(&Bytes::copy_from_slice(bytes))
+        .map_err(|_| DataDirError::RosterDamaged { path: path.to_owned() })
 }
 
 fn encode(meta: &Meta) -> Vec<u8> {

@@ -22,6 +22,7 @@ mod deletion;
 mod diagnosis;
 mod events;
 mod fetch;
+mod flipped_byte;
 mod forward;
 mod group_lag;
 mod health;

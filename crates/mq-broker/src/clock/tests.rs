@@ -4,7 +4,7 @@ use super::*;
 use crate::tests::logged;
 
 #[test]
-fn a_note_survives_a_restart_unless_it_is_damaged() {
+fn a_note_survives_a_restart_and_one_flipped_byte_but_not_two() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let note = ClockNote { expected_ms: 7, shown_ms: -9, steady_ms: 11 };
     let first = Clock::open(directory.path(), true, 0).expect("it is made");
@@ -16,7 +16,11 @@ fn a_note_survives_a_restart_unless_it_is_damaged() {
     assert_eq!(sound.len(), BYTES);
     for at in 0..BYTES {
         let mut bytes = sound.clone();
-        bytes[at] ^= 1;
+        bytes[at] ^= 1 + 6 * at as u8;
+        std::fs::write(directory.path().join(NAME), &bytes).expect("it is writable");
+        assert_eq!(Clock::open(directory.path(), false, 0).expect("it is there").note(), note, "byte {at}");
+        assert_eq!(std::fs::read(directory.path().join(NAME)).expect("it is there"), sound, "byte {at}");
+        bytes[(at + 7) % BYTES] ^= 1;
         std::fs::write(directory.path().join(NAME), bytes).expect("it is writable");
         let damaged = Clock::open(directory.path(), false, 0).expect("it is there").note();
         assert_eq!(damaged, ClockNote::believed(0), "byte {at}");

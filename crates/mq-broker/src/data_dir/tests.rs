@@ -1,7 +1,9 @@
 //! Which directories a broker accepts, refuses and creates.
 
-use super::{DataDir, DataDirError, META, Meta, failed};
-use mq_types::{BrokerId, DirectoryId};
+use super::{DataDir, DataDirError, LOCK, META, Meta, ROSTER, checksum, failed};
+use mq_peer::{Hello, Roster};
+use mq_types::{BrokerId, DirectoryId, Level};
+use std::fmt::Debug;
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
@@ -95,24 +97,63 @@ fn an_empty_file_system_and_an_interrupted_first_start_are_accepted() {
     DataDir::open(directory.path(), &fresh(1, 1)).expect("it is this broker's already");
 }
 
+/// Flips each byte of a small file in turn: `read` must give the same as before, and leave the file whole. With a
+/// second flipped byte, or without its end, the file must be refused and left as it is.
+fn assert_one_byte_is_corrected<T: Debug + PartialEq>(
+    file: &Path,
+    read: impl Fn() -> Result<T, DataDirError>,
+) {
+    let (good, expected) = (fs::read(file).expect("it was written"), read().expect("it is sound"));
+    let assert_refused = |bad: &[u8]| {
+        fs::write(file, bad).expect("it is writable");
+        read().expect_err("the damage is noticed");
+        assert_eq!(fs::read(file).expect("it is there"), bad);
+    };
+    for at in 0..good.len() {
+        let mut bad = good.clone();
+        bad[at] ^= 1 + (at * 37 % 255) as u8;
+        fs::write(file, &bad).expect("it is writable");
+        assert_eq!(read().expect("one byte is corrected"), expected, "byte {at}");
+        assert_eq!(fs::read(file).expect("it is there"), good, "byte {at}");
+        if at.is_multiple_of(8) {
+            bad[(at + 7) % good.len()] ^= 1;
+            assert_refused(&bad);
+            assert_refused(&good[..at]);
+        }
+    }
+    fs::write(file, good).expect("it is writable");
+}
+
 #[test]
-fn every_flipped_bit_and_every_truncation_of_broker_meta_is_detected() {
+fn a_flipped_byte_of_broker_meta_is_corrected_by_a_start_by_recover_and_while_the_broker_runs() {
+    let directory = directory();
+    let (path, file) = (directory.path(), directory.path().join(META));
+    let running = DataDir::open(path, &fresh(1, 1)).expect("an empty directory is taken");
+    assert_one_byte_is_corrected(&file, || running.read_meta());
+    drop(running);
+    assert_one_byte_is_corrected(&file, || Ok(DataDir::open(path, &fresh(1, 2))?.meta));
+    assert_one_byte_is_corrected(&file, || Ok(DataDir::open_existing(path)?.meta));
+}
+
+#[test]
+fn a_flipped_byte_of_the_roster_is_corrected_and_changes_no_age() {
+    let directory = directory();
+    let data_dir = DataDir::open(directory.path(), &fresh(1, 1)).expect("an empty directory is taken");
+    let mut roster = Roster::default();
+    roster.age = 300;
+    roster.cluster_level = Some(Level::THIRD);
+    roster.note(&Hello { broker: BrokerId(2), endpoint: "two:9651".to_owned(), ..Hello::default() }, 7);
+    data_dir.write_roster(&roster).expect("it is writable");
+    assert_one_byte_is_corrected(&directory.path().join(ROSTER), || data_dir.read_roster());
+    assert_eq!(data_dir.read_roster().expect("it is sound"), roster);
+}
+
+#[test]
+fn what_the_lock_file_holds_does_not_matter() {
     let directory = directory();
     drop(DataDir::open(directory.path(), &fresh(1, 1)).expect("an empty directory is taken"));
-    let file = directory.path().join(META);
-    let good = fs::read(&file).expect("it was written");
-    let refused = |bytes: &[u8], path: &Path| {
-        fs::write(&file, bytes).expect("it is writable");
-        DataDir::open(path, &fresh(1, 1)).is_err()
-    };
-    for bit in 0..good.len() * 8 {
-        let mut bad = good.clone();
-        bad[bit / 8] ^= 1 << (bit % 8);
-        assert!(refused(&bad, directory.path()), "bit {bit} flipped unnoticed");
-    }
-    for length in 0..good.len() {
-        assert!(refused(&good[..length], directory.path()), "cut to {length} bytes unnoticed");
-    }
+    fs::write(directory.path().join(LOCK), "#").expect("it is writable");
+    DataDir::open(directory.path(), &fresh(1, 1)).expect("the file is never read");
 }
 
 #[test]
@@ -122,6 +163,8 @@ fn a_newer_format_is_refused_with_the_advice_to_start_a_newer_mq() {
     let file = directory.path().join(META);
     let mut bytes = fs::read(&file).expect("it was written");
     bytes[8] = 2;
+    let checksum = checksum(&bytes);
+    bytes[12..16].copy_from_slice(&checksum.to_le_bytes());
     fs::write(&file, bytes).expect("it is writable");
     let refused = message(DataDir::open(directory.path(), &fresh(1, 1)));
     assert!(refused.contains("format version 2") && refused.contains("newer mq"), "{refused}");

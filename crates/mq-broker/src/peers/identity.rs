@@ -60,6 +60,8 @@ impl Identity {
             let Some(data_dir) = self.data_dir.upgrade() else { return Ok(()) };
             let written = tokio::task::spawn_blocking(move || {
                 let written = data_dir.write_roster(&roster);
+                // Corrects a flipped byte before a second one can join it. Heavier damage is for the next start to refuse.
+                let _ = data_dir.read_meta();
                 drop(data_dir); // before `stored` is unlocked, which tells a stop that the directory is free
                 written.map(|()| *stored = roster)
             });
