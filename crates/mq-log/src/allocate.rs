@@ -157,8 +157,9 @@ impl<D: Disk> ShardStore<D> {
             snapshot = write.snapshot.as_ref();
             self.allocate_segment_writes(write, roll_full_segments, &dir, created, &mut allocated)?;
         }
-        let stored = self.replicas.get(&write.quorum).and_then(|replica| replica.state.snapshot_index);
-        if let Some(snapshot) = snapshot.filter(|snapshot| Some(snapshot.index) != stored) {
+        if let Some(snapshot) = snapshot
+            && self.make_way_for_snapshot(write, &dir, snapshot.index)?
+        {
             let path = dir.join(ReplicaFile::Snapshot { index: snapshot.index }.name());
             let file = self.disk.create(&path).map_err(full_or_failed(0, &path))?;
             created.files.push(path.clone());
@@ -167,6 +168,29 @@ impl<D: Disk> ShardStore<D> {
             allocated.snapshot = Some(file);
         }
         Ok(allocated)
+    }
+
+    /// Returns whether a snapshot with this index has to be written. The stored one with the same index stays, unless it
+    /// is corrupt: then it is of no use, and is removed before its replacement is durable.
+    fn make_way_for_snapshot(
+        &self,
+        write: &ReplicaWrite,
+        dir: &Path,
+        index: Index,
+    ) -> Result<bool, PersistError> {
+        if self.replicas.get(&write.quorum).and_then(|replica| replica.state.snapshot_index) != Some(index) {
+            return Ok(true);
+        }
+        let path = dir.join(ReplicaFile::Snapshot { index }.name());
+        if snapshot::verify(&self.disk, &path, write.quorum, write.replica, index)
+            .map_err(failed("read", &path))?
+        {
+            return Ok(false);
+        }
+        match self.disk.unlink(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove", &path)(error)),
+            _ => Ok(true),
+        }
     }
 
     fn allocate_segment_writes(

@@ -14,6 +14,7 @@ mod no_asserts;
 
 mod active_segment;
 mod allocate;
+mod bad_blocks;
 mod cached_tail;
 pub mod compaction;
 pub mod deletion;

@@ -4,7 +4,7 @@
 //! files are synced, and when old ones are deleted.
 
 use crate::active_segment::ActiveSegment;
-use crate::frame::ChecksumSeed;
+use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
 use crate::paths;
 use crate::segment::{self, Segment, SegmentEnd, Target};
 use crate::segment_header::SegmentHeader;
@@ -32,6 +32,18 @@ pub(crate) struct DurableLog<F: DiskFile> {
     pub(crate) is_deleted: bool,
     /// See [`Log::swaps_count`].
     pub(crate) swaps_count: u64,
+    /// The terms of the sealed segments. Healing needs them to replace a corrupt segment header.
+    pub(crate) term_history: TermHistory,
+    /// The index of the snapshot that the state record names.
+    pub(crate) snapshot_index: Option<Index>,
+}
+
+impl<F: DiskFile> DurableLog<F> {
+    /// A log of these segments, without a snapshot.
+    pub(crate) fn new(start: TrimPoint, segments: Vec<Arc<Segment<F>>>) -> DurableLog<F> {
+        let term_history = TermHistory::default();
+        DurableLog { start, segments, is_deleted: false, swaps_count: 0, term_history, snapshot_index: None }
+    }
 }
 
 /// The log of one replica.
@@ -50,7 +62,7 @@ pub(crate) struct Log<D: Disk> {
     /// The last index that is known to be durable.
     pub(crate) synced: Index,
     pub(crate) next_number: u64,
-    /// How often compaction has replaced segments since the log was opened.
+    /// How often compaction or healing has replaced segments since the log was opened.
     pub(crate) swaps_count: u64,
     pub(crate) segment_size_bytes_max: u64,
     pub(crate) index_interval_bytes: u64,
@@ -82,7 +94,7 @@ impl<D: Disk> Log<D> {
     ) -> io::Result<Log<D>> {
         let active = ActiveSegment::create(files.0, files.1, header, allocated)?;
         let log = Log::with_active(disk, header, active, options);
-        log.update_readers(true, false);
+        log.update_readers(true, false, None);
         Ok(log)
     }
 
@@ -115,12 +127,7 @@ impl<D: Disk> Log<D> {
             swaps_count: 0,
             segment_size_bytes_max: options.segment_size_bytes_max,
             index_interval_bytes: options.index_interval_bytes,
-            durable_log: Arc::new(RwLock::new(DurableLog {
-                start,
-                segments: Vec::new(),
-                is_deleted: false,
-                swaps_count: 0,
-            })),
+            durable_log: Arc::new(RwLock::new(DurableLog::new(start, Vec::new()))),
         }
     }
 
@@ -353,7 +360,7 @@ impl<D: Disk> Log<D> {
         dropped
     }
 
-    /// Puts a compacted segment in the place of those that it was made of, and returns them. Changes nothing if one of
+    /// Puts a rewritten segment in the place of those that it was made of, and returns them. Changes nothing if one of
     /// them has left the log.
     pub(crate) fn swap(&mut self, swap: &SegmentSwap) -> Vec<Arc<Segment<D::File>>> {
         let is_replaced =
@@ -367,9 +374,13 @@ impl<D: Disk> Log<D> {
             first_appended_at_ms: old.iter().find_map(|segment| segment.end.first_appended_at_ms),
             ..old[old.len() - 1].end
         };
-        assert!(end.last_index <= self.commit, "entry {} is compacted and not committed", end.last_index);
+        assert!(end.last_index <= self.commit, "entry {} is rewritten and not committed", end.last_index);
         let (number, seed) = (old[0].number.rewritten(), ChecksumSeed::of_salt(&swap.salt));
-        self.sealed.insert(at, Arc::new(Segment { number, salt: swap.salt, seed, ..old[0].sealed(end) }));
+        let frames_at = swap.header_bytes;
+        let len = u32::try_from(frames_at - HEADER_BYTES as u64).expect("a header is one frame");
+        let before_first = FrameHeader { len, ..old[0].before_first };
+        let new = Segment { number, before_first, frames_at, salt: swap.salt, seed, ..old[0].sealed(end) };
+        self.sealed.insert(at, Arc::new(new));
         self.swaps_count += 1;
         old
     }
@@ -403,15 +414,17 @@ impl<D: Disk> Log<D> {
     }
 
     /// Lets readers read what is durable now. `is_changed`: more than the end of the active segment may have changed.
-    pub(crate) fn update_readers(&self, is_changed: bool, is_deleted: bool) {
+    pub(crate) fn update_readers(&self, is_changed: bool, is_deleted: bool, snapshot_index: Option<Index>) {
         let active = Arc::new(self.active.to_segment());
         let mut durable_log = self.durable_log.write().unwrap_or_else(PoisonError::into_inner);
         durable_log.is_deleted = is_deleted;
+        durable_log.snapshot_index = snapshot_index;
         match durable_log.segments.last_mut() {
             Some(last) if !is_changed && last.number == active.number => *last = active,
             _ => {
                 durable_log.start = self.start;
                 durable_log.swaps_count = self.swaps_count;
+                durable_log.term_history = self.term_history.clone();
                 durable_log.segments = self.sealed.iter().cloned().chain(std::iter::once(active)).collect();
             }
         }

@@ -40,8 +40,7 @@ pub(crate) struct ReopenedReplica<D: Disk> {
 impl<D: Disk> ReopenedReplica<D> {
     /// A deleted replica, whose directory may still exist.
     pub(crate) fn deleted(state: ReplicaState) -> ReopenedReplica<D> {
-        let durable_log =
-            DurableLog { start: state.start, segments: Vec::new(), is_deleted: true, swaps_count: 0 };
+        let durable_log = DurableLog { is_deleted: true, ..DurableLog::new(state.start, Vec::new()) };
         let durable_log = Arc::new(RwLock::new(durable_log));
         ReopenedReplica { state, for_engine: None, log: None, durable_log, synced_index_found: None }
     }
@@ -199,12 +198,7 @@ pub(crate) fn recover<D: Disk>(
     };
     let durable_log = match &log {
         Some(log) => log.durable_log.clone(),
-        None => Arc::new(RwLock::new(DurableLog {
-            start: state.start,
-            segments,
-            is_deleted: false,
-            swaps_count: 0,
-        })),
+        None => Arc::new(RwLock::new(DurableLog::new(state.start, segments))),
     };
     if state != before {
         state.version += 1;
@@ -413,7 +407,7 @@ fn reopen_log<D: Disk>(
         })?;
     }
     state.segments = log.segment_states();
-    log.update_readers(true, false);
+    log.update_readers(true, false, state.snapshot_index);
     Ok(log)
 }
 

@@ -295,7 +295,12 @@ impl<D: Disk> ShardStore<D> {
         }
         let health = if write.delete { Some(ReplicaHealth::Deleted) } else { write.health };
         if let Some(health) = health {
-            assert!(severity(health) >= severity(next.health), "{health:?} after {:?}", next.health);
+            let is_healed = (next.health, health) == (ReplicaHealth::Damaged, ReplicaHealth::Sound);
+            assert!(
+                is_healed || severity(health) >= severity(next.health),
+                "{health:?} after {:?}",
+                next.health
+            );
             next.health = health;
         }
         if next == replica.state {
@@ -316,7 +321,8 @@ impl<D: Disk> ShardStore<D> {
         let is_lost = matches!(replica.state.health, ReplicaHealth::Lost(_));
         if let Some(log) = &mut replica.log {
             let is_changed = pending.changed.contains(&quorum);
-            log.update_readers(is_changed, replica.state.health == ReplicaHealth::Deleted);
+            let is_deleted = replica.state.health == ReplicaHealth::Deleted;
+            log.update_readers(is_changed, is_deleted, replica.state.snapshot_index);
             if let Some((file, range)) = log.active.take_cached_range(cached_tail::RANGE_BYTES_MIN) {
                 let path = segment::segment_path(&log.dir, log.active.first_index(), log.active.number);
                 self.cached_tail.push(path, file, range);

@@ -324,7 +324,7 @@ impl<D: Disk> ShardStore<D> {
     }
 }
 
-/// How bad a replica's health is. Only a repair ever improves it.
+/// How bad a replica's health is. A damaged replica can heal, but only a repair improves a lost one.
 pub(crate) fn severity(health: ReplicaHealth) -> u8 {
     match health {
         ReplicaHealth::Sound => 0,

@@ -8,12 +8,14 @@
 //! The file is written under its final name, and counts once a state record names it. The record is written only
 //! after the file and its directory are durable. The next open removes a snapshot that no record names.
 
-use crate::DiskFile;
+use crate::bad_blocks;
 use crate::frame::read_u64;
+use crate::{Disk, DiskFile};
 use bytes::Bytes;
 use mq_types::persist::Snapshot;
 use mq_types::{Index, QuorumId, ReplicaId};
 use std::io::{self, IoSlice};
+use std::path::Path;
 
 const HEADER_BYTES: usize = 48;
 const MAGIC: &[u8; 4] = b"mqsn";
@@ -41,15 +43,33 @@ pub(crate) fn read<F: DiskFile>(
     replica: ReplicaId,
     index: Index,
 ) -> io::Result<Option<Snapshot>> {
-    let bytes = Bytes::from(file.read_at(0, usize::MAX)?);
+    Ok(decode(&Bytes::from(file.read_at(0, usize::MAX)?), quorum, replica, index))
+}
+
+/// Whether this snapshot's file exists and is not corrupt.
+pub(crate) fn verify<D: Disk>(
+    disk: &D,
+    path: &Path,
+    quorum: QuorumId,
+    replica: ReplicaId,
+    index: Index,
+) -> io::Result<bool> {
+    match disk.open_for_scan(path).and_then(|file| bad_blocks::read_as_zeros(&file, 0, usize::MAX)) {
+        Ok(bytes) => Ok(decode(&Bytes::from(bytes), quorum, replica, index).is_some()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+fn decode(bytes: &Bytes, quorum: QuorumId, replica: ReplicaId, index: Index) -> Option<Snapshot> {
     if bytes.len() < HEADER_BYTES {
-        return Ok(None);
+        return None;
     }
     let data = bytes.slice(HEADER_BYTES..);
-    let snapshot = Snapshot { index: Index(read_u64(&bytes, 32)), data };
+    let snapshot = Snapshot { index: Index(read_u64(bytes, 32)), data };
     let same =
         snapshot.index == index && bytes[..HEADER_BYTES] == encode_header(quorum, replica, &snapshot)[..];
-    Ok(same.then_some(snapshot))
+    same.then_some(snapshot)
 }
 
 fn encode_header(quorum: QuorumId, replica: ReplicaId, snapshot: &Snapshot) -> [u8; HEADER_BYTES] {

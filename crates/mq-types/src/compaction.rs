@@ -58,13 +58,15 @@ pub struct CompactionOrder {
     pub merged_ms_max: i64,
 }
 
-/// A segment that compaction has written and synced, and that is to replace successive sealed segments.
+/// A segment that compaction or healing has written and synced, and that is to replace successive sealed segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentSwap {
     /// The old segments, oldest first; at least one. The new number is [`SegmentNumber::rewritten`] of the first.
     pub replaced: Vec<SegmentNumber>,
     /// The salt of the new segment.
     pub salt: [u8; 16],
+    /// The size of the new segment's header. A header that replaces a corrupt one may list other terms.
+    pub header_bytes: u64,
     /// The size of the new segment.
     pub size_bytes: u64,
 }

@@ -72,6 +72,7 @@ pub(super) struct Output<F: DiskFile> {
     pub(super) sources: Vec<Arc<Segment<F>>>,
     frames: BufferedFile<F>,
     points: BufferedFile<F>,
+    header_bytes: u64,
     salt: [u8; 16],
     seed: ChecksumSeed,
     last: FrameHeader,
@@ -92,6 +93,7 @@ impl<F: DiskFile> Output<F> {
                 segment::index_path(dir, first_index, number),
                 sparse_index::encode_header(&salt).to_vec(),
             ),
+            header_bytes: header.frame_header().frame_bytes(),
             salt,
             seed: ChecksumSeed::of_salt(&salt),
             last: header.frame_header(),
@@ -193,7 +195,8 @@ impl<F: DiskFile> Output<F> {
         self.frames.flush(disk, options.free_bytes_min)?;
         self.points.flush(disk, options.free_bytes_min)?;
         let replaced = self.sources.iter().map(|source| source.number).collect();
-        Ok(SegmentSwap { replaced, salt: self.salt, size_bytes: self.frames.size_bytes() })
+        let size_bytes = self.frames.size_bytes();
+        Ok(SegmentSwap { replaced, salt: self.salt, header_bytes: self.header_bytes, size_bytes })
     }
 
     /// How much smaller this segment is than those that it replaces, in bytes.

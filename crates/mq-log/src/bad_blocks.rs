@@ -1,0 +1,34 @@
+//! Reads past blocks that the disk cannot read: bad sectors, or blocks that fail the file system's own checksum.
+//!
+//! Such a block reads as zeros here, so the frames in it count as corrupt, and are healed like any others. Recovery must
+//! not read in this way: it would take the zeros for the end of the log.
+
+use crate::DiskFile;
+use std::io;
+
+/// The unit in which file systems fail reads.
+const BLOCK_BYTES: u64 = 4_096;
+/// The error number of a failed read of the medium.
+const EIO: i32 = 5;
+
+/// As [`DiskFile::read_at`], with zeros for each block whose read fails again. An error that does not repeat is returned.
+pub(crate) fn read_as_zeros<F: DiskFile>(file: &F, position: u64, len_max: usize) -> io::Result<Vec<u8>> {
+    let first_error = match file.read_at(position, len_max) {
+        Err(error) if error.raw_os_error() == Some(EIO) => error,
+        other => return other,
+    };
+    let end = file.len_bytes()?.min(position.saturating_add(len_max as u64));
+    let (mut bytes, mut has_repeated) = (Vec::new(), false);
+    let mut from = position;
+    while from < end {
+        let until = (from + 1).next_multiple_of(BLOCK_BYTES).min(end);
+        match file.read_at(from, (until - from) as usize) {
+            Ok(block) => bytes.extend_from_slice(&block),
+            Err(error) if error.raw_os_error() == Some(EIO) => has_repeated = true,
+            Err(error) => return Err(error),
+        }
+        bytes.resize((until - position) as usize, 0);
+        from = until;
+    }
+    if has_repeated { Ok(bytes) } else { Err(first_error) }
+}
