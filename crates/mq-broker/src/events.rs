@@ -49,6 +49,16 @@ pub(crate) fn log(event: &Event, image: &Image) {
             let partition = name(quorum);
             tracing::error!(partition, %quorum, %replica, "a part of a replica's log is corrupt; the replica goes on with the rest");
         }
+        Event::SegmentHealed { quorum, replica, segment } => {
+            tracing::info!(partition = name(quorum), %quorum, %replica, %segment, "a corrupt segment was rewritten or deleted");
+        }
+        Event::Healed { quorum, replica } => {
+            tracing::info!(partition = name(quorum), %quorum, %replica, "a damaged replica is sound again");
+        }
+        Event::NoGoodCopy { quorum, replica, hole, .. } => {
+            let (partition, index, offset) = (name(quorum), hole.from, hole.base_offset);
+            tracing::error!(partition, %quorum, %replica, %index, %offset, "no replica has a good copy of a corrupt entry; `mqctl cluster health` says what to do");
+        }
         Event::MessageRefused { quorum, from, problem } => {
             tracing::warn!(partition = name(quorum), %quorum, %from, problem, "refused a peer's message");
         }

@@ -165,6 +165,7 @@ impl Shard {
                         compaction::tell_engine(&self.inboxes, &order, CompactionReport::Failed);
                     }
                 }
+                Effect::Verify { .. } | Effect::Heal(_) | Effect::Supply { .. } => {}
                 Effect::Scan(scan) => {
                     self.scans.scan(scan, &self.inboxes[usize::from(self.shard.0)], &self.runtime);
                 }

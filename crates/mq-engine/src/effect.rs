@@ -6,8 +6,9 @@
 use crate::controller::Image;
 use crate::{ClockNote, Event, PartitionView, PeerMessage, Recipient, RequestId, api};
 use mq_types::compaction::CompactionOrder;
+use mq_types::healing::HealOrder;
 use mq_types::persist::ReplicaWrite;
-use mq_types::{Index, QuorumId, ReplicaId};
+use mq_types::{Entry, Index, QuorumId, ReplicaId};
 use std::sync::Arc;
 
 /// The number of a write within its replica. Grows by 1 with each write.
@@ -55,6 +56,26 @@ pub enum Effect {
     /// Compact a log, away from the shard's thread, and report [`crate::Input::Compaction`]. A replica orders no other
     /// pass before this one has ended.
     Compact(CompactionOrder),
+    /// Scrub a replica's log and its snapshot at once, report each find as [`crate::Input::Damaged`], and end with
+    /// [`crate::Input::Verified`], even if the scrub fails.
+    Verify {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+    },
+    /// Rewrite a damaged segment, away from the shard's thread, and report [`crate::Input::Healing`]. A replica has one
+    /// pass at a time, of healing or of compaction.
+    Heal(HealOrder),
+    /// Let a pass go on that has reported [`mq_types::healing::HealReport::Needs`]. Each such report is answered once.
+    Supply {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+        /// The first entries of the hole, at least one. `None`: give the pass up.
+        entries: Option<Vec<Entry>>,
+    },
     /// Read records for a queue, then report [`crate::Input::Scanned`], even if the read fails. A queue asks for one
     /// scan at a time.
     Scan(crate::queues::Scan),

@@ -300,7 +300,8 @@ impl Engine {
                 }
             }
             Input::Scanned { scan, outcome } => self.scanned(scan, outcome),
-            Input::Damaged { quorum, replica } => {
+            Input::Verified { .. } | Input::Healing { .. } => {}
+            Input::Damaged { quorum, replica, .. } => {
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
                     replica.mark_damaged();
                 }
@@ -310,22 +311,7 @@ impl Engine {
                     replica.unreachable(broker);
                 }
             }
-            Input::Peer(PeerMessage::Raft(message)) => {
-                if let Some(replica) = self.touch(message.quorum) {
-                    replica.step(message, turn);
-                }
-            }
-            Input::Peer(PeerMessage::Command(command)) => {
-                if let Some(controller) = self.controller() {
-                    controller.queue_command(command);
-                }
-            }
-            #[cfg(mq_next_level)]
-            Input::Peer(PeerMessage::Greeting(broker)) => {
-                self.handle(crate::next_level::greeted(broker), turn);
-            }
-            Input::Peer(PeerMessage::Joined { replica, seed }) => self.joined(replica, seed, turn),
-            Input::Peer(PeerMessage::IdTaken { replica }) => self.id_taken(replica, turn),
+            Input::Peer(message) => self.handle_peer(message, turn),
             Input::Image(image) => {
                 assert_ne!(self.options.shard, ShardId(0), "shard 0 makes the image, it is not given it");
                 turn.image = Arc::clone(&image);
@@ -345,6 +331,26 @@ impl Engine {
                 self.admission.stopping = true;
                 turn.admission = self.admission;
             }
+        }
+    }
+
+    fn handle_peer(&mut self, message: PeerMessage, turn: &mut Turn) {
+        match message {
+            PeerMessage::Raft(message) => {
+                if let Some(replica) = self.touch(message.quorum) {
+                    replica.step(message, turn);
+                }
+            }
+            PeerMessage::Command(command) => {
+                if let Some(controller) = self.controller() {
+                    controller.queue_command(command);
+                }
+            }
+            #[cfg(mq_next_level)]
+            PeerMessage::Greeting(broker) => self.handle(crate::next_level::greeted(broker), turn),
+            PeerMessage::Joined { replica, seed } => self.joined(replica, seed, turn),
+            PeerMessage::IdTaken { replica } => self.id_taken(replica, turn),
+            PeerMessage::EntryRequest(_) | PeerMessage::EntryReply(_) => {}
         }
     }
 

@@ -2,8 +2,9 @@
 //!
 //! The broker works the same if nobody reads them. There are no events for single requests, so the log stays readable.
 
+use mq_types::healing::Hole;
 use mq_types::persist::LostReason;
-use mq_types::{BrokerId, Index, Offset, QuorumId, ReplicaId, Term};
+use mq_types::{BrokerId, Index, Offset, QuorumId, ReplicaId, SegmentNumber, Term};
 
 /// A change of state that an operator may want to know of.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,6 +86,34 @@ pub enum Event {
         quorum: QuorumId,
         /// The replica.
         replica: ReplicaId,
+    },
+    /// A damaged segment has left a replica's log: it was rewritten, or trimmed.
+    SegmentHealed {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+        /// The damaged segment.
+        segment: SegmentNumber,
+    },
+    /// A damaged replica is sound again, durably.
+    Healed {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+    },
+    /// All other members, if there are any, have answered that they have no good copy of a corrupt entry. The replica
+    /// stays damaged until one has, or the records are deleted. Reported once for each hole.
+    NoGoodCopy {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The damaged replica.
+        replica: ReplicaId,
+        /// The damaged segment.
+        segment: SegmentNumber,
+        /// The corrupt entries. The first of them has no good copy.
+        hole: Hole,
     },
     /// A replica cannot rebuild its producer table: a frame or its snapshot is corrupt, or an operator has cut its log.
     /// While it leads, the producers that it has forgotten need new ids.

@@ -3,6 +3,7 @@
 use crate::effect::{LogReadId, WriteNumber};
 use crate::{PeerMessage, api, controller::Image};
 use mq_types::compaction::CompactionReport;
+use mq_types::healing::{HealReport, Place};
 use mq_types::persist::LogStatus;
 use mq_types::{BrokerId, Entry, QuorumId, ReplicaId};
 use std::sync::Arc;
@@ -69,13 +70,32 @@ pub enum Input {
         /// What has happened.
         report: CompactionReport,
     },
-    /// A read or a scrub has found a corrupt frame in a replica's log, below an intact end. The same frame may be
-    /// reported any number of times.
+    /// A read or a scrub has found corruption in a replica's files. The same place may be reported any number of times.
     Damaged {
         /// The quorum.
         quorum: QuorumId,
         /// The replica. Ignored if it has been replaced since.
         replica: ReplicaId,
+        /// The corrupt file. A segment that has left the log is ignored.
+        place: Place,
+    },
+    /// The end of a [`crate::Effect::Verify`]. All that it has found was reported as [`Input::Damaged`] before.
+    Verified {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica. Ignored if it has been replaced since.
+        replica: ReplicaId,
+        /// Whether everything was read. If not, the engine asks again after a pause.
+        is_complete: bool,
+    },
+    /// The progress of a [`crate::Effect::Heal`].
+    Healing {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica. Ignored if it has been replaced since.
+        replica: ReplicaId,
+        /// What has happened.
+        report: HealReport,
     },
     /// Appends of a quorum to another broker may have been lost, or were dropped because too many were waiting.
     Unreachable {

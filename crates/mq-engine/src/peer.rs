@@ -3,7 +3,7 @@
 //! The network may lose, duplicate, reorder or delay any message: what matters is repeated by the engine that sent it.
 
 use crate::controller::Command;
-use mq_types::{BrokerId, Message, QuorumId, ReplicaId};
+use mq_types::{BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId};
 
 /// The broker that gets a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +38,55 @@ pub enum PeerMessage {
         /// The other directory's replica of quorum 0.
         replica: ReplicaId,
     },
+    /// A damaged replica asks another member for entries that it cannot read. From level 3 on.
+    EntryRequest(EntryRequest),
+    /// The reply to an [`EntryRequest`].
+    EntryReply(EntryReply),
+}
+
+/// A damaged replica's request for committed entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EntryRequest {
+    /// The quorum.
+    pub quorum: QuorumId,
+    /// The damaged replica.
+    pub from: ReplicaId,
+    /// The member that is asked.
+    pub to: ReplicaId,
+    /// The index of the first entry.
+    pub first_index: Index,
+    /// The index after the last entry.
+    pub end_index: Index,
+    /// The entries are of use only from a log that is compacted at least up to this offset.
+    pub clean_end: Offset,
+}
+
+/// A member's reply to an [`EntryRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EntryReply {
+    /// The quorum.
+    pub quorum: QuorumId,
+    /// The member that was asked.
+    pub from: ReplicaId,
+    /// The damaged replica.
+    pub to: ReplicaId,
+    /// The request's first index.
+    pub first_index: Index,
+    /// The sender's log was compacted up to this offset when the entries were read.
+    pub clean_end: Offset,
+    /// The entries from the first index on; at least one, possibly fewer than asked for.
+    pub entries: Result<Vec<Entry>, EntryRefusal>,
+}
+
+/// Why a member sends no entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntryRefusal {
+    /// The member has yet to commit the first entry, or to compact its log far enough. Ask again later.
+    NotYet,
+    /// The member's log begins after the first entry.
+    Trimmed,
+    /// The member cannot read the first entry either.
+    Unreadable,
 }
 
 impl PeerMessage {
@@ -45,6 +94,8 @@ impl PeerMessage {
     pub fn quorum(&self) -> QuorumId {
         match self {
             PeerMessage::Raft(message) => message.quorum,
+            PeerMessage::EntryRequest(request) => request.quorum,
+            PeerMessage::EntryReply(reply) => reply.quorum,
             #[cfg(mq_next_level)]
             PeerMessage::Greeting(_) => QuorumId::CONTROLLER,
             PeerMessage::Command(_) | PeerMessage::Joined { .. } | PeerMessage::IdTaken { .. } => {

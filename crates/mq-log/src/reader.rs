@@ -79,6 +79,8 @@ pub enum ReadError {
 /// A range of a segment file that is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CorruptRange {
+    /// The segment.
+    pub segment: SegmentNumber,
     /// The segment's file, relative to the disk's root.
     pub file: PathBuf,
     /// The position of the corrupt frame.
@@ -327,7 +329,7 @@ impl<D: Disk> Reader<D> {
     ) -> Result<Option<Cursor<D::File>>, ReadError> {
         let file = segment.path(&self.dir);
         match segment.walk_towards(&self.disk, &self.dir, target) {
-            Ok(walker) => Ok(Some(Cursor { walker, file, end: segment.end })),
+            Ok(walker) => Ok(Some(Cursor { walker, segment: segment.number, file, end: segment.end })),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(ReadError::Io { file, source }),
         }

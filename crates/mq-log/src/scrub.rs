@@ -323,7 +323,7 @@ impl<'a, F: DiskFile> ScrubChunk<'a, F> {
     }
 
     fn report(&mut self, position: Position, offset: Offset, end_offset: Offset) {
-        let file = PathBuf::from(self.path);
-        self.bad.push(CorruptRange { file, position, offset, end_offset: end_offset.max(offset) });
+        let (segment, file) = (self.segment.number, PathBuf::from(self.path));
+        self.bad.push(CorruptRange { segment, file, position, offset, end_offset: end_offset.max(offset) });
     }
 }

@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 pub enum Lane {
     /// Votes, heartbeats, responses and commands.
     Control,
-    /// Appends and install snapshots.
+    /// Appends, install snapshots, and entries for a damaged replica.
     Bulk,
 }
 
@@ -28,6 +28,7 @@ impl Lane {
             PeerMessage::Raft(raft) if matches!(raft.kind, MessageKind::Append | MessageKind::Snapshot) => {
                 Lane::Bulk
             }
+            PeerMessage::EntryReply(reply) if reply.entries.is_ok() => Lane::Bulk,
             _ => Lane::Control,
         }
     }
@@ -127,8 +128,16 @@ impl Outbox {
 
 /// About how much memory a message takes.
 pub fn size_bytes(message: &PeerMessage) -> usize {
-    let PeerMessage::Raft(raft) = message else { return size_of::<PeerMessage>() };
-    let entries: usize = raft.entries.iter().map(|entry| size_of::<Entry>() + entry.body.len_bytes()).sum();
-    let image = raft.snapshot.as_ref().and_then(|snapshot| snapshot.image.as_ref());
-    size_of::<PeerMessage>() + entries + image.map_or(0, bytes::Bytes::len)
+    let of_entries = |entries: &[Entry]| -> usize {
+        entries.iter().map(|entry| size_of::<Entry>() + entry.body.len_bytes()).sum()
+    };
+    let payload_bytes = match message {
+        PeerMessage::Raft(raft) => {
+            let image = raft.snapshot.as_ref().and_then(|snapshot| snapshot.image.as_ref());
+            of_entries(&raft.entries) + image.map_or(0, bytes::Bytes::len)
+        }
+        PeerMessage::EntryReply(reply) => reply.entries.as_deref().map_or(0, of_entries),
+        _ => 0,
+    };
+    size_of::<PeerMessage>() + payload_bytes
 }

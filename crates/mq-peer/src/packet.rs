@@ -1,5 +1,7 @@
 //! Packets: messages of the engines on their way from one broker to another, and how they become a frame.
 
+mod healing;
+
 use crate::wire::{self, RaftKind, message::Kind};
 use crate::{DecodeError, Frame};
 use mq_engine::PeerMessage;
@@ -46,6 +48,8 @@ impl Packet {
             PeerMessage::Greeting(broker) => Kind::Greeting(broker.0),
             PeerMessage::Joined { replica, seed } => Kind::Joined(wire::Joined { replica: replica.0, seed }),
             PeerMessage::IdTaken { replica } => Kind::IdTaken(replica.0),
+            PeerMessage::EntryRequest(request) => Kind::EntryRequest(healing::encode_request(request)),
+            PeerMessage::EntryReply(reply) => Kind::EntryReply(healing::encode_reply(reply, &mut batches)),
         });
         let messages = messages.map(|kind| wire::Message { kind: Some(kind) }).collect();
         Frame { head: wire::Packet { messages, ping: self.ping }, batches }
@@ -72,6 +76,10 @@ impl Packet {
                 Kind::Greeting(broker) => PeerMessage::Greeting(BrokerId(broker)),
                 #[cfg(not(mq_next_level))]
                 Kind::Greeting(_) => return Err(DecodeError::Invalid("the kind of a message")),
+                Kind::EntryRequest(request) => PeerMessage::EntryRequest(healing::decode_request(request)),
+                Kind::EntryReply(reply) => {
+                    PeerMessage::EntryReply(healing::decode_reply(reply, &mut batches)?)
+                }
                 Kind::IdTaken(replica) => PeerMessage::IdTaken { replica: ReplicaId(replica) },
                 Kind::Joined(wire::Joined { replica, seed }) => {
                     PeerMessage::Joined { replica: ReplicaId(replica), seed }
@@ -94,6 +102,8 @@ impl Packet {
 fn is_between(message: &PeerMessage, from: (BrokerId, DirectoryId), to: BrokerId) -> bool {
     match message {
         PeerMessage::Raft(message) => (message.from.broker(), message.to.broker()) == (from.0, to),
+        PeerMessage::EntryRequest(request) => (request.from.broker(), request.to.broker()) == (from.0, to),
+        PeerMessage::EntryReply(reply) => (reply.from.broker(), reply.to.broker()) == (from.0, to),
         #[cfg(mq_next_level)]
         PeerMessage::Greeting(broker) => *broker == from.0,
         PeerMessage::Joined { replica, .. } | PeerMessage::IdTaken { replica } => replica.broker() == to,

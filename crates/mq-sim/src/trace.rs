@@ -21,6 +21,18 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
             message: PeerMessage::Joined { replica, .. } | PeerMessage::IdTaken { replica },
             ..
         } => [broker, replica.0, 0, 0, 0, 10],
+        Effect::Send { message: PeerMessage::EntryRequest(request), .. } => {
+            [broker, request.quorum.0, request.to.0, request.first_index.0, request.end_index.0, 15]
+        }
+        Effect::Send { message: PeerMessage::EntryReply(reply), .. } => {
+            let count = reply.entries.as_ref().map_or(0, Vec::len);
+            [broker, reply.quorum.0, reply.to.0, reply.first_index.0, count as u64, 16]
+        }
+        Effect::Verify { quorum, .. } => [broker, quorum.0, 0, 0, 0, 17],
+        Effect::Heal(order) => [broker, order.quorum.0, order.segment.0, 0, 0, 18],
+        Effect::Supply { quorum, entries, .. } => {
+            [broker, quorum.0, entries.as_ref().map_or(0, Vec::len) as u64, 0, 0, 19]
+        }
         Effect::ReadLog { quorum, read, from, until, .. } => [broker, quorum.0, read.0, from.0, until.0, 3],
         Effect::Publish { quorum, view } => {
             [broker, quorum.0, view.term.0, view.log_start.0, view.high_watermark.0, 4]

@@ -153,7 +153,7 @@ impl Broker {
                 context.schedule_after(self.disk.read_us(), event);
             }
             Effect::Scan(scan) => self.schedule_scan(shard, scan, context),
-            Effect::Queues { .. } => {}
+            Effect::Queues { .. } | Effect::Verify { .. } | Effect::Heal(_) | Effect::Supply { .. } => {}
             Effect::Compact(order) => {
                 process.compaction.as_mut().expect("this run compacts").waiting.push_back(order);
             }

@@ -13,6 +13,7 @@ pub mod crc32c;
 pub mod entry;
 pub mod error_reason;
 pub mod finding_code;
+pub mod healing;
 pub mod ids;
 pub mod level;
 pub mod message;

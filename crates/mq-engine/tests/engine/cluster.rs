@@ -120,7 +120,7 @@ impl Cluster {
                         self.accept_replica(replica, directory);
                     }
                     PeerMessage::Command(command) => self.commands.push(command),
-                    PeerMessage::Joined { .. } | PeerMessage::IdTaken { .. } => {}
+                    _ => {}
                 }
             }
         }

@@ -7,6 +7,7 @@ use mq_engine::controller::ReportedHealth;
 use mq_engine::{Event, Input, PeerMessage};
 use mq_log::MemDisk;
 use mq_log::disk::{Disk, DiskFile};
+use mq_types::healing::Place;
 use mq_types::message::MessageKind;
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{Offset, QuorumId, ReplicaId};
@@ -29,7 +30,7 @@ fn damaged_events(broker: &Broker) -> usize {
 #[test]
 fn a_replica_shows_that_it_is_damaged_once_that_is_durable() {
     let (mut broker, quorum, replica) = with_records();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     broker.turn();
     assert_eq!(broker.views[&quorum].health, ReplicaHealth::Sound);
     assert_eq!(damaged_events(&broker), 0);
@@ -45,7 +46,7 @@ fn a_replica_shows_that_it_is_damaged_once_that_is_durable() {
 fn a_damaged_replica_acknowledges_and_answers_as_before() {
     let (mut broker, quorum, replica) = with_records();
     // The mark and the records are written together.
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     let id = broker.produce(quorum, 2, Acks::Majority);
     broker.settle();
     assert_eq!(produced(&broker.replies[&id]).base_offset, Some(Offset(5)));
@@ -62,13 +63,13 @@ fn a_damaged_replica_acknowledges_and_answers_as_before() {
 fn a_replica_is_marked_as_damaged_once_however_often_the_corrupt_entry_is_read() {
     let (mut broker, quorum, replica) = with_records();
     for _ in 0..3 {
-        broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
-        broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
+        broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+        broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
         broker.turn();
     }
     assert_eq!(broker.shards[1].writes.iter().filter(|(_, write)| write.health.is_some()).count(), 1);
     broker.settle();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     broker.turn();
     assert!(broker.shards[1].writes.is_empty());
     assert_eq!(damaged_events(&broker), 1);
@@ -77,12 +78,12 @@ fn a_replica_is_marked_as_damaged_once_however_often_the_corrupt_entry_is_read()
 #[test]
 fn the_mark_that_a_replica_is_damaged_survives_a_crash_only_once_it_is_durable() {
     let (mut broker, quorum, replica) = with_records();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     broker.turn();
     let mut broker = broker.crash();
     broker.settle();
     assert_eq!(broker.views[&quorum].health, ReplicaHealth::Sound);
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     broker.settle();
     let mut broker = broker.crash();
     broker.settle();
@@ -96,15 +97,19 @@ fn the_mark_that_a_replica_is_damaged_survives_a_crash_only_once_it_is_durable()
 fn a_corrupt_entry_of_a_former_or_a_lost_replica_changes_nothing() {
     let (mut broker, quorum, replica) = with_records();
     let former = ReplicaId(replica.0 - 1);
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica: former });
-    broker.shards[1].inputs.push(Input::Damaged { quorum: QuorumId(quorum.0 + 2), replica });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica: former, place: Place::Snapshot });
+    broker.shards[1].inputs.push(Input::Damaged {
+        quorum: QuorumId(quorum.0 + 2),
+        replica,
+        place: Place::Snapshot,
+    });
     broker.turn();
     assert!(broker.shards[1].writes.is_empty());
     let heartbeat = crate::lost::heartbeat_beyond(quorum, replica);
     broker.receive(PeerMessage::Raft(heartbeat));
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     broker.settle();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     broker.settle();
     let lost = ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged);
     assert_eq!((broker.stored(quorum).health, broker.views[&quorum].health), (lost, lost));
@@ -113,7 +118,7 @@ fn a_corrupt_entry_of_a_former_or_a_lost_replica_changes_nothing() {
 #[test]
 fn a_replica_found_damaged_and_then_lost_is_lost() {
     let (mut broker, quorum, replica) = with_records();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     broker.turn();
     let heartbeat = crate::lost::heartbeat_beyond(quorum, replica);
     broker.receive(PeerMessage::Raft(heartbeat));
@@ -136,7 +141,7 @@ fn the_result_of_a_log_read_for_a_former_replica_is_ignored() {
 fn a_damaged_controller_still_changes_the_metadata() {
     let (mut broker, ..) = with_records();
     let (quorum, replica) = (QuorumId::CONTROLLER, broker.stored(QuorumId::CONTROLLER).replica);
-    broker.shards[0].inputs.push(Input::Damaged { quorum, replica });
+    broker.shards[0].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     broker.settle();
     assert_eq!(broker.stored(quorum).health, ReplicaHealth::Damaged);
     assert_eq!(broker.create_topic("b", 1, &[]).len(), 1);
@@ -151,7 +156,7 @@ fn a_damaged_leader_tries_to_transfer_leadership_until_that_succeeds_and_goes_on
     let leader = cluster.leader(quorum);
     let replica = cluster.brokers[leader].views[&quorum].replica;
     cluster.lost = Some(MessageKind::TimeoutNow);
-    cluster.brokers[leader].shards[0].inputs.push(Input::Damaged { quorum, replica });
+    cluster.brokers[leader].shards[0].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
     cluster.pass(8_000);
     assert_eq!(cluster.leader(quorum), leader, "the messages of the transfer are lost");
     assert_eq!(

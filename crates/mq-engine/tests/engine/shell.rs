@@ -11,6 +11,7 @@ use mq_engine::{
 use mq_log::{MemDisk, OpenedShard, PersistError, ReadError, Reader, ShardStore};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
+use mq_types::healing::Place;
 use mq_types::persist::{LogStatus, RecoveredReplica, ReplicaWrite};
 use mq_types::{Body, BrokerId, DirectoryId, Entry, Message, Offset, QuorumId, ShardId, TopicId};
 use std::collections::{BTreeMap, VecDeque};
@@ -217,7 +218,7 @@ impl Broker {
                     let outcome = Ok(scan_entries(&scan, &shard.disk.replicas[&scan.quorum].entries, view));
                     shard.inputs.push(Input::Scanned { scan, outcome });
                 }
-                Effect::Queues { .. } => {}
+                Effect::Queues { .. } | Effect::Verify { .. } | Effect::Heal(_) | Effect::Supply { .. } => {}
                 Effect::NoteClock(note) => self.options.clock = Some(note),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     let shard = &mut self.shards[shard];
@@ -235,8 +236,9 @@ impl Broker {
                     let reader = log.reader(quorum).filter(|reader| reader.replica() == replica);
                     let read_of = |reader: Reader<MemDisk>| reader.entries(from, until, size_bytes_max);
                     let found = reader.map(read_of);
-                    if matches!(found, Some(Err(ReadError::Corrupt(_)))) {
-                        shard.inputs.push(Input::Damaged { quorum, replica });
+                    if let Some(Err(ReadError::Corrupt(range))) = &found {
+                        let place = Place::Segment(range.segment);
+                        shard.inputs.push(Input::Damaged { quorum, replica, place });
                     }
                     let entries = found.and_then(Result::ok);
                     shard.inputs.push(Input::LogRead { quorum, replica, read, entries });

@@ -290,6 +290,7 @@ fn open<D: Disk>(
     let Some(header) = header else {
         let (offset, end_offset) = (segment.base_offset(), segment.end.end_offset);
         return Err(ReadError::Corrupt(CorruptRange {
+            segment: segment.number,
             file: path,
             position: Position(0),
             offset,
@@ -305,6 +306,11 @@ fn open<D: Disk>(
     );
     Ok((
         header,
-        Cursor { walker: walker.with_depth(Depth::Whole, read_ahead_bytes), file: path, end: segment.end },
+        Cursor {
+            walker: walker.with_depth(Depth::Whole, read_ahead_bytes),
+            segment: segment.number,
+            file: path,
+            end: segment.end,
+        },
     ))
 }

@@ -6,7 +6,7 @@ use crate::frame::FrameHeader;
 use crate::segment::{SegmentEnd, Target};
 use crate::sparse_index::Point;
 use crate::walk::{Depth, Frame, Step, Walker};
-use mq_types::Position;
+use mq_types::{Position, SegmentNumber};
 use std::io;
 use std::path::PathBuf;
 
@@ -20,6 +20,7 @@ const LARGE_FRAME_BYTES_MIN: u64 = 128 << 10;
 #[derive(Debug)]
 pub(crate) struct Cursor<F: DiskFile> {
     pub(crate) walker: Walker<F>,
+    pub(crate) segment: SegmentNumber,
     pub(crate) file: PathBuf,
     /// The end of the segment when the read began.
     pub(crate) end: SegmentEnd,
@@ -70,7 +71,8 @@ impl<F: DiskFile> Cursor<F> {
         let offset = self.walker.offset();
         let end_offset = next.map_or(self.end.end_offset, |frame| frame.header.base_offset).max(offset);
         let position = Position(self.walker.position());
-        ReadError::Corrupt(CorruptRange { file: self.file.clone(), position, offset, end_offset })
+        let (segment, file) = (self.segment, self.file.clone());
+        ReadError::Corrupt(CorruptRange { segment, file, position, offset, end_offset })
     }
 
     fn failed(&self, source: io::Error) -> ReadError {
