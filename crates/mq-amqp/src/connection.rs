@@ -92,7 +92,20 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
         Err(ending) => ending,
     };
     ending.complaint().map(complain);
-    connection.close.run_until_cancelled(socket.close(&ending)).await;
+    match connection.close_reason() {
+        Some(_) => socket.close(&ending).await,
+        None => _ = connection.close.run_until_cancelled(socket.close(&ending)).await,
+    }
+}
+
+/// The end of a connection that the broker closes. Only an operator's reason is sent: otherwise the place or the memory
+/// of the connection is needed at once.
+fn closed(connection: &Connection) -> Ending {
+    match connection.close_reason() {
+        Some("") => CONNECTION_FORCED.ends("closed by an operator"),
+        Some(reason) => CONNECTION_FORCED.ends(format_args!("closed by an operator: {reason}")),
+        None => Ending::Lost,
+    }
 }
 
 /// A step of opening a connection, which may be cut short.
@@ -120,7 +133,7 @@ async fn exchange(server: &Server, client: Arc<Client>, socket: &mut Socket) -> 
     let ending = tokio::select! {
         Err(ending) = dispatcher.run(&mut socket.input) => ending,
         () = broken => Ending::Lost,
-        () = client.connection.close.cancelled() => Ending::Lost,
+        () = client.connection.close.cancelled() => closed(&client.connection),
         error = client.broker.until_session_ends() => CONNECTION_FORCED.ends(error),
         () = server.stopping.cancelled() => {
             CONNECTION_FORCED.ends("broker forced connection closure with reason 'shutdown'")

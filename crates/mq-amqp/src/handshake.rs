@@ -61,6 +61,8 @@ pub(crate) async fn shake_hands(
         has_capability(&properties, "consumer_cancel_notify"),
         has_capability(&properties, "connection.blocked"),
     );
+    let text = |key: &str| properties.get(key)?.as_str().filter(|text| !text.is_empty());
+    connection.note_client_name(|| text("connection_name").or_else(|| text("product")));
     // A decoded table may be forty times as large as its frame, and the client decides how long the handshake takes.
     drop(properties);
     let broker = log_in(server, connection, &mechanism, response, certificate).await.map_err(|why| {

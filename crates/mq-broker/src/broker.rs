@@ -208,6 +208,7 @@ pub struct Broker {
 /// The state that all handles of a broker share.
 pub(crate) struct Inner {
     pub(crate) meta: Meta,
+    pub(crate) data_dir: std::path::PathBuf,
     pub(crate) limits: Limits,
     pub(crate) settings: crate::Settings,
     pub(crate) kafka_endpoints: Vec<String>,
@@ -230,6 +231,7 @@ pub(crate) struct Inner {
     pub(crate) forwarding: Forwarding,
     pub(crate) coordinators: Coordinators,
     pub(crate) connections: crate::Connections,
+    pub(crate) open_connections: crate::open_connections::OpenConnections,
     pub(crate) watched_limits: crate::shared_limits::WatchedLimits,
     pub(crate) owners: crate::amqp::Owners,
     pub(crate) argument_cache: crate::amqp::ArgumentCache,

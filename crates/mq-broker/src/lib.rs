@@ -20,6 +20,7 @@ mod cuts;
 mod data_dir;
 mod deletion;
 mod diagnosis;
+mod each_broker;
 mod events;
 mod fetch;
 mod flipped_byte;
@@ -31,6 +32,7 @@ mod inbox;
 mod lost_majority;
 mod metadata;
 mod metrics;
+mod open_connections;
 mod options;
 mod orphans;
 mod peers;
@@ -65,6 +67,7 @@ pub use broker::{
 pub use clock::wall_ms;
 pub use compaction::CompactionOptions;
 pub use data_dir::{ConfiguredFiles, DataDirError};
+pub use each_broker::Answers;
 pub use group_lag::{GroupStatus, PartitionLag};
 pub use health::{Finding, Severity, StartProgress};
 pub use lost_majority::{RecoverError, SurvivingBroker};
@@ -76,6 +79,7 @@ pub use mq_engine::{PartitionView, access, api, controller, groups, queues, shar
 pub use mq_log::ScrubOptions;
 pub use mq_peer::{BROKERS_MAX, Objection, RecoveryPlan};
 pub use mq_tls as tls;
+pub use open_connections::{ConnectionId, ListedConnection, PROTOCOLS};
 pub use options::{FatalError, FatalHook, Limits, Options, Settings, StartError, StopError};
 pub use peers::PeerStatus;
 pub use produce::QueuedBatch;
@@ -83,7 +87,10 @@ pub use queueing::{
     Credit, DeadLetterRoute, DeadLetterTarget, Locked, QueueDefaults, QueuePartition, ResolvedQueue,
     SharedCredit, SubscribeOptions, Subscription,
 };
-pub use session::{BrokerSession, Enlisted, FoundRecord};
+pub use session::{
+    BrokerSession, ClientConnection, ConnectionFilter, DiskUse, Enlisted, FoundRecord, PartitionDiskUse,
+    SelectedConnections, TopicDiskUse,
+};
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};
 pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};

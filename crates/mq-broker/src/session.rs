@@ -8,7 +8,9 @@
 
 mod access;
 mod amqp_rules;
+mod connections;
 mod dead_letters;
+mod disk_use;
 mod groups;
 mod held_back;
 mod permissions;
@@ -17,6 +19,8 @@ mod stop_check;
 mod timestamps;
 mod transactions;
 
+pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
+pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
 pub use timestamps::FoundRecord;
 pub use transactions::Enlisted;
 

@@ -231,8 +231,7 @@ async fn assemble(
     let limits = options.limits;
     let (views, images) = (Arc::new(Views::new()), Arc::new(Images::new()));
     let metrics = Metrics::new(Arc::clone(&views), Arc::clone(&images), limits.metrics_partitions_max);
-    let inboxes = shards.iter().map(|_| Arc::new(Inbox::new(limits.shard_requests_max)));
-    let inboxes: Arc<[_]> = inboxes.collect();
+    let inboxes = inboxes(shards.len(), limits.shard_requests_max);
     let ended = CancellationToken::new().drop_guard();
     // From now on, since a broker may wait for its peers just because a certificate has to be replaced.
     tokio::spawn(ended.token().clone().run_until_cancelled_owned(Arc::clone(&security).run()));
@@ -251,6 +250,7 @@ async fn assemble(
     });
     let mut broker = Inner {
         meta: peers.find_cluster(&data_dir).await?,
+        data_dir: data_dir.path().to_owned(),
         peers,
         security,
         limits,
@@ -269,6 +269,7 @@ async fn assemble(
         forwarding: Forwarding::new(&limits),
         coordinators: Default::default(),
         connections: Default::default(),
+        open_connections: Default::default(),
         watched_limits: Default::default(),
         queues: Default::default(),
         owners: Default::default(),
@@ -287,6 +288,10 @@ async fn assemble(
     let inner = Arc::new(broker);
     start_tasks(options, &inner);
     Ok(Broker { end: Arc::new(EndOnDrop(Arc::clone(&inner))), inner })
+}
+
+fn inboxes(shard_count: usize, requests_max: usize) -> Arc<[Arc<Inbox>]> {
+    (0..shard_count).map(|_| Arc::new(Inbox::new(requests_max))).collect()
 }
 
 fn semaphore(permits: usize) -> Arc<Semaphore> {

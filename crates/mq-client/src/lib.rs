@@ -78,6 +78,7 @@ mod access;
 mod admin;
 mod brokers;
 mod client;
+mod client_connections;
 mod connection;
 mod consumer;
 mod error;

@@ -27,6 +27,14 @@ impl Client {
         self.query(request, |c, r| async move { c.cluster().check_stop(r).await }).await
     }
 
+    /// Returns the size and the free space of the brokers' disks, and the topics and partitions that take most of them.
+    pub async fn describe_disks(
+        &self,
+        request: v1::DescribeDisksRequest,
+    ) -> Result<v1::DescribeDisksResponse, ClientError> {
+        self.query(request, |c, r| async move { c.cluster().describe_disks(r).await }).await
+    }
+
     /// Begins to move the replicas of a partition to other brokers.
     pub async fn move_partition(
         &self,

@@ -214,6 +214,7 @@ async fn answer_at_once(login: &mut Login, mut frame: Bytes) -> Result<Received,
         return Ok(Received::Answered(login.bare_message(&frame).await?));
     }
     let header = RequestHeader::read(&mut frame)?;
+    login.note_client_id(&header);
     Ok(Received::Answered(match header.key {
         wire::api_versions::KEY => apis::versions(&header),
         wire::sasl_handshake::KEY => login.handshake(&header, frame)?,

@@ -83,6 +83,11 @@ impl Login {
         Fault::NotLoggedIn(error.to_string())
     }
 
+    /// Names the connection for operators.
+    pub(crate) fn note_client_id(&self, header: &RequestHeader) {
+        self.connection.note_client_name(|| Some(header.client_id.as_str()));
+    }
+
     pub(crate) fn check_not_failed(&self) -> Result<(), Fault> {
         match &self.phase {
             Phase::Failed(why) => Err(Fault::NotLoggedIn(why.clone())),

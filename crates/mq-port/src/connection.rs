@@ -1,7 +1,7 @@
 //! A client's connection: its shares of the memory budgets, and how long its responses have waited.
 
 use mq_broker::api::Error;
-use mq_broker::{BrokerSession, CountedConnection, Session};
+use mq_broker::{BrokerSession, ConnectionId, CountedConnection, ListedConnection, Session};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -41,6 +41,8 @@ pub struct Connection {
     is_admitted: AtomicBool,
     /// `None`: the connection does not count among those of the ports.
     pub(crate) counted: Option<Mutex<CountedConnection>>,
+    /// `None`: the connection belongs to no pool.
+    pub(crate) listed: Option<ListedConnection>,
     /// Calls that were rejected since the last one that was accepted.
     rejected_calls: AtomicU64,
     /// Responses that take memory now, the oldest first.
@@ -81,6 +83,7 @@ impl Connection {
             close: CancellationToken::new(),
             is_admitted: AtomicBool::new(false),
             counted: None,
+            listed: None,
             rejected_calls: AtomicU64::new(0),
             responses: Mutex::default(),
             responses_begun: AtomicU64::new(0),
@@ -123,6 +126,9 @@ impl Connection {
     /// # Errors
     /// The user has its share of the broker's connections. This one stays a stranger.
     pub fn admit(&self, client: &BrokerSession) -> Result<(), Error> {
+        if let Some(listed) = &self.listed {
+            listed.note_login(client.session());
+        }
         if let Some(counted) = self.counted.as_ref().filter(|_| !self.is_admitted()) {
             let user = client.authority().user_with_share(client.session());
             counted.lock().unwrap_or_else(PoisonError::into_inner).charge(user)?;
@@ -134,6 +140,23 @@ impl Connection {
     /// Whether a call has got past the login.
     pub fn is_admitted(&self) -> bool {
         self.is_admitted.load(Ordering::Relaxed)
+    }
+
+    /// The id under which operators see the connection.
+    pub fn id(&self) -> Option<ConnectionId> {
+        self.listed.as_ref().map(ListedConnection::id)
+    }
+
+    /// See [`ListedConnection::note_client_name`].
+    pub fn note_client_name<'name>(&self, name: impl FnOnce() -> Option<&'name str>) {
+        if let Some(listed) = &self.listed {
+            listed.note_client_name(name);
+        }
+    }
+
+    /// See [`ListedConnection::close_reason`].
+    pub fn close_reason(&self) -> Option<&str> {
+        self.listed.as_ref()?.close_reason()
     }
 
     /// Notes that a call was accepted.

@@ -72,6 +72,13 @@ pub struct Place {
     _permit: OwnedSemaphorePermit,
 }
 
+impl Drop for Place {
+    /// Work that outlives the socket may keep the [`Connection`], which must not be listed as open any more.
+    fn drop(&mut self) {
+        self.connection.close.cancel();
+    }
+}
+
 impl Place {
     /// The runtime to serve the connection on.
     pub fn runtime(&self) -> Handle {
@@ -116,6 +123,8 @@ impl Pool {
         if !connection.session.is_local() {
             connection.counted = Some(Mutex::new(self.broker.connections().open(self.open_max_count)));
         }
+        connection.listed =
+            Some(self.broker.list_connection(connection.session.clone(), connection.close.clone()));
         let connection = Arc::new(connection);
         self.response_budget.add(&connection);
         let mut newcomers = self.newcomers.lock().unwrap_or_else(PoisonError::into_inner);

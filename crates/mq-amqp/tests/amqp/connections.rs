@@ -153,3 +153,24 @@ async fn a_client_that_asks_to_close_may_close_its_socket_first() {
     assert_eq!(client.frame().await, None);
     assert!(asked_at.elapsed() >= Duration::from_secs(1), "the broker has not waited for the client");
 }
+
+#[tokio::test]
+async fn a_client_that_an_operator_closes_is_told_why_and_its_message_is_delivered_again() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.ok(&declare("q", false, &[])).await;
+    client.publish("q", "one");
+    client.ok(&consume("q", false, &[])).await;
+    client.delivery().await;
+
+    let (protocol, user) = (Some("amqp".to_owned()), Some("anonymous".to_owned()));
+    let filter = mq_broker::ConnectionFilter { protocol, user, ..Default::default() };
+    let closed = running.local().close_connections(&filter, "it is stuck", None, false).await.unwrap();
+    assert_eq!(closed.count, 1);
+    let told = client.connection_error().await;
+    assert_eq!(told, (320, "CONNECTION_FORCED - closed by an operator: it is stuck".to_owned()));
+
+    let mut next = running.connect().await;
+    next.ok(&consume("q", false, &[])).await;
+    assert!(next.delivery().await.is_redelivered);
+}

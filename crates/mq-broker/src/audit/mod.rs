@@ -4,12 +4,14 @@
 //! the change is made: afterwards the image may have lost the object's name.
 
 mod arguments;
+mod connections;
 mod groups;
 mod metadata;
 mod partitions;
 mod queues;
 
 pub(crate) use arguments::amqp_arguments;
+pub(crate) use connections::close_connections;
 pub(crate) use groups::group_change;
 pub(crate) use partitions::{abort, abort_transaction, leader_transfer, trim};
 pub(crate) use queues::records_change;

@@ -11,7 +11,8 @@ use crate::reports::{BrokerReport, ReportRequest};
 use mq_engine::fetch::Isolation;
 use mq_engine::{controller, groups, queues};
 use mq_log::ReadBatches;
-use mq_peer::wire::call::DirectReply;
+use mq_peer::wire::call::{self, DirectReply};
+use mq_peer::wire::response;
 use mq_types::{BrokerId, Index, Offset, QuorumId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,6 +74,8 @@ pub(crate) enum Request {
         request: queues::Request,
     },
     DirectReply(DirectReply),
+    Connections(call::Connections),
+    DiskUse,
 }
 
 /// The replies, in the order of their requests.
@@ -94,6 +97,8 @@ pub(crate) enum Reply {
     Marked,
     Queue(queues::Reply),
     HasAddress(bool),
+    Connections(response::Connections),
+    DiskUse(response::DiskUse),
 }
 
 pub(crate) type Outcome = Result<Reply, Error>;
@@ -117,6 +122,8 @@ impl Request {
             | Request::Group { .. }
             | Request::Mark { .. }
             | Request::DirectReply(_)
+            | Request::Connections(_)
+            | Request::DiskUse
             | Request::Tails(_) => None,
         }
     }
@@ -143,7 +150,9 @@ impl Request {
             | Request::AwaitRevision(_)
             | Request::FindLeader(_)
             | Request::Report(_)
+            | Request::DiskUse
             | Request::Tails(_) => true,
+            Request::Connections(call) => call.close_reason.is_none(),
             Request::Mark { marker, .. } => marker.number != groups::Marker::OF_OPERATOR,
             Request::Queue { request, .. } => request.is_repeatable(),
             Request::Group { request, .. } => coordinators::is_repeatable(request),
@@ -210,6 +219,8 @@ impl Inner {
             }
             Request::DirectReply(call) => Ok(Reply::HasAddress(self.mailboxes.deliver(call))),
             Request::Tails(positions) => Ok(Reply::Tails(self.tails(positions).await)),
+            Request::Connections(call) => Ok(Reply::Connections(self.open_connections.select(&call, None))),
+            Request::DiskUse => self.disk_use().await.map(Reply::DiskUse),
         }
     }
 }

@@ -101,6 +101,8 @@ impl Windows {
             }
             Request::FindOffset { .. }
             | Request::Tails(_)
+            | Request::Connections(_)
+            | Request::DiskUse
             | Request::Mark { .. }
             | Request::DeleteRecords { .. }
             | Request::TransferLeader { .. }

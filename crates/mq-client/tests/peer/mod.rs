@@ -361,6 +361,9 @@ service! {
     remove_broker(RemoveBrokerRequest) -> RemoveBrokerResponse;
     rebalance(RebalanceRequest) -> RebalanceResponse;
     check_stop(CheckStopRequest) -> CheckStopResponse;
+    describe_disks(DescribeDisksRequest) -> DescribeDisksResponse;
+    list_connections(ListConnectionsRequest) -> ListConnectionsResponse;
+    close_connections(CloseConnectionsRequest) -> CloseConnectionsResponse;
     raise_level(RaiseLevelRequest) -> RaiseLevelResponse;
 }
 

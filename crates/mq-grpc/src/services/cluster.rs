@@ -2,7 +2,7 @@
 
 use super::admin::{count, page_size};
 use super::convert::{partition, topic_id_bytes};
-use super::describe;
+use super::{connections, describe, disks};
 use crate::server::Options;
 use crate::status::{invalid, rejection_status, status};
 use crate::transport::calls::Call;
@@ -95,6 +95,27 @@ impl ClusterService for Cluster {
             without_redundancy_count: check.without_redundancy.count as i32,
             without_redundancy: check.without_redundancy.named.into_iter().map(affected).collect(),
         }))
+    }
+
+    async fn describe_disks(
+        &self,
+        request: Request<v1::DescribeDisksRequest>,
+    ) -> Result<Response<v1::DescribeDisksResponse>, Status> {
+        disks::describe(request).await.map(Response::new)
+    }
+
+    async fn list_connections(
+        &self,
+        request: Request<v1::ListConnectionsRequest>,
+    ) -> Result<Response<v1::ListConnectionsResponse>, Status> {
+        connections::list(request).await.map(Response::new)
+    }
+
+    async fn close_connections(
+        &self,
+        request: Request<v1::CloseConnectionsRequest>,
+    ) -> Result<Response<v1::CloseConnectionsResponse>, Status> {
+        connections::close(request).await.map(Response::new)
     }
 
     async fn list_partitions(
@@ -284,7 +305,7 @@ fn resolve(broker: &BrokerSession, named: Option<v1::TopicPartition>) -> Result<
 }
 
 /// A broker's id as a client gives it. Whether the broker exists is for the leader to say, whose image is the newest.
-fn broker_id(broker: &BrokerSession, given: i32) -> Result<BrokerId, Status> {
+pub(super) fn broker_id(broker: &BrokerSession, given: i32) -> Result<BrokerId, Status> {
     let unknown = |_| rejection_status(broker, &Error::UnknownBroker { broker: given.into() });
     u32::try_from(given).map(BrokerId).map_err(unknown)
 }

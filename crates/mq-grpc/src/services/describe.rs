@@ -5,10 +5,16 @@ use mq_broker::controller::{PartitionInfo, Topic};
 use mq_broker::{BrokerSession, Finding, MoveProgress, QuorumState, ReplicaState, Severity, Survey};
 use mq_proto::v1;
 use mq_types::{BrokerId, QuorumId};
+use std::collections::BTreeMap;
 
 /// A topic with its partitions as their leaders see them now.
 pub(super) async fn surveyed_topic(broker: &BrokerSession, described: &Topic) -> v1::Topic {
     topic(&broker.survey(quorums(described).collect()).await, described)
+}
+
+pub(super) fn unanswered(reasons: BTreeMap<BrokerId, String>) -> Vec<v1::UnansweredBroker> {
+    let named = |(broker, reason)| v1::UnansweredBroker { broker_id: broker_id(broker), reason };
+    reasons.into_iter().map(named).collect()
 }
 
 pub(super) fn quorums(topic: &Topic) -> impl Iterator<Item = QuorumId> {

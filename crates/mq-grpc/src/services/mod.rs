@@ -6,12 +6,14 @@
 pub(crate) mod access;
 pub(crate) mod admin;
 pub(crate) mod cluster;
+mod connections;
 mod consume;
 pub(crate) mod consumer;
 mod convert;
 mod cursor;
 pub(crate) mod deadline;
 pub(crate) mod describe;
+mod disks;
 pub(crate) mod exchange;
 mod fetch_stream;
 pub(crate) mod group;

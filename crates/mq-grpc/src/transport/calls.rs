@@ -7,6 +7,7 @@ use crate::services::deadline::time_left;
 use crate::status::{add_reason, rejection_status};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use http::header::USER_AGENT;
 use http::{Extensions, Request, Response};
 use mq_broker::access::Mode;
 use mq_broker::api::Error;
@@ -22,6 +23,8 @@ use tower::Service;
 
 /// The header of clients that connect to leaders themselves. Another broker answers them with NOT_LEADER.
 const NO_FORWARD: &str = "mq-no-forward";
+/// The header in which a client names itself.
+pub(crate) const CLIENT_ID: &str = "mq-client-id";
 
 /// A call, as its request carries it to the services.
 #[derive(Clone)]
@@ -102,6 +105,9 @@ where
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let connection = Arc::clone(connection_of(&request));
+        let headers = request.headers();
+        connection
+            .note_client_name(|| headers.get(CLIENT_ID).or_else(|| headers.get(USER_AGENT))?.to_str().ok());
         let wait = time_left(request.headers()).unwrap_or(Duration::MAX);
         let mut broker = self.broker.with_session(connection.session.clone()).waiting_for_leaders(wait);
         if request.headers().contains_key(NO_FORWARD) {

@@ -12,7 +12,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 69] = [
+const SERVED: [&str; 72] = [
     "AccessService/AddRules",
     "AccessService/AlterUser",
     "AccessService/CreateRole",
@@ -36,9 +36,12 @@ const SERVED: [&str; 69] = [
     "AdminService/RestoreTopic",
     "ClusterService/CheckHealth",
     "ClusterService/CheckStop",
+    "ClusterService/CloseConnections",
     "ClusterService/DescribeCluster",
+    "ClusterService/DescribeDisks",
     "ClusterService/DrainBroker",
     "ClusterService/Explain",
+    "ClusterService/ListConnections",
     "ClusterService/ListPartitions",
     "ClusterService/MovePartition",
     "ClusterService/RaiseLevel",

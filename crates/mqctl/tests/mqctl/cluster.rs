@@ -171,6 +171,9 @@ macro_rules! service_without {
 
 service_without! {
     explain(ExplainRequest) -> ExplainResponse;
+    describe_disks(DescribeDisksRequest) -> DescribeDisksResponse;
+    list_connections(ListConnectionsRequest) -> ListConnectionsResponse;
+    close_connections(CloseConnectionsRequest) -> CloseConnectionsResponse;
     move_partition(MovePartitionRequest) -> MovePartitionResponse;
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
     drain_broker(DrainBrokerRequest) -> DrainBrokerResponse;

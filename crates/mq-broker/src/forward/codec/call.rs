@@ -75,6 +75,8 @@ pub(crate) fn encode_call(id: u64, Call { session, term, request }: Call) -> Fra
         }
         Request::Queue { request, .. } => Wire::Queue(prost::Message::encode_to_vec(&request)),
         Request::DirectReply(call) => Wire::DirectReply(call),
+        Request::Connections(call) => Wire::Connections(call),
+        Request::DiskUse => Wire::DiskUse(true),
         Request::Tails(positions) => {
             Wire::Tails(call::Tails { positions: positions.into_iter().map(encode_position).collect() })
         }
@@ -193,6 +195,8 @@ fn decode_request(
             Request::Queue { partition: partition?, request: prost::Message::decode(&*bytes).ok()? }
         }
         Wire::DirectReply(call) => Request::DirectReply(call),
+        Wire::Connections(call) => Request::Connections(call),
+        Wire::DiskUse(_) => Request::DiskUse,
         Wire::Tails(asked) => Request::Tails(asked.positions.into_iter().map(decode_position).collect()),
         Wire::Report(call::Report { quorums, findings }) => {
             Request::Report(ReportRequest { quorums: quorums.into_iter().map(QuorumId).collect(), findings })

@@ -66,6 +66,8 @@ pub(crate) fn encode_response(id: u64, outcome: Outcome) -> Frame<wire::Response
         Ok(Reply::Group(reply)) => Wire::Group(reply.to_bytes().into()),
         Ok(Reply::Queue(reply)) => Wire::Queue(reply.into_bytes()),
         Ok(Reply::HasAddress(exists)) => Wire::HasAddress(exists),
+        Ok(Reply::Connections(selected)) => Wire::Connections(selected),
+        Ok(Reply::DiskUse(measured)) => Wire::DiskUse(measured),
         Ok(Reply::Marked) => Wire::Marked(true),
         Ok(Reply::Tails(tails)) => {
             Wire::Tails(response::Tails { tails: tails.into_iter().map(encode_tail).collect() })
@@ -128,6 +130,8 @@ pub(crate) fn decode_response(Frame { head, batches }: Frame<wire::Response>) ->
         Wire::Group(reply) => Reply::Group(groups::Reply::from_bytes(&reply).ok()?),
         Wire::Queue(reply) => Reply::Queue(mq_engine::queues::Reply::from_bytes(&reply)?),
         Wire::HasAddress(exists) => Reply::HasAddress(exists),
+        Wire::Connections(selected) => Reply::Connections(selected),
+        Wire::DiskUse(measured) => Reply::DiskUse(measured),
         Wire::Marked(_) => Reply::Marked,
         Wire::Tails(found) => Reply::Tails(found.tails.into_iter().map(decode_tail).collect::<Option<_>>()?),
     }))

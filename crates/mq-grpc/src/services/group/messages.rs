@@ -2,15 +2,13 @@
 
 use crate::services::convert::{from_ms, partition, to_topic_partition, topic_id_bytes};
 use crate::services::describe::signed;
+use crate::transport::calls::CLIENT_ID;
 use mq_broker::api::Error;
 use mq_broker::controller::Image;
 use mq_broker::{BrokerSession, PartitionLag, groups};
 use mq_proto::v1;
 use mq_types::{Offset, PartitionId};
 use tonic::Request;
-
-/// The header with a client's name.
-const CLIENT_ID: &str = "mq-client-id";
 
 pub(crate) fn client_id<T>(request: &Request<T>) -> String {
     request.metadata().get(CLIENT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned()

@@ -1,0 +1,99 @@
+//! Asks each broker for its part of an answer, and names those whose part is missing.
+
+use crate::api::Error;
+use crate::broker::Inner;
+use crate::forward::{Leader, Reply, Request};
+use crate::survey::REPORT_WAIT;
+use futures::future::join_all;
+use mq_auth::Session;
+use mq_engine::controller::Feature;
+use mq_types::{BrokerId, Term};
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::timeout;
+
+/// What the brokers have answered.
+#[derive(Clone, Debug)]
+pub struct Answers<T> {
+    /// The parts of the answer, in the order of their brokers.
+    pub items: Vec<T>,
+    /// The brokers whose parts are missing, and why.
+    pub unanswered: BTreeMap<BrokerId, String>,
+}
+
+impl Inner {
+    /// The one broker that a client has named, or else all.
+    ///
+    /// # Errors
+    /// There is no such broker.
+    pub(crate) fn brokers_to_ask(&self, named: Option<BrokerId>) -> Result<BTreeSet<BrokerId>, Error> {
+        // Without a controller, the image does not learn of new brokers.
+        let mut all = BTreeSet::from_iter(self.forwarding.connected());
+        all.extend(self.images.current().brokers.keys());
+        all.insert(self.meta.broker_id);
+        match named {
+            None => Ok(all),
+            Some(broker) if all.contains(&broker) => Ok(BTreeSet::from([broker])),
+            Some(broker) => Err(Error::UnknownBroker { broker: broker.0.into() }),
+        }
+    }
+
+    /// Sends each broker its request, all at once. `own_reply` answers for this broker, if it is among them.
+    pub(crate) async fn ask_each(
+        &self,
+        session: &Session,
+        feature: Feature,
+        mut requests: BTreeMap<BrokerId, Request>,
+        own_reply: impl Future<Output = Result<Reply, Error>>,
+    ) -> Answers<(BrokerId, Reply)> {
+        let is_asked = requests.remove(&self.meta.broker_id).is_some();
+        let own = async {
+            if !is_asked {
+                return None;
+            }
+            let reply = in_time(async { own_reply.await.map_err(|error| error.to_string()) }).await;
+            Some((self.meta.broker_id, reply))
+        };
+        let others = requests.into_iter().map(|(broker, request)| async move {
+            (broker, in_time(self.ask_other(session, feature, broker, request)).await)
+        });
+        let (own, others) = tokio::join!(own, join_all(others));
+        let mut answers = Answers { items: Vec::new(), unanswered: BTreeMap::new() };
+        for (broker, reply) in BTreeMap::from_iter(others.into_iter().chain(own)) {
+            match reply {
+                Ok(reply) => answers.items.push((broker, reply)),
+                Err(reason) => _ = answers.unanswered.insert(broker, reason),
+            }
+        }
+        answers
+    }
+
+    async fn ask_other(
+        &self,
+        session: &Session,
+        feature: Feature,
+        broker: BrokerId,
+        request: Request,
+    ) -> Result<Reply, String> {
+        if !self.forwarding.is_connected(broker) {
+            return Err(format!("broker {} cannot reach it", self.meta.broker_id));
+        }
+        self.images.current().require(feature).map_err(|error| match error {
+            Error::InvalidRequest { problem, .. } => problem,
+            error => error.to_string(),
+        })?;
+        let outcome = match self.forwarding.send(Leader { broker, term: Term(0) }, session, request).await {
+            Ok(outcome) => outcome.await,
+            Err(error) => Err(error),
+        };
+        // The errors of forwarding speak of a leader.
+        outcome.map_err(|error| match error {
+            Error::Remote { message, .. } => message,
+            _ => "the connection to it was lost".to_owned(),
+        })
+    }
+}
+
+async fn in_time(reply: impl Future<Output = Result<Reply, String>>) -> Result<Reply, String> {
+    let late = |_| Err(format!("it has not answered within {} ms", REPORT_WAIT.as_millis()));
+    timeout(REPORT_WAIT, reply).await.unwrap_or_else(late)
+}

@@ -1,0 +1,193 @@
+//! The calls that list and close the connections of clients, on all brokers.
+
+use super::BrokerSession;
+use crate::api::Error;
+use crate::audit::{self, audited};
+use crate::each_broker::Answers;
+use crate::forward::{Reply, Request, WRONG_REPLY};
+use crate::open_connections::{ConnectionId, PROTOCOLS};
+use mq_auth::Permission;
+use mq_engine::access::Operation::{Alter, Describe};
+use mq_engine::controller::Feature;
+use mq_peer::wire::{call, response};
+use mq_types::{BrokerId, Level};
+use std::collections::BTreeMap;
+
+const CONNECTIONS: Feature = Feature { name: "asking other brokers about connections", level: Level::THIRD };
+/// The longest reason, in bytes. With the words before it, it fits into the 255 bytes of AMQP's reply text.
+const REASON_BYTES_MAX: usize = 200;
+/// The longest user in a filter, in bytes. The filter is sent to every broker.
+const USER_BYTES_MAX: usize = 1_024;
+/// How many closed connections are described.
+const CLOSED_NAMED_MAX_COUNT: usize = 1_000;
+
+/// A connection must match all fields that are set.
+#[derive(Clone, Debug, Default)]
+pub struct ConnectionFilter {
+    /// The connection.
+    pub id: Option<ConnectionId>,
+    /// The broker that has it.
+    pub broker: Option<BrokerId>,
+    /// One of [`PROTOCOLS`].
+    pub protocol: Option<String>,
+    /// See [`ClientConnection::user`].
+    pub user: Option<String>,
+}
+
+/// A connection as operators see it.
+#[derive(Clone, Debug)]
+pub struct ClientConnection {
+    /// The connection.
+    pub id: ConnectionId,
+    /// One of [`PROTOCOLS`].
+    pub protocol: String,
+    /// The first user who has logged in on it, or `anonymous`, or `local`.
+    pub user: String,
+    /// The client's address; empty on the socket in the data directory.
+    pub address: String,
+    /// What the client calls itself.
+    pub client_name: String,
+    /// How long the connection has been open.
+    pub age_ms: u64,
+}
+
+/// The connections that match a filter.
+#[derive(Clone, Debug)]
+pub struct SelectedConnections {
+    /// The first of them, by id.
+    pub first: Answers<ClientConnection>,
+    /// How many there are on the brokers that have answered.
+    pub count: usize,
+}
+
+/// What is asked of the brokers.
+struct Selection<'call> {
+    filter: &'call ConnectionFilter,
+    after: Option<ConnectionId>,
+    count_max: usize,
+    /// `None`: nothing is closed.
+    close_reason: Option<&'call str>,
+    spared: Option<ConnectionId>,
+}
+
+impl BrokerSession {
+    /// The connections that match, from the one behind `after` on. At most `count_max` are described.
+    ///
+    /// # Errors
+    /// The client may not describe the cluster, or the filter is not valid.
+    pub async fn list_connections(
+        &self,
+        filter: &ConnectionFilter,
+        after: Option<ConnectionId>,
+        count_max: usize,
+    ) -> Result<SelectedConnections, Error> {
+        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
+        self.count_if_error(filter.check())?;
+        let selection = Selection { filter, after, count_max, close_reason: None, spared: None };
+        self.count_if_error(self.select_connections(selection).await)
+    }
+
+    /// Closes the connections that match, but not `own`, which has to carry the response.
+    ///
+    /// # Errors
+    /// The client may not alter the cluster, or the request is not valid. Nothing was closed.
+    pub async fn close_connections(
+        &self,
+        filter: &ConnectionFilter,
+        reason: &str,
+        own: Option<ConnectionId>,
+        validate_only: bool,
+    ) -> Result<SelectedConnections, Error> {
+        self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
+        self.count_if_error(filter.check().and_then(|()| check_close(filter, reason)))?;
+        let close_reason = (!validate_only).then_some(reason);
+        let audit = self
+            .inner
+            .audit(self.session(), |_| close_reason.map(|reason| audit::close_connections(filter, reason)));
+        let selection =
+            Selection { filter, after: None, count_max: CLOSED_NAMED_MAX_COUNT, close_reason, spared: own };
+        self.count_if_error(audited(audit, self.select_connections(selection)).await)
+    }
+
+    async fn select_connections(&self, selection: Selection<'_>) -> Result<SelectedConnections, Error> {
+        let named = selection.filter.broker.or(selection.filter.id.map(|id| id.broker));
+        let requests = self.inner.brokers_to_ask(named)?.into_iter();
+        let requests =
+            requests.filter_map(|broker| Some((broker, Request::Connections(selection.call(broker)?))));
+        let requests: BTreeMap<_, _> = requests.collect();
+        let own_reply = async {
+            let spared = selection.spared.map(|id| id.number);
+            let select = |call| self.inner.open_connections.select(&call, spared);
+            Ok(Reply::Connections(selection.call(self.broker_id()).map(select).unwrap_or_default()))
+        };
+        let Answers { items: replies, unanswered } =
+            self.inner.ask_each(self.session(), CONNECTIONS, requests, own_reply).await;
+        let (mut items, mut count) = (Vec::new(), 0);
+        for (broker, reply) in replies {
+            let Reply::Connections(selected) = reply else { return Err(WRONG_REPLY) };
+            count += selected.selected_count as usize;
+            let named = selected.connections.into_iter().take(selection.count_max - items.len());
+            items.extend(named.map(|connection| ClientConnection::of(broker, connection)));
+        }
+        Ok(SelectedConnections { first: Answers { items, unanswered }, count })
+    }
+}
+
+impl Selection<'_> {
+    /// The call for this broker; `None`: none of its connections can be selected.
+    fn call(&self, broker: BrokerId) -> Option<call::Connections> {
+        let (first_number, last_number) = match self.filter.id {
+            Some(id) if id.broker == broker => (id.number, id.number),
+            Some(_) => return None,
+            None => (0, u64::MAX),
+        };
+        let first_number = match self.after {
+            Some(after) if after.broker > broker => return None,
+            Some(after) if after.broker == broker => first_number.max(after.number.checked_add(1)?),
+            _ => first_number,
+        };
+        Some(call::Connections {
+            first_number,
+            last_number,
+            protocol: self.filter.protocol.clone().unwrap_or_default(),
+            user: self.filter.user.clone().unwrap_or_default(),
+            count_max: u32::try_from(self.count_max).unwrap_or(u32::MAX),
+            close_reason: self.close_reason.map(str::to_owned),
+        })
+    }
+}
+
+impl ConnectionFilter {
+    fn check(&self) -> Result<(), Error> {
+        if self.protocol.as_deref().is_some_and(|protocol| !PROTOCOLS.contains(&protocol)) {
+            let problem = format!("it is unknown; expected one of {}", PROTOCOLS.join(", "));
+            return Err(Error::InvalidRequest { field: "protocol", problem });
+        }
+        match self.user.as_deref().map(str::len) {
+            None | Some(1..=USER_BYTES_MAX) => Ok(()),
+            Some(bytes) => {
+                let problem = format!("it has {bytes} bytes; expected 1 to {USER_BYTES_MAX}");
+                Err(Error::InvalidRequest { field: "user", problem })
+            }
+        }
+    }
+}
+
+fn check_close(filter: &ConnectionFilter, reason: &str) -> Result<(), Error> {
+    if filter.id.is_none() && filter.user.is_none() {
+        let problem = "it would close the connections of everybody; name a connection or a user".to_owned();
+        return Err(Error::InvalidRequest { field: "filter", problem });
+    }
+    if reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
+        let problem = format!("expected one line of at most {REASON_BYTES_MAX} bytes");
+        return Err(Error::InvalidRequest { field: "reason", problem });
+    }
+    Ok(())
+}
+
+impl ClientConnection {
+    fn of(broker: BrokerId, connection: response::Connection) -> ClientConnection {
+        let response::Connection { number, protocol, user, address, client_name, age_ms } = connection;
+        ClientConnection { id: ConnectionId { broker, number }, protocol, user, address, client_name, age_ms }
+    }
+}

@@ -1,0 +1,172 @@
+//! The call that says how full each broker's disk is, and what fills it.
+
+use super::BrokerSession;
+use super::amqp_rules::HIDDEN_NAME;
+use crate::api::Error;
+use crate::broker::Inner;
+use crate::each_broker::Answers;
+use crate::forward::{Reply, Request, WRONG_REPLY};
+use mq_auth::Permission;
+use mq_engine::access::Operation::Describe;
+use mq_engine::controller::{Feature, Image, Topic};
+use mq_log::{Disk, OsDisk};
+use mq_peer::wire::response;
+use mq_types::{BrokerId, ErrorReason, Level, ShardId};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+const DISK_USE: Feature = Feature { name: "asking other brokers about their disks", level: Level::THIRD };
+
+/// The file system of a broker's data directory.
+#[derive(Clone, Debug)]
+pub struct DiskUse {
+    /// The broker.
+    pub broker: BrokerId,
+    /// The size of the file system.
+    pub total_bytes: u64,
+    /// The free space that the broker may use.
+    pub free_bytes: u64,
+    /// The free space below which records are refused.
+    pub reserve_bytes: u64,
+    /// The space that is released when the disk is full.
+    pub ballast_bytes: u64,
+    /// The entries of all replicas on the broker.
+    pub log_bytes: u64,
+    /// Whether the broker refuses records for lack of space.
+    pub is_full: bool,
+    /// The largest topics, the largest first.
+    pub topics: Vec<TopicDiskUse>,
+    /// The largest replicas, the largest first.
+    pub partitions: Vec<PartitionDiskUse>,
+}
+
+/// The replicas of a topic on one broker.
+#[derive(Clone, Debug)]
+pub struct TopicDiskUse {
+    /// The topic, as the client may know it.
+    pub topic: String,
+    /// Whether the topic is in the trash.
+    pub is_in_trash: bool,
+    /// How many of its partitions have a replica on the broker.
+    pub replica_count: usize,
+    /// The entries of these replicas.
+    pub size_bytes: u64,
+}
+
+/// The replica of a partition on one broker.
+#[derive(Clone, Debug)]
+pub struct PartitionDiskUse {
+    /// The topic, as the client may know it.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: u32,
+    /// Whether the topic is in the trash.
+    pub is_in_trash: bool,
+    /// The entries of the replica.
+    pub size_bytes: u64,
+}
+
+impl Inner {
+    /// Measures this broker's disk. The writers' last measurement would not do: they make none while a write waits for
+    /// room.
+    pub(crate) async fn disk_use(&self) -> Result<response::DiskUse, Error> {
+        let data_dir = self.data_dir.clone();
+        let measured = tokio::task::spawn_blocking(move || OsDisk::read_only(data_dir).capacity()).await;
+        let capacity = measured.unwrap_or_else(|error| Err(error.into())).map_err(|error| Error::Remote {
+            reason: ErrorReason::Internal,
+            message: format!("its data directory cannot be measured: {error}"),
+            metadata: BTreeMap::new(),
+            retry_after_ms: 0,
+        })?;
+        let mut shards = (0..).map(ShardId).take(self.inboxes.len());
+        Ok(response::DiskUse {
+            total_bytes: capacity.total_bytes,
+            free_bytes: capacity.available_bytes,
+            reserve_bytes: self.metrics.disk_reserve_bytes().unsigned_abs(),
+            ballast_bytes: self.metrics.disk_ballast_bytes().unsigned_abs(),
+            is_full: shards.any(|shard| self.metrics.is_disk_full(shard)),
+            log_bytes: self
+                .views
+                .all()
+                .into_iter()
+                .map(|(quorum, view)| (quorum.0, view.size_bytes))
+                .collect(),
+        })
+    }
+}
+
+impl BrokerSession {
+    /// The disk of one broker or of all, each with its `largest_count` largest topics and replicas.
+    ///
+    /// # Errors
+    /// There is no such broker, or the client may not describe the cluster. If it may, it sees the names of all topics
+    /// but exclusive queues.
+    pub async fn disk_use(
+        &self,
+        broker: Option<BrokerId>,
+        largest_count: usize,
+    ) -> Result<Answers<DiskUse>, Error> {
+        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
+        let brokers = self.count_if_error(self.inner.brokers_to_ask(broker))?;
+        let requests = brokers.into_iter().map(|broker| (broker, Request::DiskUse)).collect();
+        let own_reply = async { self.inner.disk_use().await.map(Reply::DiskUse) };
+        let Answers { items, unanswered } =
+            self.inner.ask_each(self.session(), DISK_USE, requests, own_reply).await;
+        let image = self.inner.images.current();
+        let disks = items.into_iter().map(|(broker, reply)| match reply {
+            Reply::DiskUse(measured) => Ok(self.name_largest(&image, broker, &measured, largest_count)),
+            _ => Err(WRONG_REPLY),
+        });
+        Ok(Answers { items: disks.collect::<Result<_, _>>()?, unanswered })
+    }
+
+    fn name_largest(
+        &self,
+        image: &Image,
+        broker: BrokerId,
+        measured: &response::DiskUse,
+        count: usize,
+    ) -> DiskUse {
+        let (mut topics, mut partitions) = (Vec::new(), Vec::new());
+        for topic in image.replicated_topics() {
+            let before = partitions.len();
+            partitions.extend(topic.partitions.iter().filter_map(|partition| {
+                Some((*measured.log_bytes.get(&partition.quorum.0)?, topic, partition.id.0))
+            }));
+            let replicas = &partitions[before..];
+            if !replicas.is_empty() {
+                topics.push((replicas.iter().map(|(bytes, ..)| bytes).sum::<u64>(), topic, replicas.len()));
+            }
+        }
+        topics.sort_by_key(|&(bytes, topic, _)| (Reverse(bytes), &topic.name));
+        partitions.sort_by_key(|&(bytes, topic, partition)| (Reverse(bytes), &topic.name, partition));
+        let name = |topic: &Topic| match self.hides(image, &topic.name) {
+            true => HIDDEN_NAME.to_owned(),
+            false => topic.name.clone(),
+        };
+        let topics = topics.into_iter().take(count).map(|(size_bytes, topic, replica_count)| TopicDiskUse {
+            topic: name(topic),
+            is_in_trash: topic.deleted_at_ms.is_some(),
+            replica_count,
+            size_bytes,
+        });
+        let partitions =
+            partitions.into_iter().take(count).map(|(size_bytes, topic, partition)| PartitionDiskUse {
+                topic: name(topic),
+                partition,
+                is_in_trash: topic.deleted_at_ms.is_some(),
+                size_bytes,
+            });
+        DiskUse {
+            broker,
+            total_bytes: measured.total_bytes,
+            free_bytes: measured.free_bytes,
+            reserve_bytes: measured.reserve_bytes,
+            ballast_bytes: measured.ballast_bytes,
+            log_bytes: measured.log_bytes.values().sum(),
+            is_full: measured.is_full,
+            topics: topics.collect(),
+            partitions: partitions.collect(),
+        }
+    }
+}
