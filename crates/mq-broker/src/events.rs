@@ -34,6 +34,9 @@ pub(crate) fn log(event: &Event, image: &Image) {
         Event::ReplicaDeleted { quorum, replica } => {
             tracing::info!(partition = name(quorum), %quorum, %replica, "deleted a replica");
         }
+        Event::Quarantined { quorum, replica } => {
+            tracing::warn!(partition = name(quorum), %quorum, %replica, "moving a replica to quarantine/: it may hold records that exist nowhere else");
+        }
         Event::Trimmed { quorum, log_start } => {
             tracing::info!(partition = name(quorum), %quorum, %log_start, "deleted old records");
         }

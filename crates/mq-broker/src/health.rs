@@ -2,10 +2,10 @@
 //!
 //! Nothing here asks another broker or repairs anything. `diagnosis` has the problems of the whole cluster.
 
+mod quarantine;
 mod replica;
 mod starting;
 
-pub(crate) use replica::refill_advice;
 pub use starting::StartProgress;
 
 use crate::broker::Inner;
@@ -126,6 +126,7 @@ pub(crate) fn own_findings(inner: &Inner) -> Vec<Finding> {
         .chain(peers.filter_map(|peer| check_peer(broker, peer)))
         .chain(crate::shared_limits::findings(inner))
         .chain(partitions)
+        .chain(quarantine::findings(inner, &image))
         .chain(inner.paused_dead_letter_findings(&image))
         .take(FINDINGS_MAX)
         .collect()

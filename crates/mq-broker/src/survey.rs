@@ -100,29 +100,10 @@ impl Inner {
         request: ReportRequest,
     ) -> Survey {
         let _permit = self.surveys.acquire().await;
-        let mut reports = self.reports(session, request, REPORT_WAIT).await;
-        self.ask_overtaken_leaders_again(session, &mut reports).await;
+        let reports = self.reports(session, request, REPORT_WAIT).await;
         let connected = self.peers.statuses().into_iter().filter(|peer| peer.is_connected);
         let directories = connected.filter_map(|peer| Some((peer.broker, peer.directory?))).collect();
         Survey { image, reports, directories }
-    }
-
-    /// A follower seems ahead of its leader if it has just reported later. One that is ahead of a still later report of
-    /// the leader has diverged.
-    async fn ask_overtaken_leaders_again(
-        &self,
-        session: &Session,
-        reports: &mut BTreeMap<BrokerId, BrokerReport>,
-    ) {
-        let quorums = overtaken_quorums(reports);
-        if quorums.is_empty() {
-            return;
-        }
-        let request = ReportRequest { quorums, findings: false };
-        for (broker, later) in self.reports(session, request, REPORT_WAIT).await {
-            let Some(report) = reports.get_mut(&broker) else { continue };
-            report.views.extend(later.views.into_iter().filter(|(_, view)| view.serving));
-        }
     }
 
     /// Asks other brokers only about the quorums whose leader is not known here.
@@ -157,22 +138,6 @@ impl Inner {
         }
         states
     }
-}
-
-/// The quorums in which a follower [`is_ahead_of`] the leader.
-fn overtaken_quorums(reports: &BTreeMap<BrokerId, BrokerReport>) -> Vec<QuorumId> {
-    let is_overtaken = |quorum: QuorumId, leader: &PartitionView| {
-        reports.values().filter_map(|report| report.views.get(&quorum)).any(|view| is_ahead_of(leader, view))
-    };
-    let views = reports.values().flat_map(|report| &report.views);
-    let overtaken = views.filter(|(quorum, view)| view.serving && is_overtaken(**quorum, view));
-    overtaken.map(|(quorum, _)| *quorum).collect()
-}
-
-/// Whether a member that the leader does not count as in sync has committed more records than the leader.
-pub(crate) fn is_ahead_of(leader: &PartitionView, follower: &PartitionView) -> bool {
-    follower.high_watermark > leader.high_watermark
-        && leader.members.iter().any(|member| member.replica == follower.replica && !member.in_sync)
 }
 
 /// How many voters of a partition must be in sync; with fewer it is under-replicated. A cluster that is too small for

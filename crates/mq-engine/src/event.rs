@@ -64,6 +64,13 @@ pub enum Event {
         /// The replica.
         replica: ReplicaId,
     },
+    /// A replica that is being deleted may have the last copy of committed records, so its files are kept.
+    Quarantined {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+    },
     /// Records were deleted, by retention or by request.
     Trimmed {
         /// The partition.

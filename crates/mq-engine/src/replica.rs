@@ -45,6 +45,7 @@ mod lag;
 mod leadership;
 pub(crate) mod membership;
 mod producer_snapshots;
+mod quarantine;
 mod stall_detector;
 mod work;
 
@@ -395,6 +396,7 @@ impl Replica {
         if self.is_on_disk {
             self.lifecycle = Lifecycle::Deleting;
             self.writes.delete();
+            self.quarantine_if_unique(turn);
         } else {
             self.lifecycle = Lifecycle::Deleted;
         }
@@ -454,8 +456,12 @@ impl Replica {
         self.compaction.heard(&message, member);
         let offered_log_start = message.snapshot.as_ref().map(|offered| offered.start.log_start);
         if let Err(error) = member.step(message) {
-            if let StepError::ShorterThanAcknowledged { .. } = error {
-                self.mark_lost(LostReason::ShorterThanAcknowledged);
+            match error {
+                StepError::ShorterThanAcknowledged { .. } => {
+                    self.mark_lost(LostReason::ShorterThanAcknowledged)
+                }
+                StepError::Diverged { .. } => self.mark_lost(LostReason::Diverged),
+                _ => {}
             }
             turn.event(Event::MessageRefused { quorum, from, problem: error.to_string() });
         } else if let Some(log_start) = offered_log_start.filter(|_| turn.admission.disk_full) {

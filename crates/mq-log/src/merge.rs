@@ -52,6 +52,7 @@ fn merge(earlier: &mut ReplicaWrite, later: ReplicaWrite) {
     earlier.vote = later.vote.or(earlier.vote);
     earlier.commit = earlier.commit.max(later.commit);
     earlier.membership = later.membership.or(earlier.membership.take());
+    earlier.forces_members |= later.forces_members;
     earlier.accept |= later.accept;
     earlier.health = later.health.or(earlier.health);
     earlier.snapshot = later.snapshot.or(earlier.snapshot.take());
@@ -63,4 +64,5 @@ fn merge(earlier: &mut ReplicaWrite, later: ReplicaWrite) {
     earlier.plausible_time_ms_max = later.plausible_time_ms_max;
     earlier.segment_size_bytes_max = later.segment_size_bytes_max.or(earlier.segment_size_bytes_max);
     earlier.delete |= later.delete;
+    earlier.quarantine |= later.quarantine;
 }

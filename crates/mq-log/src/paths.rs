@@ -8,6 +8,7 @@
 //! deleting/<quorum>-<replica>/                     deleted replicas, until their files are deleted
 //! deleting/<quorum>-<replica>-<name of a file>     files that a log no longer needs, until they are deleted
 //! quarantine/<quorum>-<replica>/                   what a repair has cut off, kept for examination
+//! quarantine/<quorum>-<replica>.kept<number>/      a whole replica that had diverged, or was given up
 //! quarantine/state-<shard>-<generation>.a  .b      state files that were corrupt in both copies
 //! converting                                       exists while a directory of format 1 is converted
 //! ```

@@ -287,6 +287,10 @@ fn clean_up<D: Disk>(
                     remove_unlisted(disk, &dir, &reopened.listed_files(), &quarantine)?;
                 }
             }
+            Some(reopened) if reopened.state.is_quarantined => {
+                crate::quarantine::keep_replica(disk, quorum, replica)
+                    .map_err(io_failed("move to the quarantine", &dir))?;
+            }
             Some(_) => {
                 let new_path = paths::deleting_dir(quorum, replica);
                 disk.rename(&dir, &new_path).map_err(io_failed("move to deleting/", &dir))?;
@@ -363,7 +367,7 @@ fn assemble<D: Disk>(
                 replicas: BTreeMap::new(),
                 unrecorded_synced: BTreeSet::new(),
                 cached_tail: CachedTail::new(options.cached_tail_bytes_max),
-                directories_to_move: BTreeSet::new(),
+                directories_to_move: BTreeMap::new(),
                 allocates_ahead: true,
                 failed: false,
             },

@@ -213,6 +213,7 @@ impl<D: Disk> ShardStore<D> {
             start: create.start,
             membership: create.membership,
             members_are_ahead: false,
+            is_quarantined: false,
             segments: Vec::new(),
             snapshot_index: None,
             compaction: Default::default(),
@@ -292,6 +293,7 @@ impl<D: Disk> ShardStore<D> {
         next.accepted |= write.accept;
         if write.delete {
             pending.deleted.push(write.quorum);
+            next.is_quarantined = write.quarantine;
         }
         let health = if write.delete { Some(ReplicaHealth::Deleted) } else { write.health };
         if let Some(health) = health {
@@ -358,7 +360,7 @@ impl<D: Disk> ShardStore<D> {
             self.unrecorded_synced.remove(&quorum);
             let dir = paths::replica_dir(replica.state.quorum, replica.state.replica);
             self.cached_tail.forget(|path| path.starts_with(&dir));
-            self.directories_to_move.insert((replica.state.quorum, replica.state.replica));
+            self.directories_to_move.insert((quorum, replica.state.replica), replica.state.is_quarantined);
         }
         self.move_deleted_replicas()?;
         Ok(has_files_to_delete)
@@ -380,33 +382,6 @@ impl<D: Disk> ShardStore<D> {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
             other => other,
         }
-    }
-
-    /// Moves the directories of deleted replicas to `deleting/`. Their state records say already that the replicas are
-    /// deleted. If the disk is too full for a new name in `deleting/`, the directory stays until a later round or
-    /// open of the store tries again.
-    pub(crate) fn move_deleted_replicas(&mut self) -> Result<(), PersistError> {
-        let waiting = std::mem::take(&mut self.directories_to_move);
-        let count = waiting.len();
-        for (quorum, replica) in waiting {
-            let from = paths::replica_dir(quorum, replica);
-            match self.disk.rename(&from, &paths::deleting_dir(quorum, replica)) {
-                Err(error) if is_full(&error) => {
-                    self.directories_to_move.insert((quorum, replica));
-                }
-                // A missing directory may be why the replica was lost.
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                other => other.map_err(failed("move to deleting/", &from))?,
-            }
-        }
-        if self.directories_to_move.len() == count {
-            return Ok(());
-        }
-        for directory in [paths::DELETING, paths::QUORUMS] {
-            let directory = Path::new(directory);
-            self.disk.sync_dir(directory).map_err(failed("sync", directory))?;
-        }
-        Ok(())
     }
 }
 
@@ -430,6 +405,8 @@ fn has_only_entries(write: &ReplicaWrite) -> bool {
         plausible_time_ms_max: _,
         commit: _,
         segment_size_bytes_max: _,
+        forces_members: _,
+        quarantine: _,
         create,
         vote,
         install,
@@ -458,14 +435,17 @@ fn change_membership(next: &mut ReplicaState, write: &ReplicaWrite) {
     let installed = write.install.as_ref().map(|(_, membership): &(TrimPoint, Membership)| membership);
     if let Some(membership) = write.membership.as_ref().or(installed) {
         assert!(
-            installed.is_some() || membership.conf_index >= next.membership.conf_index,
+            installed.is_some()
+                || write.forces_members
+                || membership.conf_index >= next.membership.conf_index,
             "the members of index {} after those of {}",
             membership.conf_index,
             next.membership.conf_index
         );
         next.membership = membership.clone();
         let new_start = write.install.as_ref().map(|(start, _)| start.prev_index);
-        next.members_are_ahead = new_start.is_some_and(|index| membership.conf_index > index);
+        next.members_are_ahead =
+            write.forces_members || new_start.is_some_and(|index| membership.conf_index > index);
     }
 }
 

@@ -30,8 +30,8 @@ pub struct ShardStore<D: Disk> {
     pub(crate) replicas: BTreeMap<QuorumId, Replica<D>>,
     /// Replicas whose synced index has grown since the state file last got it (see [`SyncedIndex`]).
     pub(crate) unrecorded_synced: BTreeSet<QuorumId>,
-    /// Deleted replicas whose directories still have to be moved to `deleting/`.
-    pub(crate) directories_to_move: BTreeSet<(QuorumId, ReplicaId)>,
+    /// Deleted replicas whose directories still have to be moved, each with whether it goes to the quarantine.
+    pub(crate) directories_to_move: BTreeMap<(QuorumId, ReplicaId), bool>,
     /// The newest bytes of all logs, which stay in the page cache.
     pub(crate) cached_tail: CachedTail<D::File>,
     /// Whether segments get more space than they need now.

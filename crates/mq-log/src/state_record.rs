@@ -29,6 +29,8 @@ pub(crate) struct ReplicaState {
     /// Whether the members came with an install snapshot and were newer than its last entry. Stays true when the log
     /// reaches their entry.
     pub(crate) members_are_ahead: bool,
+    /// Whether the directory of this deleted replica goes to the quarantine.
+    pub(crate) is_quarantined: bool,
     /// Oldest first. The last one is the active segment.
     pub(crate) segments: Vec<SegmentState>,
     pub(crate) snapshot_index: Option<Index>,
@@ -206,6 +208,12 @@ struct RecordMessage {
     snapshot_index: Option<u64>,
     #[prost(bool, tag = "12")]
     members_are_ahead: bool,
+    /// With the health of a replica that is shorter than acknowledged: it has diverged. Versions of level 2 would refuse
+    /// a new health, and ignore this field.
+    #[prost(bool, tag = "16")]
+    is_diverged: bool,
+    #[prost(bool, tag = "17")]
+    is_quarantined: bool,
     #[prost(message, optional, tag = "15")]
     compaction: Option<CompactionMessage>,
 }
@@ -289,13 +297,13 @@ fn health_number(health: ReplicaHealth) -> u32 {
         ReplicaHealth::Lost(LostReason::CorruptEnd) => 16,
         ReplicaHealth::Lost(LostReason::MissingSegment) => 17,
         ReplicaHealth::Lost(LostReason::AcceptedElsewhere) => 18,
-        ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged) => 19,
+        ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged | LostReason::Diverged) => 19,
         ReplicaHealth::Lost(LostReason::BadSnapshot) => 20,
         ReplicaHealth::Lost(LostReason::UnknownState) => 21,
     }
 }
 
-fn health_from_number(number: u32) -> Option<ReplicaHealth> {
+fn health_from_number(number: u32, is_diverged: bool) -> Option<ReplicaHealth> {
     Some(match number {
         0 => ReplicaHealth::Sound,
         1 => ReplicaHealth::Damaged,
@@ -303,6 +311,7 @@ fn health_from_number(number: u32) -> Option<ReplicaHealth> {
         16 => ReplicaHealth::Lost(LostReason::CorruptEnd),
         17 => ReplicaHealth::Lost(LostReason::MissingSegment),
         18 => ReplicaHealth::Lost(LostReason::AcceptedElsewhere),
+        19 if is_diverged => ReplicaHealth::Lost(LostReason::Diverged),
         19 => ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged),
         20 => ReplicaHealth::Lost(LostReason::BadSnapshot),
         21 => ReplicaHealth::Lost(LostReason::UnknownState),
@@ -347,6 +356,8 @@ impl From<&ReplicaState> for RecordMessage {
             segments: state.segments.iter().map(SegmentMessage::from).collect(),
             snapshot_index: state.snapshot_index.map(|index| index.0),
             members_are_ahead: state.members_are_ahead,
+            is_diverged: state.health == ReplicaHealth::Lost(LostReason::Diverged),
+            is_quarantined: state.is_quarantined,
             compaction: (state.compaction != CompactionState::default()).then(|| state.compaction.into()),
         }
     }
@@ -363,7 +374,7 @@ impl RecordMessage {
                 voted_for: (self.voted_for != 0).then_some(ReplicaId(self.voted_for)),
             },
             accepted: self.accepted,
-            health: health_from_number(self.health)?,
+            health: health_from_number(self.health, self.is_diverged)?,
             start: TrimPoint {
                 prev_index: Index(self.start.prev_index),
                 prev_term: Term(self.start.prev_term),
@@ -382,6 +393,7 @@ impl RecordMessage {
             segments: self.segments.into_iter().map(SegmentMessage::into_state).collect(),
             snapshot_index: self.snapshot_index.map(Index),
             members_are_ahead: self.members_are_ahead,
+            is_quarantined: self.is_quarantined,
             compaction: self.compaction.map(Into::into).unwrap_or_default(),
         };
         state.is_consistent().then_some(state)

@@ -5,6 +5,7 @@
 //! sole voter may campaign.
 
 mod changes;
+mod divergence;
 mod elections;
 mod full_disk;
 mod install;
@@ -17,6 +18,7 @@ mod transfer;
 pub use self::priority::Priority;
 
 use self::changes::PendingChange;
+use self::divergence::Divergence;
 use self::elections::EarlyCampaign;
 use self::install::PendingInstall;
 use self::transfer::Transfer;
@@ -88,6 +90,7 @@ pub struct Member {
     election_timeout: (Term, usize),
     early_campaign: Option<EarlyCampaign>,
     transfer: Transfer,
+    divergence: Divergence,
 }
 
 /// The broker builds a shard on one thread and runs it on another, so a member must be `Send`.
@@ -142,6 +145,7 @@ impl Member {
             election_timeout: (Term(0), ELECTION_TICKS),
             early_campaign: None,
             transfer: Transfer::default(),
+            divergence: Divergence::default(),
         };
         member.update_peer_limits();
         member.pin_election_timeout();
@@ -177,6 +181,7 @@ impl Member {
     pub fn step(&mut self, mut message: Message) -> Result<(), StepError> {
         let is_member = self.node.raft.prs().get(message.from.0).is_some();
         message_checks::check_message(&message, &self.options, is_member)?;
+        let is_refuted = self.check_divergence(&message)?;
         self.check_fits(&message)?;
         if self.is_leader() && is_member {
             self.peer_activity.heard(message.from, Priority::of(message.priority));
@@ -190,7 +195,7 @@ impl Member {
             MessageKind::Snapshot => self.must_not_install(&message),
             _ => false,
         };
-        if self.ignores_input() || ignored || self.break_tie(&message) {
+        if self.ignores_input() || ignored || is_refuted || self.break_tie(&message) {
             return Ok(());
         }
         self.defer_second_membership_change(&mut message);

@@ -55,6 +55,16 @@ pub enum StepError {
         /// The last index of this replica's log.
         last_index: Index,
     },
+    /// The message proves that the leader and its majority have committed other entries than this replica. The replica
+    /// is lost.
+    #[error(
+        "the entries that are committed here differ from the leader's, or go beyond them, from about entry {index} \
+         on: the replica must be replaced under a new id"
+    )]
+    Diverged {
+        /// An index at which the logs differ, or up to which the leader has committed.
+        index: Index,
+    },
 }
 
 /// How a message breaks the protocol.

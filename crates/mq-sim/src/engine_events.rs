@@ -18,6 +18,10 @@ pub(crate) fn violation(effect: &Effect, has_lost_disk: bool, bit_flips: &BitFli
                 "a message proves that replica {replica} of quorum {quorum} has lost acknowledged entries"
             ))
         }
+        // The simulator restores no copies, so only a late message could make a replica believe this.
+        Event::Lost { quorum, replica, reason: LostReason::Diverged } => Some(format!(
+            "replica {replica} of quorum {quorum} has found other committed entries than its leader's"
+        )),
         Event::ProducersForgotten { quorum, replica, before } if !bit_flips.has(quorum, replica) => {
             Some(format!(
                 "replica {replica} of quorum {quorum} has forgotten the producers before offset {before}"

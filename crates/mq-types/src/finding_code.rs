@@ -124,6 +124,9 @@ codes! {
     PartitionUnavailable = "PARTITION_UNAVAILABLE";
     /// One broker cannot connect to another. Check the network, and the address that the other broker advertises.
     PeerUnreachable = "PEER_UNREACHABLE";
+    /// A replica that had diverged from its leader, or was given up by `mqctl partition recover`, was replaced. Its files
+    /// may hold records that exist nowhere else, and are kept in `quarantine/`. Move them away when you have looked at them.
+    QuarantinedReplica = "QUARANTINED_REPLICA";
     /// A partition of the queue does not answer. `mqctl explain partition` says why.
     QueueUnavailable = "QUEUE_UNAVAILABLE";
     /// A member holds up a rebalance: it does not release a partition, join or sync. That ends after the rebalance timeout,

@@ -105,6 +105,9 @@ pub enum LostReason {
     /// A repair has read the state record from a file that is corrupt in both copies, so the last record may be
     /// missing.
     UnknownState,
+    /// Entries that are committed here differ from those that the leader has committed, as after a restore from copies
+    /// of different times. The log may hold records that exist nowhere else.
+    Diverged,
 }
 
 /// How far the data of a replica can be trusted. While a broker runs, health only gets worse. A lost replica is
@@ -190,6 +193,8 @@ pub struct ReplicaWrite {
     pub commit: Index,
     /// The members after a membership entry was applied. Durable before the change takes effect.
     pub membership: Option<Membership>,
+    /// Whether `membership` comes from an operator who has given up a majority, and not from a committed entry.
+    pub forces_members: bool,
     /// Records that the controller has accepted the replica, which from then on may vote and acknowledge.
     pub accept: bool,
     /// A worse health. Durable before it has any other effect.
@@ -213,6 +218,8 @@ pub struct ReplicaWrite {
     pub segment_size_bytes_max: Option<u64>,
     /// Deletes the replica for good: records [`ReplicaHealth::Deleted`], then moves its directory to `deleting/`.
     pub delete: bool,
+    /// With `delete`: the directory is moved to `quarantine/` instead, since it may have the last copy of records.
+    pub quarantine: bool,
 }
 
 impl ReplicaWrite {
@@ -227,6 +234,7 @@ impl ReplicaWrite {
             entries: Vec::new(),
             commit: Index(0),
             membership: None,
+            forces_members: false,
             accept: false,
             health: None,
             snapshot: None,
@@ -237,6 +245,7 @@ impl ReplicaWrite {
             plausible_time_ms_max: i64::MAX,
             segment_size_bytes_max: None,
             delete: false,
+            quarantine: false,
         }
     }
 
@@ -258,7 +267,7 @@ impl ReplicaWrite {
         };
         let ordered = !self.roll && !self.delete; // both are done last, so nothing can be merged after them
         let simple = ordered && next.create.is_none() && next.install.is_none() && !next.roll && !next.delete;
-        if !simple || !continues || next.swap.is_some() {
+        if !simple || !continues || next.swap.is_some() || next.forces_members {
             return Err(next);
         }
         self.vote = next.vote.or(self.vote);

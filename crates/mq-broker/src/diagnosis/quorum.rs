@@ -5,9 +5,8 @@
 
 use crate::health::{
     CONTROLLER, Finding, RECOVER, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
-    refill_advice,
 };
-use crate::survey::{QuorumState, ReplicaState, Survey, is_ahead_of};
+use crate::survey::{QuorumState, ReplicaState, Survey};
 use mq_engine::controller::{Assignment, PartitionInfo, ReportedHealth, Topic};
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{BrokerId, FindingCode};
@@ -21,7 +20,6 @@ enum Obstacle {
     OtherDirectory,
     Silent,
     NotCreated,
-    Diverged,
     DiskFull,
     /// The replica votes and stores records, but is no full copy.
     Damaged,
@@ -58,17 +56,7 @@ impl Survey {
             return vec![finding.since(leaderless_since_ms(&state))];
         }
         let mut findings = Vec::from_iter(unreadable_finding(&subject, &state));
-        if let Some(mut finding) = self.under_replicated_finding(&subject, effect, assignment, &state) {
-            if let Some(diverged) = state.replicas.iter().find(|replica| has_diverged(&state, replica)) {
-                let broker = diverged.id.broker();
-                finding.message += &format!(
-                    ". To keep these records, stop broker {broker}, copy its data directory and start it. To replace its \
-                     replica with a copy of the leader's, {}",
-                    refill_advice(&subject, assignment, broker)
-                );
-            }
-            findings.push(finding);
-        }
+        findings.extend(self.under_replicated_finding(&subject, effect, assignment, &state));
         let (placed, wanted) = (assignment.replicas.len(), partition.replication_factor as usize);
         // Who runs a single broker knows that there is one copy.
         if placed < wanted && self.image.brokers.len() > 1 && !state.is_under_replicated {
@@ -78,12 +66,9 @@ impl Survey {
         if state.moving().is_some() {
             let new = state.replicas.iter().filter(|replica| !replica.is_voter && !replica.is_removing);
             let stuck = new.filter(|replica| {
-                matches!(
-                    self.obstacle(assignment, &state, replica),
-                    Some(Obstacle::Silent | Obstacle::DiskFull)
-                )
+                matches!(self.obstacle(assignment, replica), Some(Obstacle::Silent | Obstacle::DiskFull))
             });
-            findings.push(match self.describe(assignment, &state, stuck) {
+            findings.push(match self.describe(assignment, stuck) {
                 Some(stuck) => {
                     let message =
                         format!("{stuck}; mend that, or choose other brokers with `mqctl partition move`");
@@ -146,12 +131,9 @@ impl Survey {
             (Obstacle::Silent, format!("start what is down; if its data is gone for good, {RECOVER}")),
             (Obstacle::NotCreated, "new replicas need the controller and room on the disk".to_owned()),
         ] {
-            let (out, left): (Vec<_>, Vec<_>) = voters().partition(|voter| {
-                self.obstacle(assignment, state, voter).is_some_and(|found| found <= worst)
-            });
-            if let Some(out) =
-                self.describe(assignment, state, out.into_iter()).filter(|_| left.len() < needed)
-            {
+            let (out, left): (Vec<_>, Vec<_>) = voters()
+                .partition(|voter| self.obstacle(assignment, voter).is_some_and(|found| found <= worst));
+            if let Some(out) = self.describe(assignment, out.into_iter()).filter(|_| left.len() < needed) {
                 return format!("a leader needs {needed} of {} votes, but {out}; {advice}", voters().count());
             }
         }
@@ -176,7 +158,7 @@ impl Survey {
             1 => "only 1 replica is".to_owned(),
             count => format!("only {count} replicas are"),
         };
-        let message = match (state.leader_view, self.describe(assignment, state, behind.into_iter())) {
+        let message = match (state.leader_view, self.describe(assignment, behind.into_iter())) {
             (None, _) => format!("the leader, broker {leader}, has not said which replicas are in sync"),
             (Some(_), Some(behind)) => format!("{count} in sync: {behind}"),
             (Some(_), None) => {
@@ -194,8 +176,7 @@ impl Survey {
     fn has_working_majority(&self, assignment: &Assignment, state: &QuorumState<'_>) -> bool {
         let voters = || state.replicas.iter().filter(|replica| replica.is_voter);
         let works = |voter: &&ReplicaState<'_>| {
-            voter.keeps_up
-                || matches!(self.obstacle(assignment, state, voter), None | Some(Obstacle::Damaged))
+            voter.keeps_up || matches!(self.obstacle(assignment, voter), None | Some(Obstacle::Damaged))
         };
         // The leader's broker may reach voters that this one does not, and only its view would show that.
         let is_unknown = state.leader.is_some_and(|leader| !self.reports.contains_key(&leader));
@@ -206,18 +187,13 @@ impl Survey {
     fn describe<'state>(
         &self,
         assignment: &Assignment,
-        state: &QuorumState<'_>,
         replicas: impl Iterator<Item = &'state ReplicaState<'state>>,
     ) -> Option<String> {
-        let sorted: BTreeSet<(BrokerId, _)> = replicas
-            .map(|replica| (replica.id.broker(), self.obstacle(assignment, state, replica)))
-            .collect();
+        let sorted: BTreeSet<(BrokerId, _)> =
+            replicas.map(|replica| (replica.id.broker(), self.obstacle(assignment, replica))).collect();
         let texts = sorted.into_iter().map(|(broker, obstacle)| match obstacle {
             Some(Obstacle::Lost) => format!("broker {broker} has lost its replica"),
             Some(Obstacle::OtherDirectory) => format!("broker {broker} runs on another data directory"),
-            Some(Obstacle::Diverged) => {
-                format!("broker {broker} has committed records that the leader lacks, and cannot catch up")
-            }
             Some(Obstacle::Silent) => format!("broker {broker} does not answer"),
             Some(Obstacle::NotCreated) => format!("broker {broker} is still creating its replica"),
             Some(Obstacle::DiskFull) => format!("broker {broker} has a full disk"),
@@ -227,12 +203,7 @@ impl Survey {
         texts.reduce(|all, next| format!("{all} and {next}"))
     }
 
-    fn obstacle(
-        &self,
-        assignment: &Assignment,
-        state: &QuorumState<'_>,
-        replica: &ReplicaState<'_>,
-    ) -> Option<Obstacle> {
+    fn obstacle(&self, assignment: &Assignment, replica: &ReplicaState<'_>) -> Option<Obstacle> {
         let info =
             assignment.replicas.iter().chain(&assignment.removing).find(|info| info.replica == replica.id)?;
         let broker = self.image.brokers.get(&replica.id.broker())?;
@@ -248,19 +219,12 @@ impl Survey {
             Some(Obstacle::Silent)
         } else if replica.view.is_none() || info.accepted_directory.is_none() {
             Some(Obstacle::NotCreated)
-        } else if has_diverged(state, replica) {
-            Some(Obstacle::Diverged)
         } else if broker.disk_full {
             Some(Obstacle::DiskFull)
         } else {
             replica.is_damaged.then_some(Obstacle::Damaged)
         }
     }
-}
-
-/// Whether a follower has committed records beyond the leader's, as after a restore from copies of different times.
-fn has_diverged(state: &QuorumState<'_>, replica: &ReplicaState<'_>) -> bool {
-    state.leader_view.zip(replica.view).is_some_and(|(leader, view)| is_ahead_of(leader, view))
 }
 
 /// The cause and its cure, if a partition's only replica has lost the end of its log. Its broker alone has to stop.

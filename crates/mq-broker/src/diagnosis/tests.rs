@@ -7,7 +7,7 @@ use crate::tests::{replica_on, view};
 use mq_engine::controller::{Assignment, BrokerInfo, Image, ReplicaInfo, ReportedHealth};
 use mq_engine::{MemberView, PartitionView};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{DirectoryId, Level, Offset, PartitionId, QuorumId, Term, TopicId};
+use mq_types::{DirectoryId, Level, PartitionId, QuorumId, Term, TopicId};
 use std::sync::Arc;
 
 const TOPIC: TopicId = TopicId([1; 16]);
@@ -211,18 +211,6 @@ fn corrupt_records_are_an_error_when_the_last_sound_replica_does_not_answer() {
     assert!(finding.message.ends_with("broker 2 has a damaged replica"), "{}", finding.message);
     survey.reports.remove(&BrokerId(3));
     assert_eq!(lines(&survey.health())[0], "Error DAMAGED_REPLICA t/0");
-}
-
-#[test]
-fn a_follower_that_is_ahead_of_its_leader_has_diverged() {
-    let mut survey = cluster(3, 1);
-    survey.lags(3, true);
-    assert!(survey.explain_first()[0].message.ends_with("broker 3 has yet to catch up"));
-    survey.change_views(3, |view| view.high_watermark = Offset(2));
-    let message = survey.explain_first().remove(0).message;
-    for words in ["broker 3 has committed records that the leader lacks", "move t/0 --to 1,2 --yes`"] {
-        assert!(message.contains(words), "{message}");
-    }
 }
 
 #[test]

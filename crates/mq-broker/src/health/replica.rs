@@ -31,7 +31,7 @@ pub(super) fn check_replica(
 }
 
 /// The commands that give a broker a new replica of a partition, which is filled from the leader.
-pub(crate) fn refill_advice(partition: &str, assignment: &Assignment, broker: BrokerId) -> String {
+fn refill_advice(partition: &str, assignment: &Assignment, broker: BrokerId) -> String {
     let all = assignment.brokers();
     let others = Vec::from_iter(all.iter().copied().filter(|other| *other != broker));
     let [others, all] =
@@ -106,7 +106,13 @@ fn lost_message(
     reason: LostReason,
 ) -> (Severity, String) {
     let broker = inner.meta.broker_id;
-    let what = format!("broker {broker}'s copy has lost something that it had promised to keep ({reason:?})");
+    let what = match reason {
+        LostReason::Diverged => format!(
+            "broker {broker}'s copy has other committed entries than the leader's, so its files will be kept in \
+             quarantine/"
+        ),
+        _ => format!("broker {broker}'s copy has lost something that it had promised to keep ({reason:?})"),
+    };
     // A lost replica serves only if no other one has a vote.
     if assignment.replicas.len() > 1 && !view.serving {
         let message = format!("{what}: it is replaced by itself once the other replicas have a leader");

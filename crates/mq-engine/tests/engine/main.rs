@@ -11,6 +11,7 @@ mod control_entries;
 mod controller_quorum;
 mod damaged;
 mod disk;
+mod diverged;
 mod errors;
 mod groups;
 mod install_snapshots;

@@ -351,9 +351,10 @@ fn refusal<D: Disk>(
     };
     let is_of_bytes = match reason {
         LostReason::CorruptEnd | LostReason::MissingSegment | LostReason::BadSnapshot => true,
-        LostReason::AcceptedElsewhere | LostReason::ShorterThanAcknowledged | LostReason::UnknownState => {
-            false
-        }
+        LostReason::AcceptedElsewhere
+        | LostReason::ShorterThanAcknowledged
+        | LostReason::UnknownState
+        | LostReason::Diverged => false,
     };
     Ok(if !is_sole_member(state) {
         Some(Refusal::OtherMembers)

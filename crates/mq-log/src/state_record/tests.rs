@@ -56,3 +56,13 @@ fn a_set_whose_number_has_no_successor_is_not_decoded() {
         assert_eq!(StateBlock::decode(&block.encode()), is_decoded.then_some(block));
     }
 }
+
+#[test]
+fn a_diverged_replica_is_stored_with_a_health_that_level_2_knows() {
+    let sound = record().into_state().expect("it is consistent");
+    let shorter = ReplicaState { health: ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged), ..sound };
+    let diverged = ReplicaState { health: ReplicaHealth::Lost(LostReason::Diverged), ..shorter.clone() };
+    let bytes = |state: &ReplicaState| RecordMessage::from(state).encode_to_vec();
+    assert_eq!(bytes(&diverged), [bytes(&shorter), vec![0x80, 0x01, 0x01]].concat(), "field 16 is added");
+    assert_eq!(RecordMessage::from(&diverged).into_state(), Some(diverged));
+}

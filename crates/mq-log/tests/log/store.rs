@@ -375,6 +375,27 @@ fn a_deleted_replica_waits_in_deleting_until_its_files_are_deleted() {
 }
 
 #[test]
+fn a_quarantined_replica_keeps_its_files_even_if_a_crash_undoes_the_move() {
+    let disk = MemDisk::new();
+    let mut store = fresh(&disk);
+    let mut model = create(&mut store, PARTITION);
+    append(&mut store, &mut model, 2, &[1, 1]);
+    let directory = std::path::Path::new(DIRECTORY);
+    let names = disk.names(directory).expect("it exists");
+    let write = ReplicaWrite { delete: true, quarantine: true, ..model.write() };
+    store.persist_round(vec![write]).expect("nothing fails");
+    drop(store);
+    let kept = mq_log::quarantine::kept_replicas(&disk).expect("it can be listed");
+    assert_eq!((kept.len(), kept[0].quorum), (1, PARTITION));
+    mq_log::Disk::rename(&disk, &kept[0].path, directory).expect("it can be moved back");
+
+    let (_store, found) = reopen(&disk, 2);
+    assert!(found.is_empty());
+    assert_eq!(disk.names(&kept[0].path).expect("it is there again"), names);
+    assert_eq!(deletion::list(&disk).expect("it can be listed"), []);
+}
+
+#[test]
 fn a_lost_replica_stays_lost_and_readable_after_a_restart() {
     let disk = MemDisk::new();
     let mut store = fresh(&disk);

@@ -177,6 +177,7 @@ impl Member {
     fn annotate(&self, mut message: Message) -> Message {
         if message.kind == MessageKind::Heartbeat && self.has_committed_in_term() {
             message.index = self.commit();
+            self.mark_follower_ahead(&mut message);
         }
         message
     }

@@ -101,7 +101,7 @@ impl Member {
     }
 
     /// The end of the log if it were cut after `index`, which must be the last committed entry or a later one.
-    fn log_end_at(&self, index: Index) -> LogEnd {
+    pub(super) fn log_end_at(&self, index: Index) -> LogEnd {
         let unwritten = self.node.raft.raft_log.unstable_entries();
         let stored = match unwritten.first() {
             Some(first) => index.min(Index(first.index).previous()),

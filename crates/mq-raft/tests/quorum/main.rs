@@ -2,6 +2,7 @@
 
 mod checks;
 mod disk;
+mod divergence;
 mod elections;
 mod incoming;
 mod install_offers;

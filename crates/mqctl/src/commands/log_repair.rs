@@ -276,6 +276,7 @@ fn describe_health(health: ReplicaHealth) -> &'static str {
         ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged) => {
             "lost: it has fewer entries than it once acknowledged"
         }
+        ReplicaHealth::Lost(LostReason::Diverged) => "lost: its committed entries differ from its leader's",
         ReplicaHealth::Lost(LostReason::UnknownState) => "lost: its newest state is not known",
     }
 }

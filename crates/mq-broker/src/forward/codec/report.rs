@@ -30,7 +30,10 @@ fn encode_view(view: &PartitionView) -> response::View {
         ReplicaHealth::Lost(LostReason::CorruptEnd) => Health::LostCorruptEnd,
         ReplicaHealth::Lost(LostReason::MissingSegment) => Health::LostMissingSegment,
         ReplicaHealth::Lost(LostReason::AcceptedElsewhere) => Health::LostAcceptedElsewhere,
-        ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged) => Health::LostShorterThanAcknowledged,
+        // An older broker would drop the whole report for a health that it does not know.
+        ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged | LostReason::Diverged) => {
+            Health::LostShorterThanAcknowledged
+        }
         ReplicaHealth::Lost(LostReason::BadSnapshot) => Health::LostBadSnapshot,
         ReplicaHealth::Lost(LostReason::UnknownState) => Health::LostUnknownState,
     };
