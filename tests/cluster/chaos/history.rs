@@ -73,6 +73,8 @@ pub(crate) struct History {
     violations: Vec<String>,
     refused: u64,
     unknown: u64,
+    /// Whether the only good copy of a record may be on a broker that is down.
+    pub(crate) may_lack_good_copies: bool,
     pub(crate) partitions: [Progress; PARTITIONS],
 }
 
@@ -85,6 +87,7 @@ impl History {
             violations: Vec::new(),
             refused: 0,
             unknown: 0,
+            may_lack_good_copies: false,
             partitions: Default::default(),
         }
     }
@@ -161,7 +164,10 @@ impl History {
             DiskFull, NoLeader, NotLeader, OffsetNotAvailable, OutcomeUnknown, Overloaded,
         };
         let excused = [DiskFull, NoLeader, NotLeader, OffsetNotAvailable, OutcomeUnknown, Overloaded];
-        if let Some(reason) = failure.reason.filter(|reason| !excused.contains(reason)) {
+        let is_excused = |reason: &v1::ErrorReason| {
+            excused.contains(reason) || (self.may_lack_good_copies && *reason == v1::ErrorReason::CorruptLog)
+        };
+        if let Some(reason) = failure.reason.filter(|reason| !is_excused(reason)) {
             self.violations.push(format!("a client was told {reason:?}: {}", failure.message));
         }
     }

@@ -11,6 +11,7 @@ mod amqp;
 pub(crate) mod amqp_client;
 mod disks;
 mod final_logs;
+mod flips;
 mod group;
 mod history;
 mod judged;

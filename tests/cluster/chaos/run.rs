@@ -256,7 +256,12 @@ impl Run {
     }
 
     /// Lets consumers and replicas reach the end, kills the brokers, and judges the history with what is on their disks.
-    pub(crate) fn finish(mut self) {
+    pub(crate) fn finish(self) {
+        self.finish_with(|_| ());
+    }
+
+    /// The same as [`Run::finish`], and lets `check` look at the directories as the killed brokers have left them.
+    pub(crate) fn finish_with(mut self, check: impl FnOnce(&Cluster)) {
         self.drain();
         for partition in 0..PARTITIONS {
             let last = self.workload.history().partitions[partition].acknowledged_offset;
@@ -270,6 +275,7 @@ impl Run {
             })
         });
         (0..BROKERS).for_each(|broker| self.cluster.kill(broker));
+        check(&self.cluster);
         let logs: Vec<_> =
             self.cluster.hosts.iter().flat_map(|host| final_logs::read(&host.data_dir)).collect();
         assert_eq!(logs.len(), PARTITIONS * BROKERS);

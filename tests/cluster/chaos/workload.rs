@@ -166,9 +166,7 @@ impl Workload {
             self.pause().await;
             let broker = rand::random_range(0..BROKERS);
             let (call, offset) = self.history().ask_fetch(partition, broker);
-            let (topic_partition, start) = point(partition, Spec::Offset(offset));
-            let partitions = vec![v1::FetchPartition { topic_partition, start, ..Default::default() }];
-            let request = v1::FetchRequest { partitions, ..Default::default() };
+            let request = fetch_request(partition, offset);
             let response = ConsumerServiceClient::new(self.channels[broker].clone()).fetch(request).await;
             let fetched =
                 self.answer(response.map(|response| response.into_inner().partitions), |item| &item.error);
@@ -191,7 +189,11 @@ impl Workload {
     }
 
     /// The only item of a response, unless the call or the item has failed.
-    fn answer<T>(&self, items: Result<Vec<T>, Status>, error: fn(&T) -> &Option<v1::ItemError>) -> Option<T> {
+    pub(crate) fn answer<T>(
+        &self,
+        items: Result<Vec<T>, Status>,
+        error: fn(&T) -> &Option<v1::ItemError>,
+    ) -> Option<T> {
         let failure = match items {
             Ok(mut items) => match error(items.last()?) {
                 None => return items.pop(),
@@ -220,6 +222,12 @@ fn request(partition: usize, values: Vec<Vec<u8>>) -> v1::ProduceRequest {
         records,
         ..Default::default()
     }
+}
+
+pub(crate) fn fetch_request(partition: usize, offset: i64) -> v1::FetchRequest {
+    let (topic_partition, start) = point(partition, Spec::Offset(offset));
+    let partitions = vec![v1::FetchPartition { topic_partition, start, ..Default::default() }];
+    v1::FetchRequest { partitions, ..Default::default() }
 }
 
 fn base_offset(response: &v1::ProduceResponse) -> i64 {
