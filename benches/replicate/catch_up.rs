@@ -60,7 +60,7 @@ pub(crate) fn measure(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
 }
 
 /// Produces to all partitions in turn until `is_done`, which is told the MB so far. Returns the throughput in MB/s.
-fn produce(
+pub(crate) fn produce(
     cluster: &Cluster,
     producer: &Producer,
     window_batches: usize,
@@ -69,7 +69,7 @@ fn produce(
     let (value, records) = (rand::random::<[u8; RECORD_BYTES]>(), payload::records_in(BATCH_BYTES));
     let (began, mut mb, mut in_flight) = (Instant::now(), 0.0, VecDeque::new());
     cluster.runtime.block_on(async {
-        for partition in (0..PARTITIONS as i32).cycle() {
+        for partition in (0..producer.partition_count()).cycle() {
             let mut batch = BatchBuilder::with_capacity(BATCH_BYTES);
             for _ in 0..records {
                 batch.push(&NewRecord { value: Some(&value), ..NewRecord::default() })?;

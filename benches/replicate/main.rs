@@ -5,6 +5,7 @@
 
 mod catch_up;
 mod failover;
+mod healing;
 mod topics;
 mod writing;
 
@@ -16,7 +17,7 @@ use mq_benches::cluster::{BROKERS, Measure, measure_each};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const MEASUREMENTS: [(&str, Measure); 9] = [
+const MEASUREMENTS: [(&str, Measure); 10] = [
     ("throughput of three brokers", writing::throughput),
     ("latency of three brokers", writing::latency),
     ("failover after kill -9", failover::kill),
@@ -26,6 +27,7 @@ const MEASUREMENTS: [(&str, Measure); 9] = [
     ("idle with 1,000 partitions × 3", |run, cluster, entry| topics::idle(run, cluster, entry, 1)),
     ("idle with 10,000 partitions × 3", |run, cluster, entry| topics::idle(run, cluster, entry, 10)),
     ("catch-up of a broker", catch_up::measure),
+    ("healing of one frame", healing::measure),
 ];
 
 fn main() -> Result<()> {

@@ -213,6 +213,11 @@ impl Mqd {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// The data directory.
+    pub fn data_dir(&self) -> &Path {
+        &self.data_dir
+    }
+
     /// The process id.
     pub fn id(&self) -> u32 {
         self.child.id()
