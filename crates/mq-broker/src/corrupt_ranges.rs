@@ -11,7 +11,6 @@ use crate::routing::Images;
 use crate::views::Views;
 use mq_engine::Input;
 use mq_log::{CorruptRange, OsDisk, Reader};
-use mq_types::healing::Place;
 use mq_types::{Offset, Position, QuorumId, ReplicaId};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -62,7 +61,7 @@ impl CorruptRanges {
         tracing::error!(partition, %quorum, %replica, "{range}; `mqctl cluster health` says what to do");
         let shards = u16::try_from(self.inboxes.len()).expect("options allow no more shards");
         let inbox = &self.inboxes[usize::from(quorum.shard(shards).0)];
-        inbox.push([Input::Damaged { quorum, replica, place: Place::Segment(range.segment) }]);
+        inbox.push([Input::Damaged { quorum, replica, place: range.place }]);
     }
 
     /// The corrupt ranges of the replica that is here now; `None` if this process has found none. Ranges below

@@ -1,7 +1,7 @@
 //! Reads past blocks that the disk cannot read: bad sectors, or blocks that fail the file system's own checksum.
 //!
-//! Such a block reads as zeros here, so the frames in it count as corrupt, and are healed like any others. Recovery must
-//! not read in this way: it would take the zeros for the end of the log.
+//! Such a block reads as filler bytes here, so what it holds counts as corrupt, and is healed. Recovery must not read in
+//! this way: it could take the filler for a torn end of the log.
 
 use crate::DiskFile;
 use std::io;
@@ -10,9 +10,12 @@ use std::io;
 const BLOCK_BYTES: u64 = 4_096;
 /// The error number of a failed read of the medium.
 const EIO: i32 = 5;
+/// Not zero, which is what a crash leaves of a write that was not synced.
+const FILLER: u8 = 0xff;
 
-/// As [`DiskFile::read_at`], with zeros for each block whose read fails again. An error that does not repeat is returned.
-pub(crate) fn read_as_zeros<F: DiskFile>(file: &F, position: u64, len_max: usize) -> io::Result<Vec<u8>> {
+/// As [`DiskFile::read_at`], with filler for each block whose read fails again. The error is returned if it does not
+/// repeat, or if the file's length cannot be read either: then the disk has failed, and not a block.
+pub(crate) fn read_past<F: DiskFile>(file: &F, position: u64, len_max: usize) -> io::Result<Vec<u8>> {
     let first_error = match file.read_at(position, len_max) {
         Err(error) if error.raw_os_error() == Some(EIO) => error,
         other => return other,
@@ -27,7 +30,7 @@ pub(crate) fn read_as_zeros<F: DiskFile>(file: &F, position: u64, len_max: usize
             Err(error) if error.raw_os_error() == Some(EIO) => has_repeated = true,
             Err(error) => return Err(error),
         }
-        bytes.resize((until - position) as usize, 0);
+        bytes.resize((until - position) as usize, FILLER);
         from = until;
     }
     if has_repeated { Ok(bytes) } else { Err(first_error) }

@@ -5,7 +5,7 @@
 //!
 //! Reading order: [`ShardStore`] (the interface for a shard's writer), `round` (the order in which a round becomes
 //! durable), `log` and `segment`, `frame` (the bytes), `recovery`, [`repair`], [`Reader`], `scrub`, [`deletion`],
-//! [`compaction`], [`format_1`].
+//! [`compaction`], [`healing`], [`format_1`].
 
 #[cfg(mq_planted)]
 #[macro_use]
@@ -17,6 +17,7 @@ mod allocate;
 mod bad_blocks;
 mod cached_tail;
 pub mod compaction;
+mod corrupt_range;
 mod deleted_replicas;
 pub mod deletion;
 pub mod disk;
@@ -24,6 +25,7 @@ mod file_checks;
 pub mod format_1;
 mod frame;
 mod gap;
+pub mod healing;
 pub mod inspect;
 mod log;
 mod log_recovery;
@@ -53,10 +55,11 @@ mod torn_write;
 mod walk;
 mod write_plan;
 
+pub use corrupt_range::CorruptRange;
 pub use disk::{Disk, DiskFile, MemDisk, OsDisk};
 pub use file_checks::FileChecks;
 pub use options::Options;
-pub use reader::{CorruptRange, ReadBatches, ReadError, Reader};
+pub use reader::{ReadBatches, ReadError, Reader};
 pub use recovery::{OpenError, OpenedShard, open};
 pub use scrub::{ScrubCursor, ScrubOptions, ScrubReport, ScrubStep, Scrubber};
 pub use shard_store::{PersistError, RoundReport, ShardStore};

@@ -187,10 +187,22 @@ impl<D: Disk> Log<D> {
                 Some(Trim::Index(index)) => last.index <= index,
                 None => false,
             };
-        if !planner.is_empty && (write.roll || wholly_trimmed) {
+        let is_rolled = match planner.is_empty {
+            false => write.roll || wholly_trimmed,
+            // An empty segment is dropped by a roll, which is how its corrupt header is healed.
+            true => write.roll && planner.writes.len() == 1 && self.has_corrupt_headers()?,
+        };
+        if is_rolled {
             planner.roll(last, None, None);
         }
         Ok(planner.writes)
+    }
+
+    /// Whether the header of the active segment or its index is corrupt.
+    fn has_corrupt_headers(&self) -> io::Result<bool> {
+        let active = self.active.to_segment();
+        Ok(active.read_header(&self.active.file)?.is_none()
+            || active.verify_index(&self.disk, &self.dir)?.is_some())
     }
 
     /// The entry before `first`, and the position at which its frame ends. The position is `None` if `first` begins a

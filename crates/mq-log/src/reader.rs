@@ -3,7 +3,7 @@
 //!
 //! A reader sees what was durable after the last round, uncommitted entries included: the caller must not return
 //! records at or above the high watermark. A trim does not wait for readers. A read whose segment is deleted
-//! meanwhile reports that the segment was trimmed. If compaction has replaced the segment, the read begins again.
+//! meanwhile reports that the segment was trimmed. If the segment was rewritten, the read begins again.
 
 mod cursor;
 
@@ -14,13 +14,11 @@ use crate::log::DurableLog;
 use crate::paths;
 use crate::segment::{Segment, SegmentEnd, Target};
 use crate::walk::{Depth, Frame};
-use crate::{Disk, replay};
+use crate::{CorruptRange, Disk, replay};
 use mq_types::append_times::CLOCK_SKEW_MS_MAX;
 use mq_types::{
-    AppendTimes, Batch, Body, Entry, EntryMeta, Index, Offset, Position, QuorumId, ReplicaId, SegmentNumber,
-    Term,
+    AppendTimes, Batch, Body, Entry, EntryMeta, Index, Offset, QuorumId, ReplicaId, SegmentNumber, Term,
 };
-use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -74,33 +72,6 @@ pub enum ReadError {
         /// The disk's error.
         source: io::Error,
     },
-}
-
-/// A range of a segment file that is corrupt.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CorruptRange {
-    /// The segment.
-    pub segment: SegmentNumber,
-    /// The segment's file, relative to the disk's root.
-    pub file: PathBuf,
-    /// The position of the corrupt frame.
-    pub position: Position,
-    /// The first offset that cannot be read because of the corrupt frame.
-    pub offset: Offset,
-    /// The first offset after the corrupt range that can be read. The same as `offset` if the range holds no records.
-    pub end_offset: Offset,
-}
-
-impl fmt::Display for CorruptRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (first, end) = (self.offset.0, self.end_offset.0);
-        write!(f, "{} is damaged at byte {}: ", self.file.display(), self.position)?;
-        match end.saturating_sub(first) {
-            0 => write!(f, "an entry without records, before offset {first}"),
-            1 => write!(f, "offset {first} cannot be read from it"),
-            _ => write!(f, "offsets {first} to {} cannot be read from it", end - 1),
-        }
-    }
 }
 
 impl<D: Disk> Reader<D> {
@@ -281,7 +252,7 @@ impl<D: Disk> Reader<D> {
         durable_log.segments.iter().map(|segment| segment.end.position).sum()
     }
 
-    /// Repeats a read that has failed while compaction replaced segments: its records are in another file now. Each
+    /// Repeats a read that has failed while segments were swapped: its records are in another file now. Each
     /// repetition needs another swap, which takes several syncs.
     fn across_swaps<T>(&self, mut read: impl FnMut() -> Result<T, ReadError>) -> Result<T, ReadError> {
         let swaps_count = || self.durable_log.read().unwrap_or_else(PoisonError::into_inner).swaps_count;
@@ -363,6 +334,13 @@ impl<D: Disk> Reader<D> {
     pub(crate) fn lists_number(&self, number: SegmentNumber) -> bool {
         let durable_log = self.durable_log.read().unwrap_or_else(PoisonError::into_inner);
         !durable_log.is_deleted && durable_log.segments.iter().any(|other| other.number == number)
+    }
+
+    /// The index and the path of the snapshot that the state record names.
+    pub(crate) fn snapshot_file(&self) -> Option<(Index, PathBuf)> {
+        let durable_log = self.durable_log.read().unwrap_or_else(PoisonError::into_inner);
+        let index = durable_log.snapshot_index.filter(|_| !durable_log.is_deleted)?;
+        Some((index, self.dir.join(paths::ReplicaFile::Snapshot { index }.name())))
     }
 
     /// Finds the first frame that `is_wanted` accepts.

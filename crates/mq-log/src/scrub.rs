@@ -1,15 +1,15 @@
 //! The scrub: a slow background read of all logs that finds corruption before a client or a peer needs the records.
 //!
 //! [`Scrubber`] decides which log is read next, and when. It is given the time, and has no clock, thread or disk of
-//! its own. [`Reader::scrub`] reads one chunk with the same checks as every other read. The caller decides what
-//! follows from corruption.
+//! its own. [`Reader::scrub`] reads one chunk with the same checks as every other read, and also verifies the
+//! sparse indexes and the snapshot. The caller decides what follows from corruption.
 
 use crate::frame::FrameHeader;
-use crate::reader::{CorruptRange, ReadError, Reader};
+use crate::reader::{ReadError, Reader};
 use crate::segment::Segment;
-use crate::segment_header::SegmentHeader;
 use crate::walk::{Depth, Step, Walker};
-use crate::{Disk, DiskFile};
+use crate::{CorruptRange, Disk, DiskFile, snapshot};
+use mq_types::healing::Place;
 use mq_types::{Offset, Position, QuorumId, ReplicaId, SegmentNumber};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -173,7 +173,7 @@ pub struct ScrubReport {
     pub next: Option<ScrubCursor>,
     /// The number of bytes read.
     pub read_bytes: u64,
-    /// The corrupt ranges, in order.
+    /// The corrupt ranges. Those of frames are in order.
     pub bad: Vec<CorruptRange>,
 }
 
@@ -188,7 +188,11 @@ impl<D: Disk> Reader<D> {
         let from = from.filter(|cursor| cursor.replica == self.replica()).map(|cursor| cursor.segment_cursor);
         let cursor = from.unwrap_or(SegmentCursor::at_start(SegmentNumber(0)));
         let Some(segment) = self.segment_from(cursor.segment)? else {
-            return Ok(ScrubReport { next: None, read_bytes: 0, bad: Vec::new() });
+            return Ok(ScrubReport {
+                next: None,
+                read_bytes: 0,
+                bad: Vec::from_iter(self.verify_snapshot()?),
+            });
         };
         let cursor = match cursor.segment == segment.number {
             true => cursor,
@@ -198,6 +202,9 @@ impl<D: Disk> Reader<D> {
         let read = self.disk.open_for_scan(&path).and_then(|file| {
             let mut chunk = ScrubChunk::new(&segment, &path, file, bytes_max);
             let next = chunk.verify(cursor)?;
+            if cursor.position == 0 {
+                chunk.bad.extend(self.verify_index(&segment)?);
+            }
             Ok((next, chunk.bad, chunk.read_bytes))
         });
         let (cursor, bad, read_bytes) = match read {
@@ -214,6 +221,27 @@ impl<D: Disk> Reader<D> {
         // The segment was trimmed or rewritten while it was read, and its file was being deleted. Skip it.
         let next = Some(self.scrub_cursor(SegmentCursor::after(&segment)));
         Ok(ScrubReport { next, read_bytes, bad: Vec::new() })
+    }
+
+    fn verify_index(&self, segment: &Segment<D::File>) -> io::Result<Option<CorruptRange>> {
+        Ok(segment.verify_index(&self.disk, &self.dir)?.map(|position| CorruptRange {
+            place: Place::Segment(segment.number),
+            file: segment.index_path(&self.dir),
+            position: Position(position),
+            offset: segment.end.end_offset,
+            end_offset: segment.end.end_offset,
+        }))
+    }
+
+    fn verify_snapshot(&self) -> Result<Option<CorruptRange>, ReadError> {
+        let Some((index, file)) = self.snapshot_file() else { return Ok(None) };
+        let is_good = snapshot::verify(&self.disk, &file, self.quorum(), self.replica(), index)
+            .map_err(|source| ReadError::Io { file: file.clone(), source })?;
+        let offset = self.log_start();
+        let range =
+            CorruptRange { place: Place::Snapshot, file, position: Position(0), offset, end_offset: offset };
+        // A snapshot that a newer one has replaced meanwhile was being deleted.
+        Ok((!is_good && self.has_file_of(&range)).then_some(range))
     }
 
     fn scrub_cursor(&self, segment_cursor: SegmentCursor) -> ScrubCursor {
@@ -258,10 +286,7 @@ impl<'a, F: DiskFile> ScrubChunk<'a, F> {
     /// Verifies the segment header. Without a good header, the segment could not be opened after a restart.
     fn verify_header(&mut self) -> io::Result<SegmentCursor> {
         let segment = self.segment;
-        let is_good = |header: SegmentHeader| {
-            header.frame_header() == segment.before_first && header.salt == segment.salt
-        };
-        if !SegmentHeader::read(&self.file)?.is_ok_and(is_good) {
+        if segment.read_header(&self.file)?.is_none() {
             self.report(Position(0), segment.base_offset(), segment.end.end_offset);
         }
         self.read_bytes += segment.frames_at;
@@ -281,7 +306,8 @@ impl<'a, F: DiskFile> ScrubChunk<'a, F> {
         let (file, seed) = (self.file.clone(), self.segment.seed.clone());
         let mut walker = Walker::new(file, seed, cursor.position, end.position, cursor.previous)
             .with_offset(cursor.offset)
-            .with_depth(Depth::Whole, ahead);
+            .with_depth(Depth::Whole, ahead)
+            .past_bad_blocks();
         // The log may have been cut since the last chunk. Frames after its new end are dead and need not be good.
         let mut gap = cursor.gap.filter(|(bad, _)| bad.0 < end.position);
         while self.read_bytes < self.bytes_max && self.bad.len() < STEP_CORRUPT_RANGES_MAX {
@@ -323,7 +349,7 @@ impl<'a, F: DiskFile> ScrubChunk<'a, F> {
     }
 
     fn report(&mut self, position: Position, offset: Offset, end_offset: Offset) {
-        let (segment, file) = (self.segment.number, PathBuf::from(self.path));
-        self.bad.push(CorruptRange { segment, file, position, offset, end_offset: end_offset.max(offset) });
+        let (place, file) = (Place::Segment(self.segment.number), PathBuf::from(self.path));
+        self.bad.push(CorruptRange { place, file, position, offset, end_offset: end_offset.max(offset) });
     }
 }

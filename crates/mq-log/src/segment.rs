@@ -4,9 +4,10 @@
 
 use crate::frame::{ChecksumSeed, FrameHeader};
 use crate::paths::ReplicaFile;
+use crate::segment_header::SegmentHeader;
 use crate::sparse_index::{self, Point, Points, SealedPoints, SearchResult};
 use crate::walk::{Depth, Step, Walker};
-use crate::{Disk, DiskFile};
+use crate::{Disk, DiskFile, bad_blocks};
 use mq_types::persist::SegmentInfo;
 use mq_types::{Index, Offset, SegmentNumber, Term};
 use std::io;
@@ -99,6 +100,26 @@ impl<F: DiskFile> Segment<F> {
 
     pub(crate) fn index_path(&self, dir: &Path) -> PathBuf {
         index_path(dir, self.first_index(), self.number)
+    }
+
+    /// Reads the header from the segment's file; `None` if it is corrupt, or that of another segment.
+    pub(crate) fn read_header(&self, file: &F) -> io::Result<Option<SegmentHeader>> {
+        let header = SegmentHeader::from_frame(&bad_blocks::read_past(file, 0, self.frames_at as usize)?);
+        Ok(header.filter(|header| header.frame_header() == self.before_first && header.salt == self.salt))
+    }
+
+    /// The position of the first corruption in the index file. A missing file is none, since the index is a cache.
+    pub(crate) fn verify_index(&self, disk: &impl Disk<File = F>, dir: &Path) -> io::Result<Option<u64>> {
+        let len_max = match self.points {
+            Points::Growing { count, .. } => sparse_index::point_position(count) as usize,
+            Points::Sealed(_) => usize::MAX,
+        };
+        let file = disk.open_for_scan(&self.index_path(dir));
+        match file.and_then(|file| bad_blocks::read_past(&file, 0, len_max)) {
+            Ok(bytes) => Ok(sparse_index::first_corruption(&bytes, &self.salt)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// The same segment, sealed at this end.

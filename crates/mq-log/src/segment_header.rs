@@ -149,6 +149,14 @@ impl SegmentHeader {
         Ok(SegmentHeader::decode(&header, &payload))
     }
 
+    /// Decodes the whole frame of a header whose size is known; `None` if it is corrupt.
+    pub(crate) fn from_frame(frame: &[u8]) -> Option<SegmentHeader> {
+        let (bytes, payload) = frame.split_first_chunk()?;
+        let header = FrameHeader::decode(bytes).filter(|header| header.kind == FrameKind::SegmentHeader)?;
+        let is_intact = FrameHeader::verifies(bytes, &ChecksumSeed::without_salt(), payload);
+        SegmentHeader::decode(&header, payload).ok().filter(|_| is_intact)
+    }
+
     fn decode(header: &FrameHeader, payload: &[u8]) -> Result<SegmentHeader, BadSegmentHeader> {
         let version = payload.get(..2).map(|bytes| u16::from_le_bytes([bytes[0], bytes[1]]));
         match version {

@@ -54,7 +54,7 @@ pub(crate) fn verify<D: Disk>(
     replica: ReplicaId,
     index: Index,
 ) -> io::Result<bool> {
-    match disk.open_for_scan(path).and_then(|file| bad_blocks::read_as_zeros(&file, 0, usize::MAX)) {
+    match disk.open_for_scan(path).and_then(|file| bad_blocks::read_past(&file, 0, usize::MAX)) {
         Ok(bytes) => Ok(decode(&Bytes::from(bytes), quorum, replica, index).is_some()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),

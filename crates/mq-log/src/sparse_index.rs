@@ -95,6 +95,21 @@ pub(crate) fn encode_header(salt: &[u8; 16]) -> [u8; HEADER_BYTES] {
     bytes
 }
 
+/// The position of the first corrupt header or point in the bytes of an index file.
+///
+/// An index grows without syncs, so a power cut can leave blocks of zeros in it, and these are no corruption. A point
+/// that lies in one at least in part begins or ends with 16 zeros.
+pub(crate) fn first_corruption(bytes: &[u8], salt: &[u8; 16]) -> Option<u64> {
+    let (header, points) = bytes.split_first_chunk::<HEADER_BYTES>()?;
+    if *header != encode_header(salt) && *header != [0; HEADER_BYTES] {
+        return Some(0);
+    }
+    let seed = ChecksumSeed::of_salt(salt);
+    let is_written = |point: &[u8]| point[..16] != [0; 16] && point[32..] != [0; 16];
+    let is_corrupt = |point: &[u8]| is_written(point) && Point::decode(point, &seed).is_none();
+    points.chunks_exact(POINT_BYTES).position(is_corrupt).map(|at| point_position(at as u64))
+}
+
 /// The index points of a segment.
 #[derive(Clone, Debug)]
 pub(crate) enum Points<F: DiskFile> {

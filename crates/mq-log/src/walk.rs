@@ -1,11 +1,11 @@
 //! Walks over the frames of a segment, and checks that each is valid and follows the one before. The caller decides
 //! what a corrupt frame means.
 
-use crate::DiskFile;
 use crate::frame::{
     ChecksumSeed, DATA_COVERED_BYTES, FrameHeader, FrameKind, HEADER_BYTES, MAGIC, MAGIC_AT, decode_body,
 };
 use crate::gap::Gap;
+use crate::{DiskFile, bad_blocks};
 use bytes::Bytes;
 use mq_types::batch::{ProducerIdentity, TransactionPart};
 use mq_types::{Body, EntryKind, EntryMeta, Offset};
@@ -93,6 +93,7 @@ pub(crate) struct Walker<F> {
     read_ahead_bytes: usize,
     chunk: Bytes,
     chunk_at: u64,
+    reads_past_bad_blocks: bool,
 }
 
 impl<F: DiskFile> Walker<F> {
@@ -116,7 +117,14 @@ impl<F: DiskFile> Walker<F> {
             read_ahead_bytes: 32 << 10,
             chunk: Bytes::new(),
             chunk_at: 0,
+            reads_past_bad_blocks: false,
         }
+    }
+
+    /// Lets blocks that the disk cannot read count as corrupt bytes (see `bad_blocks`).
+    pub(crate) fn past_bad_blocks(mut self) -> Walker<F> {
+        self.reads_past_bad_blocks = true;
+        self
     }
 
     /// Sets the offset of the first frame, so that [`Walker::offset`] is right even if that frame is corrupt.
@@ -185,7 +193,7 @@ impl<F: DiskFile> Walker<F> {
         while position < scan_until.min(self.until) {
             let starts = SCAN_CHUNK_BYTES.min(scan_until - position);
             // The chunks overlap, so that a header that lies across two of them is found.
-            let chunk = self.file.read_at(position, starts as usize + HEADER_BYTES - 1)?;
+            let chunk = self.read_at(position, starts as usize + HEADER_BYTES - 1)?;
             for (at, bytes) in chunk.windows(HEADER_BYTES).enumerate() {
                 if bytes[MAGIC_AT..MAGIC_AT + MAGIC.len()] != MAGIC {
                     continue;
@@ -213,7 +221,8 @@ impl<F: DiskFile> Walker<F> {
 
     /// A walker for one frame at this position. It reads no more than the frame's checksum covers.
     fn probe(&self, position: u64) -> Walker<F> {
-        let walker = Walker::new(self.file.clone(), self.seed.clone(), position, self.until, None);
+        let mut walker = Walker::new(self.file.clone(), self.seed.clone(), position, self.until, None);
+        walker.reads_past_bad_blocks = self.reads_past_bad_blocks;
         walker.with_depth(Depth::Headers, HEADER_BYTES + DATA_COVERED_BYTES)
     }
 
@@ -274,6 +283,13 @@ impl<F: DiskFile> Walker<F> {
         Ok(Some(Frame { header, position: self.position, body, gap: None, producer, transaction }))
     }
 
+    fn read_at(&self, position: u64, len_max: usize) -> io::Result<Vec<u8>> {
+        match self.reads_past_bad_blocks {
+            true => bad_blocks::read_past(&self.file, position, len_max),
+            false => self.file.read_at(position, len_max),
+        }
+    }
+
     /// The next `count` bytes; `None` if the walk or the file ends before.
     fn bytes(&mut self, count: usize) -> io::Result<Option<Bytes>> {
         let until = self.position + count as u64;
@@ -283,7 +299,7 @@ impl<F: DiskFile> Walker<F> {
         if self.position < self.chunk_at || until > self.chunk_at + self.chunk.len() as u64 {
             let rest = usize::try_from(self.until - self.position).unwrap_or(usize::MAX);
             let wanted = self.read_ahead_bytes.max(count).min(rest);
-            self.chunk = Bytes::from(self.file.read_at(self.position, wanted)?);
+            self.chunk = Bytes::from(self.read_at(self.position, wanted)?);
             self.chunk_at = self.position;
         }
         let at = (self.position - self.chunk_at) as usize;

@@ -7,7 +7,6 @@ use crate::event_queue::LogRead;
 use crate::sometimes;
 use mq_engine::Input;
 use mq_log::{CorruptRange, ReadError, ScrubReport, ScrubStep};
-use mq_types::healing::Place;
 use mq_types::persist::{LostReason, RecoveredReplica};
 use mq_types::{QuorumId, ReplicaId};
 use std::ops::Bound;
@@ -54,7 +53,7 @@ impl Broker {
             return Err(ExitReason::Violation(what));
         }
         let shard = usize::from(quorum.shard(self.shards).0);
-        let place = Place::Segment(place.segment);
+        let place = place.place;
         self.deliver(shard, Input::Damaged { quorum, replica, place }, context);
         Ok(())
     }

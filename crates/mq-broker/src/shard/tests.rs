@@ -206,7 +206,7 @@ async fn the_engine_is_not_told_of_corruption_in_a_replica_that_was_deleted_duri
     settle(&mut shard);
     let reader = shard.views.reader(CONTROLLER).expect("it was created");
     let range = |at| CorruptRange {
-        segment: mq_types::SegmentNumber(1),
+        place: mq_types::healing::Place::Segment(mq_types::SegmentNumber(1)),
         file: "1.seg".into(),
         position: Position(at),
         offset: Offset(0),

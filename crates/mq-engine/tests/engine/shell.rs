@@ -11,7 +11,6 @@ use mq_engine::{
 use mq_log::{MemDisk, OpenedShard, PersistError, ReadError, Reader, ShardStore};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
-use mq_types::healing::Place;
 use mq_types::persist::{LogStatus, RecoveredReplica, ReplicaWrite};
 use mq_types::{Body, BrokerId, DirectoryId, Entry, Message, Offset, QuorumId, ShardId, TopicId};
 use std::collections::{BTreeMap, VecDeque};
@@ -237,7 +236,7 @@ impl Broker {
                     let read_of = |reader: Reader<MemDisk>| reader.entries(from, until, size_bytes_max);
                     let found = reader.map(read_of);
                     if let Some(Err(ReadError::Corrupt(range))) = &found {
-                        let place = Place::Segment(range.segment);
+                        let place = range.place;
                         shard.inputs.push(Input::Damaged { quorum, replica, place });
                     }
                     let entries = found.and_then(Result::ok);

@@ -14,13 +14,14 @@
 //! The [`Compactor`] has no thread and no clock. The shell calls it step by step, away from the shards' threads.
 
 mod key_map;
-mod output;
+pub(crate) mod output;
 mod pass;
 
 use crate::salts::Salts;
 use crate::{Disk, ReadError, Reader};
 use mq_types::compaction::{CompactionOrder, CompactionReport};
 use mq_types::{BatchError, Offset};
+use output::WriteError;
 use pass::Pass;
 use std::io;
 use std::path::PathBuf;
@@ -75,6 +76,12 @@ pub enum CompactionError {
         "a compacted segment was not taken within {SWAP_WAIT_MS_MAX} ms: the disk is full, or the replica is lost"
     )]
     NotSwapped,
+}
+
+impl From<WriteError> for CompactionError {
+    fn from(WriteError { file, source }: WriteError) -> CompactionError {
+        CompactionError::Write { file, source }
+    }
 }
 
 /// What one step has done.

@@ -1,7 +1,6 @@
-//! Writes a compacted segment and its sparse index. The files count once a state record lists them; until then, the
-//! next start removes them.
+//! Writes a compacted or healed segment and its sparse index. The files count once a state record lists them; until
+//! then, the next start removes them.
 
-use super::{CompactionError, CompactorOptions};
 use crate::frame::{ChecksumSeed, FrameHeader, FrameKind};
 use crate::gap::Gap;
 use crate::segment::{self, REBUILD_INTERVAL_BYTES, Segment};
@@ -16,6 +15,12 @@ use std::sync::Arc;
 
 /// Frames are written and synced in parts of this size. A sync of a whole segment would hold up those of producers.
 const BUFFER_BYTES_MAX: usize = 2 << 20;
+
+/// The disk is full, or has failed.
+pub(crate) struct WriteError {
+    pub(crate) file: PathBuf,
+    pub(crate) source: io::Error,
+}
 
 /// A new file, and the bytes that are to be appended to it.
 struct BufferedFile<F> {
@@ -35,9 +40,8 @@ impl<F: DiskFile> BufferedFile<F> {
         self.written_bytes + self.buffer.len() as u64
     }
 
-    fn flush(&mut self, disk: &impl Disk<File = F>, free_bytes_min: u64) -> Result<(), CompactionError> {
-        self.try_flush(disk, free_bytes_min)
-            .map_err(|source| CompactionError::Write { file: self.path.clone(), source })
+    fn flush(&mut self, disk: &impl Disk<File = F>, free_bytes_min: u64) -> Result<(), WriteError> {
+        self.try_flush(disk, free_bytes_min).map_err(|source| WriteError { file: self.path.clone(), source })
     }
 
     fn try_flush(&mut self, disk: &impl Disk<File = F>, free_bytes_min: u64) -> io::Result<()> {
@@ -66,10 +70,10 @@ impl<F: DiskFile> BufferedFile<F> {
     }
 }
 
-/// A compacted segment while it is written.
-pub(super) struct Output<F: DiskFile> {
+/// A new segment while it is written.
+pub(crate) struct Output<F: DiskFile> {
     /// The segments that this one replaces, oldest first.
-    pub(super) sources: Vec<Arc<Segment<F>>>,
+    pub(crate) sources: Vec<Arc<Segment<F>>>,
     frames: BufferedFile<F>,
     points: BufferedFile<F>,
     header_bytes: u64,
@@ -83,7 +87,7 @@ pub(super) struct Output<F: DiskFile> {
 
 impl<F: DiskFile> Output<F> {
     /// Begins a segment in place of the one with this header.
-    pub(super) fn new(dir: &Path, old: SegmentHeader, salt: [u8; 16]) -> Output<F> {
+    pub(crate) fn new(dir: &Path, old: SegmentHeader, salt: [u8; 16]) -> Output<F> {
         let header = SegmentHeader { number: old.number.rewritten(), salt, ..old };
         let (first_index, number) = (header.prev_index.next(), header.number);
         Output {
@@ -103,7 +107,7 @@ impl<F: DiskFile> Output<F> {
     }
 
     /// Whether the next segment of the log may be merged into this one. Append times must not fall within a segment.
-    pub(super) fn can_merge(&self, next: &Segment<F>, order: &CompactionOrder) -> bool {
+    pub(crate) fn can_merge(&self, next: &Segment<F>, order: &CompactionOrder) -> bool {
         let Some(last) = self.sources.last() else { return true };
         let first_ms = self.sources.iter().find_map(|source| source.end.first_appended_at_ms);
         let times = first_ms.zip(next.end.last_appended_at_ms);
@@ -114,7 +118,7 @@ impl<F: DiskFile> Output<F> {
     }
 
     /// Adds the entry of an old frame, with what remains of its body.
-    pub(super) fn push_entry(&mut self, old: &FrameHeader, body: Body) {
+    pub(crate) fn push_entry(&mut self, old: &FrameHeader, body: Body) {
         self.end_gap();
         let FrameHeader { index, term, base_offset, appended_at_ms, .. } = *old;
         let entry = Entry { index, term, base_offset, appended_at_ms, body };
@@ -129,7 +133,7 @@ impl<F: DiskFile> Output<F> {
     }
 
     /// Adds the entries of an old frame, of which no records remain.
-    pub(super) fn push_gap(&mut self, old: &FrameHeader, next: Gap) {
+    pub(crate) fn push_gap(&mut self, old: &FrameHeader, next: Gap) {
         if let Some((header, gap)) = &mut self.gap
             && header.term == old.term
             && gap.try_extend(&next)
@@ -168,23 +172,23 @@ impl<F: DiskFile> Output<F> {
     }
 
     /// Writes the buffers that are full.
-    pub(super) fn flush(
+    pub(crate) fn flush(
         &mut self,
         disk: &impl Disk<File = F>,
-        options: &CompactorOptions,
-    ) -> Result<(), CompactionError> {
+        free_bytes_min: u64,
+    ) -> Result<(), WriteError> {
         let files = [&mut self.frames, &mut self.points].into_iter();
         files
             .filter(|file| file.buffer.len() >= BUFFER_BYTES_MAX)
-            .try_for_each(|file| file.flush(disk, options.free_bytes_min))
+            .try_for_each(|file| file.flush(disk, free_bytes_min))
     }
 
     /// Makes the contents of both files durable.
-    pub(super) fn finish(
+    pub(crate) fn finish(
         &mut self,
         disk: &impl Disk<File = F>,
-        options: &CompactorOptions,
-    ) -> Result<SegmentSwap, CompactionError> {
+        free_bytes_min: u64,
+    ) -> Result<SegmentSwap, WriteError> {
         self.end_gap();
         let end = self.sources.last().map(|source| (source.end.last_index, source.end.end_offset));
         assert_eq!(
@@ -192,21 +196,21 @@ impl<F: DiskFile> Output<F> {
             Some((self.last.index, self.last.end_offset())),
             "a rewritten segment has all entries"
         );
-        self.frames.flush(disk, options.free_bytes_min)?;
-        self.points.flush(disk, options.free_bytes_min)?;
+        self.frames.flush(disk, free_bytes_min)?;
+        self.points.flush(disk, free_bytes_min)?;
         let replaced = self.sources.iter().map(|source| source.number).collect();
         let size_bytes = self.frames.size_bytes();
         Ok(SegmentSwap { replaced, salt: self.salt, header_bytes: self.header_bytes, size_bytes })
     }
 
     /// How much smaller this segment is than those that it replaces, in bytes.
-    pub(super) fn freed_bytes(&self) -> u64 {
+    pub(crate) fn freed_bytes(&self) -> u64 {
         let old_bytes: u64 = self.sources.iter().map(|source| source.end.position).sum();
         old_bytes.saturating_sub(self.frames.size_bytes())
     }
 
     /// Removes the files, which no state record may list, now or later. If that fails, the next start removes them.
-    pub(super) fn discard(self, disk: &impl Disk) {
+    pub(crate) fn discard(self, disk: &impl Disk) {
         for file in [self.frames, self.points] {
             let _ = disk.unlink(&file.path);
         }

@@ -12,6 +12,7 @@ use crate::walk::{Depth, Frame, Walker};
 use crate::{CorruptRange, Disk, DiskFile, ReadError, Reader};
 use mq_types::batch::RecordRef;
 use mq_types::compaction::{CleanPart, CompactionOrder, CompactionReport};
+use mq_types::healing::Place;
 use mq_types::{Batch, BatchError, Body, Index, Position};
 use std::sync::{Arc, PoisonError};
 
@@ -136,7 +137,8 @@ impl<D: Disk> Pass<D> {
         if let Some(output) = &mut self.output
             && !next.as_ref().is_some_and(|next| output.can_merge(next, &self.order))
         {
-            step.report = Some(CompactionReport::Rewritten(output.finish(&self.reader.disk, &self.options)?));
+            let swap = output.finish(&self.reader.disk, self.options.free_bytes_min)?;
+            step.report = Some(CompactionReport::Rewritten(swap));
             let output = Box::new(self.output.take().expect("it was just finished"));
             self.phase = Phase::Swapping { output, since_ms: now_ms };
             return Ok(());
@@ -188,7 +190,10 @@ impl<D: Disk> Pass<D> {
         .map_err(|source| CompactionError::Batch { offset, source })?;
         step.read_bytes += frame_bytes;
         self.step_bytes = self.step_bytes.max(before_bytes + frame_bytes as usize);
-        self.output.as_mut().map_or(Ok(()), |output| output.flush(&self.reader.disk, &self.options))
+        if let Some(output) = &mut self.output {
+            output.flush(&self.reader.disk, self.options.free_bytes_min)?;
+        }
+        Ok(())
     }
 
     fn map_frame(&mut self, frame: &Frame) -> Result<(), BatchError> {
@@ -285,12 +290,10 @@ fn open<D: Disk>(
     let path = segment.path(&reader.dir);
     let failed = |source| ReadError::Io { file: path.clone(), source };
     let file = reader.disk.open_for_scan(&path).map_err(failed)?;
-    let header =
-        SegmentHeader::read(&file).map_err(failed)?.ok().filter(|header| header.salt == segment.salt);
-    let Some(header) = header else {
+    let Some(header) = segment.read_header(&file).map_err(failed)? else {
         let (offset, end_offset) = (segment.base_offset(), segment.end.end_offset);
         return Err(ReadError::Corrupt(CorruptRange {
-            segment: segment.number,
+            place: Place::Segment(segment.number),
             file: path,
             position: Position(0),
             offset,

@@ -1,11 +1,12 @@
 //! Walks over one segment for a read, and turns bad frames into errors that say what cannot be read.
 
-use super::{CorruptRange, ReadError};
-use crate::DiskFile;
+use super::ReadError;
 use crate::frame::FrameHeader;
 use crate::segment::{SegmentEnd, Target};
 use crate::sparse_index::Point;
 use crate::walk::{Depth, Frame, Step, Walker};
+use crate::{CorruptRange, DiskFile};
+use mq_types::healing::Place;
 use mq_types::{Position, SegmentNumber};
 use std::io;
 use std::path::PathBuf;
@@ -71,8 +72,8 @@ impl<F: DiskFile> Cursor<F> {
         let offset = self.walker.offset();
         let end_offset = next.map_or(self.end.end_offset, |frame| frame.header.base_offset).max(offset);
         let position = Position(self.walker.position());
-        let (segment, file) = (self.segment, self.file.clone());
-        ReadError::Corrupt(CorruptRange { segment, file, position, offset, end_offset })
+        let (place, file) = (Place::Segment(self.segment), self.file.clone());
+        ReadError::Corrupt(CorruptRange { place, file, position, offset, end_offset })
     }
 
     fn failed(&self, source: io::Error) -> ReadError {

@@ -1,4 +1,5 @@
-//! An error of the disk is passed on. It is never taken for a full disk, a missing file or damage.
+//! An error of the disk is passed on. It is never taken for a full disk or a missing file, and for damage only if it
+//! repeats at the same place (see `healing`).
 
 use crate::sized_log::*;
 use mq_log::disk::Fault;

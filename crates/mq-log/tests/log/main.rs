@@ -15,6 +15,7 @@ mod forgeries;
 mod format_1;
 mod full_disk;
 mod golden;
+mod healing;
 mod inspect;
 mod log_end;
 mod properties;

@@ -301,7 +301,7 @@ fn a_corrupt_range_says_which_offsets_cannot_be_read() {
         (10, "offsets 7 to 9 cannot be read from it"),
     ] {
         let range = CorruptRange {
-            segment: mq_types::SegmentNumber(1),
+            place: mq_types::healing::Place::Segment(mq_types::SegmentNumber(1)),
             file: "a.seg".into(),
             position: Position(136),
             offset: Offset(7),

@@ -25,11 +25,17 @@ pub(crate) struct Calls {
 pub(crate) struct WatchedDisk {
     inner: MemDisk,
     calls: Arc<Mutex<BTreeMap<PathBuf, Calls>>>,
+    bad_blocks: Arc<Mutex<BTreeMap<PathBuf, Range<u64>>>>,
 }
 
 impl WatchedDisk {
     pub(crate) fn new(disk: &MemDisk) -> WatchedDisk {
-        WatchedDisk { inner: disk.clone(), calls: Arc::default() }
+        WatchedDisk { inner: disk.clone(), calls: Arc::default(), bad_blocks: Arc::default() }
+    }
+
+    /// Lets every read fail that touches these bytes of a file.
+    pub(crate) fn break_block(&self, path: &Path, bytes: Range<u64>) {
+        self.bad_blocks.lock().expect("no panic while it is held").insert(path.to_owned(), bytes);
     }
 
     /// The calls on this file since they were last taken.
@@ -95,6 +101,10 @@ impl DiskFile for WatchedFile {
 
     fn read_at(&self, position: u64, len_max: usize) -> Result<Vec<u8>> {
         self.note(|calls| calls.reads.push((position, len_max)));
+        let bad = self.disk.bad_blocks.lock().expect("no panic while it is held").get(&self.path).cloned();
+        if bad.is_some_and(|bad| position < bad.end && position.saturating_add(len_max as u64) > bad.start) {
+            return Err(std::io::Error::from_raw_os_error(5));
+        }
         self.inner.read_at(position, len_max)
     }
     fn write_at(&self, position: u64, slices: &mut [IoSlice<'_>]) -> Result<()> {
