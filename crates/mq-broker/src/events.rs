@@ -44,6 +44,21 @@ pub(crate) fn log(event: &Event, image: &Image) {
             let partition = name(quorum);
             tracing::error!(partition, %quorum, %replica, ?reason, "a replica has lost data: it never votes or acknowledges again");
         }
+        Event::StateIncomplete { quorum, replica } => {
+            tracing::warn!(partition = name(quorum), %quorum, %replica, "corruption or a repair has left a replica's state incomplete; it asks the other replicas for theirs");
+        }
+        Event::StateRefilled { quorum, replica, from } => {
+            tracing::info!(partition = name(quorum), %quorum, %replica, %from, "a replica's state is complete again");
+        }
+        Event::StateGivenUp { quorum, replica } => {
+            let follows = match quorum.is_partition() {
+                true => {
+                    "it goes on with what it has: queues may deliver records again, and outcomes of transactions may be unknown"
+                }
+                false => "it is lost, and is replaced if the other replicas have a majority",
+            };
+            tracing::warn!(partition = name(quorum), %quorum, %replica, "a replica's state is incomplete, and no other replica can supply it; {follows}");
+        }
         Event::ProducersForgotten { quorum, replica, before } => {
             let partition = name(quorum);
             tracing::warn!(partition, %quorum, %replica, %before, "corruption or a repair has made a replica forget the producers of earlier records; they may need new ids");

@@ -6,7 +6,7 @@ use crate::controller::{self, Command, Controller, LeaderView, Plan, RecoverErro
 use crate::fetch::RETRY_SOON_MS;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::shares::Watch;
-use crate::state_machine::StateMachine;
+use crate::state_machine::{AppliedEntry, StateMachine};
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Effect, PeerMessage, Recipient, RequestId};
@@ -66,6 +66,12 @@ impl ControllerDriver {
             watch: Watch::default(),
             watched_revision: None,
         }
+    }
+
+    /// A driver without metadata, for a replica that is still to get it.
+    pub(crate) fn empty(options: controller::Options) -> ControllerDriver {
+        let controller = Controller::recover(&Controller::joining_snapshot(), options);
+        ControllerDriver::new(controller.expect("the first snapshot is that of an empty image"))
     }
 
     /// A driver for a controller whose replica is lost. `known` holds the entries after the snapshot that are known to
@@ -284,6 +290,26 @@ impl StateMachine for ControllerDriver {
         // `check_payload` refused snapshots that do not decode.
         self.controller = Controller::recover(&snapshot, turn.options.controller)
             .expect("an install snapshot of the controller holds an image");
+    }
+
+    fn encode_state(&self, _applied: Index) -> Option<Bytes> {
+        Some(self.controller.image().encode())
+    }
+
+    fn adopt_state(
+        &mut self,
+        state: &Snapshot,
+        later: &[AppliedEntry],
+        status: &ReplicaStatus,
+        writes: &mut Writes,
+        turn: &mut Turn,
+    ) -> bool {
+        let Ok(controller) = Controller::recover(state, turn.options.controller) else { return false };
+        self.controller = controller;
+        for (meta, body) in later {
+            self.apply(meta, body.as_ref(), status, writes, turn);
+        }
+        true
     }
 
     fn tick(&mut self, turn: &mut Turn) -> Vec<u64> {

@@ -47,7 +47,8 @@ pub struct Options {
     /// The id of the cluster that this broker is to create; `None` if the cluster existed when the broker started, or
     /// if this broker joins one.
     pub new_cluster_id: Option<String>,
-    /// The level at which a cluster begins that this broker creates.
+    /// The level at which a cluster begins that this broker creates. Otherwise the level that the broker has last known,
+    /// which counts if its metadata is corrupt.
     pub new_cluster_level: Level,
     /// The controller's options (used by shard 0 only).
     pub controller: controller::Options,
@@ -77,7 +78,7 @@ const MOVE_AWAY: &str = "Only if other brokers serve all its partitions, you can
 /// Why an engine cannot continue from what recovery found. The broker must not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// The controller's replica has no snapshot. Its log alone does not hold the whole metadata.
+    /// The controller's only voter has no snapshot. Its log alone does not hold the whole metadata.
     #[error("quorum 0 has no snapshot (`mqctl log verify` names it): put it back. {MOVE_AWAY}")]
     NoImage,
     /// The snapshot cannot be read.
@@ -350,6 +351,11 @@ impl Engine {
             PeerMessage::Greeting(broker) => self.handle(crate::next_level::greeted(broker), turn),
             PeerMessage::Joined { replica, seed } => self.joined(replica, seed, turn),
             PeerMessage::IdTaken { replica } => self.id_taken(replica, turn),
+            PeerMessage::State(message) => {
+                if let Some(replica) = self.touch(message.quorum).filter(|here| here.id() == message.to) {
+                    replica.state_message(message, turn);
+                }
+            }
             PeerMessage::EntryRequest(_) | PeerMessage::EntryReply(_) => {}
         }
     }

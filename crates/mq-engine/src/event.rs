@@ -122,6 +122,29 @@ pub enum Event {
         /// The corrupt entries. The first of them has no good copy.
         hole: Hole,
     },
+    /// Corruption has hidden entries or a snapshot from a replica, which asks the other members for their state.
+    StateIncomplete {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+    },
+    /// A replica's state is complete again.
+    StateRefilled {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+        /// Whose state it has adopted. The replica itself, if it has replayed its healed log.
+        from: ReplicaId,
+    },
+    /// A replica can get no complete state. That of a partition goes on with what it has; any other is lost.
+    StateGivenUp {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+    },
     /// A replica cannot rebuild its producer table: a frame or its snapshot is corrupt, or an operator has cut its log.
     /// While it leads, the producers that it has forgotten need new ids.
     ProducersForgotten {

@@ -43,4 +43,6 @@ pub use engine::{Engine, OpenError, Options};
 pub use event::Event;
 pub use input::{Input, Now, RequestId};
 pub use partition_view::{MemberView, PartitionView};
-pub use peer::{EntryRefusal, EntryReply, EntryRequest, PeerMessage, Recipient};
+pub use peer::{
+    EntryRefusal, EntryReply, EntryRequest, PeerMessage, Recipient, StateContent, StateMessage, StateOffer,
+};

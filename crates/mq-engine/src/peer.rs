@@ -3,7 +3,8 @@
 //! The network may lose, duplicate, reorder or delay any message: what matters is repeated by the engine that sent it.
 
 use crate::controller::Command;
-use mq_types::{BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId};
+use bytes::Bytes;
+use mq_types::{BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId, Term};
 
 /// The broker that gets a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +43,8 @@ pub enum PeerMessage {
     EntryRequest(EntryRequest),
     /// The reply to an [`EntryRequest`].
     EntryReply(EntryReply),
+    /// A replica whose state is incomplete asks another member for its state, or gets the answer. From level 3 on.
+    State(StateMessage),
 }
 
 /// A damaged replica's request for committed entries.
@@ -89,6 +92,50 @@ pub enum EntryRefusal {
     Unreadable,
 }
 
+/// A request for the state of a member's state machine, or the answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateMessage {
+    /// The quorum.
+    pub quorum: QuorumId,
+    /// The sender.
+    pub from: ReplicaId,
+    /// The receiver.
+    pub to: ReplicaId,
+    /// What the sender says.
+    pub content: StateContent,
+}
+
+/// What a [`StateMessage`] says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StateContent {
+    /// The sender needs a complete state. A member that may have one later does not answer.
+    Request {
+        /// The state must cover at least this entry.
+        index_min: Index,
+        /// The index of the entry before the sender's log.
+        prev_index: Index,
+        /// The term of that entry.
+        prev_term: Term,
+    },
+    /// The sender's state, which is complete.
+    Offer(StateOffer),
+    /// The sender has no complete state that could be of use, and expects none.
+    Refusal,
+}
+
+/// A complete state of a state machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateOffer {
+    /// The last entry that the state covers.
+    pub index: Index,
+    /// The term of that entry.
+    pub term: Term,
+    /// The sender's log start.
+    pub log_start: Offset,
+    /// The state, as a snapshot has it.
+    pub data: Bytes,
+}
+
 impl PeerMessage {
     /// The quorum that the message concerns. The engine of that quorum's shard gets the message.
     pub fn quorum(&self) -> QuorumId {
@@ -96,6 +143,7 @@ impl PeerMessage {
             PeerMessage::Raft(message) => message.quorum,
             PeerMessage::EntryRequest(request) => request.quorum,
             PeerMessage::EntryReply(reply) => reply.quorum,
+            PeerMessage::State(message) => message.quorum,
             #[cfg(mq_next_level)]
             PeerMessage::Greeting(_) => QuorumId::CONTROLLER,
             PeerMessage::Command(_) | PeerMessage::Joined { .. } | PeerMessage::IdTaken { .. } => {

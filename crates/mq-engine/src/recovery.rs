@@ -19,6 +19,10 @@ pub(crate) fn recover_machine(options: &Options, found: &RecoveredReplica) -> Re
         let partition = Partition::recover(found, high_watermark);
         return Ok(Machine::Partition(Box::new(partition)));
     }
+    if found.snapshot.is_none() && !is_sole_voter(&found.membership, found.replica) {
+        // The replica gets the metadata from the others, or is lost and replaced.
+        return Ok(Machine::Controller(Box::new(ControllerDriver::empty(options.controller))));
+    }
     let snapshot = found.snapshot.as_ref().ok_or(OpenError::NoImage)?;
     let controller = Controller::recover(snapshot, options.controller)?;
     check_level(controller.image(), found, options.info.levels)?;
@@ -36,6 +40,9 @@ pub(crate) fn recover_machine(options: &Options, found: &RecoveredReplica) -> Re
 fn recover_coordinator(found: &RecoveredReplica) -> Result<Machine, OpenError> {
     if matches!(found.health, ReplicaHealth::Lost(_)) {
         return Ok(Machine::new_coordinator()); // it never serves, and its snapshot may be what is lost
+    }
+    if found.snapshot.is_none() && found.health == ReplicaHealth::Damaged {
+        return Ok(Machine::new_coordinator()); // it gets the groups from the others
     }
     let snapshot = found.snapshot.as_ref().ok_or(controller::DecodeError::Missing { field: "the snapshot" });
     match snapshot.and_then(|snapshot| groups::Coordinator::recover(&snapshot.data)) {

@@ -46,19 +46,21 @@ mod leadership;
 pub(crate) mod membership;
 mod producer_snapshots;
 mod quarantine;
+mod refill;
 mod stall_detector;
+mod status;
 mod work;
 
 pub(crate) use entry_builder::EntryBuilder;
+pub(crate) use status::ReplicaStatus;
 
-use crate::controller::ReportedHealth;
 use crate::segments::Segments;
 use crate::state_machine::Machine;
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Event, LogReadId, PartitionView, controller};
 use membership::{DesiredMembers, LeaderHandoff, LeadershipCheck, is_sole_voter};
-use mq_raft::{Leadership, Member, MembershipChange, Role, StepError};
+use mq_raft::{Member, MembershipChange, StepError};
 use mq_types::persist::{LostReason, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint};
 use mq_types::{Entry, Index, Message, QuorumId, ReplicaId, Term};
 use stall_detector::StallDetector;
@@ -80,38 +82,6 @@ enum Lifecycle {
     Deleting,
     /// The deletion is durable. The files may still be on their way out.
     Deleted,
-}
-
-/// A replica's role, term and progress at this moment.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ReplicaStatus {
-    /// The quorum.
-    pub(crate) quorum: QuorumId,
-    /// The replica.
-    pub(crate) replica: ReplicaId,
-    /// Leader or follower, the leader if it is known, and the term.
-    pub(crate) leadership: Leadership,
-    /// Whether an entry of the current term has been applied, and with it everything that earlier terms committed.
-    /// False after a restart until everything is applied again that may have been applied before.
-    pub(crate) has_applied_current_term: bool,
-    /// Whether the replica may serve reads: it leads, and has applied an entry of its own term.
-    pub(crate) serving: bool,
-    /// The last applied index.
-    pub(crate) applied: Index,
-    /// How far the local data may be trusted.
-    pub(crate) health: ReplicaHealth,
-    /// Whether no other replica has a vote.
-    pub(crate) is_sole_voter: bool,
-    /// Whether an install snapshot is replacing the log. Nothing of the old log may be stored or trimmed any more.
-    pub(crate) is_installing: bool,
-}
-
-impl ReplicaStatus {
-    /// Whether the replica is lost and its quorum's only voter. No other replica can know more, so clients may read
-    /// what is left.
-    pub(crate) fn is_read_only(&self) -> bool {
-        self.is_sole_voter && matches!(self.health, ReplicaHealth::Lost(_))
-    }
 }
 
 /// One replica of one quorum.
@@ -151,6 +121,7 @@ pub(crate) struct Replica {
     lag: lag::Lag,
     compaction: compaction::Compaction,
     machine: Machine,
+    refill: refill::Refill,
     /// The view that was published last.
     published: Option<PartitionView>,
     /// Whether anything has happened since the view was last published and requests were last answered.
@@ -196,6 +167,7 @@ impl Replica {
             // If a snapshot covers the whole log, no entry is applied after the restart that would tell the term.
             replica.applied_term = found.term_history.term(replica.applied).unwrap_or_default();
             replica.member = Some(member);
+            replica.check_recovered_state(found);
         }
         if found.producer_replay.has_corrupt_frame {
             replica.mark_damaged();
@@ -247,6 +219,7 @@ impl Replica {
             lag: lag::Lag::default(),
             compaction: Default::default(),
             machine,
+            refill: refill::Refill::NotNeeded,
             published: None,
             needs_publish: true,
         }
@@ -292,15 +265,6 @@ impl Replica {
         self.lifecycle == Lifecycle::Lost
     }
 
-    /// The replica's health as reported to the controller.
-    pub(crate) fn reported_health(&self) -> ReportedHealth {
-        match self.health {
-            ReplicaHealth::Sound | ReplicaHealth::Deleted => ReportedHealth::Sound,
-            ReplicaHealth::Damaged => ReportedHealth::Damaged,
-            ReplicaHealth::Lost(_) => ReportedHealth::Lost,
-        }
-    }
-
     /// Whether this data directory holds no vote and no acknowledgement of the replica, so that deleting the replica
     /// breaks no promise: the controller has not accepted it, or has accepted it for another directory.
     pub(crate) fn has_no_promises(&self) -> bool {
@@ -326,31 +290,6 @@ impl Replica {
             replica,
             directory,
         })
-    }
-
-    /// Role, term and progress at this moment.
-    pub(crate) fn status(&self) -> ReplicaStatus {
-        let leadership = self.member.as_ref().map_or_else(Leadership::default, |member| Leadership {
-            role: if member.is_leader() { Role::Leader } else { Role::Follower },
-            leader: member.leader(),
-            term: member.term(),
-        });
-        let (start_term, start_last_index) = self.recovered_end;
-        let has_reapplied = leadership.term > start_term || self.applied >= start_last_index;
-        let knows_committed = (self.applied_term == leadership.term && has_reapplied)
-            || mq_types::planted!("serves_before_its_term_commits");
-        let has_applied_current_term = self.member.is_some() && knows_committed;
-        ReplicaStatus {
-            quorum: self.quorum,
-            replica: self.replica,
-            leadership,
-            has_applied_current_term,
-            serving: has_applied_current_term && leadership.role == Role::Leader,
-            applied: self.applied,
-            health: self.health,
-            is_sole_voter: self.is_sole_voter,
-            is_installing: self.member.as_ref().is_some_and(Member::is_installing),
-        }
     }
 }
 
@@ -474,6 +413,9 @@ impl Replica {
 
     /// Takes the result of a log read for a follower; `None`: the entries could not be read.
     pub(crate) fn log_read(&mut self, read: LogReadId, entries: Option<Vec<Entry>>) {
+        if read == refill::REBUILD_READ {
+            return self.refill.log_read(entries.as_deref());
+        }
         if entries.is_none() {
             self.stall_detector.read_failed();
         }

@@ -61,12 +61,10 @@ impl Engine {
         }
         self.newest_controller_replica = Some(replica);
         let snapshot = Controller::joining_snapshot();
-        let controller = Controller::recover(&snapshot, turn.options.controller)
-            .expect("the first snapshot is that of an empty image");
         let membership = Membership::default();
         let create =
             NewReplica { start: TrimPoint::ZERO, membership, accepted: true, snapshot: Some(snapshot) };
-        let machine = Machine::Controller(Box::new(ControllerDriver::new(controller)));
+        let machine = Machine::Controller(Box::new(ControllerDriver::empty(turn.options.controller)));
         self.create_replica(QuorumId::CONTROLLER, replica, create, machine);
     }
 

@@ -11,10 +11,14 @@ use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{RequestId, WriteNumber, api};
+use bytes::Bytes;
 use mq_raft::{Kind, Limits, PayloadCheck};
-use mq_types::persist::InstallSnapshot;
+use mq_types::persist::{InstallSnapshot, Snapshot};
 use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
 use std::ops::{Deref, DerefMut};
+
+/// A committed entry, as [`StateMachine::apply`] gets it.
+pub(crate) type AppliedEntry = (EntryMeta, Option<Body>);
 
 /// A state machine on a Raft log. The order of calls within a turn is: `request` for each request, `build_entries`,
 /// `proposed`, `read_index_to_ask`, `apply` for each committed entry, `end_turn`.
@@ -52,6 +56,20 @@ pub(crate) trait StateMachine {
 
     /// An install snapshot has replaced the log. Everything up to the snapshot's index is committed.
     fn snapshot_installed(&mut self, snapshot: InstallSnapshot, turn: &mut Turn);
+
+    /// The state, as a snapshot has it; `None`: it covers other entries than those up to `applied`.
+    fn encode_state(&self, applied: Index) -> Option<Bytes>;
+
+    /// Replaces the state by a complete one, and applies the `later` entries to that. The last of them is the last applied
+    /// entry. Returns false, and changes nothing, if the state is of no use.
+    fn adopt_state(
+        &mut self,
+        state: &Snapshot,
+        later: &[AppliedEntry],
+        status: &ReplicaStatus,
+        writes: &mut Writes,
+        turn: &mut Turn,
+    ) -> bool;
 
     /// Ends the turn, after the replica's view is published: replies to requests, and publishes new metadata.
     fn end_turn(&mut self, status: &ReplicaStatus, writes: &mut Writes, turn: &mut Turn);

@@ -4,7 +4,7 @@
 //! it. Appends have a lane of their own: otherwise heartbeats would wait behind them, and followers would campaign.
 
 use crate::Packet;
-use mq_engine::PeerMessage;
+use mq_engine::{PeerMessage, StateContent, StateMessage};
 use mq_types::message::MessageKind;
 use mq_types::{Entry, QuorumId};
 use std::collections::{BTreeSet, VecDeque};
@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 pub enum Lane {
     /// Votes, heartbeats, responses and commands.
     Control,
-    /// Appends, install snapshots, and entries for a damaged replica.
+    /// Appends, install snapshots, and entries or a state for a damaged replica.
     Bulk,
 }
 
@@ -29,6 +29,7 @@ impl Lane {
                 Lane::Bulk
             }
             PeerMessage::EntryReply(reply) if reply.entries.is_ok() => Lane::Bulk,
+            PeerMessage::State(StateMessage { content: StateContent::Offer(_), .. }) => Lane::Bulk,
             _ => Lane::Control,
         }
     }
@@ -137,6 +138,7 @@ pub fn size_bytes(message: &PeerMessage) -> usize {
             of_entries(&raft.entries) + image.map_or(0, bytes::Bytes::len)
         }
         PeerMessage::EntryReply(reply) => reply.entries.as_deref().map_or(0, of_entries),
+        PeerMessage::State(StateMessage { content: StateContent::Offer(offer), .. }) => offer.data.len(),
         _ => 0,
     };
     size_of::<PeerMessage>() + payload_bytes

@@ -1,6 +1,7 @@
 //! Packets: messages of the engines on their way from one broker to another, and how they become a frame.
 
 mod healing;
+mod state;
 
 use crate::wire::{self, RaftKind, message::Kind};
 use crate::{DecodeError, Frame};
@@ -48,6 +49,7 @@ impl Packet {
             PeerMessage::Greeting(broker) => Kind::Greeting(broker.0),
             PeerMessage::Joined { replica, seed } => Kind::Joined(wire::Joined { replica: replica.0, seed }),
             PeerMessage::IdTaken { replica } => Kind::IdTaken(replica.0),
+            PeerMessage::State(message) => Kind::State(state::encode(message)),
             PeerMessage::EntryRequest(request) => Kind::EntryRequest(healing::encode_request(request)),
             PeerMessage::EntryReply(reply) => Kind::EntryReply(healing::encode_reply(reply, &mut batches)),
         });
@@ -80,6 +82,7 @@ impl Packet {
                 Kind::EntryReply(reply) => {
                     PeerMessage::EntryReply(healing::decode_reply(reply, &mut batches)?)
                 }
+                Kind::State(message) => PeerMessage::State(state::decode(message)?),
                 Kind::IdTaken(replica) => PeerMessage::IdTaken { replica: ReplicaId(replica) },
                 Kind::Joined(wire::Joined { replica, seed }) => {
                     PeerMessage::Joined { replica: ReplicaId(replica), seed }
@@ -102,6 +105,7 @@ impl Packet {
 fn is_between(message: &PeerMessage, from: (BrokerId, DirectoryId), to: BrokerId) -> bool {
     match message {
         PeerMessage::Raft(message) => (message.from.broker(), message.to.broker()) == (from.0, to),
+        PeerMessage::State(message) => (message.from.broker(), message.to.broker()) == (from.0, to),
         PeerMessage::EntryRequest(request) => (request.from.broker(), request.to.broker()) == (from.0, to),
         PeerMessage::EntryReply(reply) => (reply.from.broker(), reply.to.broker()) == (from.0, to),
         #[cfg(mq_next_level)]

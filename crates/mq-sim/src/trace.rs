@@ -28,6 +28,9 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
             let count = reply.entries.as_ref().map_or(0, Vec::len);
             [broker, reply.quorum.0, reply.to.0, reply.first_index.0, count as u64, 16]
         }
+        Effect::Send { message: PeerMessage::State(message), .. } => {
+            [broker, message.quorum.0, message.to.0, 0, 0, 20]
+        }
         Effect::Verify { quorum, .. } => [broker, quorum.0, 0, 0, 0, 17],
         Effect::Heal(order) => [broker, order.quorum.0, order.segment.0, 0, 0, 18],
         Effect::Supply { quorum, entries, .. } => {

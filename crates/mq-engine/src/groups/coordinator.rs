@@ -13,10 +13,11 @@ use crate::controller::DecodeError;
 use crate::fetch::RETRY_SOON_MS;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::shares::Watch;
-use crate::state_machine::StateMachine;
+use crate::state_machine::{AppliedEntry, StateMachine};
 use crate::turn::{NO_LEADER_RETRY_MS, Turn};
 use crate::writes::Writes;
 use crate::{Event, RequestId};
+use bytes::Bytes;
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot};
 use mq_types::{Body, EntryMeta, Index, Message, QuorumId, Term};
@@ -91,8 +92,9 @@ impl Coordinator {
     }
 
     fn load(&mut self, snapshot: &[u8]) -> Result<(), DecodeError> {
+        let command = Command::from_bytes(snapshot)?;
         (self.committed, self.snapshot_bytes, self.log_bytes) = (State::default(), snapshot.len(), 0);
-        self.committed.apply_command(&Command::from_bytes(snapshot)?);
+        self.committed.apply_command(&command);
         Ok(())
     }
 
@@ -269,6 +271,27 @@ impl StateMachine for Coordinator {
         self.give_up_pending(None, turn);
         let data = snapshot.image.expect("the install snapshot of a log of commands holds a state");
         self.load(&data).expect("`check_payload` refuses snapshots that do not decode");
+    }
+
+    fn encode_state(&self, _applied: Index) -> Option<Bytes> {
+        Some(self.committed.snapshot())
+    }
+
+    fn adopt_state(
+        &mut self,
+        state: &Snapshot,
+        later: &[AppliedEntry],
+        status: &ReplicaStatus,
+        writes: &mut Writes,
+        turn: &mut Turn,
+    ) -> bool {
+        if self.load(&state.data).is_err() {
+            return false;
+        }
+        for (meta, body) in later {
+            self.apply(meta, body.as_ref(), status, writes, turn);
+        }
+        true
     }
 
     fn end_turn(&mut self, status: &ReplicaStatus, writes: &mut Writes, turn: &mut Turn) {

@@ -19,14 +19,15 @@ use crate::controller::{QueueOfTopic, TopicConfig};
 use crate::groups::{Marker, Producer};
 use crate::queues::Queues;
 use crate::replica::{EntryBuilder, ReplicaStatus};
-use crate::state_machine::StateMachine;
+use crate::state_machine::{AppliedEntry, StateMachine};
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Event, RequestId, WriteNumber, api};
 use acks::{PendingRequest, PendingRequests, ProposalKind};
+use bytes::Bytes;
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::batch::ValidatedBatch;
-use mq_types::persist::{InstallSnapshot, RecoveredReplica, ReplicaHealth, Trim};
+use mq_types::persist::{InstallSnapshot, RecoveredReplica, ReplicaHealth, Snapshot, Trim};
 use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
 use producers::Producers;
 use reads::ReadIndexes;
@@ -286,8 +287,7 @@ impl StateMachine for Partition {
         );
         self.high_watermark = self.high_watermark.max(meta.end_offset());
         self.in_flight.committed(meta.index);
-        self.producers.apply(meta);
-        let trim_write = match self.apply_to_queues(meta, body) {
+        let trim_write = match self.apply_to_state(meta, body) {
             Some(Control::SetLogStart { offset }) => {
                 self.apply_log_start(offset, meta.index, status, writes, turn)
             }
@@ -334,6 +334,30 @@ impl StateMachine for Partition {
         self.high_watermark = self.high_watermark.max(start.base_offset).max(self.log_start);
     }
 
+    fn encode_state(&self, applied: Index) -> Option<Bytes> {
+        self.is_state_as_of(applied).then(|| self.encode())
+    }
+
+    fn adopt_state(
+        &mut self,
+        state: &Snapshot,
+        later: &[AppliedEntry],
+        status: &ReplicaStatus,
+        writes: &mut Writes,
+        turn: &mut Turn,
+    ) -> bool {
+        let Some(complete) = Partition::caught_up(&state.data, later, status.applied) else { return false };
+        self.queues.abandon(status.quorum, turn); // their leader has planned by the old state
+        self.queues.restore(complete.queues.state().clone());
+        self.producers.adopt(complete.producers);
+        // On a full disk, a snapshot would hold up the trims behind it.
+        if !turn.admission.disk_full {
+            self.take_snapshot(status, writes);
+        }
+        self.check_queues(status.serving, turn);
+        true
+    }
+
     fn end_turn(&mut self, status: &ReplicaStatus, _writes: &mut Writes, turn: &mut Turn) {
         for pending in std::mem::take(&mut self.ready_replies) {
             self.reply(pending, status, turn);
@@ -350,7 +374,9 @@ impl StateMachine for Partition {
         }
         self.reply_to_reads(status, turn);
         self.queues.end_turn(self.topic.as_ref().filter(|topic| !topic.in_trash), status, turn);
-        self.producers.handle_missed_batches(status, turn);
+        if !status.withholds_state {
+            self.producers.handle_missed_batches(status, turn);
+        }
     }
 
     fn clock_was_behind(&mut self, status: &ReplicaStatus) {

@@ -86,6 +86,14 @@ impl Producers {
         producers
     }
 
+    /// Takes over the complete table of `other`, which covers the same entries. No snapshot has it yet.
+    pub(super) fn adopt(&mut self, other: Producers) {
+        self.table = other.table;
+        self.missed_before = None;
+        self.snapshot_end = Offset(0);
+        self.backlog_entries = usize::MAX;
+    }
+
     pub(crate) fn transactions(&self) -> &Transactions {
         &self.table.transactions
     }

@@ -3,20 +3,26 @@
 //! After a restart both are rebuilt from the snapshot, and from the headers and control entries after it. So entries may
 //! leave the log only together with a snapshot that covers them. All other snapshots only shorten recovery.
 
-use super::{Control, Partition, ProducerTable, ReplicaStatus};
+use super::{Control, Partition, ProducerTable, Producers, ReplicaStatus};
 use crate::queues::QueueState;
+use crate::state_machine::AppliedEntry;
 use crate::writes::Writes;
 use bytes::Bytes;
 use mq_types::persist::{RecoveredReplica, Snapshot};
-use mq_types::{Body, EntryKind, EntryMeta, Message, Offset};
+use mq_types::{Body, EntryKind, EntryMeta, Index, Message, Offset, Term};
 
 /// How many bytes of the queues' orders take as long to recover as one entry, and of their state to store.
 const ORDER_BYTES_PER_ENTRY: usize = 64;
 const STATE_BYTES_PER_ENTRY: usize = 1_024;
 
 impl Partition {
-    /// Applies a committed entry to the queues. Returns its content if it is a control entry.
-    pub(super) fn apply_to_queues(&mut self, meta: &EntryMeta, body: Option<&Body>) -> Option<Control> {
+    /// Applies a committed entry to the producer table and the queues. Returns its content if it is a control entry.
+    pub(crate) fn apply_to_state(&mut self, meta: &EntryMeta, body: Option<&Body>) -> Option<Control> {
+        self.producers.apply(meta);
+        self.apply_to_queues(meta, body)
+    }
+
+    fn apply_to_queues(&mut self, meta: &EntryMeta, body: Option<&Body>) -> Option<Control> {
         let control = match body {
             // `check_payload` has refused entries that do not decode. Skipping one would let replicas diverge.
             Some(Body::Control(bytes)) => Some((
@@ -36,10 +42,7 @@ impl Partition {
 
     /// Rebuilds the queues up to the commit index of a recovered replica.
     pub(super) fn recover_queues(&mut self, found: &RecoveredReplica) {
-        let stored = found.snapshot.as_ref().and_then(|snapshot| decode_queues(&snapshot.data));
-        // Without a snapshot, trimmed records show that there was one, and that it is lost.
-        let stored = stored.or_else(|| (found.start.base_offset == Offset(0)).then(QueueState::default));
-        self.queues.restore(stored.map(|state| state.trimmed_to(found.start)).unwrap_or_default());
+        self.queues.restore(stored_queues(found).unwrap_or_default());
         let mut controls = found.producer_replay.controls.iter().map(|bytes| Body::Control(bytes.clone()));
         for meta in &found.producer_replay.entries {
             let body = (meta.kind == EntryKind::Control).then(|| controls.next()).flatten();
@@ -80,9 +83,67 @@ impl Partition {
         if let Some(offered) = &mut message.snapshot
             && !mq_types::planted!("install_snapshot_without_producers")
         {
-            offered.image = Some(joined(&self.producers.table().encode(), &self.queues.encode()));
+            offered.image = Some(self.encode());
         }
     }
+
+    pub(super) fn encode(&self) -> Bytes {
+        joined(&self.producers.table().encode(), &self.queues.encode())
+    }
+}
+
+/// Complete and incomplete states.
+impl Partition {
+    /// Whether the producer table and the queues have seen all entries.
+    pub(crate) fn has_complete_state(&self) -> bool {
+        self.producers.table().is_complete() && self.queues.state().is_complete()
+    }
+
+    /// The last entry that the state covers. After an install snapshot, the log may not have reached it yet.
+    pub(crate) fn state_index(&self) -> Index {
+        self.queues.state().index()
+    }
+
+    /// The term of the last entry that the state covers.
+    pub(crate) fn state_term(&self) -> Term {
+        self.queues.state().term()
+    }
+
+    pub(super) fn is_state_as_of(&self, index: Index) -> bool {
+        self.producers.table().index() == index && self.state_index() == index
+    }
+
+    /// A partition that has only the state with which recovery has begun; `None`: that is lost or incomplete.
+    pub(crate) fn as_of_snapshot(found: &RecoveredReplica) -> Option<Partition> {
+        let data = found.snapshot.as_ref().map(|snapshot| &*snapshot.data);
+        Some(Partition::with_state(data, stored_queues(found)?)).filter(Partition::has_complete_state)
+    }
+
+    /// A partition that has only the state of this snapshot and the `later` entries; `None`: that is no complete state as
+    /// of `applied`.
+    pub(super) fn caught_up(snapshot: &[u8], later: &[AppliedEntry], applied: Index) -> Option<Partition> {
+        let mut partition = Partition::with_state(Some(snapshot), decode_queues(snapshot)?);
+        for (meta, body) in later {
+            partition.apply_to_state(meta, body.as_ref());
+        }
+        let is_complete = partition.has_complete_state() || mq_types::planted!("incomplete_state_offered");
+        (is_complete && partition.is_state_as_of(applied)).then_some(partition)
+    }
+
+    fn with_state(snapshot: Option<&[u8]>, queues: QueueState) -> Partition {
+        let mut partition = Partition::new(Offset(0), Offset(0));
+        partition.producers = Producers::from_snapshot(snapshot);
+        partition.queues.restore(queues);
+        partition
+    }
+}
+
+/// The queues with which recovery begins; `None`: they are lost.
+fn stored_queues(found: &RecoveredReplica) -> Option<QueueState> {
+    let stored = found.snapshot.as_ref().and_then(|snapshot| decode_queues(&snapshot.data));
+    // Without a snapshot, trimmed records show that there was one, and that it is lost.
+    let stored = stored.or_else(|| (found.start.base_offset == Offset(0)).then(QueueState::default));
+    stored.map(|state| state.trimmed_to(found.start))
 }
 
 fn joined(table: &[u8], queues: &[u8]) -> Bytes {

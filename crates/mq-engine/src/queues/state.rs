@@ -47,6 +47,11 @@ impl QueueState {
         self.index
     }
 
+    /// The term of the last entry that the state covers.
+    pub(crate) fn term(&self) -> Term {
+        self.term
+    }
+
     fn empty_at(index: Index, term: Term) -> QueueState {
         let (backlogs, copies) = Default::default();
         QueueState { index, term, backlogs, copies, announced: None, has_missed_entries: false }

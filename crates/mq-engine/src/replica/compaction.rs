@@ -100,7 +100,7 @@ impl Replica {
             self.compaction.collect_bounds(member);
         }
         let (status, compaction) = (self.status(), &mut self.compaction);
-        if status.is_installing || self.writes.is_marking_lost() {
+        if status.is_installing || status.withholds_state || self.writes.is_marking_lost() {
             return;
         }
         let state = wall_ms.map_or(compaction.state, |now| plan::expire(compaction.state, &config, now));

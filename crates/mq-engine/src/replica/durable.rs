@@ -63,6 +63,7 @@ impl Replica {
         self.recovered_end.1 = self.recovered_end.1.min(index);
         self.is_sole_voter = is_sole_voter(&installed.membership, self.replica);
         self.machine.snapshot_installed(installed, turn);
+        self.check_installed_state();
         turn.event(Event::SnapshotInstalled { quorum, replica: self.replica, index });
     }
 

@@ -112,8 +112,9 @@ impl Replica {
 impl Replica {
     /// Takes the priority of this broker, and transfers leadership if a voter of higher priority can take over.
     pub(crate) fn give_way_to_fitter(&mut self, broker_priority: Priority, now_ms: u64) {
+        let health = self.shown_health();
         let Some(member) = &mut self.member else { return };
-        let priority = match self.health {
+        let priority = match health {
             ReplicaHealth::Damaged => broker_priority.min(Priority::Damaged),
             _ => broker_priority,
         };

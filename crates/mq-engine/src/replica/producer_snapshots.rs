@@ -30,7 +30,10 @@ impl Engine {
         if !tick_count.is_multiple_of(INTERVAL_TICKS) {
             return;
         }
-        let working = self.replicas.values_mut().filter(|replica| replica.member.is_some());
+        let working = self
+            .replicas
+            .values_mut()
+            .filter(|replica| replica.member.is_some() && !replica.withholds_state());
         let mut due: Vec<(usize, &mut Replica)> = working
             .filter_map(|replica| Some((replica.machine.partition()?.snapshot_backlog()?, replica)))
             .collect();

@@ -16,12 +16,16 @@ impl Replica {
     /// Whether a turn without input would find nothing to do for this replica, on a broker that is fit to lead.
     pub(crate) fn is_idle(&self) -> bool {
         let is_idle = |member: &Member| !member.has_work() && member.priority() == Priority::Normal;
-        self.member.as_ref().is_some_and(is_idle) && !self.needs_publish && self.is_quiet()
+        self.member.as_ref().is_some_and(is_idle)
+            && !self.needs_publish
+            && self.is_quiet()
+            && !self.lacks_state()
     }
 
     /// Proposes the entries of all requests of this turn as one append. This and the shared sync of a round make up the
     /// group commit.
     pub(crate) fn propose(&mut self, turn: &mut Turn) {
+        self.refill_state(turn);
         self.inform_controller(turn);
         self.propose_entries(turn);
         self.ask_read_index(turn);
@@ -94,7 +98,9 @@ impl Replica {
         if !matches!(self.lifecycle, Lifecycle::Creating(_) | Lifecycle::Deleting | Lifecycle::Deleted) {
             let status = self.status();
             self.publish(&status, turn);
-            self.machine.end_turn(&status, &mut self.writes, turn);
+            if !self.is_stateless() {
+                self.machine.end_turn(&status, &mut self.writes, turn);
+            }
         }
         if let Some(write) = self.writes.issue_due(self.applied) {
             turn.push(write);
@@ -151,6 +157,13 @@ impl Replica {
 
     /// Carries out one `Work` of Raft in the required order: persist, send, apply.
     fn carry_out(&mut self, mut work: Work, turn: &mut Turn) {
+        if self.withholds_state() {
+            // Raft sends an install snapshot again that is not answered.
+            let held = work.send_after_persist.iter_mut().map(|send| &mut send.messages);
+            for messages in held.chain([&mut work.send_now]) {
+                messages.retain(|message| message.snapshot.is_none());
+            }
+        }
         if let Some(partition) = self.machine.partition() {
             let held = work.send_after_persist.iter_mut().flat_map(|send| &mut send.messages);
             for message in held.chain(&mut work.send_now) {
@@ -217,6 +230,7 @@ impl Replica {
         if let Some(member) = &mut self.member {
             member.applied(self.applied);
         }
+        self.refill_state(turn);
     }
 
     fn apply_one(&mut self, meta: &EntryMeta, body: Option<&Body>, turn: &mut Turn) {
@@ -228,8 +242,11 @@ impl Replica {
             member.send_heartbeats();
         }
         (self.applied, self.applied_term) = (meta.index, meta.term);
-        let status = self.status();
-        self.machine.apply(meta, body, &status, &mut self.writes, turn);
+        self.refill.note_applied(meta, body);
+        if !self.is_stateless() {
+            let status = self.status();
+            self.machine.apply(meta, body, &status, &mut self.writes, turn);
+        }
     }
 
     /// The record of a membership change is durable: the change takes effect.

@@ -1,8 +1,8 @@
 //! Messages as bytes: nothing is lost on the way, and no damage goes unnoticed.
 
 use bytes::Bytes;
-use mq_engine::PeerMessage;
 use mq_engine::controller::Command;
+use mq_engine::{PeerMessage, StateContent, StateMessage, StateOffer};
 use mq_peer::{DecodeError, Frame, Header, Lane, Outbox, Packet, wire};
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::compaction::CompactionBounds;
@@ -80,6 +80,8 @@ fn every_field_of_every_message_arrives() {
     };
     let small =
         vec![Body::NoOp, Body::Membership("m".into()), Body::Control("t".into()), Body::Command("d".into())];
+    let state =
+        |content| PeerMessage::State(StateMessage { quorum: QuorumId(9), from: on(1), to: on(2), content });
     let sent = vec![
         PeerMessage::Raft(message(MessageKind::Append, [1, 20_000, 2].map(batch).map(Body::Data).into())),
         PeerMessage::Raft(message(MessageKind::Append, small)),
@@ -94,6 +96,14 @@ fn every_field_of_every_message_arrives() {
         }),
         PeerMessage::Joined { replica: on(2), seed: 8 },
         PeerMessage::IdTaken { replica: on(2) },
+        state(StateContent::Request { index_min: Index(3), prev_index: Index(2), prev_term: Term(1) }),
+        state(StateContent::Offer(StateOffer {
+            index: Index(3),
+            term: Term(2),
+            log_start: Offset(1),
+            data: "s".into(),
+        })),
+        state(StateContent::Refusal),
     ];
     let received = receive(frame(sent.clone()).encode().concat()).expect("it is sound");
     assert_eq!(format!("{received:?}"), format!("{sent:?}"));

@@ -1,0 +1,336 @@
+//! Refills the state of a replica from which corruption has hidden entries or a snapshot.
+//!
+//! The log and the vote of such a replica are intact, so it votes, acknowledges and takes entries as before. It counts as
+//! damaged, asks the other members in turn for their state, and applies to that the entries that it has applied since.
+//! Meanwhile a partition's replica tries to get there from its own snapshot (`rebuild.rs`).
+//!
+//! | the replica of | has | if no member has a complete state |
+//! |---|---|---|
+//! | a partition | incomplete producers, outcomes of transactions, or queues | it goes on with what it has |
+//! | the controller or a coordinator | no state at all, and applies nothing | it is lost |
+//!
+//! A replica *withholds* an incomplete state: it does not serve, sends no install snapshot, and stores a snapshot only if a
+//! trim needs one. A partition does that for a limited time, or a member that is down for good would stop it for good.
+
+mod rebuild;
+mod recent;
+
+use super::Replica;
+use super::membership::all_members;
+use crate::controller::Feature;
+use crate::partition::Partition;
+use crate::turn::Turn;
+use crate::{
+    Effect, Engine, Event, LogReadId, PeerMessage, Recipient, StateContent, StateMessage, StateOffer,
+};
+use mq_types::persist::{LostReason, RecoveredReplica, Snapshot};
+use mq_types::{Body, Entry, EntryMeta, Index, Level, QuorumId, ReplicaId, Term};
+use rebuild::Rebuild;
+use recent::RecentEntries;
+use std::collections::BTreeSet;
+
+const REFILL: Feature = Feature { name: "refilling a replica's state", level: Level::THIRD };
+/// The id of the log reads of a rebuild.
+pub(super) const REBUILD_READ: LogReadId = LogReadId(u64::MAX);
+/// How long a member has to answer before the next one is asked, in ms.
+const ASK_INTERVAL_MS: u64 = 500;
+/// The same, while a state has come that the log has yet to reach.
+const ASK_WITH_OFFER_INTERVAL_MS: u64 = 5_000;
+/// For how long a partition's replica withholds its state once the quorum has a leader, in ms.
+const WITHHELD_MS_MAX: u64 = 10_000;
+
+/// Whether a replica looks for a complete state.
+pub(super) enum Refill {
+    NotNeeded,
+    Searching(Box<Search>),
+    /// No member has a complete state, or the cluster's level does not allow asking.
+    GivenUp,
+}
+
+/// The search for a complete state.
+pub(super) struct Search {
+    recent: RecentEntries,
+    /// The members that are still to be asked in this round, the next one last.
+    unasked: Vec<ReplicaId>,
+    /// The members that have said in this round that they cannot help.
+    refused: BTreeSet<ReplicaId>,
+    /// On the monotonic clock; `None`: nobody was asked yet.
+    next_ask_ms: Option<u64>,
+    /// A complete state, and the replica that it is from.
+    offer: Option<(ReplicaId, StateOffer)>,
+    rebuild: Option<Rebuild>,
+    /// On the monotonic clock; `None`: the quorum has had no leader yet.
+    withheld_until_ms: Option<u64>,
+    is_withheld: bool,
+}
+
+impl Refill {
+    /// A search for a state as of `index_min` or a later entry.
+    fn searching(index_min: Index, rebuild: Option<Rebuild>) -> Refill {
+        Refill::Searching(Box::new(Search {
+            recent: RecentEntries::after(index_min),
+            unasked: Vec::new(),
+            refused: BTreeSet::new(),
+            next_ask_ms: None,
+            offer: None,
+            rebuild,
+            withheld_until_ms: None,
+            is_withheld: true,
+        }))
+    }
+
+    /// Takes an entry that the replica applies.
+    pub(super) fn note_applied(&mut self, meta: &EntryMeta, body: Option<&Body>) {
+        if let Refill::Searching(search) = self {
+            search.recent.push(meta, body);
+        }
+    }
+
+    /// Takes the result of the log read [`REBUILD_READ`].
+    pub(super) fn log_read(&mut self, entries: Option<&[Entry]>) {
+        if let Refill::Searching(search) = self {
+            search.rebuild.take_if(|rebuild| !rebuild.take_entries(entries));
+        }
+    }
+}
+
+impl Engine {
+    /// Whether this shard's replica of a quorum looks for a complete state, or has no state at all.
+    pub fn lacks_state(&self, quorum: QuorumId) -> bool {
+        self.replicas.get(&quorum).is_some_and(Replica::lacks_state)
+    }
+
+    /// Whether this shard's replica of a quorum neither serves its state nor passes it on, because that is incomplete.
+    pub fn withholds_state(&self, quorum: QuorumId) -> bool {
+        self.replicas.get(&quorum).is_some_and(Replica::withholds_state)
+    }
+}
+
+/// Noticing that the state is incomplete.
+impl Replica {
+    /// Whether the replica looks for a complete state, or has no state at all.
+    pub(crate) fn lacks_state(&self) -> bool {
+        matches!(self.refill, Refill::Searching(_)) || self.is_stateless()
+    }
+
+    /// Whether the replica must not serve its state, pass it on, or store it.
+    pub(super) fn withholds_state(&self) -> bool {
+        matches!(&self.refill, Refill::Searching(search) if search.is_withheld) || self.is_stateless()
+    }
+
+    /// Whether the state machine is an empty stand-in, which must get no entries.
+    pub(super) fn is_stateless(&self) -> bool {
+        !matches!(self.refill, Refill::NotNeeded) && !self.quorum.is_partition()
+    }
+
+    /// Begins the search if recovery has not found the whole state of a replica that is not lost.
+    pub(super) fn check_recovered_state(&mut self, found: &RecoveredReplica) {
+        if self.quorum.is_partition() {
+            self.check_state(|| Rebuild::of(found));
+        } else if found.snapshot.is_none() {
+            self.refill = Refill::searching(self.applied, None);
+        }
+    }
+
+    /// An install snapshot has replaced the state by the leader's, which may be incomplete too.
+    pub(super) fn check_installed_state(&mut self) {
+        self.refill = Refill::NotNeeded;
+        self.check_state(|| None);
+    }
+
+    fn check_state(&mut self, rebuild: impl FnOnce() -> Option<Rebuild>) {
+        if let (Refill::NotNeeded, Some(partition)) = (&self.refill, self.machine.partition())
+            && !partition.has_complete_state()
+            && !mq_types::planted!("incomplete_state_taken_as_complete")
+        {
+            // The entries that an install snapshot covers beyond the log may come compacted, without their producers.
+            self.refill = Refill::searching(self.applied.max(partition.state_index()), rebuild());
+        }
+    }
+}
+
+/// The search.
+impl Replica {
+    /// Does what is due: adopts a state, asks for one, or gives up. Must be called at every tick while the replica lacks
+    /// its state, and after entries were applied.
+    pub(super) fn refill_state(&mut self, turn: &mut Turn) {
+        self.check_state(|| None);
+        let Refill::Searching(search) = &mut self.refill else { return };
+        let Some(member) = &self.member else {
+            self.refill = Refill::GivenUp;
+            return;
+        };
+        if member.is_installing() || self.writes.is_marking_lost() {
+            return;
+        }
+        let now_ms = turn.now.monotonic_ms;
+        if member.leader().is_some() {
+            let until_ms = *search.withheld_until_ms.get_or_insert(now_ms + WITHHELD_MS_MAX);
+            if search.is_withheld && now_ms >= until_ms {
+                search.is_withheld = false;
+                self.needs_publish = true;
+            }
+        }
+        let mut others = Vec::from_iter(all_members(member.membership()).filter(|id| *id != self.replica));
+        others.sort_by_key(|id| (Some(*id) == member.leader(), *id));
+        others.dedup();
+        let have_all_refused = search.offer.is_none()
+            && search.rebuild.is_none()
+            && others.iter().all(|id| search.refused.contains(id));
+        let level = known_level(self.quorum, turn);
+        if others.is_empty() || have_all_refused || level.is_some_and(|level| level < REFILL.level) {
+            return self.give_up_refill(turn);
+        }
+        if level.is_some() {
+            self.continue_rebuild(turn);
+            self.adopt_offer(turn);
+            self.ask_next(others, turn);
+        }
+    }
+
+    fn give_up_refill(&mut self, turn: &mut Turn) {
+        self.refill = Refill::GivenUp;
+        self.needs_publish = true;
+        turn.event(Event::StateGivenUp { quorum: self.quorum, replica: self.replica });
+        if self.is_stateless() {
+            self.mark_lost(LostReason::BadSnapshot);
+        }
+    }
+
+    /// `others`: the other members, the best source last.
+    fn ask_next(&mut self, others: Vec<ReplicaId>, turn: &mut Turn) {
+        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &self.member) else { return };
+        let now_ms = turn.now.monotonic_ms;
+        match search.next_ask_ms {
+            Some(next_ms) if now_ms < next_ms => return,
+            Some(_) => {}
+            None => turn.event(Event::StateIncomplete { quorum: self.quorum, replica: self.replica }),
+        }
+        let interval_ms = if search.offer.is_some() { ASK_WITH_OFFER_INTERVAL_MS } else { ASK_INTERVAL_MS };
+        search.next_ask_ms = Some(now_ms + interval_ms);
+        if search.unasked.is_empty() {
+            search.unasked = others;
+            search.refused.clear();
+        }
+        let Some(to) = search.unasked.pop() else { return };
+        let (index_min, start) = (search.recent.index_before(), member.start());
+        let request =
+            StateContent::Request { index_min, prev_index: start.prev_index, prev_term: start.prev_term };
+        self.send_state_message(to, request, turn);
+    }
+
+    fn continue_rebuild(&mut self, turn: &mut Turn) {
+        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &self.member) else { return };
+        let (now_ms, index_min) = (turn.now.monotonic_ms, search.recent.index_before());
+        search.rebuild.take_if(|rebuild| rebuild.is_hopeless(member.start().prev_index));
+        if let Some(rebuild) = search.rebuild.take_if(|rebuild| rebuild.index() >= index_min) {
+            search.offer = rebuild.into_offer().map(|offer| (self.replica, offer));
+        } else if let Some(rebuild) = &mut search.rebuild
+            && rebuild.begin_read(now_ms, member.leader().is_some())
+        {
+            turn.push(Effect::ReadLog {
+                quorum: self.quorum,
+                replica: self.replica,
+                read: REBUILD_READ,
+                from: rebuild.index().next(),
+                until: index_min.next(),
+                size_bytes_max: rebuild::READ_BYTES_MAX,
+            });
+        }
+    }
+
+    /// Replaces the state by the one on offer, once the replica has applied all that this one covers.
+    fn adopt_offer(&mut self, turn: &mut Turn) {
+        let status = self.status();
+        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &mut self.member) else { return };
+        // The sender has forgotten the aborted transactions below its log start, so their records must be gone here too.
+        let log_start = self.machine.log_start();
+        let is_reached = |(_, offer): &mut (ReplicaId, StateOffer)| {
+            offer.index <= status.applied && offer.log_start <= log_start
+        };
+        let Some((from, offer)) = search.offer.take_if(is_reached) else { return };
+        let Some(later) = search.recent.since(offer.index) else { return };
+        // The terms differ if an operator has given up entries that the sender has.
+        let is_of_this_log = member.term_history().term(offer.index).is_none_or(|term| term == offer.term);
+        let state = Snapshot { index: offer.index, data: offer.data };
+        if !is_of_this_log || !self.machine.adopt_state(&state, later, &status, &mut self.writes, turn) {
+            search.refused.insert(from);
+            return;
+        }
+        if !self.quorum.is_partition() {
+            let data = self.machine.encode_state(status.applied).expect("the state is as of the last entry");
+            let snapshot = Snapshot { index: status.applied, data };
+            // Without a snapshot Raft keeps no applied entries, so later it could not tell where this one ends.
+            member.image_snapshot_stored(snapshot.clone());
+            self.writes.replace_log_with(snapshot);
+        }
+        self.refill = Refill::NotNeeded;
+        self.needs_publish = true;
+        turn.event(Event::StateRefilled { quorum: self.quorum, replica: self.replica, from });
+    }
+}
+
+/// Messages.
+impl Replica {
+    /// Takes another member's request for this replica's state, or its answer to such a request.
+    pub(crate) fn state_message(&mut self, message: StateMessage, turn: &mut Turn) {
+        let StateMessage { from, content, .. } = message;
+        if let StateContent::Request { index_min, prev_index, prev_term } = content {
+            if let Some(answer) = self.answer(from, index_min, (prev_index, prev_term)) {
+                self.send_state_message(from, answer, turn);
+            }
+            return;
+        }
+        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &self.member) else { return };
+        if all_members(member.membership()).all(|id| id != from) {
+            return;
+        }
+        if let StateContent::Offer(offer) = content {
+            // A replica that lags would never reach the newest state.
+            if search.offer.as_ref().is_none_or(|(_, held)| offer.index < held.index) {
+                search.offer = Some((from, offer));
+            }
+        } else if search.refused.insert(from) && !search.unasked.is_empty() {
+            search.next_ask_ms = Some(turn.now.monotonic_ms);
+        }
+    }
+
+    /// The answer to a request; `None`: this replica may be able to help later. `start`: index and term of the entry before
+    /// the asker's log.
+    fn answer(&self, asker: ReplicaId, index_min: Index, start: (Index, Term)) -> Option<StateContent> {
+        let Some(member) = &self.member else { return Some(StateContent::Refusal) };
+        let is_complete =
+            !self.is_stateless() && self.machine.partition().is_none_or(Partition::has_complete_state);
+        if !is_complete && !(self.quorum.is_partition() && mq_types::planted!("incomplete_state_offered")) {
+            let may_get_one = matches!(&self.refill, Refill::Searching(search)
+                if search.rebuild.is_some() || search.offer.is_some());
+            return (!may_get_one).then_some(StateContent::Refusal);
+        }
+        if self.applied < index_min {
+            // A leader that has trimmed what this replica lacks can only replace this state by its own.
+            let needs_install =
+                self.applied < start.0 && member.term_history().term(start.0) != Some(start.1);
+            return (needs_install && member.leader() == Some(asker)).then_some(StateContent::Refusal);
+        }
+        Some(StateContent::Offer(StateOffer {
+            index: self.applied,
+            term: self.applied_term,
+            log_start: self.machine.log_start(),
+            data: self.machine.encode_state(self.applied)?,
+        }))
+    }
+
+    fn send_state_message(&self, to: ReplicaId, content: StateContent, turn: &mut Turn) {
+        let message =
+            PeerMessage::State(StateMessage { quorum: self.quorum, from: self.replica, to, content });
+        turn.push(Effect::Send { to: Recipient::Broker(to.broker()), message });
+    }
+}
+
+/// The cluster's level; `None`: the metadata is still to come. The controller cannot wait for its own metadata.
+fn known_level(quorum: QuorumId, turn: &Turn) -> Option<Level> {
+    match turn.image.is_known() {
+        true => Some(turn.image.level),
+        false => (quorum == QuorumId::CONTROLLER).then_some(turn.options.new_cluster_level),
+    }
+}
