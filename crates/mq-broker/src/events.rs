@@ -44,6 +44,33 @@ pub(crate) fn log(event: &Event, image: &Image) {
             let partition = name(quorum);
             tracing::error!(partition, %quorum, %replica, ?reason, "a replica has lost data: it never votes or acknowledges again");
         }
+        Event::StateIncomplete { .. }
+        | Event::StateRefilled { .. }
+        | Event::StateGivenUp { .. }
+        | Event::ProducersForgotten { .. }
+        | Event::Damaged { .. }
+        | Event::SegmentHealed { .. }
+        | Event::Healed { .. }
+        | Event::NoGoodCopy { .. } => log_damage(event, image),
+        Event::MessageRefused { quorum, from, problem } => {
+            tracing::warn!(partition = name(quorum), %quorum, %from, problem, "refused a peer's message");
+        }
+        Event::LimitsNear { .. } => {} // `shared_limits` logs the new ones
+        Event::CoordinatorFull { quorum, problem } => {
+            tracing::warn!(partition = name(quorum), %quorum, "a coordinator refuses requests: {problem}");
+        }
+        #[cfg(mq_next_level)]
+        Event::NextLevelUsed => tracing::info!("the next level is in use"),
+        Event::ClockJumped { ahead_ms, pause_ms } => {
+            tracing::warn!(ahead_ms, pause_ms, "{}", health::clock_jump_message(*ahead_ms, *pause_ms));
+        }
+    }
+}
+
+/// Logs an event about corruption or its healing.
+fn log_damage(event: &Event, image: &Image) {
+    let name = |quorum: &QuorumId| partition_name(image, *quorum);
+    match event {
         Event::StateIncomplete { quorum, replica } => {
             tracing::warn!(partition = name(quorum), %quorum, %replica, "corruption or a repair has left a replica's state incomplete; it asks the other replicas for theirs");
         }
@@ -77,18 +104,7 @@ pub(crate) fn log(event: &Event, image: &Image) {
             let (partition, index, offset) = (name(quorum), hole.from, hole.base_offset);
             tracing::error!(partition, %quorum, %replica, %index, %offset, "no replica has a good copy of a corrupt entry; `mqctl cluster health` says what to do");
         }
-        Event::MessageRefused { quorum, from, problem } => {
-            tracing::warn!(partition = name(quorum), %quorum, %from, problem, "refused a peer's message");
-        }
-        Event::LimitsNear { .. } => {} // `shared_limits` logs the new ones
-        Event::CoordinatorFull { quorum, problem } => {
-            tracing::warn!(partition = name(quorum), %quorum, "a coordinator refuses requests: {problem}");
-        }
-        #[cfg(mq_next_level)]
-        Event::NextLevelUsed => tracing::info!("the next level is in use"),
-        Event::ClockJumped { ahead_ms, pause_ms } => {
-            tracing::warn!(ahead_ms, pause_ms, "{}", health::clock_jump_message(*ahead_ms, *pause_ms));
-        }
+        _ => {}
     }
 }
 

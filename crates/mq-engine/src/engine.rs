@@ -356,6 +356,11 @@ impl Engine {
                     replica.state_message(message, turn);
                 }
             }
+            PeerMessage::EntryReply(reply) if !reply.quorum.is_partition() => {
+                if let Some(replica) = self.touch(reply.quorum).filter(|here| here.id() == reply.to) {
+                    replica.rebuild_entries(reply);
+                }
+            }
             PeerMessage::EntryRequest(_) | PeerMessage::EntryReply(_) => {}
         }
     }

@@ -19,7 +19,7 @@ pub(crate) fn recover_machine(options: &Options, found: &RecoveredReplica) -> Re
         let partition = Partition::recover(found, high_watermark);
         return Ok(Machine::Partition(Box::new(partition)));
     }
-    if found.snapshot.is_none() && !is_sole_voter(&found.membership, found.replica) {
+    if lacks_machine(found) && !is_sole_voter(&found.membership, found.replica) {
         // The replica gets the metadata from the others, or is lost and replaced.
         return Ok(Machine::Controller(Box::new(ControllerDriver::empty(options.controller))));
     }
@@ -37,11 +37,17 @@ pub(crate) fn recover_machine(options: &Options, found: &RecoveredReplica) -> Re
     Ok(Machine::Controller(Box::new(driver)))
 }
 
+/// Whether recovery has left a replica of the controller or a coordinator without its state: the snapshot is corrupt, or a
+/// committed entry after it.
+pub(crate) fn lacks_machine(found: &RecoveredReplica) -> bool {
+    !found.quorum.is_partition() && (found.snapshot.is_none() || found.producer_replay.has_corrupt_frame)
+}
+
 fn recover_coordinator(found: &RecoveredReplica) -> Result<Machine, OpenError> {
     if matches!(found.health, ReplicaHealth::Lost(_)) {
         return Ok(Machine::new_coordinator()); // it never serves, and its snapshot may be what is lost
     }
-    if found.snapshot.is_none() && found.health == ReplicaHealth::Damaged {
+    if lacks_machine(found) && found.health == ReplicaHealth::Damaged {
         return Ok(Machine::new_coordinator()); // it gets the groups from the others
     }
     let snapshot = found.snapshot.as_ref().ok_or(controller::DecodeError::Missing { field: "the snapshot" });

@@ -54,6 +54,7 @@ mod work;
 pub(crate) use entry_builder::EntryBuilder;
 pub(crate) use status::ReplicaStatus;
 
+use crate::recovery::lacks_machine;
 use crate::segments::Segments;
 use crate::state_machine::Machine;
 use crate::turn::Turn;
@@ -228,7 +229,12 @@ impl Replica {
     fn recover_member(&self, found: &RecoveredReplica) -> Member {
         let (kind, limits, check_payload) = self.machine.raft_options();
         let (quorum, replica, seed) = (self.quorum, self.replica, self.seed);
-        Member::recover(mq_raft::Options { quorum, replica, kind, seed, limits, check_payload }, found)
+        let options = mq_raft::Options { quorum, replica, kind, seed, limits, check_payload };
+        match lacks_machine(found) {
+            // Without a snapshot, Raft delivers only the entries after the commit index.
+            true => Member::recover(options, &RecoveredReplica { snapshot: None, ..found.clone() }),
+            false => Member::recover(options, found),
+        }
     }
 }
 

@@ -61,16 +61,25 @@ type Held<'a> = (&'a Survivor, &'a SurvivingReplica);
 impl Survivor {
     /// Adds a replica that recovery has found on this broker.
     pub fn add(&mut self, found: &RecoveredReplica) {
-        let is_lost = matches!(found.health, ReplicaHealth::Lost(_));
-        if found.quorum == QuorumId::CONTROLLER && !is_lost {
+        // Without the other voters, a coordinator that cannot read an entry after its snapshot is lost until a repair.
+        let has_hole = found.producer_replay.has_corrupt_frame;
+        let is_lost =
+            matches!(found.health, ReplicaHealth::Lost(_)) || (found.quorum.is_coordinator() && has_hole);
+        let lacks_snapshot = match found.quorum {
+            QuorumId::CONTROLLER => found.snapshot.is_none() || has_hole,
+            quorum => {
+                quorum.is_coordinator()
+                    && found.snapshot.as_ref().is_none_or(|snapshot| snapshot.index > found.last_index)
+            }
+        };
+        if found.quorum == QuorumId::CONTROLLER && !is_lost && !lacks_snapshot {
             self.image = newest_image(found).unwrap_or_default();
         }
         let voters = found.membership.voters.iter().filter(|_| found.membership.voters_outgoing.is_empty());
         let replica = SurvivingReplica {
             replica: found.replica.0,
             is_lost,
-            lacks_snapshot: found.quorum.is_coordinator()
-                && found.snapshot.as_ref().is_none_or(|snapshot| snapshot.index > found.last_index),
+            lacks_snapshot,
             is_damaged: found.health == ReplicaHealth::Damaged,
             term: found.vote.term.0,
             commit: found.commit.0,

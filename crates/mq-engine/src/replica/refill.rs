@@ -2,7 +2,7 @@
 //!
 //! The log and the vote of such a replica are intact, so it votes, acknowledges and takes entries as before. It counts as
 //! damaged, asks the other members in turn for their state, and applies to that the entries that it has applied since.
-//! Meanwhile a partition's replica tries to get there from its own snapshot (`rebuild.rs`).
+//! Meanwhile it tries to get there from its own snapshot (`rebuild.rs`).
 //!
 //! | the replica of | has | if no member has a complete state |
 //! |---|---|---|
@@ -19,13 +19,15 @@ use super::Replica;
 use super::membership::all_members;
 use crate::controller::Feature;
 use crate::partition::Partition;
+use crate::recovery::lacks_machine;
 use crate::turn::Turn;
 use crate::{
     Effect, Engine, Event, LogReadId, PeerMessage, Recipient, StateContent, StateMessage, StateOffer,
 };
+use crate::{EntryRefusal, EntryReply, EntryRequest};
 use mq_types::persist::{LostReason, RecoveredReplica, Snapshot};
-use mq_types::{Body, Entry, EntryMeta, Index, Level, QuorumId, ReplicaId, Term};
-use rebuild::Rebuild;
+use mq_types::{Body, Entry, EntryMeta, Index, Level, Offset, QuorumId, ReplicaId, Term};
+use rebuild::{Rebuild, Source};
 use recent::RecentEntries;
 use std::collections::BTreeSet;
 
@@ -89,7 +91,7 @@ impl Refill {
     /// Takes the result of the log read [`REBUILD_READ`].
     pub(super) fn log_read(&mut self, entries: Option<&[Entry]>) {
         if let Refill::Searching(search) = self {
-            search.rebuild.take_if(|rebuild| !rebuild.take_entries(entries));
+            search.rebuild.take_if(|rebuild| !rebuild.take_read(entries));
         }
     }
 }
@@ -127,8 +129,8 @@ impl Replica {
     pub(super) fn check_recovered_state(&mut self, found: &RecoveredReplica) {
         if self.quorum.is_partition() {
             self.check_state(|| Rebuild::of(found));
-        } else if found.snapshot.is_none() {
-            self.refill = Refill::searching(self.applied, None);
+        } else if lacks_machine(found) {
+            self.refill = Refill::searching(self.applied, Rebuild::of(found));
         }
     }
 
@@ -182,7 +184,7 @@ impl Replica {
             return self.give_up_refill(turn);
         }
         if level.is_some() {
-            self.continue_rebuild(turn);
+            self.continue_rebuild(&others, turn);
             self.adopt_offer(turn);
             self.ask_next(others, turn);
         }
@@ -219,23 +221,33 @@ impl Replica {
         self.send_state_message(to, request, turn);
     }
 
-    fn continue_rebuild(&mut self, turn: &mut Turn) {
+    fn continue_rebuild(&mut self, others: &[ReplicaId], turn: &mut Turn) {
         let (Refill::Searching(search), Some(member)) = (&mut self.refill, &self.member) else { return };
-        let (now_ms, index_min) = (turn.now.monotonic_ms, search.recent.index_before());
-        search.rebuild.take_if(|rebuild| rebuild.is_hopeless(member.start().prev_index));
+        let (quorum, replica, index_min) = (self.quorum, self.replica, search.recent.index_before());
         if let Some(rebuild) = search.rebuild.take_if(|rebuild| rebuild.index() >= index_min) {
-            search.offer = rebuild.into_offer().map(|offer| (self.replica, offer));
-        } else if let Some(rebuild) = &mut search.rebuild
-            && rebuild.begin_read(now_ms, member.leader().is_some())
-        {
-            turn.push(Effect::ReadLog {
-                quorum: self.quorum,
-                replica: self.replica,
+            search.offer = rebuild.finish(&mut search.recent).map(|offer| (replica, offer));
+        }
+        search.rebuild.take_if(|rebuild| rebuild.is_hopeless(member.start().prev_index, others));
+        let Some(rebuild) = &mut search.rebuild else { return };
+        let (first_index, end_index) = (rebuild.index().next(), index_min.next());
+        match rebuild.next_source(turn.now.monotonic_ms, member.leader().is_some(), others) {
+            Some(Source::OwnLog) => turn.push(Effect::ReadLog {
+                quorum,
+                replica,
                 read: REBUILD_READ,
-                from: rebuild.index().next(),
-                until: index_min.next(),
+                from: first_index,
+                until: end_index,
                 size_bytes_max: rebuild::READ_BYTES_MAX,
-            });
+            }),
+            Some(Source::Member(to)) => {
+                let request =
+                    EntryRequest { quorum, from: replica, to, first_index, end_index, clean_end: Offset(0) };
+                turn.push(Effect::Send {
+                    to: Recipient::Broker(to.broker()),
+                    message: PeerMessage::EntryRequest(request),
+                });
+            }
+            None => {}
         }
     }
 
@@ -292,6 +304,24 @@ impl Replica {
             }
         } else if search.refused.insert(from) && !search.unasked.is_empty() {
             search.next_ask_ms = Some(turn.now.monotonic_ms);
+        }
+    }
+
+    /// Takes a member's reply to the request for commands that a rebuild cannot read.
+    pub(crate) fn rebuild_entries(&mut self, reply: EntryReply) {
+        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &self.member) else { return };
+        let index_max = search.recent.index_before();
+        let awaited = search.rebuild.as_mut().filter(|rebuild| rebuild.index().next() == reply.first_index);
+        let Some(rebuild) = awaited else { return };
+        let is_of_this_log = |entry: &Entry| {
+            entry.index <= index_max && member.term_history().term(entry.index) == Some(entry.term)
+        };
+        match reply.entries {
+            Err(EntryRefusal::NotYet) => {}
+            Ok(entries) if entries.iter().all(is_of_this_log) => {
+                rebuild.take_fetched(reply.from, Some(&entries))
+            }
+            _ => rebuild.take_fetched(reply.from, None),
         }
     }
 

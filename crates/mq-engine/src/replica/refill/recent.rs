@@ -41,6 +41,16 @@ impl RecentEntries {
         }
     }
 
+    /// Adds the entries that end where these begin. The limit holds again with the next entry.
+    pub(super) fn prepend(&mut self, earlier: Vec<AppliedEntry>) {
+        for entry in earlier.into_iter().rev() {
+            assert_eq!(entry.0.index, self.index_before, "the recent entries have no gap");
+            self.index_before = entry.0.index.previous();
+            self.size_bytes += size_bytes(&entry);
+            self.entries.push_front(entry);
+        }
+    }
+
     /// The entries after `index`; `None`: some of them were dropped.
     pub(super) fn since(&mut self, index: Index) -> Option<&[AppliedEntry]> {
         let skipped = usize::try_from(index.0.checked_sub(self.index_before.0)?).ok()?;
