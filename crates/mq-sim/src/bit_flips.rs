@@ -1,25 +1,23 @@
-//! Flipped bits on a broker's disk: which bits may flip, and which have flipped.
+//! Flipped bits on a broker's disk: which bits may flip in a file, and which have flipped. `flip_policy` decides what
+//! a quorum can bear.
 //!
 //! The log promises to detect a corrupt frame below an end that it knows to be synced. For a sealed segment that is
 //! the whole segment. For the newest segment it is the last index that its last frame records as synced. A corrupt
 //! frame after that index looks like a torn write, which recovery truncates; so no bit flips there. A replica does not
 //! survive a disk that loses what it has just synced, and does not promise to.
-//!
-//! This module has its own parser of frames on purpose: the hunt for planted bugs must not depend on the code that
-//! contains the bugs.
 
 use crate::random::Random;
+use crate::stored_files::{self, Frame, SegmentFile};
 use mq_log::{CorruptRange, MemDisk};
+use mq_types::healing::Place;
 use mq_types::{QuorumId, ReplicaId};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 
-/// The size of a frame's header.
-const HEADER_BYTES: usize = 64;
-/// The most bits that one fault flips.
+/// The most bits that one fault flips in a segment.
 const BITS_MAX: u64 = 6;
 
-/// All flipped bits of one disk.
+/// All bits of one disk that have ever flipped.
 #[derive(Debug, Default)]
 pub(crate) struct BitFlips {
     flips: Vec<Flip>,
@@ -28,127 +26,247 @@ pub(crate) struct BitFlips {
 /// One flipped bit.
 #[derive(Clone, Debug)]
 struct Flip {
-    quorum: QuorumId,
-    replica: ReplicaId,
+    /// `None`: the bit is in a state file, which belongs to a whole shard.
+    of: Option<(QuorumId, ReplicaId)>,
     file: PathBuf,
     bit: u64,
-    /// The offsets that the flip makes unreadable.
-    offsets: Range<u64>,
+    target: Target,
 }
 
-/// A frame, as its header describes it.
+/// What a flip has made corrupt.
 #[derive(Clone, Debug)]
-struct Frame {
-    bytes: Range<u64>,
-    is_segment_header: bool,
-    index: u64,
-    synced: u64,
-    offsets: Range<u64>,
+enum Target {
+    Frame {
+        frame: Frame,
+        risks_replica: bool,
+    },
+    /// The contents tell the corrupt file from a new snapshot of the same name.
+    Snapshot {
+        contents: Vec<u8>,
+    },
+    StateBlock {
+        bytes: Range<u64>,
+    },
+}
+
+/// What is corrupt in the files that a replica uses now.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Corruption {
+    /// Whether the next start may cost the replica all that it has, or its state.
+    pub(crate) risks_replica: bool,
+    /// The indexes of the corrupt frames.
+    pub(crate) entries: Vec<RangeInclusive<u64>>,
+}
+
+impl Corruption {
+    pub(crate) fn is_none(&self) -> bool {
+        !self.risks_replica && self.entries.is_empty()
+    }
 }
 
 impl BitFlips {
-    /// Whether any bit of this replica has flipped.
+    /// Whether any bit of this replica has ever flipped.
     pub(crate) fn has(&self, quorum: QuorumId, replica: ReplicaId) -> bool {
-        self.flips.iter().any(|flip| (flip.quorum, flip.replica) == (quorum, replica))
+        self.of((quorum, replica)).next().is_some()
+    }
+
+    /// Whether a bit has ever flipped for which recovery may call this replica lost.
+    pub(crate) fn explains_loss(&self, quorum: QuorumId, replica: ReplicaId) -> bool {
+        self.of((quorum, replica)).any(|flip| match flip.target {
+            Target::Frame { risks_replica, .. } => risks_replica,
+            Target::Snapshot { .. } => !quorum.is_partition(),
+            Target::StateBlock { .. } => false,
+        })
     }
 
     /// Whether flipped bits account for everything that a read reports as corrupt. Every unreadable offset needs a
     /// flip of its own; otherwise the log lost records without a cause.
     pub(crate) fn explains(&self, place: &CorruptRange) -> bool {
-        let here = || self.flips.iter().filter(|flip| flip.file == place.file);
-        let is_at_place = here().any(|flip| flip.bit / 8 >= place.position.0);
-        let mut offsets = place.offset.0..place.end_offset.0;
-        is_at_place && offsets.all(|offset| here().any(|flip| flip.offsets.contains(&offset)))
+        if place.place == Place::Snapshot {
+            return self.in_file(&place.file).next().is_some();
+        }
+        let is_at_place = self.in_file(&place.file).any(|flip| flip.bit / 8 >= place.position.0);
+        let hides = |offset: u64| {
+            self.corrupt_frames(&place.file)
+                .any(|frame| frame.is_segment_header() || frame.offsets.contains(&offset))
+        };
+        is_at_place && (place.offset.0..place.end_offset.0).all(hides)
+    }
+
+    /// The corrupt frames of a segment, each once for every flipped bit.
+    pub(crate) fn corrupt_frames(&self, file: &Path) -> impl Iterator<Item = &Frame> {
+        self.in_file(file).filter_map(|flip| match &flip.target {
+            Target::Frame { frame, .. } => Some(frame),
+            _ => None,
+        })
+    }
+
+    /// What is still corrupt in a replica whose process runs. Flips end with their file, when that is swapped out,
+    /// trimmed or replaced, and with their entry, when that is cut off.
+    pub(crate) fn corruption(&self, disk: &MemDisk, of: (QuorumId, ReplicaId)) -> Corruption {
+        let mut corruption = Corruption::default();
+        if !self.has(of.0, of.1) {
+            return corruption;
+        }
+        let segments = stored_files::segments(disk, of);
+        for flip in self.of(of) {
+            match &flip.target {
+                Target::Frame { frame, risks_replica } => {
+                    if segments.iter().any(|segment| segment.path == flip.file && is_in_log(frame, segment)) {
+                        corruption.risks_replica |= risks_replica;
+                        corruption.entries.push(frame.indexes.clone());
+                    }
+                }
+                Target::Snapshot { contents } => {
+                    corruption.risks_replica |= disk.bytes(&flip.file).is_ok_and(|bytes| bytes == *contents);
+                }
+                Target::StateBlock { .. } => {}
+            }
+        }
+        corruption
+    }
+
+    /// The frames of a segment as they were written.
+    pub(crate) fn frames(&self, disk: &MemDisk, segment: &SegmentFile) -> Vec<Frame> {
+        stored_files::frames(&self.as_written(disk, &segment.path))
+    }
+
+    /// The commit index that recovery would find in a replica's log.
+    pub(crate) fn stored_commit(&self, disk: &MemDisk, of: (QuorumId, ReplicaId)) -> u64 {
+        let newest = stored_files::segments(disk, of).pop();
+        let last = newest.and_then(|newest| self.frames(disk, &newest).pop());
+        last.map_or(0, |frame| frame.commit)
     }
 
     /// Flips a few bits in one segment of a replica whose process runs, so that the segment's frames are synced.
-    /// Returns how many bits; 0 if no frame qualifies.
-    pub(crate) fn flip_some(
+    /// `may_flip` is asked with each frame, and with whether its corruption risks the replica. False: no frame
+    /// qualifies.
+    pub(crate) fn flip_frames(
         &mut self,
         disk: &MemDisk,
-        (quorum, replica): (QuorumId, ReplicaId),
+        of: (QuorumId, ReplicaId),
+        may_flip: impl Fn(&Frame, bool) -> bool,
         random: &mut Random,
-    ) -> usize {
-        let dir = Path::new("quorums").join(format!("{quorum}-{replica}"));
-        let mut segments: Vec<((u64, u64), PathBuf)> = disk
-            .names(&dir)
-            .unwrap_or_default()
-            .into_iter()
-            .filter_map(|name| Some((number(&name)?, dir.join(name))))
-            .collect();
-        segments.sort_unstable();
-        // Of two generations of a segment, compaction is still writing the newer one.
-        segments.dedup_by_key(|((sequence, _), _)| *sequence);
-        let Some((newest, _)) = segments.last().cloned() else { return 0 };
-        let at =
-            if random.one_in(2) { segments.len() - 1 } else { random.below(segments.len() as u64) as usize };
-        let (number, file) = segments.swap_remove(at);
-        let frames = detectable(frames(&self.as_written(disk, &file)), number == newest);
+    ) -> bool {
+        let segments = stored_files::segments(disk, of);
+        let Some(newest) = segments.last() else { return false };
+        let segment = if random.one_in(3) { newest } else { random.pick(&segments) };
+        let needless_index_max = match of.0.is_partition() {
+            true => self.stored_commit(disk, of),
+            false => stored_files::snapshot(disk, of).map_or(0, |(index, _)| index),
+        };
+        let frames = detectable(self.frames(disk, segment), segment);
+        // The term of a leader's first entry cannot be told from the entry before.
+        let first_of_terms: Vec<&Frame> =
+            frames.windows(2).filter(|pair| pair[0].term < pair[1].term).map(|pair| &pair[1]).collect();
         if frames.is_empty() {
-            return 0;
+            return false;
         }
-        let bits = random.scaled(1..=BITS_MAX) as usize;
-        for _ in 0..bits {
-            let frame = random.pick(&frames);
-            let bit = random.between(frame.bytes.start * 8..=frame.bytes.end * 8 - 1);
-            // A second flip would restore the bit.
-            if self.flips.iter().any(|flip| flip.file == file && flip.bit == bit) {
-                continue;
+        let count_before = self.flips.len();
+        for _ in 0..random.scaled(1..=BITS_MAX) {
+            let is_first_of_term = !first_of_terms.is_empty() && random.one_in(4);
+            let frame = if is_first_of_term { *random.pick(&first_of_terms) } else { random.pick(&frames) };
+            let is_corrupt = self.corrupt_frames(&segment.path).any(|other| other.bytes == frame.bytes);
+            // Recovery reads no sealed entry that is committed, or in the snapshot of a controller or coordinator.
+            let is_needless = segment.next_index.is_some()
+                && !frame.is_segment_header()
+                && *frame.indexes.end() <= needless_index_max;
+            // Recovery locates one changed byte by the checksum, and so can still read the header.
+            let is_located =
+                !is_corrupt && of.0.is_partition() && (frame.is_segment_header() || frame.is_data_or_no_op());
+            let risks_replica = !is_needless && !is_located;
+            if may_flip(frame, risks_replica) {
+                let header = frame.bytes.start..frame.bytes.start + stored_files::FRAME_HEADER_BYTES as u64;
+                let bit = bit_in(if random.one_in(4) { &header } else { &frame.bytes }, random);
+                let target = Target::Frame { frame: frame.clone(), risks_replica };
+                self.flip(disk, Flip { of: Some(of), file: segment.path.clone(), bit, target });
             }
-            disk.flip_bit(&file, bit).expect("the directory has just listed this file");
-            let offsets = if frame.is_segment_header { 0..u64::MAX } else { frame.offsets.clone() };
-            self.flips.push(Flip { quorum, replica, file: file.clone(), bit, offsets });
         }
-        bits
+        self.flips.len() > count_before
     }
 
-    /// The file's contents before any bit flipped.
+    /// Flips a bit in a replica's snapshot. False: the replica has none, or it is corrupt already.
+    pub(crate) fn flip_snapshot(
+        &mut self,
+        disk: &MemDisk,
+        of: (QuorumId, ReplicaId),
+        random: &mut Random,
+    ) -> bool {
+        let Some((_, file)) = stored_files::snapshot(disk, of) else { return false };
+        if self.in_file(&file).next().is_some() {
+            return false;
+        }
+        let mut contents = disk.bytes(&file).expect("the directory has just listed this file");
+        if contents.is_empty() {
+            return false;
+        }
+        let bit = bit_in(&(0..contents.len() as u64), random);
+        contents[(bit / 8) as usize] ^= 1 << (bit % 8);
+        self.flip(disk, Flip { of: Some(of), file, bit, target: Target::Snapshot { contents } });
+        true
+    }
+
+    /// Flips a bit in one copy of a state file, in a block that is good in the other copy. False: there is none.
+    pub(crate) fn flip_state(&mut self, disk: &MemDisk, random: &mut Random) -> bool {
+        let files = stored_files::state_files(disk);
+        if files.is_empty() {
+            return false;
+        }
+        let file = random.pick(&files).clone();
+        let copies = [file.with_extension("a"), file.with_extension("b")];
+        let mut blocks = stored_files::state_blocks(&self.as_written(disk, &file));
+        blocks.retain(|block| {
+            let mut flips = copies.iter().flat_map(|copy| self.in_file(copy));
+            !flips.any(|flip| matches!(&flip.target, Target::StateBlock { bytes } if bytes == block))
+        });
+        let Some(last) = blocks.last() else { return false };
+        // A corrupt last block could pass for a torn write.
+        let bytes = if random.one_in(3) { last } else { random.pick(&blocks) }.clone();
+        let bit = bit_in(&bytes, random);
+        self.flip(disk, Flip { of: None, file, bit, target: Target::StateBlock { bytes } });
+        true
+    }
+
+    fn flip(&mut self, disk: &MemDisk, flip: Flip) {
+        // A second flip would restore the bit.
+        if !self.in_file(&flip.file).any(|earlier| earlier.bit == flip.bit) {
+            disk.flip_bit(&flip.file, flip.bit).expect("the directory has just listed this file");
+            self.flips.push(flip);
+        }
+    }
+
+    fn of(&self, of: (QuorumId, ReplicaId)) -> impl Iterator<Item = &Flip> {
+        self.flips.iter().filter(move |flip| flip.of == Some(of))
+    }
+
+    fn in_file(&self, file: &Path) -> impl Iterator<Item = &Flip> {
+        self.flips.iter().filter(move |flip| flip.file == file)
+    }
+
+    /// The contents of a segment or a state file before any bit flipped. Their names are never used again.
     fn as_written(&self, disk: &MemDisk, file: &Path) -> Vec<u8> {
         let mut bytes = disk.bytes(file).expect("the directory has just listed this file");
-        for flip in self.flips.iter().filter(|flip| flip.file == file) {
+        for flip in self.in_file(file) {
             bytes[(flip.bit / 8) as usize] ^= 1 << (flip.bit % 8);
         }
         bytes
     }
 }
 
-/// The sequence number and the generation of the segment in a file name.
-fn number(name: &str) -> Option<(u64, u64)> {
-    let number = name.strip_suffix(".seg")?.split_once('-')?.1;
-    let (sequence, generation) = number.split_once('.').unwrap_or((number, "0"));
-    sequence.parse().ok().zip(generation.parse().ok())
+fn bit_in(bytes: &Range<u64>, random: &mut Random) -> u64 {
+    random.between(bytes.start * 8..=bytes.end * 8 - 1)
+}
+
+/// Whether a frame was not cut off.
+fn is_in_log(frame: &Frame, segment: &SegmentFile) -> bool {
+    frame.is_segment_header() || segment.next_index.is_none_or(|next| *frame.indexes.start() < next)
 }
 
 /// The frames whose corruption the log must detect.
-fn detectable(mut frames: Vec<Frame>, is_newest: bool) -> Vec<Frame> {
-    if let Some(last) = frames.last().filter(|_| is_newest) {
+fn detectable(mut frames: Vec<Frame>, segment: &SegmentFile) -> Vec<Frame> {
+    if let Some(last) = frames.last().filter(|_| segment.next_index.is_none()) {
         let synced = last.synced;
-        frames.retain(|frame| frame.is_segment_header || frame.index <= synced);
-    }
-    frames
-}
-
-/// The frames of a segment, its header frame first.
-fn frames(bytes: &[u8]) -> Vec<Frame> {
-    let mut frames: Vec<Frame> = Vec::new();
-    let mut at = 0;
-    while let Some(header) = bytes.get(at..at + HEADER_BYTES).filter(|header| header[8..10] == *b"mq") {
-        let u32_at =
-            |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().expect("the slice has four bytes"));
-        let u64_at =
-            |at: usize| u64::from_le_bytes(header[at..at + 8].try_into().expect("the slice has eight bytes"));
-        let end = at + HEADER_BYTES + u32_at(4) as usize;
-        if end > bytes.len() {
-            break; // A torn write from an earlier crash.
-        }
-        frames.push(Frame {
-            bytes: at as u64..end as u64,
-            is_segment_header: frames.is_empty(),
-            index: u64_at(16),
-            synced: u64_at(40),
-            offsets: u64_at(48)..u64_at(48) + u64::from(u32_at(12)),
-        });
-        at = end;
+        frames.retain(|frame| frame.is_segment_header() || *frame.indexes.end() <= synced);
     }
     frames
 }

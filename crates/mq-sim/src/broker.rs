@@ -8,6 +8,7 @@ use crate::disk::BrokerDisk;
 use crate::event_queue::{BrokerIndex, CallId, Event, Incarnation};
 use crate::failover::StopPhase;
 use crate::fetch::ReplyTo;
+use crate::healing::Healing;
 use crate::peers::Peers;
 use crate::random::Random;
 use crate::run_config::RunConfig;
@@ -76,6 +77,7 @@ pub(crate) struct Process {
     /// Reads the logs in the background to find corruption, if the run has that switched on.
     pub(crate) scrubber: Option<Scrubber>,
     pub(crate) compaction: Option<crate::compaction::Compaction>,
+    pub(crate) healing: Healing,
     /// `None`: the process was not asked to stop.
     pub(crate) stop: Option<StopPhase>,
     pub(crate) is_clock_skewed: bool,
@@ -146,6 +148,7 @@ impl Broker {
             pending_replies: BTreeMap::new(),
             scrubber: self.config.scrub.and_then(|options| Scrubber::new(options, 0)),
             compaction: self.config.compaction.map(|options| options.start(seed)),
+            healing: Healing::new(seed),
             stop: None,
             is_clock_skewed: false,
             last_request: 0,
@@ -163,6 +166,7 @@ impl Broker {
                 context.history.started(context.queue.now_us(), replica);
                 let reader = found.store.reader(replica.quorum).expect("recovery found this replica");
                 process.readers.insert(replica.quorum, reader);
+                process.healing.clean_ends.insert(replica.quorum, replica.compaction.clean.end_offset);
             }
             let engine = Engine::new(self.engine_options(ShardId(shard as u16), seed), found.recovered);
             let engine = engine
@@ -184,6 +188,9 @@ impl Broker {
     /// in part.
     pub(crate) fn crash(&mut self, is_power_loss: bool) {
         if let Some(mut process) = self.process.take() {
+            if process.healing.is_rewriting() {
+                sometimes!("a broker crashed while it healed a segment");
+            }
             let mut at_work: Vec<usize> =
                 (0..process.shards.len()).filter(|shard| process.shards[*shard].round.is_some()).collect();
             if at_work.len() > 1 && self.random.one_in(2) {

@@ -6,7 +6,6 @@ use crate::run_config::DiskOptions;
 use crate::sometimes;
 use mq_log::MemDisk;
 use mq_log::disk::{Crash, Fault};
-use mq_types::{QuorumId, ReplicaId};
 use mq_writer::{DiskReserve, DiskSpace};
 use std::io;
 use std::ops::Range;
@@ -131,11 +130,6 @@ impl BrokerDisk {
     /// Makes a run of reads fail in the next process.
     pub(crate) fn plan_read_errors_at_start(&mut self, reads_ahead: u64, count: u64) {
         self.read_errors_at_start = Some(reads_ahead..reads_ahead + count);
-    }
-
-    /// Flips a few bits of a replica's log. False: no bit of it may flip.
-    pub(crate) fn flip_bits(&mut self, of: (QuorumId, ReplicaId), random: &mut Random) -> bool {
-        self.bit_flips.flip_some(&self.mem, of, random) > 0
     }
 
     /// Whether a planned fault has stopped the process.

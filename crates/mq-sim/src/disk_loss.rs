@@ -6,6 +6,7 @@
 
 use crate::broker::{Broker, broker_id};
 use crate::event_queue::BrokerIndex;
+use crate::flip_policy;
 use crate::history::History;
 use crate::random::Random;
 use crate::redundancy::{self, VOTERS_TO_SURVIVE_LOSS};
@@ -83,8 +84,9 @@ impl DiskLossPolicy {
     fn update_redundant(&mut self, brokers: &[Broker], history: &History) {
         for (quorum, assignment, voters) in redundancy::quorums(&self.image) {
             let is_whole = || redundancy::check_quorum(brokers, history, quorum, assignment, &voters).is_ok();
-            let has_flipped_bits =
-                || assignment.ids().any(|replica| redundancy::has_flipped_bits(brokers, quorum, replica));
+            let has_flipped_bits = || {
+                assignment.ids().any(|replica| !flip_policy::corruption(brokers, quorum, replica).is_none())
+            };
             if voters.len() >= VOTERS_TO_SURVIVE_LOSS && is_whole() && !has_flipped_bits() {
                 self.redundant.insert(quorum);
             }
@@ -96,7 +98,7 @@ impl DiskLossPolicy {
         self.redundant.clear();
     }
 
-    /// Notes flipped bits in a copy. Until another copy replaces it, the others must stay.
+    /// Notes flipped bits in a copy. Until it is healed or replaced, the others must stay.
     pub(crate) fn bits_flipped(&mut self, quorum: QuorumId) {
         self.redundant.remove(&quorum);
     }

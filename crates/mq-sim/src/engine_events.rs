@@ -49,6 +49,14 @@ pub(crate) fn mark(event: &Event, views: &BTreeMap<QuorumId, PartitionView>) {
         Event::BecameLeader { quorum, .. } if is_damaged(*quorum, views) => {
             sometimes!("a damaged replica led because nobody else could");
         }
+        Event::Healed { .. } => sometimes!("a damaged replica became sound again"),
+        Event::StateRefilled { replica, from, .. } if replica == from => {
+            sometimes!("a replica rebuilt its state from its healed log");
+        }
+        Event::StateRefilled { quorum, .. } if quorum.is_partition() => {
+            sometimes!("a partition's replica adopted a peer's state");
+        }
+        Event::StateRefilled { .. } => sometimes!("a controller or coordinator adopted a peer's state"),
         Event::SteppedDown { .. } => sometimes!("a leader stepped down"),
         Event::SnapshotInstalled { quorum, .. } if quorum.is_coordinator() => {
             sometimes!("a coordinator installed a snapshot");

@@ -39,6 +39,8 @@ pub(crate) enum Event {
     Scan { broker: BrokerIndex, incarnation: Incarnation, shard: usize, scan: Box<mq_engine::queues::Scan> },
     /// A broker deletes the files that wait to be deleted.
     DeleteFiles { broker: BrokerIndex, incarnation: Incarnation },
+    /// A broker's passes of healing, and its scrubs of whole logs, go on.
+    HealingStep { broker: BrokerIndex, incarnation: Incarnation },
     /// A frame of a peer arrives. It was sent while process `incarnation` was running.
     PeerFrame { broker: BrokerIndex, incarnation: Incarnation, frame: Box<SentFrame> },
     /// A broker learns that messages to another broker were lost.

@@ -35,7 +35,7 @@ pub enum FaultKind {
     DiskSlow,
     /// A disk hangs: it completes nothing for a while.
     DiskHung,
-    /// A few bits of a log flip.
+    /// A few bits of a log, a snapshot or a state file flip.
     BitFlip,
     /// A few reads fail.
     ReadError,
@@ -105,7 +105,7 @@ impl FaultKind {
     /// Whether a scenario uses this kind.
     pub(crate) fn is_of(self, scenario: Scenario) -> bool {
         match scenario {
-            Scenario::Swarm | Scenario::Queues => true,
+            Scenario::Swarm | Scenario::Queues | Scenario::Corruption => true,
             Scenario::Calm => false,
             Scenario::Process => self <= FaultKind::Pause,
             Scenario::Disk => (FaultKind::DiskError..=FaultKind::DiskLost).contains(&self),

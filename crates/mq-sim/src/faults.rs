@@ -8,9 +8,9 @@ use crate::context::SimContext;
 use crate::event_queue::{BrokerIndex, Event, Incarnation};
 use crate::failover::report_down;
 use crate::fault_kind::FaultKind;
+use crate::flip_policy::flip_bits;
 use crate::network::Network;
 use crate::random::Random;
-use crate::redundancy;
 use crate::run_config::RunConfig;
 use crate::sometimes;
 use crate::turn::EffectFault;
@@ -141,7 +141,11 @@ impl FaultInjector {
             | FaultKind::DiskLost => self.kill(kind, broker, brokers.len(), random, context),
             // A restart makes recovery find the flipped bits, unless a read has found them before.
             FaultKind::BitFlip if random.one_in(2) => {
-                let kind = if random.one_in(2) { FaultKind::CrashLoop } else { FaultKind::Crash };
+                let kind = match random.below(4) {
+                    0 if brokers[broker].config.damages_all_replicas => FaultKind::PowerCutOfAll,
+                    0 | 1 => FaultKind::CrashLoop,
+                    _ => FaultKind::Crash,
+                };
                 self.kill(kind, broker, brokers.len(), random, context)
             }
             FaultKind::BitFlip => Vec::new(),
@@ -403,27 +407,6 @@ impl FaultInjector {
 fn leads_coordinator(broker: &Broker) -> bool {
     let mut views = broker.process.iter().flat_map(|process| &process.views);
     views.any(|(quorum, view)| quorum.is_coordinator() && view.serving)
-}
-
-/// Flips bits of one of the broker's replicas. False: no replica may lose a copy now.
-fn flip_bits(
-    broker: BrokerIndex,
-    brokers: &mut [Broker],
-    random: &mut Random,
-    context: &mut SimContext,
-) -> bool {
-    let may = redundancy::corruptible_replicas(broker, brokers, &context.history);
-    if may.is_empty() {
-        return false;
-    }
-    let (quorum, replica) = *random.pick(&may);
-    let has_flipped = brokers[broker].disk.flip_bits((quorum, replica), random);
-    if has_flipped {
-        context.disk_loss.bits_flipped(quorum);
-        let numbers = [102, broker as u64, quorum.0, replica.0];
-        context.step(&numbers, || format!("b{}: bits of q{quorum} flip", broker + 1));
-    }
-    has_flipped
 }
 
 fn clock(kind: FaultKind, broker: &mut Broker, random: &mut Random, now_us: u64) {

@@ -5,9 +5,9 @@
 //! clocks are simulated. `mq-checker` judges the recorded history of a run. The same seed always gives the same run.
 //!
 //! Reading order: `run_config` (what a run is like), `run` and `world` (how it proceeds), `broker` and `shard` (the
-//! counterpart of `mq-broker`), `faults`, `network`, `disk`, `bit_flips` and `time` (what goes wrong), `clients` (the
-//! users of the cluster), `queue_judge` (what queues promise), `liveness` (what must hold in the end), `runner` (many
-//! seeds), `mutants` (the hunt for planted bugs).
+//! counterpart of `mq-broker`), `faults`, `network`, `disk`, `flip_policy` and `time` (what goes wrong), `clients` (the
+//! users of the cluster), `queue_judge` and `healing_checks` (what queues and healing promise), `liveness` (what must
+//! hold in the end), `runner` (many seeds), `mutants` (the hunt for planted bugs).
 
 mod bit_flips;
 mod broker;
@@ -26,6 +26,9 @@ mod failover;
 mod fault_kind;
 mod faults;
 mod fetch;
+mod flip_policy;
+mod healing;
+mod healing_checks;
 mod history;
 mod job;
 mod ledger;
@@ -47,6 +50,7 @@ mod run_config;
 mod run_stats;
 pub mod runner;
 mod shard;
+mod stored_files;
 mod time;
 mod trace;
 mod transcript;

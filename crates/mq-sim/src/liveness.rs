@@ -1,5 +1,5 @@
 //! The final check of a run, after all faults have ended: every partition acknowledges, every consumer reaches the
-//! end, idle partitions stop writing, and all replicas of a partition hold the same records.
+//! end, damaged replicas heal, idle partitions stop writing, and all replicas of a partition hold the same records.
 
 use crate::broker::broker_id;
 use crate::event_queue::BrokerIndex;
@@ -24,6 +24,7 @@ const READ_US_MAX: u64 = 30_000_000;
 const REST_US_MAX: u64 = 20_000_000;
 const EQUAL_US_MAX: u64 = 30_000_000;
 const MEMBERS_US_MAX: u64 = 30_000_000;
+const HEALED_US_MAX: u64 = 30_000_000;
 const GROUPS_US_MAX: u64 = 30_000_000;
 /// The transactions' timeout, the pause between two searches for overdue ones, and the time for their markers.
 const TRANSACTIONS_US_MAX: u64 = 4_000_000;
@@ -39,6 +40,9 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     let (partitions, readers) = (world.clients.undeleted_partitions(), world.clients.readers());
     world.context.history.fact(healed_at_us, Fact::Healed { partitions, readers });
 
+    if world.config.heals() {
+        world.scrub_corrupt_logs();
+    }
     let until_us = healed_at_us + ACKNOWLEDGED_US_MAX;
     wait(world, until_us, "some partitions do not acknowledge", all_acknowledge)?;
     world.clients.is_draining = true;
@@ -47,6 +51,10 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         settle_groups(world, "main")?;
         // No member comes or goes any more, so only the new topic itself can make patterns match it.
         settle_groups(world, "side-last")?;
+    }
+    if world.config.heals() {
+        let until_us = world.context.now_us() + HEALED_US_MAX;
+        wait(world, until_us, "replicas do not heal (H5)", World::replicas_are_sound)?;
     }
     let until_us = world.context.now_us() + MEMBERS_US_MAX;
     wait(world, until_us, "membership does not settle", membership_is_settled)?;

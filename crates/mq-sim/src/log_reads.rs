@@ -53,8 +53,7 @@ impl Broker {
             return Err(ExitReason::Violation(what));
         }
         let shard = usize::from(quorum.shard(self.shards).0);
-        let place = place.place;
-        self.deliver(shard, Input::Damaged { quorum, replica, place }, context);
+        self.deliver(shard, Input::Damaged { quorum, replica, place: place.place }, context);
         Ok(())
     }
 
@@ -63,9 +62,9 @@ impl Broker {
         match reason {
             // A broker whose disk was lost refuses replicas that old metadata assign to the old disk.
             LostReason::AcceptedElsewhere => self.has_lost_disk,
-            LostReason::CorruptEnd | LostReason::MissingSegment => {
+            LostReason::CorruptEnd | LostReason::MissingSegment | LostReason::BadSnapshot => {
                 sometimes!("a flipped bit was found by recovery");
-                self.disk.bit_flips.has(replica.quorum, replica.replica)
+                self.disk.bit_flips.explains_loss(replica.quorum, replica.replica)
             }
             _ => false,
         }

@@ -187,11 +187,9 @@ fn hunt_one(
     bug: Option<&'static str>,
     planted_in: &[String],
 ) -> Row {
-    // Few runs have queues, and few of those have key order and a crash at the right moment.
-    let is_of_queues =
-        plan.scenario == Scenario::Swarm && planted_in.iter().any(|file| file.contains("/queues/"));
-    let plan =
-        &Plan { scenario: if is_of_queues { Scenario::Queues } else { plan.scenario }, ..plan.clone() };
+    let scenario =
+        bug.filter(|_| plan.scenario == Scenario::Swarm).and_then(|bug| scenario_for(bug, planted_in));
+    let plan = &Plan { scenario: scenario.unwrap_or(plan.scenario), ..plan.clone() };
     switch_on(bug);
     let mut row = Row {
         bug: bug.map(str::to_owned),
@@ -225,6 +223,18 @@ fn hunt_one(
     }
     switch_on(None);
     row
+}
+
+/// The scenario for a bug that the usual runs meet too seldom: few have queues with key order, or restart a replica
+/// before it has healed.
+fn scenario_for(bug: &str, planted_in: &[String]) -> Option<Scenario> {
+    let is_in = |part: &str| planted_in.iter().any(|file| file.contains(part));
+    let needs_corruption = ["healing", "damage", "incomplete_state", "corrupt_frame"];
+    if needs_corruption.iter().any(|word| bug.contains(word)) {
+        Some(Scenario::Corruption)
+    } else {
+        is_in("/queues/").then_some(Scenario::Queues)
+    }
 }
 
 /// Whether a run can reach the code in this file. Most runs have no groups, no queues and no compaction.

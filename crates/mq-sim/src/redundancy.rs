@@ -1,13 +1,14 @@
 //! Decides whether a cluster has enough copies of its data to lose one. Only then may a fault destroy a disk or flip
 //! bits. At the end of a run, every cluster must get there.
 //!
-//! A majority of the copies of each entry must stay good. So at most one member of a quorum at a time has lost its
-//! disk or has flipped bits. The damage counts until that member is replaced; new members copy from the good ones.
+//! A lost disk counts until its replicas are replaced; new members copy from the good ones. `flip_policy` says how much
+//! corruption a quorum can bear besides.
 
 use crate::broker::{Broker, broker_id, broker_index};
 use crate::event_queue::BrokerIndex;
+use crate::flip_policy::OtherCopies;
 use crate::history::History;
-use mq_engine::controller::{Assignment, Image, ReplicaInfo, ReportedHealth};
+use mq_engine::controller::{Assignment, Image, ReportedHealth};
 use mq_types::{QuorumId, ReplicaId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,39 +47,15 @@ pub(crate) fn can_lose_disk(broker: BrokerIndex, brokers: &[Broker], history: &H
     let Ok(image) = settled_image(brokers, history) else { return false };
     quorums(&image).all(|(quorum, assignment, voters)| {
         let own = assignment.on(broker_id(broker));
-        own.is_none_or(|own| survives_loss(brokers, quorum, assignment, &voters, own.replica))
+        own.is_none_or(|own| {
+            let others = OtherCopies::of(brokers, (quorum, own.replica), assignment, &voters);
+            others.is_some_and(|others| others.can_spare_replica())
+        })
     })
 }
 
-/// This broker's replicas in which bits can flip without losing acknowledged records.
-pub(crate) fn corruptible_replicas(
-    broker: BrokerIndex,
-    brokers: &[Broker],
-    history: &History,
-) -> Vec<(QuorumId, ReplicaId)> {
-    let Ok(image) = settled_image(brokers, history) else { return Vec::new() };
-    let of_quorum = |(quorum, assignment, voters): (QuorumId, &Assignment, BTreeSet<ReplicaId>)| {
-        let own = assignment.on(broker_id(broker))?.replica;
-        survives_loss(brokers, quorum, assignment, &voters, own).then_some((quorum, own))
-    };
-    quorums(&image).filter_map(of_quorum).collect()
-}
-
-/// Whether a majority keeps every acknowledged record without this member's copy.
-fn survives_loss(
-    brokers: &[Broker],
-    quorum: QuorumId,
-    assignment: &Assignment,
-    voters: &BTreeSet<ReplicaId>,
-    own: ReplicaId,
-) -> bool {
-    let is_good = |info: &ReplicaInfo| !has_flipped_bits(brokers, quorum, info.replica);
-    (voters.len() >= VOTERS_TO_SURVIVE_LOSS || !voters.contains(&own))
-        && assignment.replicas.iter().filter(|info| info.replica != own).all(is_good)
-}
-
-/// Whether bits of this replica have flipped.
-pub(crate) fn has_flipped_bits(brokers: &[Broker], quorum: QuorumId, replica: ReplicaId) -> bool {
+/// Whether bits of this replica have ever flipped.
+fn has_flipped_bits(brokers: &[Broker], quorum: QuorumId, replica: ReplicaId) -> bool {
     brokers[broker_index(replica.broker())].disk.bit_flips.has(quorum, replica)
 }
 
@@ -105,7 +82,7 @@ pub(crate) fn check_quorum(
     let assigned: BTreeSet<ReplicaId> = assignment.ids().collect();
     for info in &assignment.replicas {
         let directory = brokers[broker_index(info.replica.broker())].directory;
-        // A damaged replica goes on; only an operator replaces it.
+        // A damaged replica goes on. Whether it heals is checked at the end of the run.
         let is_as_it_should = match info.health {
             ReportedHealth::Sound => true,
             ReportedHealth::Damaged => has_flipped_bits(brokers, quorum, info.replica),

@@ -11,6 +11,9 @@ use crate::random::Random;
 use mq_log::ScrubOptions;
 use std::collections::BTreeMap;
 
+/// The mean time between two flips in [`Scenario::Corruption`], in microseconds.
+const FREQUENT_FLIPS_MEAN_US: u64 = 1_500_000;
+
 /// The faults that a run may have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Scenario {
@@ -29,6 +32,8 @@ pub enum Scenario {
     Time,
     /// As `swarm`, and every run has queues.
     Queues,
+    /// As `swarm`, and in every run bits flip often and replicas heal.
+    Corruption,
 }
 
 /// The options of the network. Rates are in millionths of all messages.
@@ -97,6 +102,8 @@ pub struct RunConfig {
     pub(crate) level: mq_types::Level,
     /// Whether replicas move between brokers.
     pub(crate) moves: bool,
+    /// Whether bits may flip in all replicas of a quorum, in different entries. Otherwise one is corrupt at a time.
+    pub(crate) damages_all_replicas: bool,
     /// The fewest replicas that a partition is reassigned to.
     pub(crate) copies_min: u64,
     pub(crate) partitions: u32,
@@ -150,18 +157,23 @@ impl RunConfig {
         let has_more = has_more || moves && copies_min > 1;
         let brokers = if has_more { members.between(4..=5) as usize } else { 3 };
         let trims = !random.one_in(4);
-        let rot = draw_faults(&mut Random::new(seed, "rot"), scenario, is_of_reads);
+        let mut rot = draw_faults(&mut Random::new(seed, "rot"), scenario, is_of_reads);
+        if scenario == Scenario::Corruption {
+            rot.insert(FaultKind::BitFlip, FREQUENT_FLIPS_MEAN_US);
+        }
         let groups = GroupOptions::draw(&mut Random::new(seed, "groups"));
         let of_groups = draw_faults(&mut Random::new(seed, "group faults"), scenario, |kind| {
             groups.members > 0 && is_of_groups(kind)
         });
         let is_common = |kind| !is_of_reads(kind) && !is_of_groups(kind);
-        let level = draw_level(&mut Random::new(seed, "level"));
+        let level = draw_level(&mut Random::new(seed, "level"), scenario);
         RunConfig {
             seed,
             brokers,
             level,
             moves,
+            damages_all_replicas: level >= mq_types::Level::THIRD
+                && !Random::new(seed, "all replicas").one_in(3),
             // With flipped bits, a partition with fewer replicas could lose its last good copy in a move.
             copies_min: if rot.contains_key(&FaultKind::BitFlip) { 3 } else { copies_min },
             partitions: random.between(2..=5) as u32,
@@ -199,6 +211,11 @@ impl RunConfig {
         }
     }
 
+    /// Whether bits flip in this run, and its cluster has the level at which replicas heal.
+    pub(crate) fn heals(&self) -> bool {
+        self.level >= mq_types::Level::THIRD && self.faults.contains_key(&FaultKind::BitFlip)
+    }
+
     /// Whether wall clocks may jump or drift.
     pub(crate) fn has_wrong_clocks(&self) -> bool {
         self.faults.keys().any(|kind| kind.is_of(Scenario::Time))
@@ -210,9 +227,9 @@ impl RunConfig {
     }
 }
 
-fn draw_level(random: &mut Random) -> mq_types::Level {
+fn draw_level(random: &mut Random, scenario: Scenario) -> mq_types::Level {
     let levels = mq_types::Levels::SUPPORTED;
-    if random.one_in(4) { levels.oldest } else { levels.newest }
+    if random.one_in(4) && scenario != Scenario::Corruption { levels.oldest } else { levels.newest }
 }
 
 fn draw_contest(random: &mut Random, groups: &GroupOptions) -> Option<Contest> {
@@ -230,7 +247,8 @@ fn draw_jobs(random: &mut Random, scenario: Scenario) -> Option<JobOptions> {
 
 fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -> NetworkOptions {
     let delay_us_min = random.scaled(20..=1_000);
-    let is_faulty = matches!(scenario, Scenario::Swarm | Scenario::Queues | Scenario::Network);
+    let is_faulty =
+        matches!(scenario, Scenario::Swarm | Scenario::Queues | Scenario::Corruption | Scenario::Network);
     let mut rate = |most: u64| {
         let rate = random.scaled(1..=most) as u32;
         if is_faulty && random.one_in(2) { rate } else { 0 }

@@ -67,12 +67,13 @@ pub(crate) fn effect_text(broker: BrokerIndex, effect: &Effect) -> String {
         }
         Effect::Send { message, .. } => format!("b{broker}   send {}", message_text(message)),
         Effect::Publish { quorum, view } => format!(
-            "b{broker}   publish q{quorum} term {} leader {:?} serving {} [{}, {})",
+            "b{broker}   publish q{quorum} term {} leader {:?} serving {} [{}, {}) {:?}",
             view.term,
             view.leader.map(|leader| leader.broker().0),
             view.serving,
             view.log_start,
-            view.high_watermark
+            view.high_watermark,
+            view.health
         ),
         Effect::Image(image) => format!("b{broker}   image of revision {}", image.revision),
         Effect::Event(event) => format!("b{broker}   event {event:?}"),
@@ -119,6 +120,8 @@ pub(crate) fn write_text(write: &ReplicaWrite) -> String {
     add("health", write.health.map(|health| format!("{health:?}")));
     add("snapshot", write.snapshot.as_ref().map(|snapshot| snapshot.index.to_string()));
     add("roll", write.roll.then(String::new));
+    add("swap", write.swap.as_ref().map(|swap| format!("{:?}", swap.replaced)));
+    add("compaction", write.compaction.map(|state| format!("{:?}", state.clean)));
     add("trim", write.trim.map(|trim| format!("{trim:?}")));
     add("delete", write.delete.then(String::new));
     text
@@ -147,6 +150,7 @@ pub(crate) fn event_numbers(event: &Event) -> [u64; 4] {
         Event::TransactionsTurn => [41, 0, 0, 0],
         Event::JobsTurn => [42, 0, 0, 0],
         Event::Scan { broker, scan, .. } => [43, *broker as u64, scan.queue, scan.locations.start],
+        Event::HealingStep { broker, .. } => [44, *broker as u64, 0, 0],
         Event::AdminTurn => [15, 0, 0, 0],
         Event::Unreachable { broker, to, .. } => [20, *broker as u64, *to as u64, 0],
         Event::PeerDown { broker, peer } => [30, *broker as u64, *peer as u64, 0],

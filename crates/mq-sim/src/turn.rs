@@ -9,7 +9,8 @@ use crate::queue_judge::Scene;
 use crate::sometimes;
 use crate::trace;
 use mq_checker::history::Fact;
-use mq_engine::{Effect, Input, PeerMessage};
+use mq_engine::{Effect, Input, PeerMessage, WriteNumber};
+use mq_types::persist::ReplicaWrite;
 use mq_types::{Body, QuorumId};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -63,6 +64,9 @@ impl Broker {
             }
             None => running.engine.turn(now, inputs),
         };
+        if self.config.heals() {
+            self.check_healing_effects(shard, &effects).map_err(ExitReason::Violation)?;
+        }
         self.carry_out_all(shard, effects.into(), context)
     }
 
@@ -95,7 +99,7 @@ impl Broker {
                 Some((left, _)) => *left -= 1,
                 None => {}
             }
-            self.carry_out(shard, effect, context);
+            self.carry_out(shard, effect, context)?;
         }
         self.begin_round(shard, context);
         Ok(())
@@ -120,26 +124,17 @@ impl Broker {
         }
     }
 
-    fn carry_out(&mut self, shard: usize, effect: Effect, context: &mut SimContext) {
+    fn carry_out(
+        &mut self,
+        shard: usize,
+        effect: Effect,
+        context: &mut SimContext,
+    ) -> Result<(), ExitReason> {
         let broker = self.index;
         context.step(&trace::effect_numbers(broker, &effect), || trace::effect_text(broker, &effect));
-        let Some(process) = &mut self.process else { return };
+        let Some(process) = &mut self.process else { return Ok(()) };
         match effect {
-            Effect::Persist { number, mut write } => {
-                context.history.written(context.queue.now_us(), &write);
-                if write
-                    .entries
-                    .iter()
-                    .any(|entry| matches!(&entry.body, Body::Data(batch) if batch.record_count() == 0))
-                {
-                    sometimes!("a new replica was sent emptied entries");
-                }
-                if !write.entries.is_empty() {
-                    // Smaller segments than a topic may ask for make the log roll often.
-                    write.segment_size_bytes_max = Some(self.disk.segment_bytes());
-                }
-                process.shards[shard].writer.push(number, write);
-            }
+            Effect::Persist { number, write } => self.queue_write(shard, number, write, context),
             Effect::Send { to, message } => {
                 if let PeerMessage::Raft(message) = &message {
                     crate::engine_events::mark_sent(message, &process.views);
@@ -153,7 +148,12 @@ impl Broker {
                 context.schedule_after(self.disk.read_us(), event);
             }
             Effect::Scan(scan) => self.schedule_scan(shard, scan, context),
-            Effect::Queues { .. } | Effect::Verify { .. } | Effect::Heal(_) | Effect::Supply { .. } => {}
+            Effect::Queues { .. } => {}
+            Effect::Verify { quorum, replica } => self.begin_scrub((quorum, replica), true, context),
+            Effect::Heal(order) => self.begin_healing(order, context),
+            Effect::Supply { quorum, replica, entries } => {
+                self.supply((quorum, replica), entries, context)?
+            }
             Effect::Compact(order) => {
                 process.compaction.as_mut().expect("this run compacts").waiting.push_back(order);
             }
@@ -187,5 +187,34 @@ impl Broker {
             Effect::NoteClock(note) => self.clock_note = Some(note),
             Effect::Event(event) => crate::engine_events::mark(&event, &process.views),
         }
+        Ok(())
+    }
+
+    fn queue_write(
+        &mut self,
+        shard: usize,
+        number: WriteNumber,
+        mut write: Box<ReplicaWrite>,
+        context: &mut SimContext,
+    ) {
+        let Some(process) = &mut self.process else { return };
+        context.history.written(context.queue.now_us(), &write);
+        if write
+            .entries
+            .iter()
+            .any(|entry| matches!(&entry.body, Body::Data(batch) if batch.record_count() == 0))
+        {
+            sometimes!("a new replica was sent emptied entries");
+        }
+        if !write.entries.is_empty() {
+            // Smaller segments than a topic may ask for make the log roll often.
+            write.segment_size_bytes_max = Some(self.disk.segment_bytes());
+        }
+        if write.create.is_some() || write.install.is_some() {
+            process.healing.clean_ends.remove(&write.quorum);
+        } else if let Some(state) = write.compaction {
+            process.healing.clean_ends.insert(write.quorum, state.clean.end_offset);
+        }
+        process.shards[shard].writer.push(number, write);
     }
 }

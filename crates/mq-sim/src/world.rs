@@ -166,6 +166,7 @@ impl World {
             | Event::PeerLogRead { broker, incarnation, .. }
             | Event::Scan { broker, incarnation, .. }
             | Event::DeleteFiles { broker, incarnation }
+            | Event::HealingStep { broker, incarnation }
             | Event::ClientLogRead { broker, incarnation, .. } => (*broker, *incarnation),
             other => panic!("not an event of a process: {other:?}"),
         };
@@ -183,6 +184,7 @@ impl World {
             Event::RoundDone { shard, .. } => {
                 broker.end_round(shard, context).and_then(|()| broker.compact(context))
             }
+            Event::HealingStep { .. } => broker.step_healing(context),
             Event::DeleteFiles { .. } => broker.delete_files(),
             Event::PeerLogRead { shard, log_read, .. } => broker.read_for_peer(shard, &log_read, context),
             Event::Scan { shard, scan, .. } => broker.scan(shard, *scan, context),

@@ -3,7 +3,7 @@
 
 use clap::ValueEnum;
 use mq_sim::runner::{Plan, Report, run as run_plan};
-use mq_sim::{FaultKind, RunConfig, Scenario, TranscriptDetail, run};
+use mq_sim::{FaultKind, RunConfig, Scenario, TranscriptDetail, markers, run};
 
 fn plan(seeds: std::ops::Range<u64>, scenario: Scenario) -> Plan {
     Plan { scenario, ..Plan::new(seeds) }
@@ -57,6 +57,15 @@ fn a_few_seeds_with_all_kinds_of_faults_find_no_violation() {
 }
 
 #[test]
+fn replicas_heal_while_bits_keep_flipping() {
+    let report = run_plan(&plan(0..4, Scenario::Corruption));
+    check(&report, 4);
+    for marker in ["bits flipped in all replicas of a quorum", "a damaged replica became sound again"] {
+        assert!(report.markers[markers::index_of(marker)] > 0, "never: {marker}");
+    }
+}
+
+#[test]
 fn each_scenario_has_only_its_own_kinds_of_faults() {
     for (scenario, kinds) in [
         (Scenario::Network, FaultKind::CutPair..=FaultKind::Lossy),
@@ -78,5 +87,5 @@ fn each_scenario_has_only_its_own_kinds_of_faults() {
 fn scenarios_keep_their_names_on_the_command_line() {
     let values = Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value);
     let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
-    assert_eq!(names, ["swarm", "calm", "network", "disk", "process", "time", "queues"]);
+    assert_eq!(names, ["swarm", "calm", "network", "disk", "process", "time", "queues", "corruption"]);
 }
