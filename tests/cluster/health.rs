@@ -102,6 +102,13 @@ fn a_broker_without_a_majority_says_what_it_waits_for_and_holds_its_clients() {
     }
     let refused = stderr(&mqctl(&format!("{local} healthcheck --timeout 1m")));
     assert!(refused.contains("broker 1 is starting: it waits for a majority"), "{refused}");
+    let bundle = dir.path().join("bundle.json");
+    cluster.wait_for(|_| {
+        let ran = mqctl(&format!("{local} debug bundle --timeout 3s --file {}", bundle.display()));
+        let written = fs::read_to_string(&bundle).expect("it is written whatever fails");
+        fs::remove_file(&bundle).expect("the scratch directory is writable");
+        if ran.status.success() && written.contains("BROKER_STARTING") { Ok(()) } else { Err(written) }
+    });
 
     let mut client = TcpStream::connect(cluster.hosts[0].grpc).expect("the port is open");
     client.write_all(HTTP2_START).expect("it is connected");

@@ -4,6 +4,8 @@
 pub mod access;
 pub mod bench;
 pub mod cluster;
+pub mod connection;
+pub mod debug;
 pub mod exchange;
 pub mod group;
 pub(crate) mod habits;
@@ -104,6 +106,9 @@ pub enum Command {
     /// Show AMQP's exchanges and their bindings; trace the route of a message
     #[command(subcommand, after_help = examples::exchange::EXCHANGE)]
     Exchange(exchange::Exchange),
+    /// List the connections of clients on all ports; close them
+    #[command(subcommand, after_help = examples::connection::CONNECTION)]
+    Connection(connection::ClientConnection),
     /// Show the cluster and its health; drain, remove and rebalance brokers
     #[command(subcommand, after_help = examples::CLUSTER)]
     Cluster(cluster::Cluster),
@@ -113,6 +118,9 @@ pub enum Command {
     /// Say why a partition, a group or a queue is stuck, since when, and what to do
     #[command(subcommand, after_help = examples::EXPLAIN)]
     Explain(cluster::Explain),
+    /// Collect the state of the cluster for somebody who looks into a problem
+    #[command(subcommand, after_help = examples::DEBUG_BUNDLE)]
+    Debug(debug::Debugging),
     /// Show who you are; let the cluster observe or enforce its rules
     #[command(subcommand, after_help = examples::access::AUTH)]
     Auth(access::Auth),

@@ -1,6 +1,7 @@
 //! The examples below the help texts of [`crate::cli`]: three commands each, which a test parses.
 
 pub(crate) mod access;
+pub(crate) mod connection;
 pub(crate) mod exchange;
 pub(crate) mod queue;
 pub(crate) mod transaction;
@@ -235,6 +236,24 @@ Examples:
 
 Only exit code 0 means yes. Quorums that are meant to have one or two voters stop with the broker: they are named, and \
 do not make the answer no. Nothing is reserved, so ask about one broker at a time.";
+
+pub(crate) const CLUSTER_DISKS: &str = "\
+Examples:
+  mqctl cluster disks
+  mqctl cluster disks 2 --partitions -n 20
+  mqctl cluster disks -o json
+
+TOTAL and FREE are those of the file system. A broker refuses records when less than RESERVE is free. LOGS counts \
+entries; indexes, snapshots and the space that is allocated ahead of each log come on top.";
+
+pub(crate) const DEBUG_BUNDLE: &str = "\
+Examples:
+  mqctl debug bundle
+  mqctl debug bundle --file incident.json --timeout 2m
+  mqctl --local /var/lib/mq debug bundle
+
+The file is JSON. It has no passwords, tokens, keys or records, but it has the names of topics, groups and users, and \
+the addresses of clients. What failed or was denied is listed in it under \"problems\".";
 
 pub(crate) const CLUSTER_BROKERS: &str = "\
 Examples:

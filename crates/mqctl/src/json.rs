@@ -3,6 +3,9 @@
 
 pub mod access;
 mod cluster;
+pub mod connection;
+pub mod debug;
+pub mod disks;
 pub mod exchange;
 pub mod group;
 pub mod mirror;
@@ -18,7 +21,7 @@ use serde::Serialize;
 use crate::record_format::timestamp_ms;
 pub use cluster::{
     AffectedQuorum, Broker, Change, Cluster, Finding, Health, Healthcheck, Move, RaisedLevel, StopCheck,
-    Transfer,
+    Transfer, Unanswered,
 };
 
 /// A topic. Lists of topics leave out `partitions`.

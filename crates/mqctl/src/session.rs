@@ -60,7 +60,16 @@ pub const SETTINGS: [&str; 3] = ["client.id", "connect.timeout.ms", "request.tim
 impl Session {
     /// Connects to the first broker that answers.
     pub async fn open(globals: &Globals, output: Output) -> anyhow::Result<Session> {
-        let Target { endpoints: given_endpoints, options } = Target::of(globals)?;
+        Session::open_at(Target::of(globals)?, globals, output).await
+    }
+
+    /// The same for a target that the command has changed.
+    pub(crate) async fn open_at(
+        target: Target,
+        globals: &Globals,
+        output: Output,
+    ) -> anyhow::Result<Session> {
+        let Target { endpoints: given_endpoints, options } = target;
         let client = Client::connect(&given_endpoints, options).await?;
         if globals.verbose {
             print_message(&format!("mqctl: connected to {}", client.endpoint()));

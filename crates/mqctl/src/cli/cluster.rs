@@ -20,6 +20,9 @@ pub enum Cluster {
     /// List the brokers
     #[command(after_help = examples::CLUSTER_BROKERS)]
     Brokers(ClusterInfo),
+    /// Show how full the brokers' disks are, and which topics take most of them
+    #[command(after_help = examples::CLUSTER_DISKS)]
+    Disks(ClusterDisks),
     /// Say whether every quorum keeps a majority in sync without a broker; exit with 10 if not, or if that is not known
     #[command(after_help = examples::CLUSTER_CAN_STOP)]
     CanStop(ClusterCanStop),
@@ -43,6 +46,22 @@ pub enum Cluster {
 /// `cluster info` and `cluster brokers`.
 #[derive(Debug, Args)]
 pub struct ClusterInfo {
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `cluster disks`.
+#[derive(Debug, Args)]
+pub struct ClusterDisks {
+    /// Only the broker with this id
+    #[arg(value_parser = broker_id)]
+    pub broker: Option<i32>,
+    /// Show the largest partitions instead of the largest topics
+    #[arg(long)]
+    pub partitions: bool,
+    /// How many of them to show for each broker
+    #[arg(short = 'n', long, default_value_t = 5, value_parser = clap::value_parser!(i32).range(1..=100))]
+    pub count: i32,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -242,7 +261,7 @@ pub struct ExplainPartition {
     pub output: OutputArgs,
 }
 
-fn broker_id(text: &str) -> Result<i32, &'static str> {
+pub(super) fn broker_id(text: &str) -> Result<i32, &'static str> {
     let id = text.parse().ok().filter(|id| *id > 0);
     id.ok_or("write the id of a broker, a number from 1 on; mqctl cluster brokers lists them")
 }

@@ -146,6 +146,6 @@ fn move_table(moves: &[json::Move]) -> String {
     table.trim_fmt()
 }
 
-fn size(bytes: i64) -> ByteSize {
+pub(super) fn size(bytes: i64) -> ByteSize {
     ByteSize(u64::try_from(bytes).unwrap_or(0))
 }

@@ -84,7 +84,7 @@ async fn watch_health(session: &Session, health: &mut json::Health) -> anyhow::R
     }
 }
 
-async fn check(session: &Session) -> anyhow::Result<json::Health> {
+pub(super) async fn check(session: &Session) -> anyhow::Result<json::Health> {
     tokio::select! {
         biased;
         health = session.wait_for(session.client.check_health()) => Ok(health?.into()),

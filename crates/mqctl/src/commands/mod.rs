@@ -3,12 +3,15 @@
 mod acl;
 mod auth;
 pub mod bench;
+mod bundle;
 mod can_stop;
 mod certs;
 mod change;
 mod cluster;
 mod cluster_change;
+mod connection;
 mod consume;
+mod disks;
 mod exchange;
 mod explain;
 mod generate;
@@ -43,6 +46,7 @@ use crate::{
         Cli, Command, Generate, Globals, OutputArgs, Topic, Trash,
         access::{Acl, Auth, Effect, Profile, Quota, Role, User},
         cluster::{Cluster, Explain, Partition},
+        debug::Debugging,
         exchange::Exchange,
         group::Group,
         log::Log,
@@ -73,6 +77,8 @@ pub async fn run(cli: Cli) -> anyhow::Result<Exit> {
         Command::Exchange(Exchange::Describe(args)) => {
             exchange::describe(&Session::open(&globals, output(args.output)).await?, args).await
         }
+        Command::Connection(command) => connection::run(&globals, format, command).await,
+        Command::Debug(Debugging::Bundle(args)) => bundle::run(&globals, output(args.output), args).await,
         Command::Cluster(command) => cluster(&globals, format, command).await,
         Command::Partition(command) => partition(&globals, format, command).await,
         Command::Explain(Explain::Partition(args)) => {
@@ -160,6 +166,7 @@ async fn cluster(globals: &Globals, before: Option<OutputFormat>, command: Clust
     match command {
         Cluster::Info(args) => cluster::info(&open(args.output).await?).await,
         Cluster::Brokers(args) => cluster::brokers(&open(args.output).await?).await,
+        Cluster::Disks(args) => disks::run(&open(args.output).await?, args).await,
         Cluster::Health(args) => cluster::health(&open(args.output).await?, args.watch).await,
         Cluster::CanStop(args) => can_stop::run(&open(args.output).await?, args).await,
         Cluster::Drain(args) => cluster_change::drain(&open(args.change.output).await?, args).await,

@@ -74,6 +74,25 @@ impl StopCheck {
     }
 }
 
+/// A broker whose part of the output is missing.
+#[derive(Debug, Serialize)]
+pub struct Unanswered {
+    pub broker_id: i32,
+    pub reason: String,
+}
+
+impl From<v1::UnansweredBroker> for Unanswered {
+    fn from(v1::UnansweredBroker { broker_id, reason }: v1::UnansweredBroker) -> Unanswered {
+        Unanswered { broker_id, reason }
+    }
+}
+
+impl std::fmt::Display for Unanswered {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "no answer from broker {}: {}", self.broker_id, self.reason)
+    }
+}
+
 /// `healthcheck`: whether the brokers are ready, or why one is not.
 #[derive(Debug, Serialize)]
 pub struct Healthcheck {

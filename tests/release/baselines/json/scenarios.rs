@@ -164,6 +164,7 @@ fn exchanges(runs: &mut Runs, address: SocketAddr) {
         arguments: Table::default(),
     });
     runs.ok(&["exchange list", "exchange describe amq.topic --route a.b"]);
+    runs.ok(&["connection list", "connection close --of-user anonymous --protocol amqp --dry-run"]);
 }
 
 fn benches(runs: &mut Runs) {
@@ -199,6 +200,10 @@ fn cluster(runs: &mut Runs, dir: &Path, kafka: &str) {
 
     cluster.kill(2);
     runs.until("cluster can-stop 1", &["/blocking/0"]);
+    runs.until("cluster disks", &["/disks/0/partitions/0", "/unanswered/0"]);
+    runs.until("connection list", &["/unanswered/0"]);
+    runs.exits(1, "connection close --of-user nobody");
+    runs.ok(&[&format!("debug bundle --file {} --timeout 9s", dir.join("bundle.json").display())]);
     runs.until("cluster health", &["/findings/0/since_ms"]);
     runs.until("explain partition t/0", &["/findings/0/since_ms"]);
     runs.until("cluster remove 3 --dry-run", &["/moves/0"]);

@@ -1,0 +1,92 @@
+//! `mqctl connection list` and `close`.
+
+use anyhow::bail;
+use mq_client::v1;
+
+use super::{
+    cluster::age_text,
+    group::{or_dash, table_text},
+};
+use crate::{
+    cli::{
+        Globals, OutputArgs,
+        connection::{ClientConnection, ConnectionClose, ConnectionFilter, ConnectionList},
+    },
+    exit::Exit,
+    json::connection::{Close, Connection, List},
+    output::{OutputFormat, counted, print_message},
+    session::Session,
+    table::Cell,
+};
+
+pub(super) async fn run(
+    globals: &Globals,
+    before: Option<OutputFormat>,
+    command: ClientConnection,
+) -> anyhow::Result<Exit> {
+    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+    match command {
+        ClientConnection::List(args) => list(&open(args.output).await?, args).await,
+        ClientConnection::Close(args) => close(&open(args.output).await?, args).await,
+    }
+}
+
+async fn list(session: &Session, args: ConnectionList) -> anyhow::Result<Exit> {
+    let listed = session.client.list_connections(filter(None, args.filter), args.count.saturating_add(1));
+    let listed = List::new(session.call(listed).await?, args.count);
+    session.output.print(&listed, |_| connection_table(&listed.connections))?;
+    if listed.has_more {
+        session.say("there are more: raise -n, or choose with --of-user, --on-broker and --protocol");
+    }
+    for broker in &listed.unanswered {
+        print_message(&format!("mqctl: {broker}"));
+    }
+    Ok(Exit::Ok)
+}
+
+/// Exits with 1 if a broker has not answered: its connections may still be open.
+async fn close(session: &Session, args: ConnectionClose) -> anyhow::Result<Exit> {
+    let request = v1::CloseConnectionsRequest {
+        filter: Some(filter(args.id.clone(), args.filter)),
+        reason: args.reason.unwrap_or_default(),
+        validate_only: args.dry_run,
+    };
+    let closed = Close::new(session.call(session.client.close_connections(request)).await?, args.dry_run);
+    if let Some(id) = args.id.filter(|_| closed.closed_count == 0 && closed.unanswered.is_empty()) {
+        bail!("no open connection matches {id}; mqctl connection list shows those that are open");
+    }
+    if session.output.is_json() || !(session.quiet || closed.connections.is_empty()) {
+        session.output.print(&closed, |_| connection_table(&closed.connections))?;
+    }
+    let verb = if closed.dry_run { "would close" } else { "closed" };
+    session.say(&format!("{verb} {}", counted(closed.closed_count, "connection")));
+    for broker in &closed.unanswered {
+        print_message(&format!("mqctl: {broker}; its connections may still be open"));
+    }
+    Ok(if closed.unanswered.is_empty() { Exit::Ok } else { Exit::Error })
+}
+
+fn filter(id: Option<String>, filter: ConnectionFilter) -> v1::ConnectionFilter {
+    v1::ConnectionFilter {
+        connection_id: id.unwrap_or_default(),
+        broker_id: filter.on_broker.unwrap_or(0),
+        protocol: filter.protocol.unwrap_or_default(),
+        user: filter.of_user.unwrap_or_default(),
+    }
+}
+
+/// The client's name is the last column, because it may have spaces.
+fn connection_table(connections: &[Connection]) -> String {
+    let rows = connections.iter().map(|connection| {
+        [
+            Cell::new(&connection.connection_id),
+            Cell::new(connection.broker_id),
+            Cell::new(&connection.protocol),
+            Cell::new(&connection.user),
+            or_dash(connection.client_address.as_ref()),
+            Cell::new(age_text(connection.age_ms)),
+            or_dash(connection.client_name.as_ref()),
+        ]
+    });
+    table_text(["ID", "BROKER", "PROTOCOL", "USER", "ADDRESS", "AGE", "CLIENT"], None, rows)
+}
