@@ -4,6 +4,7 @@ use crate::cluster::{Cluster, eventually};
 use crate::running::{LONG, client, metric, one, partition, read_all, request, resolved, segments, unary};
 use mq_broker::{Credit, Isolation, OffsetSpec};
 use mq_types::batch::{ProducerIdentity, TransactionPart};
+use mq_types::persist::ReplicaHealth;
 use mq_types::{ErrorReason, QuorumId};
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
@@ -214,4 +215,61 @@ async fn another_replica_gives_a_committed_reader_no_aborted_or_open_transaction
         }
         assert_eq!((offsets, next), (vec![2], 4), "at broker {id}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_brokers_that_restart_without_metadata_groups_and_outcomes_get_them_from_the_third() {
+    let mut replicas = Replicas::new().await;
+    replicas.transact("aborted", Some(false)).await;
+    replicas.wait_for_end(2).await;
+    for (_, value) in records() {
+        unary(&client(&replicas.cluster[1]), one(TOPIC, &value)).await.expect("it is appended");
+    }
+    replicas.wait_for_end(2 + RECORDS_COUNT).await;
+    let coordinators = client(&replicas.cluster[1]).image().coordinators_topic.clone().expect("they exist");
+    let mut with_snapshots = Vec::from_iter(coordinators.partitions.iter().map(|partition| partition.quorum));
+    with_snapshots.push(QuorumId::CONTROLLER);
+    let mut before = Vec::new();
+    for quorum in with_snapshots.iter().copied().chain([replicas.quorum]) {
+        replicas.cluster.wait_for_voters(quorum, 3).await;
+        for id in [2, 3] {
+            before.push((id, quorum, client(&replicas.cluster[id]).view(quorum).expect("it votes").replica));
+        }
+    }
+
+    for id in [2, 3] {
+        replicas.cluster.stop(id).await;
+        replicas.corrupt(id, "aborted", IN_FRAME_HEADER);
+        for quorum in &with_snapshots {
+            let segment = &segments(&replicas.cluster.data_dir(id), *quorum)[0];
+            let files =
+                std::fs::read_dir(segment.parent().unwrap()).unwrap().map(|file| file.unwrap().path());
+            let snapshots =
+                Vec::from_iter(files.filter(|path| path.extension().is_some_and(|it| it == "snap")));
+            std::fs::write(&snapshots[0], "corrupt").unwrap();
+        }
+    }
+    replicas.cluster.start(&[2, 3]).await;
+
+    for (id, quorum, replica) in before {
+        let session = client(&replicas.cluster[id]);
+        let sound = || session.view(quorum).filter(|view| view.health == ReplicaHealth::Sound);
+        let view = eventually("the replica is sound", sound).await;
+        assert_eq!(view.replica, replica);
+        if quorum == replicas.quorum {
+            assert_eq!((view.outcomes.aborted.len(), view.outcomes.unknown.is_empty()), (1, true));
+        }
+    }
+    replicas.cluster.stop(1).await;
+    let session = client(&replicas.cluster[2]);
+    let describing = async {
+        loop {
+            // The call may fail during the election.
+            if let Ok(found) = session.describe_transaction("aborted").await {
+                return found;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    assert!(tokio::time::timeout(LONG, describing).await.unwrap().is_some());
 }

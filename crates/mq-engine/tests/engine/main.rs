@@ -23,6 +23,7 @@ mod produce;
 mod producers;
 mod queues;
 mod real_log;
+mod refill;
 mod retention;
 mod shell;
 mod stale_metadata;

@@ -14,7 +14,7 @@ use mq_types::{Compression, Level, Offset, QuorumId};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-const QUORUM: QuorumId = QuorumId::FIRST_PARTITION;
+pub(crate) const QUORUM: QuorumId = QuorumId::FIRST_PARTITION;
 
 /// A request with one record.
 fn record(id: i64, base_sequence: i32) -> Produce {
@@ -38,11 +38,11 @@ fn placed(outcome: &Outcome) -> Result<(u64, bool), Error> {
     Ok((produced(outcome).base_offset.expect("an offset").0, produced(outcome).is_duplicate))
 }
 
-fn send(cluster: &mut Cluster, id: i64, base_sequence: i32) -> Result<(u64, bool), Error> {
+pub(crate) fn send(cluster: &mut Cluster, id: i64, base_sequence: i32) -> Result<(u64, bool), Error> {
     placed(&call(cluster, Request::Produce(record(id, base_sequence))))
 }
 
-fn allocate(cluster: &mut Cluster) -> Range<i64> {
+pub(crate) fn allocate(cluster: &mut Cluster) -> Range<i64> {
     match cluster.control(&controller::Request::AllocateProducerIds) {
         Ok(Reply::Controller(controller::Reply::ProducerIds(ids))) => ids,
         other => panic!("no ids: {other:?}"),
@@ -50,14 +50,14 @@ fn allocate(cluster: &mut Cluster) -> Range<i64> {
 }
 
 /// A partition whose first record is from producer 7.
-fn with_first_record(brokers: usize, replicas: u32) -> Cluster {
+pub(crate) fn with_first_record(brokers: usize, replicas: u32) -> Cluster {
     let mut cluster = Cluster::of(brokers);
     assert_eq!((cluster.create_topic(replicas), allocate(&mut cluster)), (QUORUM, 0..1_000));
     assert_eq!(send(&mut cluster, 7, 0), Ok((0, false)));
     cluster
 }
 
-fn delete_all(cluster: &mut Cluster) {
+pub(crate) fn delete_all(cluster: &mut Cluster) {
     call(cluster, Request::DeleteRecords { quorum: QUORUM, before: None, validate_only: false })
         .expect("it leads");
     cluster.pass(2_000);

@@ -146,3 +146,22 @@ fn a_follower_that_was_sent_a_snapshot_can_lead() {
     transfer_to(&mut groups, behind);
     assert_eq!((groups.send(beat("x", 4, &[0, 1])).as_str(), groups.offsets()), ("4: a0 -a1", vec![29]));
 }
+
+#[test]
+fn two_of_three_replicas_with_corrupt_snapshots_get_the_groups_from_the_third() {
+    let mut groups = Groups::start(3, Options { snapshot_interval_bytes: 1, ..Options::default() });
+    groups.cluster.run_passes();
+    groups.pass(10_000);
+    for offset in 0..30 {
+        groups.ok(commit("", 0, &[(0, offset)]));
+    }
+    let replica = |groups: &Groups, at: usize| groups.cluster.brokers[at].views[&QUORUM].replica;
+    let before = [0, 1].map(|at| replica(&groups, at));
+    crate::refill::restart_without_snapshot(&mut groups.cluster, &[0, 1], QUORUM);
+    groups.pass(10_000);
+    for at in [0, 1] {
+        transfer_to(&mut groups, at);
+        assert_eq!((groups.offsets(), replica(&groups, at)), (vec![29], before[at]));
+        groups.pass(500);
+    }
+}

@@ -1,0 +1,337 @@
+//! Replicas that restart without a part of their state, or without all of it, and get it from the others.
+
+use crate::brokers::{Cluster, broker_options};
+use crate::producers::{QUORUM, allocate, delete_all, send, with_first_record};
+use crate::shell::Broker;
+use mq_engine::api::{Error, Request};
+use mq_engine::partition::ProducerTable;
+use mq_engine::queues::QueueState;
+use mq_engine::{Engine, Event, OpenError, PeerMessage, Recipient, StateContent, StateMessage, controller};
+use mq_log::disk::Crash;
+use mq_log::{Disk, DiskFile, MemDisk};
+use mq_types::persist::{LostReason, ReplicaHealth};
+use mq_types::{BrokerId, Level, QuorumId, ReplicaId, TopicId};
+use std::path::{Path, PathBuf};
+
+const CONTROLLER: QuorumId = QuorumId::CONTROLLER;
+
+/// The files with this ending of the quorum's replica.
+fn files(disk: &MemDisk, quorum: QuorumId, ending: &str) -> Vec<PathBuf> {
+    let replicas = disk.names(Path::new("quorums")).expect("it exists");
+    let replica = replicas.iter().find(|name| name.starts_with(&format!("{quorum}-")));
+    let dir = Path::new("quorums").join(replica.expect("the broker has one"));
+    let names = disk.names(&dir).expect("it exists");
+    names.iter().filter(|name| name.ends_with(ending)).map(|name| dir.join(name)).collect()
+}
+
+/// A crash may have brought back older snapshots.
+fn corrupt_snapshot(disk: &MemDisk, quorum: QuorumId) {
+    for snapshot in files(disk, quorum, ".snap") {
+        disk.flip_bit(&snapshot, 8 * 30).expect("it exists");
+    }
+}
+
+/// Corrupts the first frame that has these bytes.
+fn corrupt_frame(disk: &MemDisk, quorum: QuorumId, part: &[u8]) {
+    let found = files(disk, quorum, ".seg").into_iter().find_map(|segment| {
+        let at = disk.bytes(&segment).ok()?.windows(part.len()).position(|bytes| bytes == part)?;
+        Some((segment, at as u64))
+    });
+    let (segment, at) = found.expect("the bytes are stored");
+    disk.flip_bit(&segment, at * 8).expect("it exists");
+}
+
+pub(crate) fn restart_without_snapshot(cluster: &mut Cluster, brokers: &[usize], quorum: QuorumId) {
+    for at in brokers {
+        cluster.restart(*at, |disk| corrupt_snapshot(disk, quorum));
+        assert!(cluster.brokers[*at].shards[0].engine.lacks_state(quorum));
+    }
+}
+
+/// Three brokers that heal their logs, with a partition whose first record is from producer 7.
+fn three_brokers() -> Cluster {
+    let mut cluster = with_first_record(3, 3);
+    cluster.run_passes();
+    cluster
+}
+
+/// Three replicas, which know of producer 7 only by their snapshots.
+fn trimmed() -> Cluster {
+    let mut cluster = three_brokers();
+    delete_all(&mut cluster);
+    cluster
+}
+
+fn is_complete(cluster: &Cluster, at: usize) -> bool {
+    let engine = &cluster.brokers[at].shards[0].engine;
+    engine.producer_table(QUORUM).is_some_and(ProducerTable::is_complete)
+        && engine.queue_state(QUORUM).is_some_and(QueueState::is_complete)
+}
+
+fn health(cluster: &Cluster, quorum: QuorumId) -> Vec<ReplicaHealth> {
+    cluster.brokers.iter().map(|broker| broker.views[&quorum].health).collect()
+}
+
+fn replica_ids(cluster: &Cluster, quorum: QuorumId) -> Vec<ReplicaId> {
+    cluster.brokers.iter().map(|broker| broker.views[&quorum].replica).collect()
+}
+
+fn has_event(broker: &Broker, is_meant: fn(&Event) -> bool) -> bool {
+    broker.events.iter().any(is_meant)
+}
+
+fn has_given_up(broker: &Broker) -> bool {
+    has_event(broker, |event| matches!(event, Event::StateGivenUp { .. }))
+}
+
+fn transfer_to(cluster: &mut Cluster, at: usize) {
+    let (leader, to) = (cluster.leader(QUORUM), Some(BrokerId(at as u32 + 1)));
+    cluster.brokers[leader].ask(Request::TransferLeader { quorum: QUORUM, to, validate_only: false });
+    cluster.settle();
+    assert_eq!(cluster.leader(QUORUM), at);
+}
+
+/// Lets time pass until a broker sends its state, and returns that message instead of delivering it.
+fn intercept_offer(cluster: &mut Cluster) -> PeerMessage {
+    let is_offer = |(_, message): &(Recipient, PeerMessage)| {
+        matches!(message, PeerMessage::State(StateMessage { content: StateContent::Offer(_), .. }))
+    };
+    for _ in 0..100 {
+        cluster.tick();
+        for _ in 0..20 {
+            for broker in &mut cluster.brokers {
+                broker.turn();
+                broker.sync();
+                if let Some(at) = broker.sent.iter().position(is_offer) {
+                    return broker.sent.remove(at).1;
+                }
+            }
+            cluster.deliver();
+        }
+    }
+    panic!("nobody sends a state");
+}
+
+fn create_topic(cluster: &mut Cluster, name: &str, id: u8) {
+    let request = controller::Request::CreateTopic {
+        name: name.to_owned(),
+        topic_id: TopicId([id; 16]),
+        partition_count: Some(1),
+        replication_factor: Some(1),
+        configs: Default::default(),
+        validate_only: false,
+    };
+    cluster.control(&request).expect("the name is free");
+}
+
+/// Checks that the controller takes a change, and that all brokers have the same metadata, with the topic "a".
+fn assert_controller_works(cluster: &mut Cluster) {
+    create_topic(cluster, "later", 99);
+    cluster.pass(3_000);
+    let image = cluster.image();
+    assert!(image.names.contains_key("a") && image.names.contains_key("later"));
+    for broker in &cluster.brokers {
+        assert_eq!(broker.image.encode(), image.encode());
+        let view = &broker.views[&CONTROLLER];
+        assert_eq!(view.health, ReplicaHealth::Sound);
+        assert_eq!(view.members.iter().filter(|member| member.voter).count(), 3);
+    }
+}
+
+#[test]
+fn replicas_with_corrupt_snapshots_adopt_the_producers_of_the_third_and_store_them() {
+    let mut cluster = trimmed();
+    restart_without_snapshot(&mut cluster, &[0, 1], QUORUM);
+    cluster.settle();
+    assert_eq!(health(&cluster, QUORUM)[..2], [ReplicaHealth::Damaged; 2]);
+    cluster.pass(8_000);
+    assert_eq!(health(&cluster, QUORUM), [ReplicaHealth::Sound; 3]);
+    for at in [0, 1] {
+        transfer_to(&mut cluster, at);
+        assert_eq!(send(&mut cluster, 7, 0), Ok((0, true)));
+        assert!(!has_event(&cluster.brokers[at], |event| matches!(event, Event::ProducersForgotten { .. })));
+        cluster.pass(500);
+    }
+    cluster.restart(0, |_| ());
+    assert!(is_complete(&cluster, 0));
+}
+
+#[test]
+fn a_state_that_is_out_of_date_when_it_arrives_is_brought_up_to_date() {
+    let mut cluster = trimmed();
+    let leader = cluster.leader(QUORUM);
+    let follower = (leader + 1) % 3;
+    restart_without_snapshot(&mut cluster, &[follower], QUORUM);
+    let offer = intercept_offer(&mut cluster);
+    for sequence in 1..5 {
+        assert_eq!(send(&mut cluster, 7, sequence), Ok((sequence as u64, false)));
+    }
+    assert!(cluster.end_of(follower, QUORUM).0 >= 3 && !is_complete(&cluster, follower));
+    cluster.brokers[follower].receive(offer);
+    cluster.settle();
+    assert!(is_complete(&cluster, follower));
+    cluster.pass(1_000);
+    let table = |at: usize| cluster.brokers[at].shards[0].engine.producer_table(QUORUM);
+    assert_eq!(table(follower), table(leader));
+}
+
+#[test]
+fn an_incomplete_leader_withholds_its_state_for_a_while_and_all_get_the_complete_one_when_that_returns() {
+    let mut cluster = three_brokers();
+    let leader = cluster.leader(QUORUM);
+    let (lagging, complete) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.cut = [lagging].into();
+    assert_eq!(send(&mut cluster, 7, 1), Ok((1, false)));
+    delete_all(&mut cluster);
+    cluster.cut = [complete].into();
+    restart_without_snapshot(&mut cluster, &[leader], QUORUM);
+    let has_installed = |cluster: &Cluster| {
+        has_event(&cluster.brokers[lagging], |event| {
+            matches!(event, Event::SnapshotInstalled { quorum: QUORUM, .. })
+        })
+    };
+    cluster.pass(9_000);
+    let view = &cluster.brokers[leader].views[&QUORUM];
+    assert_eq!((view.leader, view.serving), (Some(view.replica), false));
+    assert!(!has_installed(&cluster) && files(&cluster.disks[leader], QUORUM, ".snap").is_empty());
+
+    cluster.pass(30_000);
+    assert!(has_installed(&cluster));
+    assert_eq!(send(&mut cluster, 7, 1), Err(Error::UnknownProducer { producer_id: 7 }));
+    assert_eq!([leader, lagging].map(|at| health(&cluster, QUORUM)[at]), [ReplicaHealth::Damaged; 2]);
+
+    cluster.cut.clear();
+    cluster.pass(8_000);
+    assert!((0..3).all(|at| is_complete(&cluster, at)));
+    assert_eq!(send(&mut cluster, 7, 1), Ok((1, true)));
+}
+
+#[test]
+fn a_partition_goes_on_if_no_replica_has_a_complete_state() {
+    let mut cluster = trimmed();
+    restart_without_snapshot(&mut cluster, &[0, 1, 2], QUORUM);
+    cluster.pass(8_000);
+    assert!(cluster.brokers.iter().all(has_given_up));
+    assert_eq!(health(&cluster, QUORUM), [ReplicaHealth::Sound; 3]);
+    assert_eq!(send(&mut cluster, 7, 0), Err(Error::UnknownProducer { producer_id: 7 }));
+    let id = allocate(&mut cluster).start;
+    assert_eq!(send(&mut cluster, id, 0), Ok((1, false)));
+}
+
+#[test]
+fn replicas_that_each_have_another_corrupt_entry_replay_their_healed_logs() {
+    let mut cluster = three_brokers();
+    let ids = [0x1111_i64, 0x2222, 0x3333];
+    for (id, offset) in ids.into_iter().zip(1..) {
+        assert_eq!(send(&mut cluster, id, 0), Ok((offset, false)));
+    }
+    cluster.produce(QUORUM, 100);
+    for (at, id) in ids.into_iter().enumerate() {
+        let index = cluster.disks[at].open(&files(&cluster.disks[at], QUORUM, ".idx")[0]);
+        index.and_then(|index| index.sync_data()).expect("nothing fails");
+        cluster.restart(at, |disk| corrupt_frame(disk, QUORUM, &id.to_be_bytes()));
+        assert!(!is_complete(&cluster, at));
+    }
+    cluster.pass(15_000);
+    assert!((0..3).all(|at| is_complete(&cluster, at)));
+    assert_eq!(health(&cluster, QUORUM), [ReplicaHealth::Sound; 3]);
+    assert_eq!(ids.map(|id| send(&mut cluster, id, 0)), [1, 2, 3].map(|offset| Ok((offset, true))));
+}
+
+#[test]
+fn two_of_three_controllers_with_corrupt_snapshots_keep_their_votes_and_get_the_metadata() {
+    let mut cluster = three_brokers();
+    let before = (replica_ids(&cluster, CONTROLLER), replica_ids(&cluster, QUORUM));
+    // The only broker with the metadata lacks the last entries, so one of the others has to lead.
+    let lagging = (cluster.leader(CONTROLLER) + 1) % 3;
+    cluster.cut.insert(lagging);
+    allocate(&mut cluster);
+    cluster.cut.clear();
+    restart_without_snapshot(&mut cluster, &[(lagging + 1) % 3, (lagging + 2) % 3], CONTROLLER);
+    cluster.pass(10_000);
+    assert_controller_works(&mut cluster);
+    assert_eq!((replica_ids(&cluster, CONTROLLER), replica_ids(&cluster, QUORUM)), before);
+    assert_eq!(allocate(&mut cluster), 2_000..3_000);
+    for at in 0..3 {
+        cluster.restart(at, |_| ());
+        assert!(!cluster.brokers[at].shards[0].engine.lacks_state(CONTROLLER));
+    }
+}
+
+#[test]
+fn controllers_that_each_have_another_corrupt_entry_fetch_it_from_the_others() {
+    let mut cluster = three_brokers();
+    let before = replica_ids(&cluster, CONTROLLER);
+    let snapshot = files(&cluster.disks[0], CONTROLLER, ".snap");
+    while files(&cluster.disks[0], CONTROLLER, ".snap") == snapshot {
+        allocate(&mut cluster);
+    }
+    let names = ["first-topic", "second-topic", "third-topic"];
+    for (name, id) in names.into_iter().zip(1..) {
+        create_topic(&mut cluster, name, id);
+    }
+    for _ in 0..3 {
+        allocate(&mut cluster); // so that the stored commit index covers the topics
+    }
+    for (at, name) in names.into_iter().enumerate() {
+        cluster.restart(at, |disk| corrupt_frame(disk, CONTROLLER, name.as_bytes()));
+        assert!(cluster.brokers[at].shards[0].engine.lacks_state(CONTROLLER));
+    }
+    cluster.pass(15_000);
+    assert_controller_works(&mut cluster);
+    assert!(names.iter().all(|name| cluster.image().names.contains_key(*name)));
+    assert_eq!(replica_ids(&cluster, CONTROLLER), before);
+}
+
+#[test]
+fn controllers_are_lost_if_none_has_the_metadata() {
+    let mut cluster = Cluster::of(3);
+    restart_without_snapshot(&mut cluster, &[0, 1, 2], CONTROLLER);
+    cluster.pass(5_000);
+    assert_eq!(health(&cluster, CONTROLLER), [ReplicaHealth::Lost(LostReason::BadSnapshot); 3]);
+    assert!(cluster.brokers.iter().all(|broker| has_given_up(broker) && !broker.image.is_known()));
+}
+
+#[test]
+fn below_the_third_level_nobody_is_asked_and_a_controller_without_a_snapshot_is_replaced() {
+    let start = |cluster: &Cluster, at: usize, is_new: bool| {
+        let mut options = mq_engine::Options { new_cluster_level: Level::SECOND, ..broker_options(at) };
+        options.new_cluster_id = options.new_cluster_id.filter(|_| is_new);
+        options.seed += u64::from(is_new) * 100;
+        let mut broker = Broker::start_on_log(options, cluster.disks[at].clone());
+        broker.leads_controller = false;
+        broker
+    };
+    let mut cluster = Cluster::of(0);
+    cluster.disks = (0..3).map(|_| MemDisk::new()).collect();
+    cluster.brokers = (0..3).map(|at| start(&cluster, at, true)).collect();
+    cluster.pass(20_000);
+    assert_eq!(cluster.create_topic(3), QUORUM);
+    cluster.produce(QUORUM, 1);
+    delete_all(&mut cluster);
+    let before = (replica_ids(&cluster, CONTROLLER), replica_ids(&cluster, QUORUM));
+
+    cluster.disks[2] = cluster.disks[2].crash(Crash::Machine { seed: 7 });
+    [CONTROLLER, QUORUM].into_iter().for_each(|quorum| corrupt_snapshot(&cluster.disks[2], quorum));
+    let mut restarted = start(&cluster, 2, false);
+    assert!(restarted.shards[0].engine.lacks_state(CONTROLLER));
+    restarted.now = cluster.brokers[2].now;
+    cluster.brokers[2] = restarted;
+    cluster.pass(20_000);
+    assert_controller_works(&mut cluster);
+    assert!(replica_ids(&cluster, CONTROLLER)[2] > before.0[2]);
+    assert_eq!(replica_ids(&cluster, QUORUM), before.1);
+    assert!(!has_event(&cluster.brokers[2], |event| matches!(event, Event::StateIncomplete { .. })));
+    assert!(
+        cluster.brokers[2].events.contains(&Event::StateGivenUp { quorum: QUORUM, replica: before.1[2] })
+    );
+}
+
+#[test]
+fn the_only_voter_of_the_controller_does_not_start_without_its_snapshot() {
+    let broker = Broker::founded(1);
+    let mut recovered = broker.shards[0].disk.recover();
+    recovered[0].snapshot = None;
+    recovered[0].health = ReplicaHealth::Lost(LostReason::BadSnapshot);
+    assert_eq!(Engine::new(broker.options.clone(), recovered).err(), Some(OpenError::NoImage));
+}
