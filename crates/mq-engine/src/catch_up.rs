@@ -4,6 +4,7 @@
 //! acknowledged them. So a follower is sent its backlog as fast as it writes it, and no faster. Partitions take turns.
 
 use crate::replica::Replica;
+use crate::replica::healing::is_read_for_healing;
 use crate::turn::Turn;
 use crate::{Effect, LogReadId};
 use mq_raft::LogRead;
@@ -31,7 +32,7 @@ impl Default for CatchUpLimits {
     }
 }
 
-/// A log read that a leader has asked for.
+/// A log read for a follower that lags, or for a damaged replica.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WantedRead {
     pub(crate) quorum: QuorumId,
@@ -99,7 +100,7 @@ impl CatchUp {
         now_ms: u64,
     ) {
         self.reading.remove(&read);
-        let Some(first) = entries.first() else { return };
+        let Some(first) = entries.first().filter(|_| !is_read_for_healing(read.2)) else { return };
         self.sent.push(Sent {
             quorum: read.0,
             first_index: first.index,
@@ -128,7 +129,7 @@ impl CatchUp {
         {
             let here = replicas.get_mut(&quorum).filter(|here| here.id() == replica);
             let Some(member) = here.and_then(Replica::member_mut) else { continue };
-            if !member.needs_log_read(&read) {
+            if !is_read_for_healing(LogReadId(read.id.0)) && !member.needs_log_read(&read) {
                 member.log_read(read.id, Err(mq_raft::LogReadFailed));
                 continue;
             }

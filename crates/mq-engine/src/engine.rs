@@ -269,6 +269,7 @@ impl Engine {
         self.touched.remove(&quorum);
         let priority = self.priority();
         let Some(replica) = self.replicas.get_mut(&quorum) else { return };
+        replica.heal(turn);
         replica.propose(turn);
         replica.give_way_to_fitter(priority, turn.now.monotonic_ms);
         replica.carry_out_work(turn);
@@ -292,7 +293,7 @@ impl Engine {
                 let found = entries.as_deref().unwrap_or_default();
                 self.catch_up.read_done((quorum, replica, read), found, turn.now.monotonic_ms);
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
-                    replica.log_read(read, entries);
+                    replica.log_read(read, entries, turn);
                 }
             }
             Input::Compaction { quorum, replica, report } => {
@@ -301,11 +302,18 @@ impl Engine {
                 }
             }
             Input::Scanned { scan, outcome } => self.scanned(scan, outcome),
-            Input::Verified { .. } | Input::Healing { .. } => {}
-            Input::Damaged { quorum, replica, .. } => {
+            Input::Damaged { quorum, replica, place } => {
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
-                    replica.mark_damaged();
+                    replica.damage_found(place);
                 }
+            }
+            Input::Verified { quorum, replica, is_complete } => {
+                if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
+                    replica.verified(is_complete, turn);
+                }
+            }
+            Input::Healing { quorum, replica, report } => {
+                self.healing_reported(quorum, replica, report, turn)
             }
             Input::Unreachable { quorum, broker } => {
                 if let Some(replica) = self.touch(quorum) {
@@ -361,7 +369,16 @@ impl Engine {
                     replica.rebuild_entries(reply);
                 }
             }
-            PeerMessage::EntryRequest(_) | PeerMessage::EntryReply(_) => {}
+            PeerMessage::EntryRequest(request) => {
+                if let Some(replica) = self.touch(request.quorum) {
+                    replica.entries_requested(request, turn);
+                }
+            }
+            PeerMessage::EntryReply(reply) => {
+                if let Some(replica) = self.touch(reply.quorum) {
+                    replica.entries_received(reply, turn);
+                }
+            }
         }
     }
 
@@ -405,6 +422,8 @@ impl Engine {
             replica.give_way_to_preferred(&mut returns_left, now_ms);
             if is_retention_due {
                 replica.apply_retention(wall_ms);
+            }
+            if is_retention_due || replica.is_compaction_awaited() {
                 replica.plan_compaction(wall_ms, turn);
             }
             if !is_fit_to_lead || !replica.is_idle() {

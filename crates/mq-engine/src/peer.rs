@@ -87,8 +87,13 @@ pub enum EntryRefusal {
     /// The member has yet to commit the first entry, or to compact its log far enough. Ask again later.
     NotYet,
     /// The member's log begins after the first entry.
-    Trimmed,
-    /// The member cannot read the first entry either.
+    Trimmed {
+        /// The index at which that log begins.
+        first_index: Index,
+        /// The offset at which that log begins.
+        base_offset: Offset,
+    },
+    /// The member cannot read the first entry either, and has applied all that were asked for.
     Unreadable,
 }
 

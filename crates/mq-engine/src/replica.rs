@@ -33,7 +33,7 @@
 //!   creates its successor, if there is one.
 //!
 //! *Damaged* is no state of its own: a damaged replica has a corrupt entry below an intact end of its log. It votes and
-//! acknowledges as before, and leads only if no sound replica can.
+//! acknowledges as before, leads only if no sound replica can, and becomes sound again by `healing.rs`.
 //!
 //! The replica acts on a new state only once the state is durable. Otherwise a restart would forget a promise made to
 //! peers. `durable.rs` has all transitions that follow a durable write.
@@ -41,6 +41,7 @@
 mod compaction;
 mod durable;
 mod entry_builder;
+pub(crate) mod healing;
 mod lag;
 mod leadership;
 pub(crate) mod membership;
@@ -121,6 +122,7 @@ pub(crate) struct Replica {
     stall_detector: StallDetector,
     lag: lag::Lag,
     compaction: compaction::Compaction,
+    healing: healing::Healing,
     machine: Machine,
     refill: refill::Refill,
     /// The view that was published last.
@@ -170,9 +172,7 @@ impl Replica {
             replica.member = Some(member);
             replica.check_recovered_state(found);
         }
-        if found.producer_replay.has_corrupt_frame {
-            replica.mark_damaged();
-        }
+        replica.healing = healing::Healing::recovered(found.health, found.producer_replay.has_corrupt_frame);
         replica
     }
 
@@ -219,6 +219,7 @@ impl Replica {
             stall_detector: StallDetector::default(),
             lag: lag::Lag::default(),
             compaction: Default::default(),
+            healing: healing::Healing::default(),
             machine,
             refill: refill::Refill::NotNeeded,
             published: None,
@@ -321,16 +322,6 @@ impl Replica {
         }
     }
 
-    /// Marks the replica as damaged, which takes effect once the mark is durable: an entry is corrupt, but the end of
-    /// the log is intact, so the replica goes on voting.
-    pub(crate) fn mark_damaged(&mut self) {
-        let is_trusted =
-            matches!(self.lifecycle, Lifecycle::Created | Lifecycle::Accepting | Lifecycle::Accepted);
-        if is_trusted && self.health == ReplicaHealth::Sound && !self.writes.is_changing_health() {
-            self.writes.next_write().health = Some(ReplicaHealth::Damaged);
-        }
-    }
-
     /// Deletes the replica from this broker for good.
     pub(crate) fn delete(&mut self, turn: &mut Turn) {
         if matches!(self.lifecycle, Lifecycle::Deleting | Lifecycle::Deleted | Lifecycle::Creating(_)) {
@@ -417,10 +408,13 @@ impl Replica {
         }
     }
 
-    /// Takes the result of a log read for a follower; `None`: the entries could not be read.
-    pub(crate) fn log_read(&mut self, read: LogReadId, entries: Option<Vec<Entry>>) {
+    /// Takes the result of a log read; `None`: the entries could not be read.
+    pub(crate) fn log_read(&mut self, read: LogReadId, entries: Option<Vec<Entry>>, turn: &mut Turn) {
         if read == refill::REBUILD_READ {
             return self.refill.log_read(entries.as_deref());
+        }
+        if healing::is_read_for_healing(read) {
+            return self.served_read_done(read, entries, turn);
         }
         if entries.is_none() {
             self.stall_detector.read_failed();

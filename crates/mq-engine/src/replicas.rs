@@ -272,12 +272,11 @@ impl Engine {
         }
     }
 
-    /// The command that reports a replica as damaged or lost; `None`: the image shows that already, or the replica is
-    /// sound.
+    /// The command that reports a replica as damaged, lost or healed; `None`: the image shows that already.
     fn health_command(&self, replica: &Replica) -> Option<Command> {
         let (quorum, id, health) = (replica.quorum(), replica.id(), replica.reported_health());
         if health == ReportedHealth::Sound {
-            return None; // saves a search of all topics, for every replica and second
+            return replica.healed_command(&self.image); // saves a search of all topics, for every replica and second
         }
         let known = match self.image.assignment(quorum)?.get(id) {
             Some(info) => info.health,

@@ -4,7 +4,7 @@
 //! The numbers are estimates, which is enough to decide when to trim or roll, and to show the size of a partition.
 
 use mq_types::persist::{LogStatus, SegmentInfo, TrimPoint};
-use mq_types::{Entry, Index, Offset};
+use mq_types::{Entry, Index, Offset, SegmentNumber};
 
 /// Bytes of a frame's header, which precedes every entry on disk.
 const FRAME_HEADER_BYTES: u64 = 64;
@@ -59,6 +59,12 @@ impl Segments {
     /// The segments, oldest first.
     pub(crate) fn list(&self) -> &[SegmentInfo] {
         &self.list
+    }
+
+    /// The position of a segment in the list; `None`: the segment has left the log.
+    pub(crate) fn find(&self, number: SegmentNumber) -> Option<usize> {
+        let at = self.list.binary_search_by_key(&number.sequence(), |segment| segment.number.sequence());
+        at.ok().filter(|at| self.list[*at].number == number)
     }
 
     /// The bytes of all segments together.

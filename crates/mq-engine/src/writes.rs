@@ -63,6 +63,8 @@ pub(crate) struct DurableChanges {
     pub(crate) accepted: bool,
     /// The replica is marked as damaged.
     pub(crate) damaged: bool,
+    /// The replica is marked as sound again.
+    pub(crate) healed: bool,
     /// The replica is marked as lost.
     pub(crate) lost: Option<LostReason>,
     /// The replica was deleted.
@@ -170,12 +172,6 @@ impl Writes {
             || self.in_flight.iter().any(|flight| flight.changes.lost.is_some())
     }
 
-    /// Whether a write that marks the replica as damaged or lost is due or in flight.
-    pub(crate) fn is_changing_health(&self) -> bool {
-        self.next.health.is_some()
-            || self.in_flight.iter().any(|flight| flight.changes.damaged || flight.changes.lost.is_some())
-    }
-
     /// Whether no write is due or in flight.
     pub(crate) fn is_quiet(&self) -> bool {
         self.in_flight.is_empty() && !self.is_due
@@ -234,6 +230,7 @@ impl Writes {
             created: write.create.is_some(),
             accepted: write.accept,
             damaged: write.health == Some(ReplicaHealth::Damaged),
+            healed: write.health == Some(ReplicaHealth::Sound),
             lost,
             deleted: write.delete,
             members_changed: write.membership.is_some(),
@@ -284,6 +281,7 @@ impl Writes {
             all.created |= changes.created;
             all.accepted |= changes.accepted;
             all.damaged |= changes.damaged;
+            all.healed |= changes.healed;
             all.lost = changes.lost.or(all.lost);
             all.deleted |= changes.deleted;
             all.members_changed |= changes.members_changed;

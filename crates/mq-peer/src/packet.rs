@@ -116,9 +116,9 @@ fn is_between(message: &PeerMessage, from: (BrokerId, DirectoryId), to: BrokerId
                 (*broker, info.directory) == from
             }
             Command::AcceptReplica { replica, directory, .. } => (replica.broker(), *directory) == from,
-            Command::ReplicaHealthChanged { replica, .. } | Command::ReplicaDeleted { replica, .. } => {
-                replica.broker() == from.0
-            }
+            Command::ReplicaHealthChanged { replica, .. }
+            | Command::ReplicaHealed { replica, .. }
+            | Command::ReplicaDeleted { replica, .. } => replica.broker() == from.0,
             _ => true,
         },
     }

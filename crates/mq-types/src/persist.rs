@@ -110,7 +110,7 @@ pub enum LostReason {
     Diverged,
 }
 
-/// How far the data of a replica can be trusted. While a broker runs, health only gets worse. A lost replica is
+/// How far the data of a replica can be trusted. A damaged replica becomes sound again by healing. A lost one is
 /// replaced by one with a new id, unless an operator repairs its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplicaHealth {
@@ -197,14 +197,14 @@ pub struct ReplicaWrite {
     pub forces_members: bool,
     /// Records that the controller has accepted the replica, which from then on may vote and acknowledge.
     pub accept: bool,
-    /// A worse health. Durable before it has any other effect.
+    /// A worse health, or `Sound` for a damaged replica that has healed. Durable before it has any other effect.
     pub health: Option<ReplicaHealth>,
     /// A snapshot, which replaces the previous one.
     pub snapshot: Option<Snapshot>,
     /// Begins a new segment although the active one is not full. Retention by age needs this, since it deletes whole
     /// segments.
     pub roll: bool,
-    /// Replaces sealed segments by a compacted one. Ignored if one of them has left the log.
+    /// Replaces sealed segments by a compacted or healed one. Ignored if one of them has left the log.
     pub swap: Option<SegmentSwap>,
     /// How far the log is compacted now.
     pub compaction: Option<CompactionState>,

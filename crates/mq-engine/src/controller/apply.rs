@@ -48,6 +48,7 @@ impl Image {
             Command::ReplicaHealthChanged { quorum, replica, health } => {
                 self.replica_health_changed(*quorum, *replica, *health)
             }
+            Command::ReplicaHealed { quorum, replica } => self.replica_healed(*quorum, *replica),
             Command::ReplaceReplica { quorum, replica } => self.replace_replica(*quorum, *replica),
             Command::ReassignPartition { quorum, brokers } => self.reassign_partition(*quorum, brokers),
             Command::AnnounceLeader { quorum, term } => self.announce_leader(*quorum, *term),
@@ -234,6 +235,15 @@ impl Image {
             (ReportedHealth::Lost, ReportedHealth::Sound) => health,
             (known, _) => known.max(health),
         };
+        Ok(Reply::Done)
+    }
+
+    /// If this report is late and the replica is damaged again, its broker sees that and reports the damage again.
+    fn replica_healed(&mut self, quorum: QuorumId, replica: ReplicaId) -> Result<Reply, Rejection> {
+        let info = self.replica_mut(quorum, replica)?;
+        if info.health == ReportedHealth::Damaged {
+            info.health = ReportedHealth::Sound;
+        }
         Ok(Reply::Done)
     }
 

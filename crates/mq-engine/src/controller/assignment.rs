@@ -38,7 +38,7 @@ pub struct ReplicaInfo {
     pub health: ReportedHealth,
 }
 
-/// The health of a replica, as its broker has reported it to the controller. Only a repair makes it better.
+/// The health of a replica, as its broker has reported it to the controller. Healing or a repair makes it better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReportedHealth {
     /// No problem is known.

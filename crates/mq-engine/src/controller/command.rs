@@ -117,6 +117,13 @@ pub enum Command {
         /// The health that the broker reports. `Sound` takes back `Lost`; otherwise a better one changes nothing.
         health: ReportedHealth,
     },
+    /// A broker reports that a damaged replica is sound again. A lost one stays lost. From level 3 on.
+    ReplicaHealed {
+        /// The replica's quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+    },
     /// Replace a lost replica by a new one on the same broker. Sent by the quorum's leader, which shows that the quorum
     /// works without the lost replica.
     ReplaceReplica {

@@ -39,7 +39,7 @@ impl Command {
 struct CommandWire {
     #[prost(uint32, tag = "1")]
     version: u32,
-    #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 30")]
+    #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 30, 40")]
     change: Option<Change>,
     /// If not empty, the command is the [`Command::Charged`] of the change.
     #[prost(string, tag = "31")]
@@ -72,6 +72,8 @@ enum Change {
     JoinBroker(JoinBroker),
     #[prost(message, tag = "14")]
     ReplicaHealthChanged(ReplicaHealthChanged),
+    #[prost(message, tag = "40")]
+    ReplicaHealed(ReplicaRef),
     #[prost(message, tag = "15")]
     ReplaceReplica(ReplicaRef),
     #[prost(message, tag = "16")]
@@ -234,6 +236,12 @@ struct ReplicaRef {
     replica: u64,
 }
 
+impl ReplicaRef {
+    fn new(quorum: QuorumId, replica: ReplicaId) -> ReplicaRef {
+        ReplicaRef { quorum: quorum.0, replica: replica.0 }
+    }
+}
+
 /// The brokers of one partition's replicas.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Brokers {
@@ -259,11 +267,8 @@ impl From<&Command> for Change {
             Command::Charged { command, .. } => Change::from(&*command),
             Command::JoinBroker { broker, info, seed, replaces } => {
                 let replaces = replaces.map(|replica| replica.0);
-                Change::JoinBroker(JoinBroker {
-                    broker: Some(BrokerWire::new(broker, &info)),
-                    seed,
-                    replaces,
-                })
+                let broker = Some(BrokerWire::new(broker, &info));
+                Change::JoinBroker(JoinBroker { broker, seed, replaces })
             }
             Command::RegisterBroker { broker, info } => {
                 Change::RegisterBroker(BrokerWire::new(broker, &info))
@@ -293,14 +298,17 @@ impl From<&Command> for Change {
                 directory: directory.0.to_vec(),
             }),
             Command::ReplicaDeleted { quorum, replica } => {
-                Change::ReplicaDeleted(ReplicaRef { quorum: quorum.0, replica: replica.0 })
+                Change::ReplicaDeleted(ReplicaRef::new(quorum, replica))
             }
             Command::ReplicaHealthChanged { quorum, replica, health } => {
                 let (quorum, replica, health) = (quorum.0, replica.0, health_to_wire(health));
                 Change::ReplicaHealthChanged(ReplicaHealthChanged { quorum, replica, health })
             }
+            Command::ReplicaHealed { quorum, replica } => {
+                Change::ReplicaHealed(ReplicaRef::new(quorum, replica))
+            }
             Command::ReplaceReplica { quorum, replica } => {
-                Change::ReplaceReplica(ReplicaRef { quorum: quorum.0, replica: replica.0 })
+                Change::ReplaceReplica(ReplicaRef::new(quorum, replica))
             }
             Command::ReassignPartition { quorum, brokers } => Change::ReassignPartition(ReassignPartition {
                 quorum: quorum.0,
@@ -373,6 +381,9 @@ impl TryFrom<Change> for Command {
                 replica: ReplicaId(wire.replica),
                 health: health_from_wire(wire.health)?,
             },
+            Change::ReplicaHealed(wire) => {
+                Command::ReplicaHealed { quorum: QuorumId(wire.quorum), replica: ReplicaId(wire.replica) }
+            }
             Change::ReplaceReplica(wire) => {
                 Command::ReplaceReplica { quorum: QuorumId(wire.quorum), replica: ReplicaId(wire.replica) }
             }

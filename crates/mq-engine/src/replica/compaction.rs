@@ -13,7 +13,8 @@ use super::Replica;
 use crate::Effect;
 use crate::partition::{Partition, retention};
 use crate::turn::Turn;
-use mq_raft::Member;
+use crate::writes::Writes;
+use mq_raft::{Member, Priority};
 use mq_types::compaction::{CompactionBounds, CompactionOrder, CompactionReport, CompactionState};
 use mq_types::message::MessageKind;
 use mq_types::{Message, Offset, ReplicaId, Term};
@@ -36,7 +37,9 @@ pub(super) struct Compaction {
     bounds: CompactionBounds,
     /// Each follower's `expired_below`, and the term in which it has told that.
     followers: BTreeMap<ReplicaId, (Term, Offset)>,
-    is_running: bool,
+    /// A damaged replica waits until this log is clean up to here.
+    awaited_end: Offset,
+    pub(super) is_running: bool,
     retry_pause_ms: u64,
     retry_at_ms: u64,
 }
@@ -60,6 +63,27 @@ impl Compaction {
             MessageKind::HeartbeatResponse => message.compaction.expired_below = self.state.expired_below,
             _ => {}
         }
+    }
+
+    /// Makes a pass due until the log is clean up to this offset, however few of its records are dirty.
+    pub(super) fn catch_up_to(&mut self, end_offset: Offset) {
+        self.awaited_end = self.awaited_end.max(end_offset);
+    }
+
+    /// Makes the log dirty again from this offset on, because removed values are about to return to it.
+    pub(super) fn fall_back_to(&mut self, end_offset: Offset, writes: &mut Writes) {
+        if end_offset < self.state.clean.end_offset {
+            self.state.clean.end_offset = end_offset;
+            self.state.expired_below = self.state.expired_below.min(end_offset);
+            self.state.expiring = None;
+            writes.next_write().compaction = Some(self.state);
+        }
+    }
+
+    /// Lets the next pass begin at once, although the last ones have failed.
+    pub(super) fn end_pause(&mut self) {
+        self.retry_pause_ms = 0;
+        self.retry_at_ms = 0;
     }
 
     fn raise_bounds(&mut self, bounds: CompactionBounds) {
@@ -88,6 +112,18 @@ impl Compaction {
 }
 
 impl Replica {
+    /// Whether healing may be waiting for a pass of this replica, or for the bounds of this leader. Compaction is then
+    /// planned at every tick.
+    pub(crate) fn is_compaction_awaited(&self) -> bool {
+        let has_damaged_member = |member: &Member| {
+            let mut priorities =
+                member.peers().into_iter().map(|peer| peer.priority).chain([member.priority()]);
+            member.is_leader() && priorities.any(|priority| priority == Priority::Damaged)
+        };
+        self.compaction.awaited_end > self.compaction.state.clean.end_offset
+            || (self.compaction.is_enabled && self.member.as_ref().is_some_and(has_damaged_member))
+    }
+
     /// Seals the active segment or orders a pass, if that is due. `wall_ms`: the time by which age is judged; `None`
     /// while the clock is not believed.
     pub(crate) fn plan_compaction(&mut self, wall_ms: Option<i64>, turn: &mut Turn) {
@@ -95,6 +131,9 @@ impl Replica {
         let compacted =
             topic.and_then(|topic| Some((topic.config.compaction?, topic.config, topic.segment_bytes)));
         self.compaction.is_enabled = compacted.is_some();
+        if compacted.is_none() {
+            self.compaction.followers.clear(); // they may fall back meanwhile
+        }
         let (Some((config, topic, segment_bytes)), Some(member)) = (compacted, &self.member) else { return };
         if self.knows_all_logs() {
             self.compaction.collect_bounds(member);
@@ -107,10 +146,8 @@ impl Replica {
         if std::mem::replace(&mut compaction.state, state) != state {
             self.writes.next_write().compaction = Some(state);
         }
-        if compaction.is_running
-            || self.writes.is_swapping()
-            || turn.now.monotonic_ms < compaction.retry_at_ms
-        {
+        let is_busy = compaction.is_running || self.healing.has_pass() || self.writes.is_swapping();
+        if is_busy || turn.now.monotonic_ms < compaction.retry_at_ms {
             return;
         }
         // The last record stays even if it is a tombstone, so a reader that goes by the offsets of records reaches the
@@ -120,15 +157,17 @@ impl Replica {
         // Recovery does not apply compacted entries again, so their effects must be durable.
         let index_max =
             compaction.bounds.replicated.min(self.applied).min(self.writes.next_commit(self.applied));
+        // A pass would fail at a corrupt frame.
+        let index_max = index_max.min(self.healing.undamaged_through(&self.segments).unwrap_or(index_max));
         let partition = self.machine.partition_mut().expect("only partitions have topics");
         partition.producers.forget_aborted(tombstones_below);
         // The records of an open transaction may yet be aborted, and then must not have replaced any.
         let open = partition.producers.transactions().oldest_open();
         let open = open.filter(|_| !mq_types::planted!("open_transactions_compacted"));
         let index_max = open.map_or(index_max, |begin| index_max.min(begin.index.previous()));
-        match (Planner { config, clean: state.clean, index_max, tombstones_below, wall_ms })
-            .plan(&self.segments)
-        {
+        let (clean, awaited_end) = (state.clean, compaction.awaited_end);
+        let planner = Planner { config, clean, awaited_end, index_max, tombstones_below, wall_ms };
+        match planner.plan(&self.segments) {
             Plan::Roll if !self.writes.is_rolling() && !turn.admission.disk_full => {
                 self.writes.next_write().roll = true;
             }

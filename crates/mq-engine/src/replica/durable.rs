@@ -1,5 +1,5 @@
-//! State transitions of a replica that follow a durable write: created, accepted, damaged, lost, deleted, or its log
-//! replaced by an install snapshot. The doc of `replica.rs` has a diagram of them.
+//! State transitions of a replica that follow a durable write: created, accepted, damaged, healed, lost, deleted, or its
+//! log replaced by an install snapshot. The doc of `replica.rs` has a diagram of them.
 
 use super::membership::is_sole_voter;
 use super::{Lifecycle, Replica};
@@ -31,6 +31,7 @@ impl Replica {
                 {
                     member.trimmed(start);
                 }
+                self.forget_healed_segments(turn);
             }
             None => changes.appended.drain(..).for_each(|appended| self.segments.append(appended)),
         }
@@ -102,11 +103,10 @@ impl Replica {
                 !matches!(self.health, ReplicaHealth::Lost(_)),
                 "replica {replica} of quorum {quorum} was lost"
             );
-            self.health = ReplicaHealth::Damaged;
-            if let Some(member) = &mut self.member {
-                member.set_damaged();
-            }
-            turn.event(Event::Damaged { quorum, replica });
+            self.marked_damaged(turn);
+        }
+        if changes.healed && self.lifecycle != Lifecycle::Deleting {
+            self.marked_sound(turn);
         }
         if let Some(reason) = changes.lost
             && self.lifecycle != Lifecycle::Deleting

@@ -303,3 +303,10 @@ fn the_bytes_of_an_announced_term_never_change() {
     assert!(hex(&image.encode()).contains("4807"), "field 9 of the partition");
     assert_eq!(Image::decode(&image.encode()), Ok(image));
 }
+
+#[test]
+fn the_bytes_of_a_healed_replica_never_change() {
+    let command = Command::ReplicaHealed { quorum: QuorumId(1024), replica: ReplicaId(7) };
+    assert_eq!(hex(&command.encode()), "0801c202050880081007");
+    assert_eq!(Command::decode(&command.encode()), Ok(command));
+}

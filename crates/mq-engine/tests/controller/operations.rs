@@ -172,6 +172,25 @@ fn report_first_replica(operator: &mut Operator, health: ReportedHealth) {
 }
 
 #[test]
+fn a_report_of_healing_takes_back_damage_but_no_loss() {
+    for (reported, healed) in
+        [(ReportedHealth::Damaged, ReportedHealth::Sound), (ReportedHealth::Lost, ReportedHealth::Lost)]
+    {
+        let mut operator = Operator::of(2, &[&[1, 2]]);
+        report_first_replica(&mut operator, reported);
+        let first = |operator: &Operator| {
+            let image = operator.image();
+            let (_, partition) = image.partitions().next().expect("there is a topic");
+            let info = &partition.assignment.replicas[0];
+            (partition.quorum, info.replica, info.health)
+        };
+        let (quorum, replica, _) = first(&operator);
+        operator.apply(&Command::ReplicaHealed { quorum, replica });
+        assert_eq!(first(&operator), (quorum, replica, healed));
+    }
+}
+
+#[test]
 fn the_last_sound_replica_may_move_but_is_not_dropped() {
     let mut operator = Operator::of(2, &[&[1, 2]]);
     report_first_replica(&mut operator, ReportedHealth::Damaged);

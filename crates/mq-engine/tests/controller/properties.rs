@@ -156,6 +156,7 @@ impl Step {
                 }
             }
             Command::AcceptReplica { quorum, replica, .. }
+            | Command::ReplicaHealed { quorum, replica }
             | Command::ReplicaHealthChanged { quorum, replica, .. } => {
                 let ids = ids(image);
                 (*quorum, *replica) =

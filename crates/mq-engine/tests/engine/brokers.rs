@@ -1,6 +1,7 @@
 //! A cluster of several brokers, each on a real log in memory. Messages, commands and requests to join are delivered
 //! between their engines.
 
+use crate::passes::Passes;
 use crate::shell::{Broker, base_offset, options, topic_of};
 use mq_engine::api::{Acks, Outcome, Request};
 use mq_engine::controller::{self, Assignment, BrokerInfo, Image};
@@ -8,7 +9,7 @@ use mq_engine::{Input, PeerMessage, Recipient};
 use mq_log::MemDisk;
 use mq_log::disk::Crash;
 use mq_types::message::MessageKind;
-use mq_types::{BrokerId, DirectoryId, Offset, QuorumId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Level, Levels, Offset, QuorumId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -51,9 +52,14 @@ pub(crate) fn new_topic(replicas: u32) -> controller::Request {
 impl Cluster {
     /// A cluster with this many brokers: the first one creates the cluster, and the others join.
     pub(crate) fn of(count: usize) -> Cluster {
+        Cluster::at_level(count, Levels::SUPPORTED.newest)
+    }
+
+    pub(crate) fn at_level(count: usize, new_cluster_level: Level) -> Cluster {
         let disks: Vec<MemDisk> = (0..count).map(|_| MemDisk::new()).collect();
         let start = |(at, disk): (usize, &MemDisk)| {
-            let mut broker = Broker::start_on_log(broker_options(at), disk.clone());
+            let options = mq_engine::Options { new_cluster_level, ..broker_options(at) };
+            let mut broker = Broker::start_on_log(options, disk.clone());
             broker.leads_controller = false;
             broker
         };
@@ -68,6 +74,13 @@ impl Cluster {
         };
         cluster.pass(20_000);
         cluster
+    }
+
+    /// Lets the brokers heal and compact their logs from now on, also after restarts.
+    pub(crate) fn run_passes(&mut self) {
+        for broker in &mut self.brokers {
+            broker.shards[0].passes = Some(Passes::new());
+        }
     }
 
     /// Runs a turn and a sync of each broker, then delivers what they have sent.
@@ -209,7 +222,9 @@ impl Cluster {
         options.seed += 100;
         options.new_cluster_id = None;
         let now = self.brokers[at].now;
+        let passes = self.brokers[at].shards[0].passes.as_ref().map(|_| Passes::new());
         self.brokers[at] = Broker::start_on_log(options, self.disks[at].clone());
+        self.brokers[at].shards[0].passes = passes;
         (self.brokers[at].now, self.brokers[at].leads_controller) = (now, false);
     }
 

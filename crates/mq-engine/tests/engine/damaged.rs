@@ -10,8 +10,11 @@ use mq_log::disk::{Disk, DiskFile};
 use mq_types::healing::Place;
 use mq_types::message::MessageKind;
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{Offset, QuorumId, ReplicaId};
+use mq_types::{Offset, QuorumId, ReplicaId, SegmentNumber};
 use std::path::Path;
+
+/// The first segment of a log. The shell of these tests ignores the order to heal it.
+const FIRST: Place = Place::Segment(SegmentNumber(1));
 
 /// A broker whose shard 1 holds 5 records of the partition; the partition's quorum and replica.
 fn with_records() -> (Broker, QuorumId, ReplicaId) {
@@ -30,7 +33,7 @@ fn damaged_events(broker: &Broker) -> usize {
 #[test]
 fn a_replica_shows_that_it_is_damaged_once_that_is_durable() {
     let (mut broker, quorum, replica) = with_records();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
     broker.turn();
     assert_eq!(broker.views[&quorum].health, ReplicaHealth::Sound);
     assert_eq!(damaged_events(&broker), 0);
@@ -46,7 +49,7 @@ fn a_replica_shows_that_it_is_damaged_once_that_is_durable() {
 fn a_damaged_replica_acknowledges_and_answers_as_before() {
     let (mut broker, quorum, replica) = with_records();
     // The mark and the records are written together.
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
     let id = broker.produce(quorum, 2, Acks::Majority);
     broker.settle();
     assert_eq!(produced(&broker.replies[&id]).base_offset, Some(Offset(5)));
@@ -63,13 +66,13 @@ fn a_damaged_replica_acknowledges_and_answers_as_before() {
 fn a_replica_is_marked_as_damaged_once_however_often_the_corrupt_entry_is_read() {
     let (mut broker, quorum, replica) = with_records();
     for _ in 0..3 {
-        broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
-        broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+        broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
+        broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
         broker.turn();
     }
     assert_eq!(broker.shards[1].writes.iter().filter(|(_, write)| write.health.is_some()).count(), 1);
     broker.settle();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
     broker.turn();
     assert!(broker.shards[1].writes.is_empty());
     assert_eq!(damaged_events(&broker), 1);
@@ -78,12 +81,12 @@ fn a_replica_is_marked_as_damaged_once_however_often_the_corrupt_entry_is_read()
 #[test]
 fn the_mark_that_a_replica_is_damaged_survives_a_crash_only_once_it_is_durable() {
     let (mut broker, quorum, replica) = with_records();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
     broker.turn();
     let mut broker = broker.crash();
     broker.settle();
     assert_eq!(broker.views[&quorum].health, ReplicaHealth::Sound);
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
     broker.settle();
     let mut broker = broker.crash();
     broker.settle();
@@ -97,19 +100,15 @@ fn the_mark_that_a_replica_is_damaged_survives_a_crash_only_once_it_is_durable()
 fn a_corrupt_entry_of_a_former_or_a_lost_replica_changes_nothing() {
     let (mut broker, quorum, replica) = with_records();
     let former = ReplicaId(replica.0 - 1);
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica: former, place: Place::Snapshot });
-    broker.shards[1].inputs.push(Input::Damaged {
-        quorum: QuorumId(quorum.0 + 2),
-        replica,
-        place: Place::Snapshot,
-    });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica: former, place: FIRST });
+    broker.shards[1].inputs.push(Input::Damaged { quorum: QuorumId(quorum.0 + 2), replica, place: FIRST });
     broker.turn();
     assert!(broker.shards[1].writes.is_empty());
     let heartbeat = crate::lost::heartbeat_beyond(quorum, replica);
     broker.receive(PeerMessage::Raft(heartbeat));
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
     broker.settle();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
     broker.settle();
     let lost = ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged);
     assert_eq!((broker.stored(quorum).health, broker.views[&quorum].health), (lost, lost));
@@ -118,7 +117,7 @@ fn a_corrupt_entry_of_a_former_or_a_lost_replica_changes_nothing() {
 #[test]
 fn a_replica_found_damaged_and_then_lost_is_lost() {
     let (mut broker, quorum, replica) = with_records();
-    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    broker.shards[1].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
     broker.turn();
     let heartbeat = crate::lost::heartbeat_beyond(quorum, replica);
     broker.receive(PeerMessage::Raft(heartbeat));
@@ -138,16 +137,6 @@ fn the_result_of_a_log_read_for_a_former_replica_is_ignored() {
 }
 
 #[test]
-fn a_damaged_controller_still_changes_the_metadata() {
-    let (mut broker, ..) = with_records();
-    let (quorum, replica) = (QuorumId::CONTROLLER, broker.stored(QuorumId::CONTROLLER).replica);
-    broker.shards[0].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
-    broker.settle();
-    assert_eq!(broker.stored(quorum).health, ReplicaHealth::Damaged);
-    assert_eq!(broker.create_topic("b", 1, &[]).len(), 1);
-}
-
-#[test]
 fn a_damaged_leader_tries_to_transfer_leadership_until_that_succeeds_and_goes_on_voting() {
     let mut cluster = Cluster::of(3);
     let quorum = cluster.create_topic(3);
@@ -156,7 +145,7 @@ fn a_damaged_leader_tries_to_transfer_leadership_until_that_succeeds_and_goes_on
     let leader = cluster.leader(quorum);
     let replica = cluster.brokers[leader].views[&quorum].replica;
     cluster.lost = Some(MessageKind::TimeoutNow);
-    cluster.brokers[leader].shards[0].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    cluster.brokers[leader].shards[0].inputs.push(Input::Damaged { quorum, replica, place: FIRST });
     cluster.pass(8_000);
     assert_eq!(cluster.leader(quorum), leader, "the messages of the transfer are lost");
     assert_eq!(

@@ -1,6 +1,7 @@
 //! A broker in memory: its engines, its disk, and all effects that the engines have had.
 
 use crate::disk::Disk;
+use crate::passes::Passes;
 use mq_engine::api::{self, Acks, Outcome, Produce, Request};
 use mq_engine::controller::{self, BrokerInfo, Command, Image, Topic};
 use mq_engine::fetch::Isolation;
@@ -25,6 +26,8 @@ pub(crate) struct Shard {
     pub(crate) disk: Disk,
     /// A real log; `None`: the shard uses `disk` instead.
     pub(crate) log: Option<ShardStore<MemDisk>>,
+    /// `None`: orders to verify and to heal are ignored, so a damaged replica stays damaged.
+    pub(crate) passes: Option<Passes>,
     pub(crate) writes: VecDeque<(WriteNumber, ReplicaWrite)>,
     pub(crate) inputs: Vec<Input>,
 }
@@ -39,7 +42,15 @@ impl Shard {
     ) -> Shard {
         let options = Options { shard: ShardId(shard as u16), ..options.clone() };
         let engine = Engine::new(options, recovered).expect("it was written here");
-        Shard { engine, disk, log, writes: VecDeque::new(), inputs: Vec::new() }
+        Shard { engine, disk, log, passes: None, writes: VecDeque::new(), inputs: Vec::new() }
+    }
+
+    /// Takes an effect for the passes.
+    fn order(&mut self, effect: Effect) {
+        match (&mut self.passes, &self.log) {
+            (Some(passes), Some(log)) => passes.carry_out(effect, log, &mut self.inputs),
+            _ => assert!(!matches!(effect, Effect::Compact(_)), "this test has no compacted topics"),
+        }
     }
 
     /// Makes these writes durable. Answers the logs whose start or segments have changed.
@@ -211,13 +222,15 @@ impl Broker {
                     self.views.remove(&quorum);
                 }
                 Effect::Event(event) => self.events.push(event),
-                Effect::Compact(order) => panic!("these tests have no compacted topics: {order:?}"),
+                Effect::Compact(_) | Effect::Verify { .. } | Effect::Heal(_) | Effect::Supply { .. } => {
+                    self.shards[shard].order(effect);
+                }
                 Effect::Scan(scan) => {
                     let (view, shard) = (&self.views[&scan.quorum], &mut self.shards[shard]);
                     let outcome = Ok(scan_entries(&scan, &shard.disk.replicas[&scan.quorum].entries, view));
                     shard.inputs.push(Input::Scanned { scan, outcome });
                 }
-                Effect::Queues { .. } | Effect::Verify { .. } | Effect::Heal(_) | Effect::Supply { .. } => {}
+                Effect::Queues { .. } => {}
                 Effect::NoteClock(note) => self.options.clock = Some(note),
                 Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                     let shard = &mut self.shards[shard];
@@ -274,6 +287,9 @@ impl Broker {
                 let is_last = numbers[at + 1..].iter().all(|later| later.0 != quorum);
                 let status = if is_last { changed.remove(&quorum) } else { None };
                 shard.inputs.push(Input::Persisted { quorum, number, status });
+            }
+            if let Some(passes) = &mut shard.passes {
+                passes.run(&mut shard.inputs);
             }
         }
     }

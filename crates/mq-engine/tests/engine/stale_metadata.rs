@@ -9,7 +9,7 @@ use mq_engine::{Event, Input, PeerMessage};
 use mq_log::MemDisk;
 use mq_types::healing::Place;
 use mq_types::message::{Message, MessageKind};
-use mq_types::{BrokerId, DirectoryId, Offset, QuorumId};
+use mq_types::{BrokerId, DirectoryId, Offset, QuorumId, SegmentNumber};
 use std::collections::BTreeSet;
 
 /// The brokers whose replicas vote in this quorum, according to its leader.
@@ -69,7 +69,11 @@ fn a_leader_that_missed_the_second_of_two_moves_gives_no_vote_to_a_replica_that_
     assert_eq!(cluster.image().replicas_to_delete[&quorum], [cluster.brokers[2].views[&quorum].replica]);
 
     let replica = cluster.brokers[0].views[&quorum].replica;
-    cluster.brokers[0].shards[0].inputs.push(Input::Damaged { quorum, replica, place: Place::Snapshot });
+    cluster.brokers[0].shards[0].inputs.push(Input::Damaged {
+        quorum,
+        replica,
+        place: Place::Segment(SegmentNumber(1)),
+    });
     cluster.pass(6_000);
     assert_eq!(cluster.leader(quorum), 1);
     cluster.lost = None;

@@ -7,6 +7,9 @@
 #[path = "../engine/disk.rs"]
 #[allow(dead_code, reason = "the other tests of engines use the rest")]
 mod disk;
+#[path = "../engine/passes.rs"]
+#[allow(dead_code, reason = "the other tests of engines use the rest")]
+mod passes;
 mod promises;
 #[path = "../engine/shell.rs"]
 #[allow(dead_code, reason = "the other tests of engines use the rest")]

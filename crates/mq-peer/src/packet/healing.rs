@@ -31,8 +31,12 @@ pub(super) fn encode_reply(reply: EntryReply, batches: &mut Vec<Batch>) -> wire:
     let refusal = match reply.entries {
         Ok(_) => wire::EntryRefusal::Unspecified,
         Err(EntryRefusal::NotYet) => wire::EntryRefusal::NotYet,
-        Err(EntryRefusal::Trimmed) => wire::EntryRefusal::Trimmed,
+        Err(EntryRefusal::Trimmed { .. }) => wire::EntryRefusal::Trimmed,
         Err(EntryRefusal::Unreadable) => wire::EntryRefusal::Unreadable,
+    };
+    let (log_first_index, log_base_offset) = match reply.entries {
+        Err(EntryRefusal::Trimmed { first_index, base_offset }) => (first_index.0, base_offset.0),
+        _ => (0, 0),
     };
     wire::EntryReply {
         quorum: reply.quorum.0,
@@ -42,6 +46,8 @@ pub(super) fn encode_reply(reply: EntryReply, batches: &mut Vec<Batch>) -> wire:
         clean_end: reply.clean_end.0,
         entries: reply.entries.into_iter().flatten().map(|entry| encode_entry(entry, batches)).collect(),
         refusal: refusal.into(),
+        log_first_index,
+        log_base_offset,
     }
 }
 
@@ -50,7 +56,10 @@ pub(super) fn decode_reply(
     batches: &mut impl Iterator<Item = Batch>,
 ) -> Result<EntryReply, DecodeError> {
     let refusal = match reply.refusal() {
-        wire::EntryRefusal::Trimmed => EntryRefusal::Trimmed,
+        wire::EntryRefusal::Trimmed => EntryRefusal::Trimmed {
+            first_index: Index(reply.log_first_index),
+            base_offset: Offset(reply.log_base_offset),
+        },
         wire::EntryRefusal::Unreadable => EntryRefusal::Unreadable,
         wire::EntryRefusal::NotYet | wire::EntryRefusal::Unspecified => EntryRefusal::NotYet,
     };

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use mq_engine::controller::Command;
-use mq_engine::{PeerMessage, StateContent, StateMessage, StateOffer};
+use mq_engine::{
+    EntryRefusal, EntryReply, EntryRequest, PeerMessage, StateContent, StateMessage, StateOffer,
+};
 use mq_peer::{DecodeError, Frame, Header, Lane, Outbox, Packet, wire};
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::compaction::CompactionBounds;
@@ -107,6 +109,31 @@ fn every_field_of_every_message_arrives() {
     ];
     let received = receive(frame(sent.clone()).encode().concat()).expect("it is sound");
     assert_eq!(format!("{received:?}"), format!("{sent:?}"));
+}
+
+#[test]
+fn the_messages_of_healing_arrive_as_they_were_sent_and_only_from_their_sender() {
+    let Message { quorum, from, to, entries, .. } =
+        message(MessageKind::Append, vec![Body::Data(batch(2)), Body::NoOp]);
+    let (first_index, clean_end) = (Index(5), Offset(7));
+    let request = EntryRequest { quorum, from, to, first_index, end_index: Index(6), clean_end };
+    let reply = |from, entries| {
+        PeerMessage::EntryReply(EntryReply { quorum, from, to, first_index, clean_end, entries })
+    };
+    let sent = vec![
+        PeerMessage::EntryRequest(request),
+        reply(from, Ok(entries)),
+        reply(from, Err(EntryRefusal::NotYet)),
+        reply(from, Err(EntryRefusal::Trimmed { first_index: Index(8), base_offset: Offset(9) })),
+        reply(from, Err(EntryRefusal::Unreadable)),
+    ];
+    assert_eq!([Lane::of(&sent[1]), Lane::of(&sent[2])], [Lane::Bulk, Lane::Control]);
+    let received = receive(frame(sent.clone()).encode().concat()).expect("it is sound");
+    assert_eq!(format!("{received:?}"), format!("{sent:?}"));
+    let request = PeerMessage::EntryRequest(EntryRequest { from: on(3), ..request });
+    for message in [request, reply(on(3), Err(EntryRefusal::Unreadable))] {
+        assert!(receive(frame(vec![message]).encode().concat()).is_err());
+    }
 }
 
 #[test]

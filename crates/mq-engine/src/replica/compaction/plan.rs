@@ -26,6 +26,8 @@ pub(super) enum Plan {
 pub(super) struct Planner {
     pub(super) config: CompactionConfig,
     pub(super) clean: CleanPart,
+    /// A damaged replica waits until the log is clean up to here.
+    pub(super) awaited_end: Offset,
     /// No later entry may be compacted.
     pub(super) index_max: Index,
     /// Tombstones below this offset may be removed.
@@ -40,15 +42,19 @@ impl Planner {
         let Some((active, sealed)) = all.split_last() else { return Plan::Wait };
         let allowed = &all[..self.allowed_count(segments)];
         let has_expired = self.clean.first_tombstone.is_some_and(|first| first < self.tombstones_below);
+        let is_awaited = self.awaited_end > self.clean.end_offset;
         // A pass covers the whole clean part, or it would not know where the first tombstone is afterwards.
         if let Some(last) = allowed.last()
             && last.end_offset >= self.clean.end_offset
-            && (has_expired || self.is_due(allowed))
+            && (has_expired || (is_awaited && last.end_offset >= self.awaited_end) || self.is_due(allowed))
         {
             return Plan::Pass {
                 through: all[allowed.len()].first_index.previous(),
                 end_offset: last.end_offset,
             };
+        }
+        if is_awaited && active.base_offset < self.awaited_end.min(active.end_offset) {
+            return Plan::Roll;
         }
         let roll_ms = SEGMENT_AGE_MS_MIN.min(self.config.lag_ms_max).max(self.config.lag_ms_min);
         // While sealed segments are due and have to wait, more of them would be of no use.

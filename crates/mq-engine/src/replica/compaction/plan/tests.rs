@@ -14,6 +14,7 @@ const CONFIG: CompactionConfig = CompactionConfig {
 const PLANNER: Planner = Planner {
     config: CONFIG,
     clean: CleanPart { end_offset: Offset(10), first_tombstone: Some(Offset(4)) },
+    awaited_end: Offset(0),
     index_max: Index(99),
     tombstones_below: Offset(4),
     wall_ms: Some(5_000),
@@ -54,6 +55,16 @@ fn a_pass_leaves_out_young_records_and_those_that_a_member_lacks() {
     assert_eq!(lagging(2_000).plan(&log), pass(29));
     assert_eq!(lagging(2_001).plan(&log), pass(19));
     assert_eq!(Planner { wall_ms: None, ..lagging(1) }.plan(&log), Plan::Wait);
+}
+
+#[test]
+fn a_log_catches_up_as_far_as_a_damaged_replica_awaits() {
+    let mostly_clean = log(&[100, 10, 1]);
+    let awaited = |end| Planner { awaited_end: Offset(end), ..PLANNER };
+    assert_eq!(awaited(10).plan(&mostly_clean), Plan::Wait);
+    assert_eq!(awaited(20).plan(&mostly_clean), pass(19));
+    assert_eq!(awaited(21).plan(&mostly_clean), Plan::Roll);
+    assert_eq!(Planner { index_max: Index(18), ..awaited(20) }.plan(&mostly_clean), Plan::Wait);
 }
 
 #[test]
