@@ -174,19 +174,17 @@ fn a_majority_that_is_gone_for_good_is_recovered_from() {
 }
 
 #[test]
-fn a_damaged_replica_is_replaced_by_the_advised_commands() {
+fn a_damaged_replica_heals_without_a_command() {
     let dir = scratch();
     let mut cluster = with_partition(dir.path(), "1,2,3");
     stdout(&run(&cluster, "produce t the-second-record"));
     let data_dir = cluster.hosts[1].data_dir.clone();
     cluster.wait_for(|_| flip_bit(&data_dir, RECORD).ok_or_else(|| "broker 2 lacks the record".to_owned()));
 
-    let said = wait_for_health(&mut cluster, 0, "To replace it");
-    let commands = Vec::from_iter(said.split('`').filter_map(|part| part.strip_prefix("mqctl partition ")));
-    assert_eq!(commands, ["move t/0 --to 1,3 --yes", "move t/0 --to 1,2,3"]);
-    for command in commands {
-        stdout(&run(&cluster, &format!("partition {command}")));
-    }
+    cluster.wait_for(|cluster| {
+        let log = cluster.log(1);
+        if log.contains("is sound again") { Ok(()) } else { Err(log) }
+    });
     wait_until_healthy(&mut cluster);
     assert!(cluster.take(1).terminate().success());
     let verified = mqctl(&format!("log verify {}", data_dir.display()));

@@ -1,17 +1,18 @@
-//! The corrupt ranges that reads and scrubs have found in this broker's logs. Each is reported once, to the engine and
-//! in the broker's log.
+//! The corrupt ranges that reads and scrubs have found in this broker's logs, and what keeps them from healing. The
+//! engine hears of every find, the broker's log of each range once.
 //!
 //! The engine decides what a corrupt range means for its replica, and makes the decision durable. The ranges themselves
-//! are kept in memory only, and are found again after a restart. Nothing here repairs anything.
+//! are kept in memory only, for the health check, until their file has left the log.
 
 use crate::events;
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
 use crate::routing::Images;
 use crate::views::Views;
-use mq_engine::Input;
+use mq_engine::{Event, Input};
 use mq_log::{CorruptRange, OsDisk, Reader};
-use mq_types::{Offset, Position, QuorumId, ReplicaId};
+use mq_types::healing::{Hole, Place};
+use mq_types::{Level, Offset, Position, QuorumId, ReplicaId, SegmentNumber};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -36,43 +37,100 @@ pub(crate) struct ReplicaRanges {
     ranges: BTreeMap<(PathBuf, Position), CorruptRange>,
     /// More ranges were found than are remembered.
     has_more: bool,
+    /// At most one for each segment of the log.
+    obstacles: BTreeMap<SegmentNumber, HealingObstacle>,
+}
+
+/// Why a segment has not healed.
+#[derive(Clone)]
+pub(crate) enum HealingObstacle {
+    /// All other replicas have answered that they cannot read the first entry of this hole.
+    NoGoodCopy(Hole),
+    /// A pass has ended with this error.
+    Failure(String),
 }
 
 /// The corrupt ranges of one replica, for the health check.
+#[derive(Default)]
 pub(crate) struct CorruptionReport {
     /// In the order of the log.
     pub(crate) ranges: Vec<CorruptRange>,
     /// More ranges were found than are listed.
     pub(crate) has_more: bool,
+    pub(crate) obstacles: Vec<HealingObstacle>,
 }
 
 impl CorruptRanges {
-    /// Remembers a corrupt range that a read or a scrub has found, and reports it if it is new.
+    /// Tells the engine of a corrupt range that a read or a scrub has found, and logs the range if it is new.
     pub(crate) fn record(&self, reader: &Reader<OsDisk>, range: &CorruptRange) {
-        let (quorum, replica) = (reader.quorum(), reader.replica());
-        if !self.is_here(quorum, replica) {
-            return; // the replica was deleted after the read began
+        let (quorum, replica, image) = (reader.quorum(), reader.replica(), self.images.current());
+        if !self.is_here(quorum, replica) || !reader.has_file_of(range) {
+            return; // the replica or the file was deleted after the read began
         }
-        if !self.remember(quorum, replica, range) {
+        // Below level 3 the controller never learns that a replica is sound again, and reads can do without an index.
+        if range.is_in_index() && image.level < Level::THIRD {
             return;
         }
-        self.metrics.count_corrupt_frame();
-        let partition = events::partition_name(&self.images.current(), quorum);
-        tracing::error!(partition, %quorum, %replica, "{range}; `mqctl cluster health` says what to do");
+        if self.change(quorum, replica, |known| known.remember(reader, range)) {
+            self.metrics.count_corrupt_frame();
+            let partition = events::partition_name(&image, quorum);
+            tracing::error!(partition, %quorum, %replica, "{range}; `mqctl cluster health` says whether it heals");
+        }
         let shards = u16::try_from(self.inboxes.len()).expect("options allow no more shards");
         let inbox = &self.inboxes[usize::from(quorum.shard(shards).0)];
         inbox.push([Input::Damaged { quorum, replica, place: range.place }]);
     }
 
-    /// The corrupt ranges of the replica that is here now; `None` if this process has found none. Ranges below
-    /// `log_start` are left out: their records are deleted.
-    pub(crate) fn report(&self, quorum: QuorumId, log_start: Offset) -> Option<CorruptionReport> {
-        let here = self.views.reader(quorum)?.replica();
-        let known = self.lock();
-        let known = known.get(&quorum).filter(|known| known.replica == here)?;
-        let is_kept = |range: &&CorruptRange| range.end_offset > log_start || range.offset >= log_start;
-        let ranges = known.ranges.values().filter(is_kept).cloned().collect();
-        Some(CorruptionReport { ranges, has_more: known.has_more })
+    /// Notes what an engine's event says of healing.
+    pub(crate) fn follow(&self, event: &Event) {
+        match *event {
+            Event::NoGoodCopy { quorum, replica, segment, hole } => {
+                self.set_obstacle(quorum, replica, segment, HealingObstacle::NoGoodCopy(hole));
+            }
+            Event::SegmentHealed { quorum, replica, segment } => self.change(quorum, replica, |known| {
+                known.ranges.retain(|_, range| range.place != Place::Segment(segment));
+                known.obstacles.remove(&segment);
+            }),
+            Event::Healed { quorum, .. } => drop(self.lock().remove(&quorum)),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn set_obstacle(
+        &self,
+        quorum: QuorumId,
+        replica: ReplicaId,
+        segment: SegmentNumber,
+        obstacle: HealingObstacle,
+    ) {
+        self.change(quorum, replica, |known| {
+            // The engine reports a missing copy only once, so a passing error must not hide it.
+            let is_kept = matches!(known.obstacles.get(&segment), Some(HealingObstacle::NoGoodCopy(_)));
+            if !is_kept || matches!(obstacle, HealingObstacle::NoGoodCopy(_)) {
+                known.obstacles.insert(segment, obstacle);
+            }
+        });
+    }
+
+    /// What is corrupt in the replica that is here now, as far as this process knows. What lies below `log_start` is
+    /// left out: these records are deleted.
+    pub(crate) fn report(&self, quorum: QuorumId, log_start: Offset) -> CorruptionReport {
+        let Some(reader) = self.views.reader(quorum) else { return CorruptionReport::default() };
+        let all = self.lock();
+        let Some(known) = all.get(&quorum).filter(|known| known.replica == reader.replica()) else {
+            return CorruptionReport::default();
+        };
+        let is_deleted = |range: &CorruptRange| range.has_records() && range.end_offset <= log_start;
+        let ranges = known.ranges.values().filter(|range| reader.has_file_of(range) && !is_deleted(range));
+        let obstacles = known.obstacles.values().filter(|obstacle| match obstacle {
+            HealingObstacle::NoGoodCopy(hole) => hole.end_offset > log_start,
+            HealingObstacle::Failure(_) => true,
+        });
+        CorruptionReport {
+            ranges: ranges.cloned().collect(),
+            has_more: known.has_more,
+            obstacles: obstacles.cloned().collect(),
+        }
     }
 
     /// The data directory, for messages to the operator.
@@ -80,24 +138,20 @@ impl CorruptRanges {
         &self.data_dir
     }
 
-    /// Whether the range is new and there was room to remember it.
-    fn remember(&self, quorum: QuorumId, replica: ReplicaId, range: &CorruptRange) -> bool {
+    /// Changes what is known of a replica, and forgets the replicas that have been deleted.
+    fn change<T>(
+        &self,
+        quorum: QuorumId,
+        replica: ReplicaId,
+        change: impl FnOnce(&mut ReplicaRanges) -> T,
+    ) -> T {
         let mut all = self.lock();
         if all.get(&quorum).is_none_or(|known| known.replica != replica) {
             all.retain(|quorum, known| self.is_here(*quorum, known.replica));
-            all.insert(quorum, ReplicaRanges { replica, ranges: BTreeMap::new(), has_more: false });
+            let (ranges, obstacles) = Default::default();
+            all.insert(quorum, ReplicaRanges { replica, ranges, has_more: false, obstacles });
         }
-        let known = all.get_mut(&quorum).expect("it was there, or was just made");
-        let key = (range.file.clone(), range.position);
-        if known.ranges.contains_key(&key) {
-            return false;
-        }
-        if known.ranges.len() >= RANGES_PER_REPLICA_MAX {
-            known.has_more = true;
-            return false;
-        }
-        known.ranges.insert(key, range.clone());
-        true
+        change(all.get_mut(&quorum).expect("it was there, or was just made"))
     }
 
     /// Whether the log that is read here belongs to this replica.
@@ -108,5 +162,22 @@ impl CorruptRanges {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<QuorumId, ReplicaRanges>> {
         // Each statement leaves the map complete, so it can still be used after a panic under the lock.
         self.by_quorum.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ReplicaRanges {
+    /// Whether the range is new and there was room to remember it.
+    fn remember(&mut self, reader: &Reader<OsDisk>, range: &CorruptRange) -> bool {
+        let key = (range.file.clone(), range.position);
+        if self.ranges.contains_key(&key) {
+            return false;
+        }
+        self.ranges.retain(|_, known| reader.has_file_of(known));
+        if self.ranges.len() >= RANGES_PER_REPLICA_MAX {
+            self.has_more = true;
+            return false;
+        }
+        self.ranges.insert(key, range.clone());
+        true
     }
 }

@@ -26,6 +26,7 @@ mod fetch;
 mod flipped_byte;
 mod forward;
 mod group_lag;
+mod healing;
 mod health;
 mod held_back;
 mod inbox;

@@ -2,6 +2,7 @@
 
 mod compaction;
 mod groups;
+mod healing;
 mod open_files;
 mod partitions;
 mod peers;
@@ -69,6 +70,7 @@ pub struct Metrics {
     /// AMQP's messages that no queue has got, and that were not returned.
     pub(crate) unroutable: Counter,
     pub(crate) compaction: compaction::CompactionMetrics,
+    pub(crate) healing: healing::HealingMetrics,
     scrub_bytes: Counter,
     scrub_passes: Counter,
     scrub_last_pass_seconds: Gauge<f64, AtomicU64>,
@@ -106,6 +108,7 @@ impl Metrics {
             corrupt_frames: Counter::default(),
             unroutable: Counter::default(),
             compaction: Default::default(),
+            healing: Default::default(),
             scrub_bytes: Counter::default(),
             scrub_passes: Counter::default(),
             scrub_last_pass_seconds: Gauge::default(),
@@ -115,6 +118,7 @@ impl Metrics {
         let own = registry.sub_registry_with_prefix("mq");
         metrics.register(own);
         metrics.compaction.register(own);
+        metrics.healing.register(own);
         metrics.register_replication(own);
         metrics.register_scrub(own);
         let (queue_views, queue_images) = (Arc::clone(&views), Arc::clone(&images));

@@ -2,6 +2,7 @@
 
 use crate::clock::{self, Clock};
 use crate::corrupt_ranges::CorruptRanges;
+use crate::healing::HealingJob;
 use crate::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, StopMode};
 use crate::metrics::Metrics;
 use crate::options::{FatalError, FatalHook};
@@ -19,7 +20,7 @@ use mq_types::compaction::{CompactionOrder, CompactionReport};
 use mq_types::{Index, QuorumId, ReplicaId, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::SyncSender;
+use std::sync::mpsc::{Sender, SyncSender};
 use std::time::Instant;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -35,6 +36,7 @@ pub(crate) struct Shard {
     pub(crate) security: Arc<Security>,
     pub(crate) read_pacer: Arc<ReadPacer>,
     pub(crate) compaction_orders: SyncSender<CompactionOrder>,
+    pub(crate) healing_jobs: Sender<HealingJob>,
     /// Called when the disk has failed.
     pub(crate) fatal: FatalHook,
     pub(crate) scans: Arc<crate::queueing::ScanReader>,
@@ -165,7 +167,11 @@ impl Shard {
                         compaction::tell_engine(&self.inboxes, &order, CompactionReport::Failed);
                     }
                 }
-                Effect::Verify { .. } | Effect::Heal(_) | Effect::Supply { .. } => {}
+                Effect::Verify { quorum, replica } => self.heal(HealingJob::Verify { quorum, replica }),
+                Effect::Heal(order) => self.heal(HealingJob::Heal(order)),
+                Effect::Supply { quorum, replica, entries } => {
+                    self.heal(HealingJob::Supply { quorum, replica, entries });
+                }
                 Effect::Scan(scan) => {
                     self.scans.scan(scan, &self.inboxes[usize::from(self.shard.0)], &self.runtime);
                 }
@@ -192,12 +198,18 @@ impl Shard {
                     if matches!(event, Event::BecameLeader { .. }) {
                         self.metrics.count_leader_change();
                     }
+                    self.corrupt_ranges.follow(&event);
                     events::log(&event, &self.images.current());
                 }
             }
         }
         // Sent before this shard's round, so that the disks of all brokers sync at the same time.
         self.peers.send(messages);
+    }
+
+    fn heal(&self, job: HealingJob) {
+        // The thread outlives the shards, unless it has panicked. The replica then stays damaged, and health says so.
+        let _ = self.healing_jobs.send(job);
     }
 
     /// Reads log entries on the blocking pool: a read from the disk is slow, and the shard's other quorums must not

@@ -18,7 +18,7 @@ const CLOSE_WAIT: Duration = Duration::from_secs(5);
 /// The threads of a running broker.
 #[derive(Default)]
 pub(crate) struct Threads {
-    /// The shards, and the compactor, which ends after them.
+    /// The shards, and compaction and healing, which end after them.
     pub(crate) all: Vec<JoinHandle<Result<(), PersistError>>>,
 }
 

@@ -7,6 +7,7 @@ use crate::compaction::{self, Compaction};
 use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::{DataDir, Meta};
 use crate::forward::Forwarding;
+use crate::healing::{Healing, HealingJob};
 use crate::health::StartProgress;
 use crate::inbox::Inbox;
 use crate::metrics::Metrics;
@@ -33,7 +34,7 @@ use mq_types::compaction::CompactionOrder;
 use mq_types::{Levels, QuorumId, ShardId};
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Sender, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
@@ -64,6 +65,7 @@ struct ShardContext {
     space: Arc<Space>,
     read_pacer: Arc<ReadPacer>,
     compaction_orders: SyncSender<CompactionOrder>,
+    healing_jobs: Sender<HealingJob>,
     /// Notified when files may have been moved to `deleting/`.
     files_to_delete: Arc<Notify>,
     /// The zero point of the engines' monotonic time.
@@ -298,7 +300,7 @@ fn semaphore(permits: usize) -> Arc<Semaphore> {
     Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS)))
 }
 
-/// Starts the shards and compaction. Returns their threads, and [`ShardContext::files_to_delete`].
+/// Starts the shards, compaction and healing. Returns their threads, and [`ShardContext::files_to_delete`].
 fn start_threads(
     options: &Options,
     broker: &Inner,
@@ -307,7 +309,10 @@ fn start_threads(
     shards: Vec<OpenedShard<OsDisk>>,
 ) -> Result<(Threads, Arc<Notify>), StartError> {
     let mut threads = Threads::default();
+    let (healing, healing_jobs) = Healing::new(broker, space.reserve_bytes());
+    threads.all.push(spawn_locking("healing", &data_dir, move || healing.run())?);
     let context = ShardContext {
+        healing_jobs,
         compaction_orders: start_compaction(options, broker, &data_dir, &space, &mut threads)?,
         data_dir,
         space: Arc::new(space),
@@ -377,13 +382,7 @@ fn start_compaction(
         corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
         metrics: Arc::clone(&broker.metrics),
     };
-    // The thread writes files, so the directory stays locked until it has ended.
-    let locked = Arc::clone(data_dir);
-    threads.all.push(spawn("compaction".to_owned(), move || {
-        compaction.run();
-        drop(locked);
-        Ok(())
-    })?);
+    threads.all.push(spawn_locking("compaction", data_dir, move || compaction.run())?);
     Ok(sender)
 }
 
@@ -415,6 +414,7 @@ fn start_shard(
         security: Arc::clone(&broker.security),
         read_pacer: Arc::clone(&context.read_pacer),
         compaction_orders: context.compaction_orders.clone(),
+        healing_jobs: context.healing_jobs.clone(),
         fatal: Arc::clone(&options.fatal),
         scans: Arc::new(broker.scan_reader()),
         views: Arc::clone(&broker.views),
@@ -471,6 +471,20 @@ fn engine_options(
         queue_mark_ahead_count: 4_096,
         catch_up: mq_engine::CatchUpLimits::default(),
     }
+}
+
+/// Starts a thread that writes files. The directory stays locked until the thread has ended.
+fn spawn_locking<E: Send + 'static>(
+    name: &str,
+    data_dir: &Arc<DataDir>,
+    run: impl FnOnce() + Send + 'static,
+) -> Result<JoinHandle<Result<(), E>>, StartError> {
+    let locked = Arc::clone(data_dir);
+    spawn(name.to_owned(), move || {
+        run();
+        drop(locked);
+        Ok(())
+    })
 }
 
 fn spawn<T: Send + 'static>(

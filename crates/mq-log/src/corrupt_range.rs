@@ -28,6 +28,12 @@ impl CorruptRange {
         matches!(self.replica_file(), Some(ReplicaFile::Index { .. }))
     }
 
+    /// Whether records cannot be read because of the range. A segment's header counts for all offsets of the segment,
+    /// but reads do without it.
+    pub fn has_records(&self) -> bool {
+        self.offset < self.end_offset && self.position.0 > 0
+    }
+
     fn replica_file(&self) -> Option<ReplicaFile> {
         ReplicaFile::parse(self.file.file_name()?.to_str()?)
     }
@@ -40,6 +46,7 @@ impl fmt::Display for CorruptRange {
         match end.saturating_sub(first) {
             _ if self.place == Place::Snapshot => write!(f, "a snapshot, without records"),
             _ if self.is_in_index() => write!(f, "an index, without records"),
+            _ if self.position.0 == 0 => write!(f, "a segment's header, without records"),
             0 => write!(f, "an entry without records, before offset {first}"),
             1 => write!(f, "offset {first} cannot be read from it"),
             _ => write!(f, "offsets {first} to {} cannot be read from it", end - 1),

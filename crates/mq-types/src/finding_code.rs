@@ -58,8 +58,8 @@ codes! {
     /// The group's coordinator has no leader or cannot be read, so members cannot join or commit. The findings that follow
     /// say why.
     CoordinatorUnavailable = "COORDINATOR_UNAVAILABLE";
-    /// A replica's log has corrupt ranges. An error if no sound replica answers, since reads of these records fail then.
-    /// Otherwise the message says how to replace the replica with a copy of a sound one.
+    /// A replica's log has corrupt ranges. It heals by itself from the other replicas. An error if none that answers is
+    /// known to have a good copy, since reads of these records fail then.
     DamagedReplica = "DAMAGED_REPLICA";
     /// A partition of the queue has dead letters. See them with `mqctl queue peek --state dead`, then redrive or purge.
     DeadLetters = "DEAD_LETTERS";

@@ -9,7 +9,7 @@ use crate::health::{
 use crate::survey::{QuorumState, ReplicaState, Survey};
 use mq_engine::controller::{Assignment, PartitionInfo, ReportedHealth, Topic};
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{BrokerId, FindingCode};
+use mq_types::{BrokerId, FindingCode, Level};
 use std::collections::BTreeSet;
 
 /// What keeps a replica from voting or from storing records.
@@ -197,6 +197,9 @@ impl Survey {
             Some(Obstacle::Silent) => format!("broker {broker} does not answer"),
             Some(Obstacle::NotCreated) => format!("broker {broker} is still creating its replica"),
             Some(Obstacle::DiskFull) => format!("broker {broker} has a full disk"),
+            Some(Obstacle::Damaged) if self.image.level >= Level::THIRD => {
+                format!("broker {broker} has a damaged replica (which heals by itself from a good copy)")
+            }
             Some(Obstacle::Damaged) => format!("broker {broker} has a damaged replica"),
             None => format!("broker {broker} has yet to catch up"),
         });

@@ -208,7 +208,7 @@ fn corrupt_records_are_an_error_when_the_last_sound_replica_does_not_answer() {
     }
     let finding = survey.explain_first().remove(0);
     assert_eq!(finding.severity, Severity::Warning);
-    assert!(finding.message.ends_with("broker 2 has a damaged replica"), "{}", finding.message);
+    assert!(finding.message.contains("broker 2 has a damaged replica"), "{}", finding.message);
     survey.reports.remove(&BrokerId(3));
     assert_eq!(lines(&survey.health())[0], "Error DAMAGED_REPLICA t/0");
 }

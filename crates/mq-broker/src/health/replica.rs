@@ -2,11 +2,13 @@
 
 use super::{Finding, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR};
 use crate::broker::Inner;
-use crate::corrupt_ranges::CorruptionReport;
+use crate::corrupt_ranges::{CorruptionReport, HealingObstacle};
 use mq_engine::PartitionView;
 use mq_engine::controller::{Assignment, ReportedHealth};
+use mq_log::CorruptRange;
+use mq_types::healing::Hole;
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{BrokerId, FindingCode, QuorumId};
+use mq_types::{BrokerId, FindingCode, Level, QuorumId};
 use std::path::Path;
 
 /// Corrupt ranges of one log that a message names.
@@ -51,48 +53,68 @@ fn damaged_finding(
 ) -> Finding {
     let (broker, data_dir) = (inner.meta.broker_id, inner.corrupt_ranges.data_dir());
     let report = inner.corrupt_ranges.report(quorum, view.log_start);
-    let are_all_deleted = report.as_ref().is_some_and(|report| report.ranges.is_empty() && !report.has_more);
+    let verify = format!(
+        "When the broker is stopped, `mqctl log verify {}` shows everything that is bad",
+        data_dir.display()
+    );
     let mut others = assignment.replicas.iter().filter(|info| info.replica.broker() != broker);
+    let is_alone = others.clone().next().is_none();
     let has_sound_copy =
         others.any(|info| info.health == ReportedHealth::Sound && info.accepted_directory.is_some());
-    let advice = match (has_sound_copy, quorum) {
-        (true, QuorumId::CONTROLLER) => format!(
-            "Other brokers have the metadata. To replace this copy, check with `mqctl partition list` that each \
-             partition of broker {broker} is in sync on other brokers too; then stop it, move its data directory away, \
-             and start it"
-        ),
-        (true, _) => {
+    // The controller and the coordinators heal from their memory, and headers, indexes and snapshots need no peer either.
+    let may_hide_records = quorum.is_partition()
+        && (report.ranges.is_empty()
+            || report.has_more
+            || report.ranges.iter().any(CorruptRange::has_records));
+    let is_without_peers = is_alone || inner.images.current().level < Level::THIRD;
+    let no_copy = report.obstacles.iter().find(|obstacle| matches!(obstacle, HealingObstacle::NoGoodCopy(_)));
+    let (severity, advice) = match no_copy.or(report.obstacles.first()) {
+        Some(HealingObstacle::NoGoodCopy(Hole { base_offset, end_offset, .. })) => (
+            Severity::Error,
             format!(
-                "To replace it with a copy of a sound one, {}",
+                "No replica has a good copy of the entry at offset {base_offset}. Readers can seek to offset {end_offset}. \
+                 The replica is sound again once its log starts at offset {end_offset} or later. {verify}"
+            ),
+        ),
+        _ if may_hide_records && is_without_peers && !has_sound_copy => (
+            Severity::Error,
+            format!(
+                "No other copy is sound. Reads of corrupt records can fail, and readers can seek past them. {verify}"
+            ),
+        ),
+        _ if may_hide_records && is_without_peers => (
+            Severity::Warning,
+            format!(
+                "It heals by itself from cluster level 3 on. To replace it with a copy of a sound one before that, {}",
                 refill_advice(subject, assignment, broker)
-            )
-        }
-        (false, _) => format!(
-            "No other copy is sound. Reads of the corrupt records can fail, and readers can seek past them. When the broker \
-             is stopped, `mqctl log verify {}` shows everything that is bad",
-            data_dir.display()
+            ),
+        ),
+        Some(HealingObstacle::Failure(error)) => (
+            Severity::Warning,
+            format!(
+                "Healing has failed, and is tried again: {error}. It needs room for a copy of the segment beyond the \
+                 disk's reserve"
+            ),
+        ),
+        None => (
+            Severity::Warning,
+            "It heals by itself, as soon as a broker with a good copy answers; check the disk".to_owned(),
         ),
     };
-    let damage = match are_all_deleted {
-        true => "was damaged, in records that are deleted by now".to_owned(),
-        false => damage_text(report.as_ref(), data_dir),
-    };
-    let severity = if has_sound_copy || are_all_deleted { Severity::Warning } else { Severity::Error };
-    let message = format!("broker {broker}'s copy {damage}. {advice}");
+    let message = format!("broker {broker}'s copy {}. {advice}", damage_text(&report, data_dir));
     Finding::new(severity, FindingCode::DamagedReplica, subject, message)
 }
 
 /// Which ranges of a log are corrupt.
-fn damage_text(report: Option<&CorruptionReport>, data_dir: &Path) -> String {
-    let (dir, ranges) = (data_dir.display(), report.map_or(&[][..], |report| &report.ranges));
+fn damage_text(report: &CorruptionReport, data_dir: &Path) -> String {
+    let (dir, ranges) = (data_dir.display(), &report.ranges);
     let named: Vec<String> = ranges.iter().take(RANGES_NAMED_MAX).map(ToString::to_string).collect();
-    let unnamed = ranges.len() - named.len();
-    let what = match (named.is_empty(), unnamed) {
-        (true, _) => "is damaged, as was found earlier (the next scrub says where)".to_owned(),
-        (false, 0) => format!("is damaged below its end; in {dir}: {}", named.join("; ")),
-        (false, _) => format!("is damaged below its end; in {dir}: {}; and {unnamed} more", named.join("; ")),
+    let what = match (named.is_empty(), ranges.len() - named.len()) {
+        (true, _) => "is damaged, as was found earlier".to_owned(),
+        (false, 0) => format!("is damaged; in {dir}: {}", named.join("; ")),
+        (false, unnamed) => format!("is damaged; in {dir}: {}; and {unnamed} more", named.join("; ")),
     };
-    match report.is_some_and(|report| report.has_more) {
+    match report.has_more {
         true => format!("{what}, and in places beyond those counted"),
         false => what,
     }

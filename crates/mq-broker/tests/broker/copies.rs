@@ -1,8 +1,8 @@
-//! What is corrupt in one replica is read from another.
+//! What is corrupt in one replica is read from another, and healed with its copy.
 
 use crate::cluster::{Cluster, eventually};
 use crate::running::{LONG, client, metric, one, partition, read_all, request, resolved, segments, unary};
-use mq_broker::{Credit, Isolation, OffsetSpec};
+use mq_broker::{Credit, Finding, Isolation, OffsetSpec};
 use mq_types::batch::{ProducerIdentity, TransactionPart};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{ErrorReason, QuorumId};
@@ -98,15 +98,45 @@ fn records() -> Vec<(u64, String)> {
 async fn a_fetch_fails_only_at_a_record_that_is_corrupt_in_all_replicas() {
     let replicas = Replicas::filled().await;
     replicas.corrupt_all(0);
-    for broker in replicas.cluster.brokers.values() {
-        assert_eq!(read_all(broker, TOPIC, 0, 0).await, records());
-    }
-
     (1..=3).for_each(|broker| replicas.corrupt(broker, &value(7), 0));
     for broker in replicas.cluster.brokers.values() {
-        let refused = client(broker).fetch(&resolved(broker, TOPIC, 0), 7, 1).await.unwrap_err();
+        let (session, orders) = (client(broker), resolved(broker, TOPIC, 0));
+        for offset in 0..7 {
+            let fetched = session.fetch(&orders, offset, 1).await.expect("a replica has a good copy");
+            assert_eq!(fetched.batches[0].base_offset().as_i64(), offset);
+        }
+        let refused = session.fetch(&orders, 7, 1).await.unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::CorruptLog, "{refused}");
         assert_eq!(read_all(broker, TOPIC, 0, 8).await, records()[8..]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_that_are_damaged_in_different_places_heal_each_other() {
+    let replicas = Replicas::filled().await;
+    replicas.corrupt_all(0);
+    let brokers = || replicas.cluster.brokers.values();
+    // The scrub is far off. A broker finds its corruption by reading its own replica, which it does not
+    // during an election.
+    let finding = async {
+        for broker in brokers() {
+            while metric(broker, "mq_log_corrupt_frames_total") == 0.0 {
+                assert_eq!(read_all(broker, TOPIC, 0, 0).await, records());
+            }
+        }
+    };
+    tokio::time::timeout(LONG, finding).await.expect("each broker finds its corrupt record");
+    for broker in brokers() {
+        let is_healed = || metric(broker, "mq_healing_segments_total") == 1.0 && broker.health().is_empty();
+        eventually("the replica is sound", || is_healed().then_some(())).await;
+        let batch_bytes = crate::running::batch([value(0).as_str()]).len_bytes();
+        assert_eq!(metric(broker, "mq_healing_fetched_bytes_total"), batch_bytes as f64);
+    }
+    for id in 1..=3 {
+        let files = segments(&replicas.cluster.data_dir(id), replicas.quorum);
+        let bytes = files.iter().flat_map(|file| std::fs::read(file).unwrap_or_default());
+        let text = String::from_utf8_lossy(&Vec::from_iter(bytes)).into_owned();
+        assert!(records().iter().all(|(_, value)| text.contains(value)), "broker {id}");
     }
 }
 
@@ -115,7 +145,13 @@ async fn a_damaged_leader_serves_its_readers_and_is_not_in_sync() {
     let replicas = Replicas::filled().await;
     let (cluster, damaged) = (&replicas.cluster, replicas.first_leader);
     replicas.corrupt(damaged, &value(3), 0);
+    // A directory under the name of the segment's next generation keeps the replica from healing.
+    let segment = segments(&cluster.data_dir(damaged), replicas.quorum).remove(0);
+    std::fs::create_dir(segment.with_extension("1.seg")).expect("it is new");
     assert_eq!(read_all(&cluster[damaged], TOPIC, 0, 0).await, records());
+    let says_why =
+        |found: &Finding| found.message.contains("Healing has failed, and is tried again: could not write");
+    eventually("health says why", || cluster[damaged].health().into_iter().find(says_why)).await;
 
     let under_replicated = || {
         let counts = cluster.brokers.values().map(|broker| metric(broker, "mq_partitions_under_replicated"));
@@ -135,6 +171,9 @@ async fn a_damaged_leader_serves_its_readers_and_is_not_in_sync() {
         }
     };
     assert_eq!(tokio::time::timeout(LONG, surveying).await.unwrap(), (vec![damaged], true));
+
+    std::fs::remove_dir(segment.with_extension("1.seg")).expect("it is there");
+    eventually("the replica is sound", || cluster[damaged].health().is_empty().then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,5 @@
 //! A bit that has flipped on the disk is found by the scrub or by a read. It is reported once and remembered, and costs
-//! no more than the records of its batch.
+//! no more than the records of its batch. These brokers are alone, so no record has another copy to heal from.
 
 use crate::running::*;
 use mq_broker::api::Error;
@@ -109,12 +109,19 @@ async fn the_scrub_finds_a_flipped_bit_and_all_other_records_stay_readable() {
     let view = client(&broker).view(resolved(&broker, "orders", 0).quorum).expect("it is here");
     assert_eq!(view.health, ReplicaHealth::Damaged);
     assert_eq!(metric(&broker, "mq_replicas_damaged"), 1.0);
-    let found = wait_for_finding(&broker, |found| found.code == "DAMAGED_REPLICA").await;
-    assert!(found.message.contains("found earlier"), "{}", found.message);
+    // Neither the scrub nor a reader finds the place again: a damaged replica is verified at its start.
+    let found = wait_for_finding(&broker, |found| found.message.contains("No replica has a good copy")).await;
+    assert_eq!((found.subject.as_str(), found.severity), ("orders/0", Severity::Error));
+    for words in [name.as_str(), "seek to offset 4.", "once its log starts at offset 4 "] {
+        assert!(found.message.contains(words), "{words:?} is not in: {}", found.message);
+    }
     check_all_but_offset_3(&broker, 21).await;
-    let found = wait_for_finding(&broker, |found| found.message.contains(&name)).await;
-    assert_eq!(found.subject, "orders/0");
     produce(&broker, "orders", 0, &[&value(21)]).await;
+
+    let orders = resolved(&broker, "orders", 0);
+    client(&broker).delete_records(&orders, OffsetSpec::Offset(4), false).await.expect("they are deleted");
+    wait_until("the replica is sound", || broker.health().is_empty()).await;
+    assert_eq!(read_all(&broker, "orders", 0, 4).await.len(), 18);
     stop(&broker).await;
 }
 
@@ -156,20 +163,19 @@ async fn of_many_corrupt_ranges_some_are_remembered_and_the_others_are_mentioned
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_corrupt_last_record_makes_the_replica_damaged_and_after_a_restart_lost() {
+async fn a_corrupt_last_record_that_is_found_before_a_restart_does_not_make_the_replica_lost() {
     let directory = directory();
     let broker = start_with(directory.path(), ALWAYS).await;
     filled(&broker).await;
     flip_bit(directory.path(), b"record 19");
-    wait_for_finding(&broker, |found| found.code == "DAMAGED_REPLICA").await;
+    // By then the segment is sealed.
+    wait_for_finding(&broker, |found| found.message.contains("No replica has a good copy")).await;
     stop(&broker).await;
     drop(broker);
-    let broker = start_with(directory.path(), ALWAYS).await;
-    let found = wait_for_finding(&broker, |found| found.code == "LOST_REPLICA").await;
-    assert_eq!((found.subject.as_str(), found.severity), ("orders/0", Severity::Error));
-    assert!(found.message.contains("acknowledged records from there on may be gone"), "{}", found.message);
-    assert_eq!(read_all(&broker, "orders", 0, 0).await.len(), 19, "all others are read as before");
-    assert_eq!(metric(&broker, "mq_replicas_lost"), 1.0);
+    let broker = start_with(directory.path(), OFF).await;
+    assert_eq!(findings(&broker), ["Error DAMAGED_REPLICA orders/0"]);
+    produce(&broker, "orders", 0, &[&value(20)]).await;
+    assert_eq!(read_all(&broker, "orders", 0, 20).await, [(20, value(20))]);
     stop(&broker).await;
 }
 
@@ -191,24 +197,47 @@ async fn a_corrupt_last_record_hides_no_record_before_it() {
     flip_bit(directory.path(), b"the last one");
     let broker = start_with(directory.path(), OFF).await;
     let found = wait_for_finding(&broker, |found| found.code == "LOST_REPLICA").await;
-    assert!(found.message.contains("before offset 100 can be read"), "{}", found.message);
+    assert_eq!((found.subject.as_str(), found.severity), ("orders/0", Severity::Error));
+    let words = "before offset 100 can be read, acknowledged records from there on may be gone";
+    assert!(found.message.contains(words), "{}", found.message);
+    assert_eq!(metric(&broker, "mq_replicas_lost"), 1.0);
     let read = read_all(&broker, "orders", 0, 0).await;
     assert_eq!(read.into_iter().map(|(_, value)| value).collect::<Vec<_>>(), values);
     stop(&broker).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_controllers_log_is_scrubbed_too() {
+async fn the_controllers_log_is_scrubbed_too_and_heals_from_memory() {
     let directory = directory();
     let broker = start_with(directory.path(), ALWAYS).await;
     filled(&broker).await;
-    flip_bit(directory.path(), b"orders");
-    let found = wait_for_finding(&broker, |found| found.subject == "controller").await;
-    assert_eq!((found.code.as_str(), found.severity), ("DAMAGED_REPLICA", Severity::Error));
-    assert!(found.message.contains("quorums/0-"), "{}", found.message);
-    assert_eq!(metric(&broker, "mq_replicas_damaged"), 1.0);
-    create(&broker, "more", 1).await;
-    produce(&broker, "more", 0, &["a"]).await;
+    let file = flip_bit(directory.path(), b"orders");
+    assert!(file.to_string_lossy().contains("quorums/0-"), "{}", file.display());
+    wait_until("the controller is sound", || !file.exists() && broker.health().is_empty()).await;
+    assert_eq!(metric(&broker, "mq_log_corrupt_frames_total"), 1.0);
+    stop(&broker).await;
+    drop(broker);
+    let broker = start_with(directory.path(), OFF).await;
+    assert_eq!(read_all(&broker, "orders", 0, 0).await.len(), 20);
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_segment_header_and_an_index_heal_without_another_replica() {
+    let directory = directory();
+    let broker = start_with(directory.path(), ALWAYS).await;
+    filled(&broker).await;
+    let mut files = segments(directory.path(), resolved(&broker, "orders", 0).quorum);
+    files.sort();
+    // The index is that of the active segment. Both bytes belong to a magic.
+    for (path, at) in [(files[0].clone(), 8), (files[2].with_extension("idx"), 0)] {
+        let file = fs::OpenOptions::new().write(true).open(path).expect("writable");
+        std::os::unix::fs::FileExt::write_all_at(&file, b"?", at).expect("writable");
+    }
+    let is_healed = || metric(&broker, "mq_healing_segments_total") == 2.0 && broker.health().is_empty();
+    wait_until("both are healed", is_healed).await;
+    assert_eq!(metric(&broker, "mq_healing_fetched_bytes_total"), 0.0);
+    assert_eq!(read_all(&broker, "orders", 0, 0).await.len(), 20);
     stop(&broker).await;
 }
 

@@ -45,11 +45,8 @@ impl<F: DiskFile> BufferedFile<F> {
     }
 
     fn try_flush(&mut self, disk: &impl Disk<File = F>, free_bytes_min: u64) -> io::Result<()> {
-        let (capacity, end) = (disk.capacity()?, self.size_bytes());
-        // Some file systems report no size at all.
-        if capacity.total_bytes > 0 && capacity.available_bytes < free_bytes_min + self.buffer.len() as u64 {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
+        check_room(disk, free_bytes_min + self.buffer.len() as u64)?;
+        let end = self.size_bytes();
         let file = match &self.file {
             Some(file) => file,
             None => {
@@ -68,6 +65,15 @@ impl<F: DiskFile> BufferedFile<F> {
         self.buffer.clear();
         Ok(())
     }
+}
+
+fn check_room(disk: &impl Disk, bytes: u64) -> io::Result<()> {
+    let capacity = disk.capacity()?;
+    // Some file systems report no size at all.
+    if capacity.total_bytes > 0 && capacity.available_bytes < bytes {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    Ok(())
 }
 
 /// A new segment while it is written.
@@ -169,6 +175,11 @@ impl<F: DiskFile> Output<F> {
         self.frames.buffer.extend_from_slice(&header.encode(&self.seed, &payload[..header.covered_bytes()]));
         self.frames.buffer.extend_from_slice(payload);
         self.last = header;
+    }
+
+    /// Fails unless the disk has this much room.
+    pub(crate) fn check_room(&self, disk: &impl Disk, bytes: u64) -> Result<(), WriteError> {
+        check_room(disk, bytes).map_err(|source| WriteError { file: self.frames.path.clone(), source })
     }
 
     /// Writes the buffers that are full.

@@ -165,6 +165,10 @@ impl<D: Disk> HealingPass<D> {
         let HealingOptions { step_bytes_max, free_bytes_min } = self.options;
         if self.copy.is_none() {
             self.copy = SegmentCopy::open(&self.reader, self.segment, self.salt, step_bytes_max)?;
+            if let Some(copy) = &self.copy {
+                // A copy that cannot end would fill the disk up to its reserve, again and again.
+                copy.output.check_room(&self.reader.disk, free_bytes_min + copy.source.end.position)?;
+            }
         }
         let Some(copy) = self.copy.as_mut().filter(|_| self.reader.lists_number(self.segment)) else {
             return Ok(Some(HealReport::Failed));
