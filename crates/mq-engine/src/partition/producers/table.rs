@@ -2,7 +2,7 @@
 //!
 //! The table follows from the log alone, so all replicas have the same one. The exception is a replica that has missed
 //! batches, because a frame or its snapshot is corrupt, or an operator has cut its log. It may be wrong about any
-//! producer, so it forgets all of them, and from then on is *incomplete*.
+//! producer, so it forgets all of them, and is *incomplete* until it gets another replica's.
 
 mod wire;
 
