@@ -30,6 +30,10 @@ pub(crate) const HEADER_BYTES: usize = 64;
 /// The size of the beginning of a batch that the frame's checksum covers: its header, so that recovery can trust the
 /// producer's fields without reading the records.
 pub(crate) const DATA_COVERED_BYTES: usize = batch::HEADER_BYTES;
+/// The position of the payload's length in the frame header.
+pub(crate) const LEN_AT: usize = 4;
+/// The position of the kind in the frame header.
+pub(crate) const KIND_AT: usize = 10;
 /// The position of the magic in the frame header.
 pub(crate) const MAGIC_AT: usize = 8;
 /// The magic: "mq".
@@ -212,6 +216,14 @@ impl FrameHeader {
     /// Whether the frame's checksum matches its bytes.
     pub(crate) fn verifies(bytes: &[u8; HEADER_BYTES], seed: &ChecksumSeed, covered: &[u8]) -> bool {
         seed.checksum(&[&bytes[4..], covered]) == read_u32(bytes, 0)
+    }
+}
+
+/// [`FrameHeader::covered_bytes`] of a frame header whose other fields may be corrupt.
+pub(crate) fn stored_covered_bytes(bytes: &[u8; HEADER_BYTES]) -> usize {
+    match EntryKind::from_u8(bytes[KIND_AT]) {
+        Some(EntryKind::Data) => DATA_COVERED_BYTES,
+        _ => read_u32(bytes, LEN_AT) as usize,
     }
 }
 

@@ -5,17 +5,19 @@
 
 use crate::Options;
 use crate::active_segment::ActiveSegment;
+use crate::corrupt_frame;
 use crate::disk::{Disk, DiskFile};
-use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES, MAGIC, MAGIC_AT};
+use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
+use crate::header_recovery::{HeaderSource, ListedSegment, open_listed};
 use crate::paths;
 use crate::recovery::{OpenError, io_failed};
 use crate::segment::{self, Segment, SegmentEnd};
-use crate::segment_header::{self, BadSegmentHeader, SegmentHeader};
+use crate::segment_header::SegmentHeader;
 use crate::sparse_index::{self, POINT_BYTES, Point, Points, SearchResult};
 use crate::state_record::{ReplicaState, SegmentState};
 use crate::state_recovery::Purpose;
-use crate::torn_write;
-use crate::walk::{Depth, SCAN_PAYLOAD_BYTES_MAX, Step, Walker};
+use crate::torn_end::scan_tail;
+use crate::walk::{Depth, Step, Walker};
 use mq_types::persist::LostReason;
 use mq_types::{Index, TermHistory};
 use std::io;
@@ -24,8 +26,6 @@ use std::sync::{Arc, OnceLock};
 
 /// How many bytes are read at once while walking over frames.
 const READ_AHEAD_BYTES: usize = 256 << 10;
-/// How many bytes are searched at once after a corrupt frame.
-const SCAN_CHUNK_BYTES: usize = 1 << 20;
 
 /// The newest segment: its header, and the segment up to the last valid frame.
 type NewestSegment<F> = (SegmentHeader, ActiveSegment<F>);
@@ -38,8 +38,11 @@ pub(crate) struct FoundLog<F: DiskFile> {
     pub(crate) newest: Option<NewestSegment<F>>,
     /// The terms up to the last entry.
     pub(crate) term_history: Option<TermHistory>,
-    /// Whether anything but zeros follows the last valid frame of the newest segment: a torn or a corrupt frame.
-    pub(crate) has_bytes_after_end: bool,
+    /// Whether the log must go on in a new segment: the newest one has a torn end, or is damaged. The header of the new
+    /// segment then holds the terms that had to be worked out.
+    pub(crate) needs_new_segment: bool,
+    /// Whether a segment header or a frame is corrupt that has cost no knowledge of an index or a term.
+    pub(crate) is_damaged: bool,
     /// Why the replica is lost; `None`: nothing found here makes it so.
     pub(crate) lost: Option<LostReason>,
 }
@@ -57,7 +60,8 @@ pub(crate) fn find<D: Disk>(
         sealed: Vec::new(),
         newest: None,
         term_history: None,
-        has_bytes_after_end: false,
+        needs_new_segment: false,
+        is_damaged: false,
         lost: None,
     };
     let directory = match purpose {
@@ -73,99 +77,71 @@ pub(crate) fn find<D: Disk>(
     }
     let (newest, sealed) = state.segments.split_last().expect("a record lists at least one segment");
     for listed in sealed {
-        match find_sealed(disk, &dir, state, listed)? {
-            Some(segment) => found.sealed.push(Arc::new(segment)),
-            None => {
-                found.lost = Some(LostReason::MissingSegment);
-                break;
-            }
-        }
+        let Some((segment, source)) = find_sealed(disk, &dir, state, listed)? else {
+            found.lost = Some(LostReason::MissingSegment);
+            break;
+        };
+        found.sealed.push(Arc::new(segment));
+        found.is_damaged |= source != HeaderSource::Stored;
     }
-    match find_newest(disk, &dir, state, newest, purpose)? {
-        Some((header, active)) => find_end(&mut found, header, active, state, synced_index, options, purpose)
-            .map_err(io_failed("read", &segment::segment_path(&dir, newest.first_index, newest.number)))?,
-        None => found.lost = Some(LostReason::MissingSegment),
+    let Some(opened) = open_listed(disk, &dir, state, newest, purpose == Purpose::Recovery)? else {
+        found.lost = Some(LostReason::MissingSegment);
+        return Ok(found);
+    };
+    if opened.source != HeaderSource::Stored {
+        found.is_damaged = true;
+        found.needs_new_segment = true;
     }
+    // What has destroyed the header may have zeroed the first frame too, which then must not pass for a torn write.
+    let synced_index =
+        synced_index.max((opened.source == HeaderSource::Rebuilt).then_some(newest.first_index));
+    let (header, active) = open_newest(disk, &dir, opened, purpose)?;
+    find_end(&mut found, header, active, state, synced_index, options, purpose)
+        .map_err(io_failed("read", &segment::segment_path(&dir, newest.first_index, newest.number)))?;
     Ok(found)
 }
 
-/// Opens a listed segment and reads its header; `None` if the file is missing or is not the listed segment.
-fn open_listed<D: Disk>(
-    disk: &D,
-    path: &Path,
-    state: &ReplicaState,
-    listed: &SegmentState,
-    is_to_be_synced: bool,
-) -> Result<Option<(D::File, SegmentHeader)>, OpenError> {
-    let file = match disk.open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        other => other.map_err(io_failed("open", path))?,
-    };
-    if is_to_be_synced && !mq_types::planted!("no_sync_on_open") {
-        // The page cache may hold bytes that never reached the disk. Make them durable before reading them.
-        file.sync_data().map_err(io_failed("sync", path))?;
-        file.drop_cached(0..u64::MAX).map_err(io_failed("drop the cache of", path))?;
-    }
-    let header = match SegmentHeader::read(&file).map_err(io_failed("read", path))? {
-        Ok(header) => header,
-        Err(BadSegmentHeader::Newer(version)) => {
-            return Err(OpenError::NewerFormat {
-                file: path.to_owned(),
-                version,
-                known: segment_header::VERSION,
-            });
-        }
-        Err(BadSegmentHeader::Older(version)) => {
-            return Err(OpenError::OlderFormat { file: path.to_owned(), version });
-        }
-        Err(BadSegmentHeader::Corrupt) => return Ok(None),
-    };
-    let is_listed = (header.quorum, header.replica, header.number)
-        == (state.quorum, state.replica, listed.number)
-        && header.prev_index.next() == listed.first_index
-        && header.prev_term == listed.prev_term
-        && header.base_offset == listed.base_offset;
-    Ok(is_listed.then_some((file, header)))
-}
+/// A sealed segment, and where its header comes from.
+type SealedSegment<F> = (Segment<F>, HeaderSource);
 
 fn find_sealed<D: Disk>(
     disk: &D,
     dir: &Path,
     state: &ReplicaState,
     listed: &SegmentState,
-) -> Result<Option<Segment<D::File>>, OpenError> {
-    let path = segment::segment_path(dir, listed.first_index, listed.number);
-    let Some((file, header)) = open_listed(disk, &path, state, listed, false)? else { return Ok(None) };
+) -> Result<Option<SealedSegment<D::File>>, OpenError> {
+    let Some(ListedSegment { file, header, source, frames_at }) =
+        open_listed(disk, dir, state, listed, false)?
+    else {
+        return Ok(None);
+    };
     let end: SegmentEnd = listed.end.expect("a record gives the end of every sealed segment");
+    let path = segment::segment_path(dir, listed.first_index, listed.number);
     if file.len_bytes().map_err(io_failed("read", &path))? < end.position {
         return Ok(None);
     }
-    Ok(Some(Segment {
+    let segment = Segment {
         number: listed.number,
         before_first: header.frame_header(),
-        frames_at: segment_header::size_bytes(header.term_history.runs().len()),
+        frames_at,
         salt: header.salt,
         seed: ChecksumSeed::of_salt(&header.salt),
         end,
         file: None,
         replay_file: Default::default(),
         points: Points::Sealed(Arc::new(OnceLock::new())),
-    }))
+    };
+    Ok(Some((segment, source)))
 }
 
-fn find_newest<D: Disk>(
+fn open_newest<D: Disk>(
     disk: &D,
     dir: &Path,
-    state: &ReplicaState,
-    listed: &SegmentState,
+    opened: ListedSegment<D::File>,
     purpose: Purpose,
-) -> Result<Option<NewestSegment<D::File>>, OpenError> {
-    let path = segment::segment_path(dir, listed.first_index, listed.number);
-    let is_to_be_synced = purpose == Purpose::Recovery;
-    let Some((file, header)) = open_listed(disk, &path, state, listed, is_to_be_synced)? else {
-        return Ok(None);
-    };
-    let index_path: PathBuf = segment::index_path(dir, listed.first_index, listed.number);
+) -> Result<NewestSegment<D::File>, OpenError> {
+    let ListedSegment { file, header, frames_at, .. } = opened;
+    let index_path: PathBuf = segment::index_path(dir, header.prev_index.next(), header.number);
     let index_file = match (disk.open(&index_path), purpose) {
         (Err(error), Purpose::Recovery) if error.kind() == io::ErrorKind::NotFound => {
             disk.create(&index_path)
@@ -176,7 +152,11 @@ fn find_newest<D: Disk>(
         (other, _) => other,
     };
     let index_file = index_file.map_err(io_failed("open", &index_path))?;
-    Ok(Some((header.clone(), ActiveSegment::from_header(file, index_file, &header))))
+    let mut active = ActiveSegment::from_header(file, index_file, &header);
+    // A rebuilt header may have another size than the one in the file.
+    active.frames_at = frames_at;
+    active.position = frames_at;
+    Ok((header, active))
 }
 
 /// Where the walk to the last valid frame begins.
@@ -190,8 +170,7 @@ struct WalkStart {
     synced_index: Index,
 }
 
-/// Recovery steps 4 and 5: finds the last valid frame of the newest segment, and decides whether the log may end
-/// there.
+/// Recovery steps 4 and 5: finds the last frame of the newest segment, and decides whether the log may end there.
 fn find_end<F: DiskFile>(
     found: &mut FoundLog<F>,
     header: SegmentHeader,
@@ -205,57 +184,66 @@ fn find_end<F: DiskFile>(
     let mut start = walk_start(&active, synced_index.unwrap_or(Index(0)).max(header.prev_index), len)?;
     let term_history = term_history_before(&active, &header, &start)?;
     if term_history.is_none() {
-        // A frame before the index point is corrupt, so the terms after it are unknown and the entries there cannot be
-        // used. Walk from the segment's first frame instead: the log ends at the corrupt frame.
+        // A frame before the index point is corrupt, and a term may begin there. Walk from the segment's first frame
+        // instead.
         start = WalkStart { points: 0, point: None, synced_index: start.synced_index };
     }
-    let mut term_history = term_history.unwrap_or_else(|| header.term_history.clone());
+    let truncates = mq_types::planted!("truncate_on_corruption");
+    let mut walk = EndWalk {
+        term_history: term_history.unwrap_or_else(|| header.term_history.clone()),
+        durable: start
+            .synced_index
+            .max(state.members_index())
+            .max(state.snapshot_index.unwrap_or(Index(0)))
+            .max(state.start.prev_index),
+        // No peer can refill the log of a sole member. As a lost one, `repair` can cut it.
+        may_have_holes: !state.is_sole_member() && !truncates,
+        has_holes: false,
+        points: Vec::new(),
+    };
+    let ending = walk.run(&mut active, start.point.as_ref(), options.index_interval_bytes)?;
+    active.first_appended_at_ms = first_append_time(&active)?;
     active.points = start.points;
     if purpose == Purpose::Recovery {
-        active.index_file.set_len(sparse_index::point_position(start.points))?;
-        if start.points == 0 {
-            active
-                .index_file
-                .write_at(0, &mut [io::IoSlice::new(&sparse_index::encode_header(&header.salt))])?;
-        }
+        rewrite_index(&mut active, &walk.points)?;
     }
-    // The first append time of the segment is nearly always that of its first frame.
-    let mut from_first_frame = Walker::new(
-        active.file.clone(),
-        active.seed.clone(),
-        active.frames_at,
-        len,
-        Some(active.before_first),
-    );
-    while active.first_appended_at_ms.is_none()
-        && let Step::Frame(frame) = from_first_frame.step()?
-    {
-        active.first_appended_at_ms = frame.header.time_ms();
-    }
-    let (bad, points) =
-        walk_to_end(&mut active, &start, &mut term_history, len, options.index_interval_bytes)?;
-    if purpose == Purpose::Recovery && !points.is_empty() {
-        sparse_index::write_points(&active.index_file, active.points, &points)?;
-        active.points += (points.len() / POINT_BYTES) as u64;
-    }
-    let last = active.last.index;
-    let durable = start
-        .synced_index
-        .max(state.members_index())
-        .max(state.snapshot_index.unwrap_or(Index(0)))
-        .max(state.start.prev_index);
-    let tail = match bad {
-        true => scan_tail(&active.file, &active.seed, active.position, last)?,
-        false => TailScan::default(),
-    };
-    found.has_bytes_after_end = !tail.all_zeros;
-    // Entries are missing that were durable, or a frame was written as a whole and is corrupt now.
-    let has_lost_entries = durable > last || tail.synced > last || tail.is_corrupt;
-    if has_lost_entries && !mq_types::planted!("truncate_on_corruption") {
+    found.is_damaged |= walk.has_holes;
+    found.needs_new_segment |= walk.has_holes || ending != Ending::Clean;
+    if (ending == Ending::Corrupt || walk.durable > active.last.index) && !truncates {
         found.lost.get_or_insert(LostReason::CorruptEnd);
     }
-    found.term_history = Some(term_history);
+    found.term_history = Some(walk.term_history);
     found.newest = Some((header, active));
+    Ok(())
+}
+
+/// The first append time of the segment, which is nearly always that of its first frame.
+fn first_append_time<F: DiskFile>(active: &ActiveSegment<F>) -> io::Result<Option<i64>> {
+    let (file, seed) = (active.file.clone(), active.seed.clone());
+    let mut walker = Walker::new(file, seed, active.frames_at, active.position, Some(active.before_first));
+    loop {
+        match walker.step()? {
+            Step::Frame(frame) if frame.header.time_ms().is_some() => return Ok(frame.header.time_ms()),
+            Step::Frame(_) => {}
+            Step::End => return Ok(None),
+            Step::Bad => match walker.next_valid_frame(active.position)? {
+                Some(next) => walker.skip_to(next.position),
+                None => return Ok(active.last.time_ms()),
+            },
+        }
+    }
+}
+
+/// Replaces the index points after the first `active.points` by these encoded ones.
+fn rewrite_index<F: DiskFile>(active: &mut ActiveSegment<F>, points: &[u8]) -> io::Result<()> {
+    active.index_file.set_len(sparse_index::point_position(active.points))?;
+    if active.points == 0 {
+        active.index_file.write_at(0, &mut [io::IoSlice::new(&sparse_index::encode_header(&active.salt))])?;
+    }
+    if !points.is_empty() {
+        sparse_index::write_points(&active.index_file, active.points, points)?;
+        active.points += (points.len() / POINT_BYTES) as u64;
+    }
     Ok(())
 }
 
@@ -343,126 +331,114 @@ fn term_history_before<F: DiskFile>(
     Ok(goes_on.then_some(term_history))
 }
 
-/// Walks to the last valid frame. Returns whether a corrupt one follows, and the index points for the frames on the
-/// way.
-fn walk_to_end<F: DiskFile>(
-    active: &mut ActiveSegment<F>,
-    start: &WalkStart,
-    term_history: &mut TermHistory,
-    len: u64,
-    index_interval_bytes: u64,
-) -> io::Result<(bool, Vec<u8>)> {
-    let (position, previous) = match &start.point {
-        Some(point) => (point.position, None),
-        None => (active.frames_at, Some(active.before_first)),
-    };
-    // Records are checked on the whole walk, so that the result does not depend on the index point at which it
-    // begins.
-    let mut walker = Walker::new(active.file.clone(), active.seed.clone(), position, len, previous)
-        .with_depth(Depth::Whole, READ_AHEAD_BYTES);
-    let mut points = Vec::new();
-    let mut before_last = (active.last, active.position);
-    let mut next_point_at = active.frames_at;
-    if let Some(point) = &start.point {
-        next_point_at = point.position + index_interval_bytes;
-    }
-    let bad = loop {
-        match walker.step()? {
-            Step::End => break false,
-            Step::Bad => break true,
-            Step::Frame(frame) => {
-                if frame.position >= next_point_at {
-                    points.extend_from_slice(&Point::of(&frame.header, frame.position).encode(&active.seed));
-                    next_point_at = frame.position + index_interval_bytes;
+/// What follows the last frame of the newest segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    /// Nothing, or zeros.
+    Clean,
+    /// A write that a crash has torn.
+    Torn,
+    /// Frames that may have been acknowledged, and whose indexes or terms are not certain.
+    Corrupt,
+}
+
+/// The walk to the last frame of the newest segment.
+struct EndWalk {
+    term_history: TermHistory,
+    /// The highest index known to have been durable.
+    durable: Index,
+    /// Whether the walk goes on after corrupt frames whose indexes and terms are certain.
+    may_have_holes: bool,
+    has_holes: bool,
+    /// The encoded index points for the frames on the way.
+    points: Vec<u8>,
+}
+
+impl EndWalk {
+    /// Moves the end of `active` to the last frame. Begins at this index point, or at the segment's first frame.
+    fn run<F: DiskFile>(
+        &mut self,
+        active: &mut ActiveSegment<F>,
+        from: Option<&Point>,
+        index_interval_bytes: u64,
+    ) -> io::Result<Ending> {
+        let (file, seed, len) = (active.file.clone(), active.seed.clone(), active.file.len_bytes()?);
+        // Records are checked on the whole walk, so that the result does not depend on the index point at which it
+        // begins.
+        let walk_from = |position: u64, previous: Option<FrameHeader>| {
+            Walker::new(file.clone(), seed.clone(), position, len, previous)
+                .with_depth(Depth::Whole, READ_AHEAD_BYTES)
+        };
+        let mut walker = match from {
+            Some(point) => walk_from(point.position, None),
+            None => walk_from(active.frames_at, Some(active.before_first)),
+        };
+        active.next_point_at = from.map_or(active.frames_at, |point| point.position + index_interval_bytes);
+        let mut before_last = (active.last, active.position);
+        let ending = loop {
+            let (last, end_position) = match walker.step()? {
+                Step::End => break Ending::Clean,
+                Step::Frame(frame) => {
+                    if frame.position >= active.next_point_at {
+                        self.points
+                            .extend_from_slice(&Point::of(&frame.header, frame.position).encode(&seed));
+                        active.next_point_at = frame.position + index_interval_bytes;
+                    }
+                    if self.term_history.runs().last().is_none_or(|run| run.first_index < frame.header.index)
+                    {
+                        self.term_history.append(
+                            frame.header.index,
+                            frame.header.term,
+                            frame.header.base_offset,
+                        );
+                    }
+                    (frame.header, frame.end_position())
                 }
-                if term_history.runs().last().is_none_or(|run| run.first_index < frame.header.index) {
-                    term_history.append(frame.header.index, frame.header.term, frame.header.base_offset);
+                Step::Bad => {
+                    let ending = self.judge(active)?;
+                    if ending != Ending::Corrupt || !self.may_have_holes {
+                        break ending;
+                    }
+                    let Some(hole) = corrupt_frame::find_hole(active, self.durable)? else { break ending };
+                    self.has_holes = true;
+                    self.term_history.append(
+                        active.last.index.next(),
+                        hole.last.term,
+                        active.last.end_offset(),
+                    );
+                    // The next frame gets an index point, so that reads need not search for it.
+                    active.next_point_at = hole.end_position;
+                    walker = walk_from(hole.end_position, Some(hole.last));
+                    (hole.last, hole.end_position)
                 }
-                before_last = (active.last, active.position);
-                active.last = frame.header;
-                active.position = frame.end_position();
-                active.allocated = active.position;
-            }
+            };
+            before_last = (active.last, active.position);
+            active.last = last;
+            active.position = end_position;
+            active.allocated = end_position;
+        };
+        if mq_types::planted!("tail_entry_dropped_on_open") {
+            (active.last, active.position) = before_last;
+            self.term_history.cut(active.last.index.next());
         }
-    };
-    if mq_types::planted!("tail_entry_dropped_on_open") {
-        (active.last, active.position) = before_last;
-        term_history.cut(active.last.index.next());
+        Ok(ending)
     }
-    active.next_point_at = next_point_at;
-    Ok((bad, points))
-}
 
-/// The bytes that follow the last valid frame of a segment.
-pub(crate) struct TailScan {
-    pub(crate) all_zeros: bool,
-    /// The highest `synced` index in a valid frame there.
-    pub(crate) synced: Index,
-    /// Whether the first frame there was written as a whole and is corrupt now. A crash does not cause that, and the
-    /// frame's records may have been acknowledged.
-    pub(crate) is_corrupt: bool,
-}
-
-impl Default for TailScan {
-    fn default() -> TailScan {
-        TailScan { all_zeros: true, synced: Index(0), is_corrupt: false }
-    }
-}
-
-/// Looks for valid frames of this segment after the last one of the log. If such a frame says that more entries were
-/// durable than the log has, entries are missing.
-pub(crate) fn scan_tail<F: DiskFile>(
-    file: &F,
-    seed: &ChecksumSeed,
-    from: u64,
-    last_index: Index,
-) -> io::Result<TailScan> {
-    let mut synced = Index(0);
-    let all_zeros = scan(
-        file,
-        seed,
-        from,
-        |header| {
-            let is_short = header.covered_bytes() <= SCAN_PAYLOAD_BYTES_MAX;
-            is_short && header.synced > last_index && header.synced < header.index
-        },
-        |header| synced = synced.max(header.synced),
-    )?;
-    let is_corrupt = !all_zeros && torn_write::is_written_whole(file, from)?;
-    Ok(TailScan { all_zeros, synced, is_corrupt })
-}
-
-/// Passes every valid frame after `from` to `found`, at whatever position it begins, if `is_wanted` accepts its
-/// header. Returns whether there are only zeros.
-pub(crate) fn scan<F: DiskFile>(
-    file: &F,
-    seed: &ChecksumSeed,
-    from: u64,
-    is_wanted: impl Fn(&FrameHeader) -> bool,
-    mut found: impl FnMut(&FrameHeader),
-) -> io::Result<bool> {
-    let len = file.len_bytes()?;
-    let mut all_zeros = true;
-    let mut position = from;
-    while position < len {
-        // The chunks overlap, so that a header that lies across two of them is found.
-        let chunk = file.read_at(position, SCAN_CHUNK_BYTES + HEADER_BYTES)?;
-        all_zeros &= chunk.iter().all(|byte| *byte == 0);
-        let starts = chunk.len().saturating_sub(HEADER_BYTES - 1).min(SCAN_CHUNK_BYTES);
-        for at in 0..starts {
-            if chunk[at + MAGIC_AT..at + MAGIC_AT + 2] != MAGIC {
-                continue;
-            }
-            let bytes = chunk[at..at + HEADER_BYTES].try_into().expect("a header's bytes");
-            if FrameHeader::decode(bytes).filter(&is_wanted).is_none() {
-                continue;
-            }
-            let mut walker = Walker::new(file.clone(), seed.clone(), position + at as u64, len, None);
-            if let Step::Frame(frame) = walker.step()? {
-                found(&frame.header);
-            }
+    /// Judges the invalid bytes at the present end of `active`.
+    fn judge<F: DiskFile>(&mut self, active: &ActiveSegment<F>) -> io::Result<Ending> {
+        let last_index = active.last.index;
+        // The scan at an earlier hole has seen all later frames.
+        if self.has_holes && self.durable > last_index {
+            return Ok(Ending::Corrupt);
         }
-        position += SCAN_CHUNK_BYTES as u64;
+        let tail = scan_tail(&active.file, &active.seed, active.position, last_index)?;
+        self.durable = self.durable.max(tail.synced);
+        Ok(if self.durable > last_index || tail.is_corrupt {
+            Ending::Corrupt
+        } else if tail.all_zeros {
+            Ending::Clean
+        } else {
+            Ending::Torn
+        })
     }
-    Ok(all_zeros)
 }

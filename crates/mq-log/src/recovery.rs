@@ -2,21 +2,22 @@
 //!
 //!  1. `prepare` creates missing directories, makes their names durable, and lists the replicas' directories.
 //!  2. `state_recovery::read` syncs and reads the state files. The newest complete set gives each replica's state
-//!     record and synced index. If these cannot be known for certain, the directory is not opened.
+//!     record and synced index. A replica for which these are not certain is lost. If it may be the only copy of
+//!     its log, the directory is not opened.
 //!
 //! For each replica that is not deleted, `replica_recovery::recover` runs steps 3 to 7:
 //!
 //!  3. `log_recovery::find` opens the segments that the record lists. The record also says where each sealed segment
-//!     ends, so only the newest one is read further. It is synced first.
+//!     ends, so only the newest one is read further. It is synced first. `header_recovery` replaces a corrupt header.
 //!  4. `log_recovery::find_end` walks to the last valid frame of the newest segment. The walk begins at the last frame
 //!     that the sparse index points to and that is known to be durable.
-//!  5. `log_recovery::scan_tail` judges the bytes after that frame. A torn write was never acknowledged, so the log
-//!     ends before it. If synced entries are missing, or a frame was written whole and is corrupt now, the replica is
-//!     lost.
+//!  5. `torn_end` judges the bytes after that frame. A torn write was never acknowledged, so the log ends before it. If
+//!     synced entries are missing, or a frame was written whole, it is corrupt. The walk goes on if `corrupt_frame` is
+//!     certain of the indexes and terms there, and the replica is damaged. Otherwise the replica is lost.
 //!  6. `replica_recovery::examine` reads the snapshot and the entries after it (in a partition: after the commit
 //!     index), and decides on the replica's health. `producer_replay` reads a partition's entries in between.
-//!  7. `replica_recovery::reopen_log` opens the log for appending, with a new segment after a torn write. The log of a
-//!     lost replica stays closed.
+//!  7. `replica_recovery::reopen_log` opens the log for appending, with a new segment after a torn write or damage.
+//!     The log of a lost replica stays closed.
 //!
 //! Then, for the whole directory:
 //!
@@ -29,6 +30,7 @@
 
 use crate::cached_tail::CachedTail;
 use crate::disk::Disk;
+use crate::repair::state::give_up_uncertain;
 use crate::replica_recovery::{ReopenedReplica, recover};
 use crate::salts::Salts;
 use crate::shard_store::{Replica, ShardStore};
@@ -55,7 +57,7 @@ pub struct OpenedShard<D: Disk> {
 /// Why a data directory could not be opened. Nothing was served from it.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Both copies of a state file are corrupt before a position that was known to be durable.
+    /// A block is corrupt in both copies of a state file, and the broker may hold the only copy of a log.
     #[error(
         "what this broker promised is not known any more: {} and {} are both bad at byte {position}. The broker must \
          not start from them. Run `mqctl log repair`. Only if other brokers serve all its partitions, you can \
@@ -147,7 +149,10 @@ impl From<StateIoError> for OpenError {
 /// returned is durable.
 pub fn open<D: Disk>(disk: D, options: Options) -> Result<Vec<OpenedShard<D>>, OpenError> {
     let present = prepare(&disk)?;
-    let state = state_recovery::read(&disk, present.len(), Purpose::Recovery)?;
+    let state = match state_recovery::read(&disk, present.len(), Purpose::Recovery) {
+        Err(error @ OpenError::StateUnknown { .. }) => give_up_uncertain(&disk, &present)?.ok_or(error)?,
+        other => other?,
+    };
     open_state(disk, options, &present, state, &BTreeMap::new())
 }
 

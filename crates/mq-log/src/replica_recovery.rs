@@ -7,8 +7,9 @@ use crate::log_recovery::{self, FoundLog};
 use crate::paths::{self, ReplicaFile};
 use crate::recovery::{OpenError, io_failed};
 use crate::repair::cut::CutPoint;
+use crate::replica_tail::{Tail, header_at};
 use crate::salts::Salts;
-use crate::segment::{self, Segment, Target};
+use crate::segment::{self, Segment};
 use crate::shard_store::severity;
 use crate::state_record::{ReplicaState, SyncedIndex};
 use crate::state_recovery::Purpose;
@@ -83,7 +84,7 @@ pub(crate) struct FoundReplica<F: crate::DiskFile> {
     /// The readable segments, which join without a gap from the log's start.
     pub(crate) segments: Vec<Arc<Segment<F>>>,
     readable_end: Option<ReadableEnd>,
-    pub(crate) tail: Vec<RecoveredEntry>,
+    pub(crate) tail: Tail,
     high_watermark: Offset,
 }
 
@@ -111,23 +112,20 @@ pub(crate) fn examine<D: Disk>(
     };
     let segments = readable_segments::<D>(&found_log, &state);
     let readable_end = readable_end(disk, &dir, &found_log, &segments, &state)?;
-    let (mut tail, mut is_tail_whole) = (Vec::new(), true);
-    let mut high_watermark = state.start.base_offset;
-    if let Some(readable_end) = &readable_end {
-        let from = snapshot
-            .as_ref()
-            .filter(|_| !state.quorum.is_partition())
-            .map_or(readable_end.commit, |snapshot| snapshot.index);
-        (tail, is_tail_whole) = entries_after(disk, &dir, &segments, from)?;
-        let next = tail.iter().find(|entry| entry.meta.index > readable_end.commit);
-        high_watermark = match next {
-            Some(next) => next.meta.base_offset,
-            None if readable_end.commit >= readable_end.last.index => readable_end.last.end_offset(),
-            // A frame after the commit index is corrupt, so the replica is lost.
-            None => header_at(disk, &dir, &segments, readable_end.commit)?
-                .map_or(high_watermark, |committed| committed.end_offset()),
-        };
-        high_watermark = high_watermark.max(state.start.base_offset).min(readable_end.last.end_offset());
+    // The controller and the coordinators need the snapshot and every entry after it for their state. Without a state
+    // they can still vote, until another voter has refilled it.
+    let may_lack_state = state.has_other_voters()
+        && found_log.lost.is_none()
+        && !matches!(state.health, ReplicaHealth::Lost(_));
+    let (mut tail, mut high_watermark) = (Tail::default(), state.start.base_offset);
+    if let Some(end) = &readable_end {
+        let replayed = snapshot.as_ref().filter(|_| !state.quorum.is_partition());
+        let from = replayed.map_or(end.commit, |snapshot| snapshot.index);
+        tail = Tail::read(disk, &dir, &state, &segments, from)?;
+        if tail.is_cut_short && from < end.commit && may_lack_state {
+            tail = tail.or_after_commit(Tail::read(disk, &dir, &state, &segments, end.commit)?);
+        }
+        high_watermark = find_high_watermark(disk, &dir, &state, &segments, end, &tail)?;
     }
     // An entry of a term proves that the replica has entered the term. If no frame can be read, the log's start gives
     // the term.
@@ -137,28 +135,50 @@ pub(crate) fn examine<D: Disk>(
     if entered > state.vote.term {
         state.vote = Vote { term: entered, voted_for: None };
     }
-    if !is_tail_whole
+    if tail.is_cut_short
         || readable_end.as_ref().is_none_or(|readable_end| readable_end.commit > readable_end.last.index)
     {
         found_log.lost.get_or_insert(LostReason::CorruptEnd);
     }
-    if snapshot.is_none() && state.snapshot_index.is_some() && !state.quorum.is_partition() {
-        // The entries that the snapshot replaced are no longer in the log, so this replica's state machine cannot be
-        // rebuilt.
+    let lacks_snapshot = snapshot.is_none() && state.snapshot_index.is_some() && !state.quorum.is_partition();
+    if lacks_snapshot && !may_lack_state {
         found_log.lost.get_or_insert(LostReason::BadSnapshot);
     }
     if mq_types::planted!("lost_state_not_persisted")
         && state.health == ReplicaHealth::Lost(LostReason::CorruptEnd)
-        && is_tail_whole
+        && !tail.is_cut_short
     {
         (state.health, found_log.lost) = (ReplicaHealth::Sound, None);
     }
-    if let Some(reason) = found_log.lost
-        && severity(ReplicaHealth::Lost(reason)) > severity(state.health)
-    {
-        state.health = ReplicaHealth::Lost(reason);
+    let health = match found_log.lost {
+        Some(reason) => ReplicaHealth::Lost(reason),
+        None if found_log.is_damaged || tail.has_corrupt_frame || lacks_snapshot => ReplicaHealth::Damaged,
+        None => ReplicaHealth::Sound,
+    };
+    if severity(health) > severity(state.health) {
+        state.health = health;
     }
     Ok(FoundReplica { state, found_log, snapshot, segments, readable_end, tail, high_watermark })
+}
+
+/// The offset after the last record that is known to be committed.
+fn find_high_watermark<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    state: &ReplicaState,
+    segments: &[Arc<Segment<D::File>>],
+    end: &ReadableEnd,
+    tail: &Tail,
+) -> Result<Offset, OpenError> {
+    let high_watermark = match tail.entries.iter().find(|entry| entry.meta.index > end.commit) {
+        Some(next) => next.meta.base_offset,
+        None if end.commit >= end.last.index => end.last.end_offset(),
+        // A frame after the commit index is corrupt, so the replica is lost.
+        None => {
+            header_at(disk, dir, segments, end.commit)?.map_or(Offset(0), |committed| committed.end_offset())
+        }
+    };
+    Ok(high_watermark.max(state.start.base_offset).min(end.last.end_offset()))
 }
 
 /// Recovers one replica (steps 3 to 7). If the replica is lost and `approved_cut` is the last index that a cut would
@@ -181,14 +201,17 @@ pub(crate) fn recover<D: Disk>(
             return recover(disk, state, None, salts, options, None);
         }
     }
+    let mut producer_replay = ProducerReplay {
+        has_corrupt_frame: examined.tail.lacks_committed_entry,
+        ..ProducerReplay::default()
+    };
     let FoundReplica { mut state, found_log, snapshot, segments, readable_end, tail, high_watermark } =
         examined;
-    let mut producer_replay = ProducerReplay::default();
     let log = match state.health {
         ReplicaHealth::Sound | ReplicaHealth::Damaged => {
+            // A corrupt snapshot is dropped, so that the next one can have the same index.
+            state.snapshot_index = snapshot.as_ref().map(|snapshot| snapshot.index);
             if let Some(end) = readable_end.as_ref().filter(|_| state.quorum.is_partition()) {
-                // A corrupt snapshot is dropped, so that the next one can have the same index.
-                state.snapshot_index = snapshot.as_ref().map(|snapshot| snapshot.index);
                 producer_replay =
                     producer_replay::read(disk, &dir, &segments, state.snapshot_index, end.commit)?;
             }
@@ -209,7 +232,7 @@ pub(crate) fn recover<D: Disk>(
         high_watermark,
         snapshot,
         producer_replay,
-        tail,
+        tail.entries,
         &durable_log,
     );
     Ok(ReopenedReplica {
@@ -290,68 +313,6 @@ fn last_good<D: Disk>(
     Ok((last, term_history))
 }
 
-/// The header of the frame with this index, which may be the entry that a segment header stands in for; `None`: the
-/// frame is corrupt.
-fn header_at<D: Disk>(
-    disk: &D,
-    dir: &Path,
-    segments: &[Arc<Segment<D::File>>],
-    index: Index,
-) -> Result<Option<FrameHeader>, OpenError> {
-    for segment in segments {
-        if segment.before_first.index == index {
-            return Ok(Some(segment.before_first));
-        }
-        if segment.end.last_index < index {
-            continue;
-        }
-        let path = segment.path(dir);
-        let walker = segment.walk_towards(disk, dir, Target::Index(index));
-        let mut walker = walker.map_err(io_failed("read", &path))?;
-        while let Step::Frame(frame) = walker.step().map_err(io_failed("read", &path))? {
-            if frame.header.index == index {
-                return Ok(Some(frame.header));
-            }
-        }
-        return Ok(None);
-    }
-    Ok(None)
-}
-
-/// The entries after `index` (of record batches only the metadata), and whether the list is complete. It ends at the
-/// first corrupt frame after `index`. Corrupt frames up to `index` are skipped.
-fn entries_after<D: Disk>(
-    disk: &D,
-    dir: &Path,
-    segments: &[Arc<Segment<D::File>>],
-    index: Index,
-) -> Result<(Vec<RecoveredEntry>, bool), OpenError> {
-    let mut entries = Vec::new();
-    for segment in segments.iter().filter(|segment| segment.end.last_index > index) {
-        let path = segment.path(dir);
-        let from = Target::Index(index.next().max(segment.first_index()));
-        let mut walker = segment.walk_towards(disk, dir, from).map_err(io_failed("read", &path))?;
-        loop {
-            match walker.step().map_err(io_failed("read", &path))? {
-                Step::Bad if entries.is_empty() => {
-                    match walker.next_valid_frame(segment.end.position).map_err(io_failed("read", &path))? {
-                        Some(next) if next.header.index <= index.next() => walker.skip_to(next.position),
-                        _ => return Ok((entries, false)),
-                    }
-                }
-                Step::Frame(frame) if frame.header.index <= index => {}
-                Step::Frame(frame) => {
-                    let meta = frame.meta();
-                    entries.push(RecoveredEntry { meta, body: frame.body });
-                }
-                Step::End => break,
-                Step::Bad => return Ok((entries, false)),
-            }
-        }
-    }
-    Ok((entries, true))
-}
-
 fn read_snapshot<D: Disk>(
     disk: &D,
     dir: &Path,
@@ -366,7 +327,7 @@ fn read_snapshot<D: Disk>(
     snapshot::read(&file, state.quorum, state.replica, index).map_err(io_failed("read", &path))
 }
 
-/// Recovery step 7: reopens the log for appending. If invalid bytes follow the last frame, a new segment begins.
+/// Recovery step 7: reopens the log for appending. After a torn end or damage in the newest segment, a new one begins.
 fn reopen_log<D: Disk>(
     disk: &D,
     dir: &Path,
@@ -386,7 +347,7 @@ fn reopen_log<D: Disk>(
     log.commit = readable_end.commit;
     log.synced = readable_end.last.index;
     log.next_number = next_number(disk, dir, log.next_number)?;
-    if found_log.has_bytes_after_end {
+    if found_log.needs_new_segment {
         let new_segment = NewSegment::after_invalid_bytes(SegmentNumber(log.next_number), &log.active.last);
         let first_index = log.active.last.index.next();
         let path = segment::segment_path(dir, first_index, new_segment.number);

@@ -16,6 +16,7 @@
 //! ```
 
 use crate::DiskFile;
+use crate::flipped_byte::{self, Restored, SEARCHED_BYTES_MAX};
 use crate::frame::{ChecksumSeed, FrameHeader, FrameKind, HEADER_BYTES, read_u32, read_u64};
 use mq_types::persist::TrimPoint;
 use mq_types::term_history::TermRun;
@@ -155,6 +156,17 @@ impl SegmentHeader {
         let header = FrameHeader::decode(bytes).filter(|header| header.kind == FrameKind::SegmentHeader)?;
         let is_intact = FrameHeader::verifies(bytes, &ChecksumSeed::without_salt(), payload);
         SegmentHeader::decode(&header, payload).ok().filter(|_| is_intact)
+    }
+
+    /// Like [`SegmentHeader::read`], but one byte of the header may be flipped.
+    pub(crate) fn restore<F: DiskFile>(file: &F) -> io::Result<Result<SegmentHeader, BadSegmentHeader>> {
+        let stored = file.read_at(0, SEARCHED_BYTES_MAX)?;
+        Ok(match flipped_byte::restore(&stored, &ChecksumSeed::without_salt()) {
+            Some(Restored { header, bytes }) if header.kind == FrameKind::SegmentHeader => {
+                SegmentHeader::decode(&header, &bytes[HEADER_BYTES..])
+            }
+            _ => Err(BadSegmentHeader::Corrupt),
+        })
     }
 
     fn decode(header: &FrameHeader, payload: &[u8]) -> Result<SegmentHeader, BadSegmentHeader> {

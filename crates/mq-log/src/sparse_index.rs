@@ -110,6 +110,13 @@ pub(crate) fn first_corruption(bytes: &[u8], salt: &[u8; 16]) -> Option<u64> {
     points.chunks_exact(POINT_BYTES).position(is_corrupt).map(|at| point_position(at as u64))
 }
 
+/// The salt of the segment that an index file belongs to; `None` if the file's header is corrupt.
+pub(crate) fn read_salt<F: DiskFile>(file: &F) -> io::Result<Option<[u8; 16]>> {
+    let bytes = file.read_at(0, HEADER_BYTES)?;
+    let salt: Option<[u8; 16]> = bytes.get(8..24).and_then(|salt| salt.try_into().ok());
+    Ok(salt.filter(|salt| bytes == encode_header(salt)))
+}
+
 /// The index points of a segment.
 #[derive(Clone, Debug)]
 pub(crate) enum Points<F: DiskFile> {

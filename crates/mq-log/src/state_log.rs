@@ -23,6 +23,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::frame::{read_u32, read_u64};
 use crate::paths;
 use crate::state_record::{StateBlock, StateFileSet};
+use crate::torn_write;
 use mq_types::ShardId;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
@@ -35,6 +36,8 @@ pub(crate) const HEADER_BYTES: usize = 24;
 const MAGIC: &[u8; 4] = b"mqst";
 /// How much space is allocated ahead, in bytes.
 const ALLOCATE_STEP_BYTES: u64 = 256 << 10;
+/// At how many places the two corrupt copies of a block are joined, in search of a valid one.
+const SPLICES_MAX: usize = 64;
 
 /// A failed operation on a state file.
 #[derive(Debug)]
@@ -199,7 +202,7 @@ pub(crate) struct StateContent {
     pub(crate) blocks: Vec<StateBlock>,
     /// The end of the last valid block.
     pub(crate) end: u64,
-    /// Where only one copy has a valid block: the number of the corrupt copy, and the position.
+    /// Where a copy lacks a block that could be read: the number of the copy, and the position.
     pub(crate) bad_copies: Vec<(usize, u64)>,
     /// The bytes after `end`, where neither copy has a valid block.
     pub(crate) torn_bytes: u64,
@@ -208,7 +211,7 @@ pub(crate) struct StateContent {
 /// Why a state file cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StateReadError {
-    /// Both copies are corrupt at this position, and a later block proves that the bytes there were durable.
+    /// Both copies are corrupt at this position, where no crash has torn them.
     Unknown { position: u64, file_set: Option<StateFileSet> },
     /// A newer mq wrote a block, in this version of the format.
     Newer { version: u16 },
@@ -238,26 +241,61 @@ pub(crate) fn read(
                 BlockAt::Bad => bad.push((number, at as u64)),
             }
         }
-        let Some((block, len)) = good else { break };
+        let Some((block, len)) = good.or_else(|| splice(shard, generation, copies, at)) else { break };
         content.blocks.push(block);
         content.bad_copies.append(&mut bad);
         at += len;
     }
     content.end = at as u64;
     content.torn_bytes = copies.iter().map(|copy| copy.len().saturating_sub(at) as u64).max().unwrap_or(0);
-    // A crash can tear the last block. But if a later block says that more bytes were durable, synced blocks are
+    // A crash can tear the last blocks. But if a later block says that more bytes were durable, synced blocks are
     // corrupt.
-    for copy in copies {
-        for later in at + 1..copy.len().saturating_sub(HEADER_BYTES - 1) {
-            if let BlockAt::Good { durable, .. } = block_at(shard, generation, copy, later)
-                && durable > content.end
-            {
-                let file_set = content.blocks.first().and_then(|block| block.file_set);
-                return Err(StateReadError::Unknown { position: content.end, file_set });
+    let was_durable = |copy: &[u8]| {
+        (at + 1..copy.len().saturating_sub(HEADER_BYTES - 1)).any(|later| {
+            matches!(block_at(shard, generation, copy, later), BlockAt::Good { durable, .. } if durable > content.end)
+        })
+    };
+    if (at > 0 && is_written_whole(copies, at)) || copies.into_iter().any(was_durable) {
+        let file_set = content.blocks.first().and_then(|block| block.file_set);
+        return Err(StateReadError::Unknown { position: content.end, file_set });
+    }
+    Ok(content)
+}
+
+/// Reads a block that is corrupt at different places in the two copies: its beginning from one, and the rest from the
+/// other. Returns the block and its size in bytes.
+fn splice(shard: ShardId, generation: u64, copies: [&[u8]; 2], at: usize) -> Option<(StateBlock, usize)> {
+    if !copies.iter().any(|copy| copy.get(at..).is_some_and(|bytes| bytes.starts_with(MAGIC))) {
+        return None;
+    }
+    for end in copies.into_iter().filter_map(|copy| stored_end(copy, at)) {
+        let (Some(a), Some(b)) = (copies[0].get(at..end), copies[1].get(at..end)) else { continue };
+        let begins_to_differ = |split: &usize| a[split - 1] == b[split - 1] && a[*split] != b[*split];
+        for split in (1..a.len()).filter(begins_to_differ).take(SPLICES_MAX) {
+            for (first, second) in [(a, b), (b, a)] {
+                let spliced = [&first[..split], &second[split..]].concat();
+                if let BlockAt::Good { block, len, .. } = block_at(shard, generation, &spliced, 0) {
+                    return Some((block, len));
+                }
             }
         }
     }
-    Ok(content)
+    None
+}
+
+/// Whether the invalid block at this position was written whole to both copies (see `torn_write`). If so, it may have
+/// been synced, and may hold a vote.
+fn is_written_whole(copies: [&[u8]; 2], at: usize) -> bool {
+    // A length that has become too large reaches beyond the block, so the shorter one counts.
+    let Some(end) = copies.into_iter().filter_map(|copy| stored_end(copy, at)).min() else { return false };
+    let is_whole = |bytes: &[u8]| !torn_write::has_sector_of_zeros(bytes, at as u64);
+    copies.iter().all(|copy| copy.get(at..end).is_some_and(is_whole))
+}
+
+/// Where the block at this position ends according to its header, which may be corrupt.
+fn stored_end(copy: &[u8], at: usize) -> Option<usize> {
+    let header = copy.get(at..at + HEADER_BYTES)?;
+    Some(at + HEADER_BYTES + read_u32(header, 8) as usize)
 }
 
 /// The readable blocks of a state file that is corrupt in both copies at the same position.
@@ -273,25 +311,28 @@ pub(crate) struct Salvage {
 pub(crate) fn salvage(shard: ShardId, generation: u64, copies: [&[u8]; 2]) -> Salvage {
     let mut salvage = Salvage::default();
     let len = copies.iter().map(|copy| copy.len()).max().unwrap_or(0);
-    let (mut at, mut is_in_hole) = (0, false);
+    let (mut at, mut hole_at) = (0, None);
     while at < len {
         let good = copies.iter().find_map(|copy| match block_at(shard, generation, copy, at) {
             BlockAt::Good { block, len, .. } => Some((block, len)),
             BlockAt::Newer(_) | BlockAt::Bad => None,
         });
-        match good {
+        match good.or_else(|| splice(shard, generation, copies, at)) {
             Some((block, len)) => {
-                if std::mem::take(&mut is_in_hole) {
+                if hole_at.take().is_some() {
                     salvage.before_last_hole = salvage.blocks.len();
                 }
                 salvage.blocks.push(block);
                 at += len;
             }
             None => {
-                is_in_hole = true;
+                hole_at.get_or_insert(at);
                 at += 1;
             }
         }
+    }
+    if hole_at.is_some_and(|at| is_written_whole(copies, at)) {
+        salvage.before_last_hole = salvage.blocks.len();
     }
     salvage
 }

@@ -44,6 +44,21 @@ impl ReplicaState {
         if self.members_are_ahead { Index(0) } else { self.membership.conf_index }
     }
 
+    /// Whether the replica is the only member of its quorum, also during a membership change.
+    pub(crate) fn is_sole_member(&self) -> bool {
+        let membership = &self.membership;
+        membership.voters == [self.replica]
+            && membership.learners.is_empty()
+            && membership.voters_outgoing.is_empty()
+            && membership.learners_next.is_empty()
+    }
+
+    /// Whether another replica votes, and so a committed entry may be stored elsewhere too.
+    pub(crate) fn has_other_voters(&self) -> bool {
+        let mut voters = self.membership.voters.iter().chain(&self.membership.voters_outgoing);
+        voters.any(|voter| *voter != self.replica)
+    }
+
     /// The last index that compaction has rewritten. Recovery must not deliver entries up to here again.
     pub(crate) fn compacted_index(&self) -> Index {
         let last = self.segments.iter().rfind(|segment| segment.number.generation() > 0);

@@ -24,7 +24,7 @@ pub(crate) struct FoundState {
     pub(crate) bad_files: Vec<PathBuf>,
     /// The directories of the state files.
     pub(crate) directories: Vec<PathBuf>,
-    /// The files and positions at which one copy is corrupt and the other is valid.
+    /// The files and positions at which a copy is corrupt, and the block could be read all the same.
     pub(crate) bad_copies: Vec<(PathBuf, u64)>,
     /// Torn ends of state files: the file, the end of its last valid block, and the number of bytes after it.
     pub(crate) torn: Vec<(PathBuf, u64, u64)>,

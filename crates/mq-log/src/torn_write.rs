@@ -10,8 +10,9 @@
 //! frame without such a sector was written whole.
 //!
 //! Some corruption still passes for a torn write. One case is a frame whose contents have such a run of zeros. Another
-//! is an entry without records whose length field has become too large: the frame then seems to reach into the zeros
-//! after the log. (A batch stores its length a second time, so there the error is noticed.)
+//! is an entry of more than 4 KiB without records whose length field has become too large: the frame then seems to
+//! reach into the zeros after the log. (A batch stores its length a second time, and `flipped_byte` finds that of a
+//! shorter entry.)
 
 use crate::DiskFile;
 use crate::frame::{FrameHeader, FrameKind, HEADER_BYTES};
@@ -46,21 +47,23 @@ pub(crate) fn is_written_whole<F: DiskFile>(file: &F, position: u64) -> io::Resu
 }
 
 /// Whether this range has a sector in which all bytes of the range are zeros or lie beyond the end of the file.
-fn has_unwritten_sector<F: DiskFile>(file: &F, from: u64, until: u64) -> io::Result<bool> {
+pub(crate) fn has_unwritten_sector<F: DiskFile>(file: &F, from: u64, until: u64) -> io::Result<bool> {
     let mut position = from;
     while position < until {
         let end = (position + 1).next_multiple_of(CHUNK_BYTES).min(until);
         let bytes = file.read_at(position, (end - position) as usize)?;
-        if (bytes.len() as u64) < end - position {
-            return Ok(true);
-        }
-        let in_first = (SECTOR_BYTES - position % SECTOR_BYTES).min(end - position);
-        let (first, others) = bytes.split_at(in_first as usize);
-        let is_unwritten = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
-        if is_unwritten(first) || others.chunks(SECTOR_BYTES as usize).any(is_unwritten) {
+        if (bytes.len() as u64) < end - position || has_sector_of_zeros(&bytes, position) {
             return Ok(true);
         }
         position = end;
     }
     Ok(false)
+}
+
+/// Whether these bytes, which lie at this position of a file, are all zeros in one of their sectors.
+pub(crate) fn has_sector_of_zeros(bytes: &[u8], position: u64) -> bool {
+    let in_first = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
+    let (first, others) = bytes.split_at(in_first.min(bytes.len()));
+    let is_unwritten = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
+    is_unwritten(first) || others.chunks(SECTOR_BYTES as usize).any(is_unwritten)
 }

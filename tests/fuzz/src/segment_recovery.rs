@@ -210,13 +210,13 @@ fn check_damage(log: &WrittenLog, damaged: &MemDisk, found: &RecoveredReplica) {
     if intact.all_but_indexes {
         assert_eq!(*found, log.recovered, "an index is a cache");
     }
-    if found.health == ReplicaHealth::Sound {
+    if !matches!(found.health, ReplicaHealth::Lost(_)) {
         assert!(found.last_index >= log.known_durable, "an end below what was durable is not sound");
     }
     if intact.heads {
         assert!(found.last_index >= intact.last_in_active, "the frames before the damage are there");
     } else {
-        assert!(matches!(found.health, ReplicaHealth::Lost(_)), "a segment is missing");
+        assert_ne!(found.health, ReplicaHealth::Sound, "a segment is missing, or its header is corrupt");
     }
     let reopened = open(damaged, 1, 31).expect("it was opened before");
     let reader = reopened[0].store.reader(PARTITION).expect("it was recovered");

@@ -128,23 +128,33 @@ fn check_damage(mut input: Input<'_>, seed: u64) {
         let path = input.one_of(&directory.copies);
         disk.damage(path, |bytes| damage(&mut input, bytes)).expect("it exists");
     }
-    let good = directory.copies.each_ref().map(|path| directory.good(&bytes_of(&disk, path)));
-    let good: Vec<bool> = good[0].iter().zip(&good[1]).map(|(a, b)| *a || *b).collect();
-    let kept = good.iter().take_while(|good| **good).count();
-    let end = kept.checked_sub(1).map_or(0, |last| directory.blocks[last].0);
-    let later = good.iter().zip(&directory.blocks).skip(kept);
-    let contradicted = later.filter(|(good, _)| **good).any(|(_, (_, durable))| *durable > end as u64);
+    let [a, b] = directory.copies.each_ref().map(|path| bytes_of(&disk, path));
+    let good: Vec<bool> = directory.good(&a).iter().zip(directory.good(&b)).map(|(a, b)| *a || b).collect();
+    // A block may also be read if each of its bytes is right in one of the copies.
+    let is_right = |(at, byte): (usize, &u8)| a.get(at) == Some(byte) || b.get(at) == Some(byte);
+    let right_bytes = directory.bytes.iter().enumerate().take_while(|byte| is_right(*byte)).count();
+    let kept_min = good.iter().take_while(|good| **good).count();
+    let kept_max = directory.blocks.iter().take_while(|(end, _)| *end <= right_bytes).count();
+    let end_of = |kept: usize| kept.checked_sub(1).map_or(0, |last| directory.blocks[last].0);
+    let mut ends = (kept_min..=kept_max).map(end_of);
+    let is_contradicted = |end: usize| {
+        good.iter().zip(&directory.blocks).any(|(good, (_, durable))| *good && *durable > end as u64)
+    };
+    let has_bytes = |end: usize| [&a, &b].iter().all(|copy| copy.iter().skip(end).any(|byte| *byte != 0));
     match open_again(&disk, 1, seed, true) {
-        Ok(found) => {
-            assert!(!contradicted, "an older state, and a later block says that more was durable");
-            assert!(kept > 0, "a state out of nothing");
-            assert_eq!(found, state_after(directory, end), "the state up to the last good block");
-        }
+        Ok(found) => assert!(
+            ends.any(|end| end > 0 && !is_contradicted(end) && found == state_after(directory, end)),
+            "the state up to the last good block, unless a later block says that more was durable"
+        ),
         Err(OpenError::StateUnknown { position, .. }) => {
-            assert!(contradicted, "nothing says that this is not an end");
-            assert_eq!(position, end as u64);
+            let end = position as usize;
+            assert!(ends.any(|possible| possible == end), "the block at {position} can be read");
+            assert!(
+                is_contradicted(end) || (end > 0 && has_bytes(end)),
+                "nothing says that this is not an end"
+            );
         }
-        Err(OpenError::StateMissing { .. }) => assert!(kept == 0 && !contradicted),
+        Err(OpenError::StateMissing { .. }) => assert!(kept_min == 0 && !is_contradicted(0)),
         Err(error) => panic!("{error}"),
     }
 }

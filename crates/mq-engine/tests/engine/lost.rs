@@ -5,6 +5,7 @@ use crate::shell::Broker;
 use mq_engine::api::{Acks, Error, Reply, Request};
 use mq_engine::controller::{Command, Image, ReportedHealth};
 use mq_engine::{Event, Input, PeerMessage};
+use mq_log::Disk;
 use mq_types::message::{Message, MessageKind};
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
@@ -216,7 +217,7 @@ fn a_broker_that_has_lost_its_replica_of_quorum_0_does_not_act_on_old_metadata()
         let dir = PathBuf::from(format!("quorums/0-{controller_replica}"));
         let names = disk.names(&dir).unwrap();
         let segments = names.iter().filter(|name| name.ends_with(".seg"));
-        segments.for_each(|name| disk.flip_bit(&dir.join(name), 8 * 50).unwrap());
+        segments.for_each(|name| disk.unlink(&dir.join(name)).unwrap());
     });
     cluster.entries_max = 1;
     for _ in 0..300 {

@@ -170,12 +170,13 @@ pub enum Problem {
     #[error("the snapshot does not verify")]
     BadSnapshot,
     /// One copy of the state file is damaged. The next start restores it from the good one.
-    #[error(
-        "this copy of the state is damaged here; the other copy is good, and the next start heals this one"
-    )]
+    #[error("this copy of the state is damaged here; the next start heals it from the other copy")]
     BadStateCopy,
-    /// Both copies of the state file are damaged at the same place, which was known to be durable.
-    #[error("both copies of the state are damaged here: the broker will not start from them")]
+    /// Both copies of the state file are damaged at the same place, where no crash has torn them.
+    #[error(
+        "both copies of the state are damaged here: the next start gives up the replicas that they list, and fails if \
+         one may be the only copy of its log"
+    )]
     StateUnknown,
     /// There are replicas, but no complete set of state files.
     #[error("there is no complete set of state files: the broker will not start")]

@@ -3,10 +3,10 @@
 use super::{Finding, Inspection, Item, Problem, problem_of};
 use crate::disk::{Disk, DiskFile};
 use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
-use crate::log_recovery::scan_tail;
 use crate::paths::ReplicaFile;
 use crate::segment_header::{self, BadSegmentHeader, SegmentHeader};
 use crate::sparse_index::{self, POINT_BYTES, Point};
+use crate::torn_end::scan_tail;
 use crate::walk::{Depth, Frame, Step, Walker};
 use mq_types::{Body, Index, Position, QuorumId, ReplicaId};
 use std::collections::BTreeMap;

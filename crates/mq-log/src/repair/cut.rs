@@ -9,16 +9,17 @@ use crate::Options;
 use crate::active_segment::ActiveSegment;
 use crate::disk::{Disk, DiskFile};
 use crate::frame::{ChecksumSeed, FrameHeader};
+use crate::header_recovery::{HeaderSource, ListedSegment, open_listed};
 use crate::log::Log;
-use crate::log_recovery::scan;
 use crate::paths::{self, ReplicaFile};
 use crate::recovery::{OpenError, io_failed, make_directory, sync};
 use crate::replica_recovery::{FoundReplica, next_number};
 use crate::salts::Salts;
 use crate::segment::{self, Segment, SegmentEnd};
-use crate::segment_header::{self, SegmentHeader};
+use crate::segment_header::SegmentHeader;
 use crate::state_record::{ReplicaState, SegmentState};
 use crate::sync_plan::SyncPlan;
+use crate::torn_end::scan;
 use crate::torn_write;
 use crate::walk::{Depth, Step, Walker};
 use crate::write_plan::PrevEntry;
@@ -55,14 +56,16 @@ impl<F: DiskFile> CutPoint<F> {
         let mut segments = examined.segments.as_slice();
         if let Some(snapshot) = examined.snapshot.as_ref().filter(|_| state.quorum.is_coordinator()) {
             // A coordinator needs every entry after its snapshot, so the first corrupt one ends its log.
-            let unreadable = examined.tail.last().map_or(snapshot.index, |entry| entry.meta.index).next();
+            let unreadable =
+                examined.tail.entries.last().map_or(snapshot.index, |entry| entry.meta.index).next();
             segments = &segments[..segments.partition_point(|segment| segment.first_index() <= unreadable)];
         }
-        let Some((last, before)) = segments.split_last() else {
+        let Some((at, ListedSegment { file, header, .. })) = last_with_terms(disk, dir, state, segments)?
+        else {
             return Ok(CutPoint::keep_nothing(dir, state));
         };
+        let (last, before) = (&segments[at], &segments[..at]);
         let path = last.path(dir);
-        let (file, header) = read_segment_header(disk, &path)?;
         let mut walker =
             Walker::new(file, last.seed.clone(), last.frames_at, last.end.position, Some(last.before_first))
                 .with_depth(Depth::Whole, READ_AHEAD_BYTES);
@@ -204,12 +207,12 @@ impl<F: DiskFile> CutPoint<F> {
             }
             loss.add_segment(listed, last_index);
             let path = segment::segment_path(dir, listed.first_index, listed.number);
-            let Some((file, header)) = try_read_segment_header(disk, &path, state, listed)? else {
+            let Some(ListedSegment { file, header, frames_at, .. }) =
+                open_listed(disk, dir, state, listed, false)?
+            else {
                 continue;
             };
-            let from = from.map_or(segment_header::size_bytes(header.term_history.runs().len()), |segment| {
-                segment.end.position
-            });
+            let from = from.map_or(frames_at, |segment| segment.end.position);
             // Frames after the end of a sealed segment were given up by an earlier cut. Do not count them.
             let until = listed.end.map_or(Index(u64::MAX), |end| end.last_index);
             let is_cut_off = |header: &FrameHeader| header.index > last_index && header.index <= until;
@@ -324,30 +327,29 @@ impl LossReport {
     }
 }
 
-/// Reads the header of a segment whose header was valid a moment ago.
-fn read_segment_header<D: Disk>(disk: &D, path: &Path) -> Result<(D::File, SegmentHeader), OpenError> {
-    let file = disk.open(path).map_err(io_failed("open", path))?;
-    let changed =
-        || io::Error::new(io::ErrorKind::InvalidData, "the segment's header reads differently each time");
-    let header = SegmentHeader::read(&file).map_err(io_failed("read", path))?;
-    let header = header.map_err(|_| changed()).map_err(io_failed("read", path))?;
-    Ok((file, header))
-}
+/// The number of a segment in a list, and its open file.
+type NumberedSegment<F> = (usize, ListedSegment<F>);
 
-/// Reads the header of a listed segment. `None` if the file is missing or is another segment.
-fn try_read_segment_header<D: Disk>(
+/// The last of these segments whose header has all terms before it. The new segment's header needs them.
+fn last_with_terms<D: Disk>(
     disk: &D,
-    path: &Path,
+    dir: &Path,
     state: &ReplicaState,
-    listed: &SegmentState,
-) -> Result<Option<(D::File, SegmentHeader)>, OpenError> {
-    let file = match disk.open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        other => other.map_err(io_failed("open", path))?,
-    };
-    let header = SegmentHeader::read(&file).map_err(io_failed("read", path))?.ok();
-    let ids = (state.quorum, state.replica, listed.number);
-    Ok(header
-        .filter(|header| (header.quorum, header.replica, header.number) == ids)
-        .map(|header| (file, header)))
+    segments: &[Arc<Segment<D::File>>],
+) -> Result<Option<NumberedSegment<D::File>>, OpenError> {
+    for (at, segment) in segments.iter().enumerate().rev() {
+        let listed = state.segments.iter().find(|listed| listed.number == segment.number);
+        let listed = listed.expect("only listed segments are opened");
+        let Some(opened) = open_listed(disk, dir, state, listed, false)? else {
+            let changed = io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the segment's header reads differently each time",
+            );
+            return Err(io_failed("read", &segment.path(dir))(changed));
+        };
+        if opened.source != HeaderSource::Rebuilt || listed.end.is_none() {
+            return Ok(Some((at, opened)));
+        }
+    }
+    Ok(None)
 }

@@ -16,7 +16,7 @@
 
 pub(crate) mod cut;
 mod notes;
-mod state;
+pub(crate) mod state;
 
 pub use notes::{CUTS_DIRECTORY, forget_cuts, note_cuts, noted_cuts};
 
@@ -356,7 +356,7 @@ fn refusal<D: Disk>(
         | LostReason::UnknownState
         | LostReason::Diverged => false,
     };
-    Ok(if !is_sole_member(state) {
+    Ok(if !state.is_sole_member() {
         Some(Refusal::OtherMembers)
     } else if !is_of_bytes {
         Some(Refusal::UncertainPromises)
@@ -367,13 +367,4 @@ fn refusal<D: Disk>(
     } else {
         None
     })
-}
-
-/// Whether the replica is the only member of its quorum, also during a membership change.
-fn is_sole_member(state: &ReplicaState) -> bool {
-    let membership = &state.membership;
-    membership.voters == [state.replica]
-        && membership.learners.is_empty()
-        && membership.voters_outgoing.is_empty()
-        && membership.learners_next.is_empty()
 }

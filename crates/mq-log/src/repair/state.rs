@@ -8,7 +8,7 @@
 //! newer term or vote, which matter between members only, or a higher log start inside a segment that still exists.
 //! Records below that log start become readable again.
 
-use super::{StateForRepair, StatePlan, StateVerdict, is_sole_member};
+use super::{StateForRepair, StatePlan, StateVerdict};
 use crate::Options;
 use crate::disk::Disk;
 use crate::paths::{self, ReplicaFile};
@@ -16,12 +16,35 @@ use crate::recovery::{OpenError, io_failed, make_directory, sync};
 use crate::replica_recovery::{FoundReplica, examine};
 use crate::segment::Target;
 use crate::state_record::ReplicaState;
-use crate::state_recovery::{Purpose, Salvaged};
+use crate::state_recovery::{self, FoundState, Purpose, Salvaged};
 use crate::walk::Step;
 use mq_types::persist::{LostReason, ReplicaHealth, Vote};
 use mq_types::{EntryKind, Index, QuorumId, ReplicaId, Term};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+
+/// The state with which a broker starts without a repair: the replicas that a damaged file lists are lost. `None`: one
+/// of them may be the only copy of its log, so an operator must decide.
+pub(crate) fn give_up_uncertain<D: Disk>(
+    disk: &D,
+    present: &BTreeSet<(QuorumId, ReplicaId)>,
+) -> Result<Option<FoundState>, OpenError> {
+    let Some(salvaged) = state_recovery::salvage(disk, Purpose::Recovery)? else { return Ok(None) };
+    let may_be_only_copy = |ids: &(QuorumId, ReplicaId)| match salvaged.found.replicas.get(ids) {
+        // A replica without members is waiting for its first install snapshot.
+        Some(record) => {
+            salvaged.touched.contains(ids)
+                && record.health != ReplicaHealth::Deleted
+                && !record.membership.voters.is_empty()
+                && !record.has_other_voters()
+        }
+        None => true,
+    };
+    if present.iter().any(may_be_only_copy) {
+        return Ok(None);
+    }
+    Ok(Some(judge_replicas(disk, salvaged, present, Purpose::Recovery)?.state))
+}
 
 /// Decides on every replica that a damaged file lists, and on every replica directory that no record lists.
 pub(super) fn judge_replicas<D: Disk>(
@@ -41,7 +64,7 @@ pub(super) fn judge_replicas<D: Disk>(
             continue; // it cannot get worse
         }
         let synced_index = state.synced_index_of(record);
-        let verdict = match (is_sole_member(record), uncertain.contains(&ids)) {
+        let verdict = match (record.is_sole_member(), uncertain.contains(&ids)) {
             (false, _) => StateVerdict::Lost,
             (true, false) => StateVerdict::Current,
             (true, true) => {

@@ -32,7 +32,7 @@ fn a_frame_that_does_not_continue_the_one_before_is_not_served() {
 }
 
 #[test]
-fn a_segment_whose_header_contradicts_itself_or_the_log_counts_as_missing() {
+fn a_segment_whose_header_contradicts_itself_is_corrupt_and_one_of_another_log_counts_as_missing() {
     for (what, changes, problem) in [
         ("another replica", &[(80, 9)][..], WrongSegment),
         ("another number", &[(88, 9)], WrongSegment),
@@ -50,8 +50,12 @@ fn a_segment_whose_header_contradicts_itself_or_the_log_counts_as_missing() {
     ] {
         let mut log = SizedLog::four_segments();
         log.forge_header(&segment(5, 2), changes);
+        let health = match problem {
+            BadSegmentHeader => ReplicaHealth::Damaged,
+            _ => ReplicaHealth::Lost(LostReason::MissingSegment),
+        };
         assert_eq!(log.problems("").first(), Some(&(0, problem)), "{what}");
-        assert_eq!(log.restart().health, ReplicaHealth::Lost(LostReason::MissingSegment), "{what}");
+        assert_eq!(log.restart().health, health, "{what}");
     }
 }
 

@@ -42,6 +42,16 @@ fn a_flipped_bit_in_the_length_magic_or_far_end_of_a_last_frame_is_no_torn_write
 }
 
 #[test]
+fn a_flipped_bit_in_the_length_of_a_last_entry_without_records_is_no_torn_write() {
+    for at in 4..8 {
+        let mut log = SizedLog::of(&[1_000]);
+        log.append_body(Body::Command(vec![7; 100].into()));
+        log.damage(&first_segment(), |bytes| bytes[1_136 + at] ^= 0x10);
+        assert_eq!(verdict(log), (CORRUPT, 2), "byte {at}");
+    }
+}
+
+#[test]
 fn a_frame_of_a_later_round_proves_a_hole_durable_however_far_after_it() {
     // The bytes after a hole are searched a mebibyte at a time.
     for frame_bytes in [1_000, (1 << 20) - 1, 1 << 20] {

@@ -8,6 +8,7 @@ mod old_format;
 mod sized_log;
 mod watched_disk;
 
+mod damaged_replica;
 mod disk_conformance;
 mod disk_errors;
 mod file_checks;

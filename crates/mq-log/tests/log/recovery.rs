@@ -304,7 +304,7 @@ fn a_missing_or_headless_segment_makes_the_replica_lost() {
         for headless in [false, true] {
             let disk = disk.fork();
             match headless {
-                true => disk.flip_bit(file, 8 * 70).expect("it exists"),
+                true => destroy_header(&disk, file),
                 false => disk.unlink(file).expect("it exists"),
             }
             let found = recover_lost(&disk, LostReason::MissingSegment, &model);

@@ -199,7 +199,7 @@ fn a_log_is_cut_at_a_missing_or_headless_segment_and_later_ones_are_quarantined(
         for headless in [false, true] {
             let disk = disk.fork();
             match headless {
-                true => disk.flip_bit(file, 8 * 70).expect("it exists"),
+                true => destroy_header(&disk, file),
                 false => disk.unlink(file).expect("it exists"),
             }
             let name = file.file_name().and_then(|name| name.to_str()).expect("it has a name");
@@ -224,6 +224,23 @@ fn a_log_is_cut_at_a_missing_or_headless_segment_and_later_ones_are_quarantined(
             });
             opens_as(&disk, &cut_model(&model, first.previous()));
         }
+    }
+}
+
+#[test]
+fn a_cut_keeps_segments_with_a_corrupt_header_unless_it_needs_their_terms() {
+    for (header_of, corrupt_bytes, last_index, health) in [
+        (segment(5, 2), 100, 10, ReplicaHealth::Damaged),
+        (segment(8, 3), 1, 10, ReplicaHealth::Damaged),
+        (segment(8, 3), 100, 7, ReplicaHealth::Sound),
+    ] {
+        let mut log = SizedLog::four_segments();
+        log.damage(&header_of, |bytes| bytes[..corrupt_bytes].iter_mut().for_each(|byte| *byte ^= 0xAB));
+        log.remove(&segment(11, 4));
+        let plan = plan(&log.disk);
+        assert_eq!(cut_of(&plan).last_index, Index(last_index));
+        assert_eq!(apply(&log.disk, &plan), [health]);
+        assert_eq!(log.restart().term_history.term(Index(4)), Some(Term(2)));
     }
 }
 
@@ -275,7 +292,7 @@ fn a_replica_that_no_cut_can_repair_is_refused_with_the_reason() {
     change(&mut store, &mut model, |write| write.membership = members);
     store.close().expect("nothing fails");
     let file = partition_files(&disk, ".seg").remove(0);
-    disk.flip_bit(&file, 8 * 70).expect("it exists");
+    destroy_header(&disk, &file);
     assert_eq!(refusal_of(&plan(&disk)), Refusal::OtherMembers);
     // The replica's directory is missing.
     let disk = MemDisk::new();
@@ -302,7 +319,7 @@ fn a_replica_that_no_cut_can_repair_is_refused_with_the_reason() {
     create_with_snapshot(&mut store, CONTROLLER);
     store.close().expect("nothing fails");
     let file = PathBuf::from(format!("quorums/0-{}/00000000000000000002-1.seg", replica(1)));
-    disk.flip_bit(&file, 8 * 70).expect("it exists");
+    destroy_header(&disk, &file);
     assert_eq!(refusal_of(&plan(&disk)), Refusal::Metadata);
 }
 
@@ -313,7 +330,7 @@ fn the_log_of_a_coordinator_is_cut_only_if_it_keeps_its_snapshot() {
     create_with_snapshot(&mut store, QuorumId(1));
     store.close().expect("nothing fails");
     let dir = PathBuf::from(format!("quorums/1-{}", replica(1)));
-    disk.flip_bit(&dir.join("00000000000000000002-1.seg"), 8 * 70).expect("it exists");
+    destroy_header(&disk, &dir.join("00000000000000000002-1.seg"));
     assert_eq!(cut_of(&plan(&disk)).last_index, Index(1));
     disk.flip_bit(&dir.join("00000000000000000001.snap"), 8 * 50).expect("it exists");
     assert_eq!(refusal_of(&plan(&disk)), Refusal::GroupsWithoutSnapshot);
@@ -516,7 +533,7 @@ fn a_crash_at_any_operation_of_a_cut_leaves_the_log_uncut_or_cut() {
     let model = many_segments(&disk);
     let files = partition_files(&disk, ".seg");
     let file = &files[files.len() - 2];
-    disk.flip_bit(file, 8 * 70).expect("it exists");
+    destroy_header(&disk, file);
     let last_index = cut_of(&plan(&disk)).last_index;
     assert!(last_index > Index(10) && last_index < model.last_index());
     crash_everywhere(&disk, &cut_model(&model, last_index));

@@ -40,7 +40,7 @@ fn problems_of(disk: &MemDisk, file: &Path) -> Vec<Problem> {
 }
 
 #[test]
-fn any_flipped_bit_in_a_segment_header_makes_the_replica_lost() {
+fn a_flipped_bit_in_a_segment_header_costs_no_entry() {
     let disk = MemDisk::new();
     let model = several_segments(&disk);
     let files = partition_files(&disk, ".seg");
@@ -53,8 +53,11 @@ fn any_flipped_bit_in_a_segment_header_makes_the_replica_lost() {
             assert_eq!(problems_of(&disk, file)[0], Problem::BadSegmentHeader, "bit {bit}");
             let shard = open_one(&disk);
             let found = &shard.recovered[0];
-            assert_eq!(found.health, ReplicaHealth::Lost(LostReason::MissingSegment), "bit {bit}");
-            assert!(found.last_index < model.last_index());
+            assert_eq!(
+                (found.health, found.last_index),
+                (ReplicaHealth::Damaged, model.last_index()),
+                "bit {bit}"
+            );
         }
     }
 }
@@ -79,6 +82,8 @@ fn a_flipped_bit_in_the_newest_segment_never_changes_an_entry_that_is_read() {
                 assert_eq!(entries, model.entries[..entries.len()], "bit {bit}");
                 lost += 1;
             }
+            // The bit is in the segment's header.
+            (ReplicaHealth::Damaged, Ok(entries)) => assert_eq!(entries, model.entries, "bit {bit}"),
             // Recovery reads only headers below the synced index, so the reader is the first to detect the damage.
             (ReplicaHealth::Sound | ReplicaHealth::Lost(_), Err(ReadError::Corrupt(place))) => {
                 assert!(place.file == file && place.position.0 <= bit / 8, "bit {bit}: {place}");

@@ -4,7 +4,7 @@ use crate::fixture::*;
 use crate::sized_log::*;
 use mq_log::disk::Disk;
 use mq_log::{MemDisk, OpenError};
-use mq_types::persist::ReplicaWrite;
+use mq_types::persist::{LostReason, ReplicaHealth, ReplicaWrite};
 use std::path::{Path, PathBuf};
 
 fn state_files(disk: &MemDisk) -> [PathBuf; 2] {
@@ -47,13 +47,13 @@ fn a_flipped_bit_in_one_state_copy_is_repaired_from_the_other() {
 }
 
 #[test]
-fn the_store_does_not_open_if_both_state_copies_are_damaged_before_their_end() {
+fn the_store_does_not_open_if_the_state_of_a_sole_replica_is_damaged_at_one_byte_in_both_copies() {
     let disk = MemDisk::new();
     let model = several_blocks(&disk);
     let disk = crash_process(&disk);
     let [a, b] = state_files(&disk);
     let bytes = bytes_of(&disk, &a);
-    // Damage in the last block looks like a torn end: no later block proves that it was durable.
+    // A length of the last block that is too large in both copies looks like a torn end.
     let last = bytes.windows(4).rposition(|window| window == b"mqst").expect("there is one");
     for byte in 0..bytes.len() as u64 {
         let disk = disk.fork();
@@ -62,16 +62,74 @@ fn the_store_does_not_open_if_both_state_copies_are_damaged_before_their_end() {
         match mq_log::open(disk.clone(), small_options(1, 9)) {
             Err(OpenError::StateUnknown { files, position }) => {
                 assert_eq!(files, [a.clone(), b.clone()]);
-                assert!(position <= byte && byte < last as u64);
+                assert!(position <= byte);
             }
             Ok(shards) => {
-                assert!(byte >= last as u64, "byte {byte} of {last}");
+                assert!((last + 8..last + 12).contains(&(byte as usize)), "byte {byte} of {last}");
                 // The last block held the vote of term 5. That term is also in a frame.
                 let found = &shards[0].recovered[0];
                 assert_eq!((found.vote.term, found.last_index), (model.vote.term, model.last_index()));
             }
             other => panic!("byte {byte}: {other:?}"),
         }
+    }
+}
+
+#[test]
+fn state_copies_that_are_damaged_at_different_bytes_are_read_whole() {
+    let disk = MemDisk::new();
+    let model = several_blocks(&disk);
+    let disk = crash_process(&disk);
+    let [a, b] = state_files(&disk);
+    let len = bytes_of(&disk, &a).len() as u64;
+    for (byte, distance) in (0..len).flat_map(|byte| [(byte, 5), (byte, len / 2)]) {
+        let disk = disk.fork();
+        disk.flip_bit(&a, byte * 8).expect("it exists");
+        disk.flip_bit(&b, (byte + distance) % len * 8 + 3).expect("it exists");
+        assert_eq!(reopen(&disk, 2).1[0].vote, model.vote, "byte {byte}, and {distance} further");
+    }
+}
+
+/// A partition of three voters whose state file ends with two votes. Returns the positions of their blocks.
+fn with_two_votes(log: &mut SizedLog) -> [u64; 2] {
+    log.change(|write| write.membership = Some(membership(1, &[1, 2, 3])));
+    [(); 2].map(|()| {
+        let position = log.len_bytes(state_copies()[0]);
+        log.vote();
+        position
+    })
+}
+
+#[test]
+fn a_block_that_is_corrupt_in_both_copies_makes_replicas_with_other_voters_lost() {
+    for vote in 0..2 {
+        let mut log = SizedLog::of(&[1_000]);
+        let position = with_two_votes(&mut log)[vote];
+        log.damage_state(position + 30);
+        for _ in 0..2 {
+            assert_eq!(log.restart().health, ReplicaHealth::Lost(LostReason::UnknownState), "vote {vote}");
+        }
+        assert_eq!(
+            log.disk.names(Path::new("quarantine")).expect("it exists"),
+            ["state-0-1.a", "state-0-1.b"]
+        );
+        assert_eq!(partition_files(&log.disk, ".seg"), [first_segment()]);
+    }
+}
+
+#[test]
+fn a_block_that_is_corrupt_in_both_copies_is_left_to_a_repair_if_a_log_may_have_no_other_copy() {
+    for is_listed in [true, false] {
+        let mut log = SizedLog::of(&[1_000]);
+        match is_listed {
+            true => drop(log.store.persist_round(vec![creation(1025)]).expect("nothing fails")),
+            false => log.disk.create_dir(Path::new("quorums/1025-7")).expect("it is new"),
+        }
+        let position = with_two_votes(&mut log)[0];
+        log.damage_state(position + 30);
+        let refused = mq_log::open(log.disk.clone(), defaults());
+        assert!(matches!(refused, Err(OpenError::StateUnknown { .. })), "{refused:?}");
+        assert_eq!(state_files(&log.disk), state_copies());
     }
 }
 
@@ -144,14 +202,21 @@ fn a_state_file_of_a_newer_format_is_refused_with_its_version() {
 }
 
 #[test]
-fn a_bad_block_that_was_never_synced_is_a_torn_end_even_before_a_good_one() {
+fn an_unwritten_block_that_was_never_synced_is_a_torn_end_even_before_a_good_one() {
     let mut log = SizedLog::empty();
     let position = log.len_bytes(state_copies()[0]);
     for _ in 0..2 {
         log.append(2, &[1_000]);
         log.store.idle().expect("nothing fails");
     }
-    log.damage_state(position);
+    for copy in state_copies() {
+        log.damage(copy, |bytes| {
+            let block = &mut bytes[position as usize..];
+            let next =
+                block.windows(4).rposition(|window| window == b"mqst").expect("there is a later block");
+            block[..next].fill(0);
+        });
+    }
     recover(&log.disk, &log.model);
 }
 
