@@ -13,4 +13,5 @@ mod grpc_web;
 mod health;
 mod hostile;
 mod kill_loop;
+mod lost_partition;
 mod security;

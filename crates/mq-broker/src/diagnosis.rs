@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 const FINDINGS_PER_CODE_MAX: usize = 10;
 /// How many of its partitions a finding names.
 const PARTITIONS_NAMED_MAX: usize = 3;
+/// Stands for the partition in a command, until the finding is known to be about one partition only.
+const ANY_PARTITION: &str = "TOPIC/N";
 
 impl Survey {
     /// All problems, the worst first. The survey must have the findings of the brokers, and all quorums.
@@ -40,7 +42,7 @@ impl Survey {
     /// The problems of a partition, and then those of its brokers. The survey must have the findings of the brokers,
     /// the partition, and quorum 0.
     pub(crate) fn explain(&self, topic: &Topic, partition: &PartitionInfo) -> Vec<Finding> {
-        let mut findings = self.partition_findings(topic, partition);
+        let mut findings = Vec::from_iter(self.partition_findings(topic, partition).iter().map(with_name));
         let mut subjects: Vec<_> = partition.assignment.ids().map(|id| broker_subject(id.broker())).collect();
         subjects.push(partition_subject(topic, partition));
         let mut causes = self.broker_findings();
@@ -118,6 +120,11 @@ impl Survey {
     }
 }
 
+/// Puts the partition's name into the command that a finding advises.
+fn with_name(finding: &Finding) -> Finding {
+    Finding { message: finding.message.replace(ANY_PARTITION, &finding.subject), ..finding.clone() }
+}
+
 /// Makes one finding of those that say the same about several partitions.
 fn merge(findings: impl Iterator<Item = Finding>) -> impl Iterator<Item = Finding> {
     let mut by_message: BTreeMap<String, Vec<Finding>> = BTreeMap::new();
@@ -126,7 +133,7 @@ fn merge(findings: impl Iterator<Item = Finding>) -> impl Iterator<Item = Findin
     }
     by_message.into_iter().map(|(message, same)| {
         if let [only] = same.as_slice() {
-            return only.clone();
+            return with_name(only);
         }
         let named: Vec<_> = same.iter().take(PARTITIONS_NAMED_MAX).map(|one| one.subject.as_str()).collect();
         let more = if same.len() > named.len() { ", …" } else { "" };

@@ -34,6 +34,9 @@ pub(crate) fn log(event: &Event, image: &Image) {
         Event::ReplicaDeleted { quorum, replica } => {
             tracing::info!(partition = name(quorum), %quorum, %replica, "deleted a replica");
         }
+        Event::TookOver { quorum, replica, next_offset } => {
+            tracing::warn!(partition = name(quorum), %quorum, %replica, %next_offset, "the other replicas were given up: this one goes on alone, and acknowledged records after its end are lost");
+        }
         Event::Quarantined { quorum, replica } => {
             tracing::warn!(partition = name(quorum), %quorum, %replica, "moving a replica to quarantine/: it may hold records that exist nowhere else");
         }

@@ -90,7 +90,7 @@ pub use queueing::{
 };
 pub use session::{
     BrokerSession, ClientConnection, ConnectionFilter, DiskUse, Enlisted, FoundRecord, PartitionDiskUse,
-    SelectedConnections, TopicDiskUse,
+    RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse,
 };
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};

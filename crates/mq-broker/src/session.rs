@@ -15,12 +15,14 @@ mod groups;
 mod held_back;
 mod permissions;
 mod queues;
+mod recovery;
 mod stop_check;
 mod timestamps;
 mod transactions;
 
 pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
 pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
+pub use recovery::{RecoveredPartition, RecoveryOptions};
 pub use timestamps::FoundRecord;
 pub use transactions::Enlisted;
 

@@ -180,6 +180,7 @@ impl Shard {
                 Effect::Reply { id, outcome } => self.reply(id, outcome),
                 Effect::Image(image) => {
                     self.security.follow(&self.images.current(), &image);
+                    self.scans.cache.follow_cuts(&self.images.current(), &image);
                     self.images.publish(Arc::clone(&image));
                     for (shard, inbox) in self.inboxes.iter().enumerate() {
                         if shard != usize::from(self.shard.0) {

@@ -7,7 +7,9 @@ use crate::broker::Inner;
 use crate::reports::{BrokerReport, ReportRequest};
 use mq_auth::Session;
 use mq_engine::PartitionView;
-use mq_engine::controller::{Assignment, Drain, Image, PartitionInfo, ReportedHealth};
+use mq_engine::controller::{
+    Assignment, Drain, HasMajority, Image, PartitionInfo, ReportedHealth, Survivors,
+};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, Term};
 use std::collections::BTreeMap;
@@ -164,6 +166,13 @@ impl Survey {
     /// The state of a partition that this survey has asked about.
     pub fn partition(&self, partition: &PartitionInfo) -> QuorumState<'_> {
         self.quorum(partition.quorum, &partition.assignment, wanted_voters(&self.image, partition))
+    }
+
+    /// What a recovery would leave of a partition that this survey has asked about.
+    pub(crate) fn survivors(&self, partition: &PartitionInfo) -> Result<Survivors, HasMajority> {
+        let answers =
+            self.reports.iter().map(|(broker, report)| (*broker, report.views.get(&partition.quorum)));
+        Survivors::choose(&self.image, partition, &answers.collect())
     }
 
     /// The state of quorum 0, if this survey has asked about it.

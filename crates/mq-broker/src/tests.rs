@@ -30,6 +30,7 @@ pub(crate) fn view(leader: Option<u32>, serving: bool) -> PartitionView {
         size_bytes: 0,
         caught_up: true,
         leader_changed_at_ms: 0,
+        log_end: None,
         members: [].into(),
     }
 }

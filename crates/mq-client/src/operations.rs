@@ -44,6 +44,14 @@ impl Client {
         response.planned.ok_or_else(|| self.unexpected("MovePartition without its move"))
     }
 
+    /// Lets a partition go on that has lost its majority for good. Acknowledged records may be lost.
+    pub async fn recover_partition(
+        &self,
+        request: v1::RecoverPartitionRequest,
+    ) -> Result<v1::RecoverPartitionResponse, ClientError> {
+        self.call(request, |c, r| async move { c.cluster().recover_partition(r).await }).await
+    }
+
     /// Makes another voter the leader of a partition, and returns its broker id.
     pub async fn transfer_leader(&self, request: v1::TransferLeaderRequest) -> Result<i32, ClientError> {
         let response = self.call(request, |c, r| async move { c.cluster().transfer_leader(r).await }).await?;

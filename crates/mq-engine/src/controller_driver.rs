@@ -339,8 +339,11 @@ impl StateMachine for ControllerDriver {
         if !status.serving {
             (self.view, self.silence, self.upkeep_inputs) = Default::default();
         }
-        self.is_current |=
-            (status.has_applied_current_term && self.is_listed(status)) || status.is_read_only();
+        // With the image that it had when it stopped, a broker would take records for a replica that was given up since.
+        let may_miss_recovery =
+            !status.has_reached_leader && self.controller.image().has(controller::Recovery::FEATURE);
+        self.is_current |= (status.has_applied_current_term && !may_miss_recovery && self.is_listed(status))
+            || status.is_read_only();
         self.is_current |= mq_types::planted!("unlisted_replica_deleted");
         let image = self.controller.image();
         if self.is_current && self.published_revision != Some(image.revision) {

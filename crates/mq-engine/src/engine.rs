@@ -346,7 +346,7 @@ impl Engine {
     fn handle_peer(&mut self, message: PeerMessage, turn: &mut Turn) {
         match message {
             PeerMessage::Raft(message) => {
-                if let Some(replica) = self.touch(message.quorum) {
+                if let Some(replica) = self.touch(message.quorum).filter(|it| !it.distrusts(message.from)) {
                     replica.step(message, turn);
                 }
             }

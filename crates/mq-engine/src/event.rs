@@ -64,6 +64,15 @@ pub enum Event {
         /// The replica.
         replica: ReplicaId,
     },
+    /// An operator has given up the other replicas, and this one becomes the only voter.
+    TookOver {
+        /// The quorum.
+        quorum: QuorumId,
+        /// The replica.
+        replica: ReplicaId,
+        /// The end of its log.
+        next_offset: Offset,
+    },
     /// A replica that is being deleted may have the last copy of committed records, so its files are kept.
     Quarantined {
         /// The quorum.

@@ -4,7 +4,7 @@
 
 use mq_types::outcomes::Outcomes;
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Offset, ReplicaId, Term};
+use mq_types::{Index, Offset, ReplicaId, Term};
 use std::sync::Arc;
 
 /// The state of a partition on this broker, as readers may see it. Its offsets never go back while the process runs.
@@ -38,6 +38,20 @@ pub struct PartitionView {
     /// The members in order of their ids, at most a tick old. Empty if this replica does not know them: it is new, or
     /// lost.
     pub members: Arc<[MemberView]>,
+    /// Where the log ends, for the choice of a survivor. `None`: the replica is lost, or it votes and knows a leader, so
+    /// that appends need not change the view.
+    pub log_end: Option<LogEnd>,
+}
+
+/// The end of a log, committed or not. The log that would win an election is the greater one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogEnd {
+    /// The term of the last entry.
+    pub last_term: Term,
+    /// The index of the last entry.
+    pub last_index: Index,
+    /// The offset after the last record.
+    pub next_offset: Offset,
 }
 
 /// A member of a quorum. Only the leader knows how far it has come: other views say `false`, 0 and `None` about that.

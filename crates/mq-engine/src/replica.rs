@@ -50,6 +50,7 @@ mod quarantine;
 mod refill;
 mod stall_detector;
 mod status;
+mod takeover;
 mod work;
 
 pub(crate) use entry_builder::EntryBuilder;
@@ -386,9 +387,7 @@ impl Replica {
             offered.start.log_start = offered.start.log_start.max(self.machine.log_start());
         }
         let Some(member) = &mut self.member else { return };
-        if let Some(commit) = message.leader_commit().filter(|_| message.term >= member.term()) {
-            self.lag.leader_committed(commit);
-        }
+        self.lag.heard(&message, member.term());
         self.compaction.heard(&message, member);
         let offered_log_start = message.snapshot.as_ref().map(|offered| offered.start.log_start);
         if let Err(error) = member.step(message) {

@@ -145,6 +145,12 @@ impl Engine {
             }
             let directory = self.options.directory;
             if let Some(replica) = self.touch(partition.quorum) {
+                replica.set_desired_members(DesiredMembers::all_voting(&partition.assignment));
+                // The order to delete is not enough: another data directory of this broker may have answered it.
+                if partition.assignment.has_given_up(replica.id()) {
+                    replica.delete(turn);
+                    continue;
+                }
                 // The controller may have accepted a replica before it decided to remove it. The replica must still
                 // learn of that: the quorum may need its vote to elect the leader that removes it.
                 match partition.assignment.accepted_directory(replica.id()) {
@@ -153,7 +159,6 @@ impl Engine {
                     Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => replica.accepted(),
                     Some(_) => replica.mark_lost(LostReason::AcceptedElsewhere),
                 }
-                replica.set_desired_members(DesiredMembers::all_voting(&partition.assignment));
                 let serving = replica.status().serving;
                 let (machine, writes) = replica.machine_and_writes();
                 if let Some(partition) = machine.partition_mut() {
@@ -347,7 +352,8 @@ fn start_and_membership(partition: &PartitionInfo, own: &ReplicaInfo) -> (TrimPo
     if own.begins_empty && !mq_types::planted!("added_replica_begins_as_voter") {
         return (TrimPoint::ZERO, Membership::default());
     }
-    (TrimPoint::INITIAL, first_membership(partition.replica_ids()))
+    let prev_term = partition.assignment.recovery_term(own.replica).unwrap_or(TrimPoint::INITIAL.prev_term);
+    (TrimPoint { prev_term, ..TrimPoint::INITIAL }, first_membership(partition.replica_ids()))
 }
 
 /// The members that a quorum is created with: all of them vote.

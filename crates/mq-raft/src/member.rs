@@ -13,6 +13,7 @@ mod lagging;
 mod priority;
 mod ready;
 mod state_checks;
+mod takeover;
 mod transfer;
 
 pub use self::priority::Priority;

@@ -138,6 +138,11 @@ impl RaftStorage {
         self.membership = membership;
     }
 
+    /// Sets members that no entry has led to.
+    pub(crate) fn force_membership(&mut self, membership: Membership) {
+        self.membership = membership;
+    }
+
     /// Where the log begins.
     pub(crate) fn start(&self) -> TrimPoint {
         self.start

@@ -63,6 +63,15 @@ Examples:
 
 The partition is read and written as usual meanwhile. The old replicas stay until the new ones have caught up.";
 
+pub(crate) const PARTITION_RECOVER: &str = "\
+Examples:
+  mqctl partition recover orders/0 --dry-run
+  mqctl partition recover orders/0
+  mqctl partition recover orders/0 --give-up --yes
+
+The partition goes on from the surviving replica with the longest log, and new records get the offsets of lost ones.
+If the missing brokers can come back with their data, wait for them. Otherwise make sure that they are stopped.";
+
 pub(crate) const PARTITION_TRANSFER: &str = "\
 Examples:
   mqctl partition transfer orders/0

@@ -20,8 +20,8 @@ use serde::Serialize;
 
 use crate::record_format::timestamp_ms;
 pub use cluster::{
-    AffectedQuorum, Broker, Change, Cluster, Finding, Health, Healthcheck, Move, RaisedLevel, StopCheck,
-    Transfer, Unanswered,
+    AffectedQuorum, Broker, Change, Cluster, Finding, GivenUpReplica, Health, Healthcheck, Move, RaisedLevel,
+    RecoveredPartition, StopCheck, Transfer, Unanswered,
 };
 
 /// A topic. Lists of topics leave out `partitions`.

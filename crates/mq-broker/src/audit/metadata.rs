@@ -2,8 +2,9 @@
 
 use super::arguments::{configs, cut, list, set_and_unset};
 use super::queues::{amqp_queue, queue_change};
-use mq_engine::controller::{BrokerConfigs, Image, Request};
-use mq_types::TopicId;
+use crate::events::partition_name;
+use mq_engine::controller::{BrokerConfigs, Image, RecoverPartition, Request};
+use mq_types::{QuorumId, ReplicaId, TopicId};
 
 /// What a request to the controller is about to do.
 pub(super) fn metadata_change(image: &Image, request: &Request) -> String {
@@ -58,9 +59,23 @@ pub(super) fn metadata_change(image: &Image, request: &Request) -> String {
         }
         Request::ChangeAccess { change, .. } => change.to_string(),
         Request::ChangeQueues(change) => queue_change(image, change),
+        Request::RecoverPartition { recovery, .. } => partition_recovery(image, recovery),
         Request::RecordCuts(_) => "record the cuts of a repair".to_owned(),
         Request::CreateCoordinators => "create the coordinators".to_owned(),
         Request::AllocateProducerIds => "allocate producer ids".to_owned(),
+    }
+}
+
+fn partition_recovery(image: &Image, recovery: &RecoverPartition) -> String {
+    let name = partition_name(image, QuorumId(recovery.quorum))
+        .unwrap_or_else(|| format!("quorum {}", recovery.quorum));
+    match recovery.survivor {
+        Some(id) => format!(
+            "recover {name} from its replica on broker {}, with high watermark {}",
+            ReplicaId(id).broker(),
+            recovery.cut_offset
+        ),
+        None => format!("give up {name} with all its records"),
     }
 }
 

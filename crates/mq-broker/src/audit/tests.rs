@@ -8,7 +8,7 @@ use mq_amqp_wire::{Table, Value};
 use mq_engine::access::{AlterUser, Change, CreateUser, PasswordKeys, Quota, Rules, SetQuota};
 use mq_engine::controller::{
     Binding, BrokerConfigs, Configure, Declare, DeclaredQueue, Exchange, GroupConfigs, QueueAction,
-    QueueChange, QueueInfo, Topic,
+    QueueChange, QueueInfo, RecoverPartition, Topic,
 };
 use mq_engine::groups::{self, PartitionOffset, TopicPartition};
 use mq_engine::queues::{Offsets, Operation};
@@ -120,6 +120,13 @@ fn changes_of_the_cluster_and_of_partitions_name_their_arguments() {
     check(&Request::DrainBroker { broker, leaders_only: true, validate_only }, "drain broker 2 of leaders");
     check(&Request::UndrainBroker { broker, validate_only }, "undrain broker 2");
     check(&Request::RemoveBroker { broker, validate_only }, "remove broker 2");
+    for (survivor, said) in [
+        (Some(2 << 32), "recover quorum 9 from its replica on broker 2, with high watermark 5"),
+        (None, "give up quorum 9 with all its records"),
+    ] {
+        let recovery = RecoverPartition { quorum: 9, survivor, cut_offset: 5, ..RecoverPartition::default() };
+        check(&Request::RecoverPartition { recovery, validate_only }, said);
+    }
     check(&Request::Rebalance { validate_only }, "rebalance the cluster");
     let raise = Request::RaiseLevel { level: Some(Level::THIRD), validate_only };
     check(&raise, "raise the cluster's level from 2 to 3");

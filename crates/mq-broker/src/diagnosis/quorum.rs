@@ -1,13 +1,14 @@
 //! Why a quorum has no leader, or too few replicas in sync.
 //!
 //! Messages here name brokers in ascending order, and nothing that differs between partitions with the same problem.
-//! Otherwise they could not be merged. Only advice with a command for one partition names it.
+//! Otherwise they could not be merged. A command in an advice has [`ANY_PARTITION`] for that reason.
 
+use super::ANY_PARTITION;
 use crate::health::{
     CONTROLLER, Finding, RECOVER, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
 };
 use crate::survey::{QuorumState, ReplicaState, Survey};
-use mq_engine::controller::{Assignment, PartitionInfo, ReportedHealth, Topic};
+use mq_engine::controller::{Assignment, PartitionInfo, Recovery, ReportedHealth, Topic};
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{BrokerId, FindingCode, Level};
 use std::collections::BTreeSet;
@@ -29,7 +30,8 @@ impl Survey {
     pub(super) fn controller_finding(&self) -> Option<Finding> {
         let (assignment, mut state) = (&self.image.controller_assignment, self.controller());
         if state.leader.is_none() {
-            let message = format!("{WITHOUT_CONTROLLER}: {}", self.why_leaderless(assignment, &state));
+            let message =
+                format!("{WITHOUT_CONTROLLER}: {}", self.why_leaderless(assignment, &state, RECOVER));
             let finding =
                 Finding::new(Severity::Error, FindingCode::LeaderlessController, CONTROLLER, message);
             return Some(finding.since(leaderless_since_ms(&state)));
@@ -49,7 +51,9 @@ impl Survey {
         let repair = why_repair_is_enough(&state);
         if state.leader.is_none() || repair.is_some() {
             let (severity, message) = self.exclusive_queue_end(topic).unwrap_or_else(|| {
-                let why = repair.unwrap_or_else(|| self.why_leaderless(assignment, &state));
+                let why = repair.unwrap_or_else(|| {
+                    self.why_leaderless(assignment, &state, &self.recovery_advice(partition))
+                });
                 (Severity::Error, format!("{effect}: {why}"))
             });
             let finding = Finding::new(severity, FindingCode::LeaderlessPartition, subject, message);
@@ -115,20 +119,33 @@ impl Survey {
         })
     }
 
-    fn why_leaderless(&self, assignment: &Assignment, state: &QuorumState<'_>) -> String {
+    /// The lightest way out if the majority of this partition is gone for good.
+    fn recovery_advice(&self, partition: &PartitionInfo) -> String {
+        if !self.image.has(Recovery::FEATURE) || self.controller().leader.is_none() {
+            return RECOVER.to_owned();
+        }
+        let is_all_gone = self.survivors(partition).is_ok_and(|left| left.request.survivor.is_none());
+        let flag = if is_all_gone { " --give-up" } else { "" };
+        format!(
+            "run `mqctl partition recover {ANY_PARTITION}{flag}`, which says what may be lost before it changes anything"
+        )
+    }
+
+    /// `recover` is the advice for a majority that is gone for good.
+    fn why_leaderless(&self, assignment: &Assignment, state: &QuorumState<'_>, recover: &str) -> String {
         let voters = || state.replicas.iter().filter(|replica| replica.is_voter);
         let needed = voters().count() / 2 + 1;
         // The worst obstacle that must be overcome for a majority decides what to do.
         for (worst, advice) in [
-            (Obstacle::Lost, format!("the majority is lost for good: {RECOVER}")),
+            (Obstacle::Lost, format!("the majority is lost for good: {recover}")),
             (
                 Obstacle::OtherDirectory,
                 format!(
                     "the majority is lost, unless the earlier data directories are put back (is the disk mounted?); if \
-                     they are gone for good, {RECOVER}"
+                     they are gone for good, {recover}"
                 ),
             ),
-            (Obstacle::Silent, format!("start what is down; if its data is gone for good, {RECOVER}")),
+            (Obstacle::Silent, format!("start what is down; if its data is gone for good, {recover}")),
             (Obstacle::NotCreated, "new replicas need the controller and room on the disk".to_owned()),
         ] {
             let (out, left): (Vec<_>, Vec<_>) = voters()

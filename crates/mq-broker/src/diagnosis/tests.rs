@@ -5,9 +5,9 @@ use crate::reports::BrokerReport;
 use crate::survey::MoveProgress;
 use crate::tests::{replica_on, view};
 use mq_engine::controller::{Assignment, BrokerInfo, Image, ReplicaInfo, ReportedHealth};
-use mq_engine::{MemberView, PartitionView};
+use mq_engine::{LogEnd, MemberView, PartitionView};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{DirectoryId, Level, PartitionId, QuorumId, Term, TopicId};
+use mq_types::{DirectoryId, Index, Level, Offset, PartitionId, QuorumId, Term, TopicId};
 use std::sync::Arc;
 
 const TOPIC: TopicId = TopicId([1; 16]);
@@ -186,6 +186,27 @@ fn recovery_is_advised_only_if_no_majority_is_left() {
     );
     survey.info_of(3).directory = DirectoryId([3; 16]);
     says(&survey, "the majority is lost for good: stop all brokers and run `mqd recover`");
+}
+
+#[test]
+fn partitions_without_a_majority_are_recovered_one_by_one_while_the_controller_has_a_leader() {
+    let mut survey = cluster(3, 2);
+    let controller = survey.report_of(1).views[&QuorumId::CONTROLLER].clone();
+    survey.reports.retain(|broker, _| broker.0 == 1);
+    survey.step_down();
+    let end = LogEnd { last_term: Term(2), last_index: Index(2), next_offset: Offset(0) };
+    survey.change_views(1, |view| view.log_end = Some(end));
+    let advises = |findings: Vec<Finding>, command: &str| {
+        let finding = findings.iter().find(|finding| finding.code == "LEADERLESS_PARTITION");
+        assert!(finding.is_some_and(|finding| finding.message.contains(command)), "{findings:?}");
+    };
+    Arc::make_mut(&mut survey.image).level = Level::THIRD;
+    advises(survey.health(), "`mqd recover`");
+    survey.report_of(1).views.insert(QuorumId::CONTROLLER, controller);
+    advises(survey.health(), "`mqctl partition recover TOPIC/N`");
+    advises(survey.explain_first(), "`mqctl partition recover t/0`");
+    Arc::make_mut(&mut survey.image).level = Level::SECOND;
+    advises(survey.health(), "`mqd recover`");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 use super::lock;
 use crate::api::Error;
+use mq_engine::controller::Image;
 use mq_types::batch::{Batch, Record, RecordHeader};
 use mq_types::{Offset, QuorumId};
 use std::collections::{BTreeMap, VecDeque};
@@ -110,6 +111,14 @@ impl RecordCache {
         let spans = lock(&self.0);
         let (_, span) = spans.by_start.range((quorum, 0)..=(quorum, offset)).next_back()?;
         span.offsets.contains(&offset).then(|| Arc::clone(span))
+    }
+
+    /// Forgets the records of the logs that `image` has cut since `old`: new records get their offsets.
+    pub(crate) fn follow_cuts(&self, old: &Image, image: &Image) {
+        let cuts = image.cuts_after(old.revision);
+        if !cuts.is_empty() {
+            lock(&self.0).by_start.retain(|(quorum, _), _| !cuts.contains_key(quorum));
+        }
     }
 
     pub(super) fn insert(&self, quorum: QuorumId, span: Span) -> Arc<Span> {

@@ -96,6 +96,7 @@ impl BrokerSession {
             ChangeQueues(_) => Err(Error::Internal { what: "queues have calls of their own" }),
             ChangeAccess { .. } => self.authority().authorize_administrator(self.session()),
             ReassignPartition { .. }
+            | RecoverPartition { .. }
             | DrainBroker { .. }
             | UndrainBroker { .. }
             | RemoveBroker { .. }

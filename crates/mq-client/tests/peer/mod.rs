@@ -355,6 +355,7 @@ service! {
     explain(ExplainRequest) -> ExplainResponse;
     list_partitions(ListPartitionsRequest) -> ListPartitionsResponse;
     move_partition(MovePartitionRequest) -> MovePartitionResponse;
+    recover_partition(RecoverPartitionRequest) -> RecoverPartitionResponse;
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
     drain_broker(DrainBrokerRequest) -> DrainBrokerResponse;
     undrain_broker(UndrainBrokerRequest) -> UndrainBrokerResponse;

@@ -334,7 +334,7 @@ impl Image {
         Some(&mut self.partition_mut(topic_id, partition).assignment)
     }
 
-    fn partition_mut(&mut self, topic_id: TopicId, partition: u32) -> &mut PartitionInfo {
+    pub(super) fn partition_mut(&mut self, topic_id: TopicId, partition: u32) -> &mut PartitionInfo {
         let coordinators = self.coordinators_topic.as_mut().filter(|topic| topic.id == topic_id);
         let topic =
             coordinators.or(self.topics.get_mut(&topic_id)).expect("the caller has found the partition");

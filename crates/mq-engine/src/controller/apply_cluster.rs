@@ -35,6 +35,7 @@ impl Image {
             ClusterCommand::RaiseLevel { level } => self.raise_level(*level),
             ClusterCommand::ChangeQueues(change) => self.change_queues(change),
             ClusterCommand::ConfigureBroker(change) => self.configure_broker(change),
+            ClusterCommand::RecoverPartition(command) => self.recover_partition(command),
             ClusterCommand::RecordCuts(cuts) => {
                 self.record_cuts(cuts, self.revision.next());
                 Ok(Reply::Done)

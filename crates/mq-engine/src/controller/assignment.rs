@@ -5,8 +5,10 @@
 //! Only then may its broker delete the data. A lost replica is deleted earlier: as soon as its broker is assigned a new
 //! one.
 
+use super::Recovery;
 use mq_types::{BrokerId, DirectoryId, ReplicaId, Term};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The replicas that the controller has assigned to a quorum, and those that it is taking away.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +23,8 @@ pub struct Assignment {
     /// How often a replica that was being removed has been assigned again. Such a replica may have become a voter
     /// again, so no earlier report of its removal may count.
     pub revivals: u64,
+    /// `None`: no operator has ever given up a majority of the quorum while the cluster ran.
+    pub recovery: Option<Arc<Recovery>>,
 }
 
 /// What the image stores about a replica.
@@ -69,6 +73,16 @@ impl Assignment {
     /// Whether the replica is no longer assigned, but may still be a member.
     pub fn is_being_removed(&self, replica: ReplicaId) -> bool {
         self.removing.iter().any(|info| info.replica == replica)
+    }
+
+    /// Whether an operator has given this replica up, together with a majority.
+    pub fn has_given_up(&self, replica: ReplicaId) -> bool {
+        self.recovery.as_ref().is_some_and(|recovery| recovery.given_up.contains(&replica.0))
+    }
+
+    /// The term in which a recovery has made this replica the only voter; `None`: it has not.
+    pub(crate) fn recovery_term(&self, replica: ReplicaId) -> Option<Term> {
+        self.recovery.as_ref().filter(|it| it.replica == replica.0).map(|it| Term(it.term))
     }
 
     /// The data directory for which this replica was accepted, even if it is being removed; `None`: the replica is not

@@ -13,8 +13,14 @@ use prost::Message;
 pub(super) struct ClusterCommandWire {
     #[prost(message, repeated, tag = "1")]
     moves: Vec<PlannedMoveWire>,
-    #[cfg_attr(not(mq_next_level), prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"))]
-    #[cfg_attr(mq_next_level, prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 100"))]
+    #[cfg_attr(
+        not(mq_next_level),
+        prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")
+    )]
+    #[cfg_attr(
+        mq_next_level,
+        prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 100")
+    )]
     kind: Option<Kind>,
 }
 
@@ -44,6 +50,8 @@ enum Kind {
     ConfigureBroker(super::BrokerConfigs),
     #[prost(message, tag = "13")]
     RecordCuts(RecordCuts),
+    #[prost(message, tag = "14")]
+    RecoverPartition(super::RecoverPartition),
     #[cfg(mq_next_level)]
     #[prost(uint32, tag = "100")]
     Greeting(u32),
@@ -120,6 +128,7 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             ClusterCommand::ChangeQueues(change) => (Kind::ChangeQueues(change.clone()), &[]),
             ClusterCommand::ConfigureBroker(change) => (Kind::ConfigureBroker(change.clone()), &[]),
             ClusterCommand::RecordCuts(cuts) => (Kind::RecordCuts(RecordCuts { cuts: cuts.clone() }), &[]),
+            ClusterCommand::RecoverPartition(command) => (Kind::RecoverPartition(command.clone()), &[]),
             ClusterCommand::ChangeAccess(change) => (Kind::ChangeAccess(change.clone().into()), &[]),
         };
         let moves = moves.iter().map(|planned| PlannedMoveWire {
@@ -166,6 +175,7 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
             Kind::ChangeQueues(change) => ClusterCommand::ChangeQueues(change),
             Kind::ConfigureBroker(change) => ClusterCommand::ConfigureBroker(change),
             Kind::RecordCuts(wire) => ClusterCommand::RecordCuts(wire.cuts),
+            Kind::RecoverPartition(command) => ClusterCommand::RecoverPartition(command),
             Kind::ChangeAccess(wire) => ClusterCommand::ChangeAccess(wire.try_into()?),
         })
     }

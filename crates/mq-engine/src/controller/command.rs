@@ -214,6 +214,8 @@ pub enum ClusterCommand {
     },
     /// Record where a repair has cut logs.
     RecordCuts(Vec<super::Cut>),
+    /// Give up all replicas of a partition but one, or all.
+    RecoverPartition(super::RecoverPartition),
     /// Give one broker's vote in quorum 0 to another.
     SwapVoter {
         /// The broker that votes now.

@@ -1,4 +1,4 @@
-//! The places at which operators have cut logs, by `mqd recover` or `mqctl log repair`. New records get the offsets that
+//! The places at which operators have cut logs, by a recovery or by `mqctl log repair`. New records get the offsets that
 //! were cut off, so each coordinator moves its groups back to these places (`groups/leader/cuts`).
 
 use super::{Feature, Image};

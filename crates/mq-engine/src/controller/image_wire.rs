@@ -119,6 +119,8 @@ struct PartitionWire {
     revivals: u64,
     #[prost(uint64, tag = "9")]
     announced_term: u64,
+    #[prost(message, optional, tag = "10")]
+    recovery: Option<super::Recovery>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -265,6 +267,7 @@ impl PartitionWire {
             replicas: assignment.replicas.iter().map(replica).collect(),
             removing: assignment.removing.iter().map(replica).collect(),
             announced_term: assignment.announced_term.0,
+            recovery: assignment.recovery.as_deref().cloned(),
         }
     }
 }
@@ -280,6 +283,7 @@ impl TryFrom<PartitionWire> for Assignment {
             removing: infos(wire.removing)?,
             revivals: wire.revivals,
             announced_term: Term(wire.announced_term),
+            recovery: wire.recovery.map(Into::into),
         })
     }
 }

@@ -111,6 +111,9 @@ fn plan_request(
             image.require(super::Cut::FEATURE)?;
             propose(ClusterCommand::RecordCuts(cuts))
         }
+        Request::RecoverPartition { recovery, .. } => {
+            propose(ClusterCommand::RecoverPartition(recovery.plan(image, view)?))
+        }
         Request::AllocateProducerIds => {
             propose(ClusterCommand::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK_COUNT })
         }

@@ -16,6 +16,12 @@ pub enum Rejection {
     /// A change of users, roles, rules or quotas is refused.
     #[error(transparent)]
     Access(api::Error),
+    /// The partition has other replicas than those that were asked for a recovery, or is deleted.
+    #[error("the replicas of quorum {quorum} have changed since they were asked; nothing was given up")]
+    ReplicasChanged {
+        /// The partition's quorum.
+        quorum: QuorumId,
+    },
     /// The cluster's new id is empty.
     #[error("a cluster cannot be created without an id")]
     NoClusterId,
@@ -230,6 +236,7 @@ impl From<Rejection> for api::Error {
                 problem: rejection.to_string(),
                 retry_after_ms: REASSIGNMENT_RETRY_MS,
             },
+            Rejection::ReplicasChanged { .. } => invalid("topic_partition", rejection),
             Rejection::LastBroker { .. } => invalid("broker_id", rejection),
             Rejection::LevelUnsupported { .. } | Rejection::LevelLowered { .. } => {
                 invalid("level", rejection)

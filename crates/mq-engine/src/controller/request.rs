@@ -98,6 +98,13 @@ pub enum Request {
     CreateCoordinators,
     /// Record where a repair has cut logs, so that groups go back to there.
     RecordCuts(Vec<super::Cut>),
+    /// Let a partition go on that has lost its majority. The reply has one move, to the broker of the replica that is left.
+    RecoverPartition {
+        /// What [`super::Survivors::choose`] has found.
+        recovery: super::RecoverPartition,
+        /// Only check the request.
+        validate_only: bool,
+    },
     /// Take leadership, and perhaps all replicas, off a broker. The reply lists the moves, which have only begun.
     DrainBroker {
         /// The broker.
@@ -163,6 +170,7 @@ impl Request {
             | Request::AddPartitions { validate_only, .. }
             | Request::DeleteTopic { validate_only, .. }
             | Request::ReassignPartition { validate_only, .. }
+            | Request::RecoverPartition { validate_only, .. }
             | Request::DrainBroker { validate_only, .. }
             | Request::UndrainBroker { validate_only, .. }
             | Request::RemoveBroker { validate_only, .. }
@@ -185,6 +193,7 @@ impl Request {
             Request::Placed { .. } => Some(PLACED),
             Request::Charged { .. } => Some(SHARES),
             Request::RecordCuts(_) => Some(super::Cut::FEATURE),
+            Request::RecoverPartition { .. } => Some(super::Recovery::FEATURE),
             Request::ConfigureBroker { .. } => Some(BrokerConfigs::FEATURE),
             _ => None,
         }
@@ -198,6 +207,7 @@ impl Request {
         matches!(
             self,
             Request::ReassignPartition { .. }
+                | Request::RecoverPartition { .. }
                 | Request::Placed { .. }
                 | Request::DrainBroker { leaders_only: false, .. }
                 | Request::RemoveBroker { .. }

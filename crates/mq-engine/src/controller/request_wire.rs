@@ -54,6 +54,8 @@ struct RequestWire {
     placement: Option<PlacementWire>,
     #[prost(message, repeated, tag = "19")]
     cuts: Vec<super::Cut>,
+    #[prost(message, optional, tag = "20")]
+    recovery: Option<super::RecoverPartition>,
     /// If not empty, the request is the [`Request::Charged`] of what the other fields say.
     #[prost(string, tag = "31")]
     charged_to: String,
@@ -84,6 +86,7 @@ enum Kind {
     ChangeQueues = 15,
     ConfigureBroker = 16,
     RecordCuts = 17,
+    RecoverPartition = 18,
 }
 
 impl Request {
@@ -125,6 +128,9 @@ impl Request {
                 RequestWire { topic_id: id(topic_id), ..of(Kind::RestoreTopic) }
             }
             Request::RecordCuts(cuts) => RequestWire { cuts, ..of(Kind::RecordCuts) },
+            Request::RecoverPartition { recovery, .. } => {
+                RequestWire { recovery: Some(recovery), ..of(Kind::RecoverPartition) }
+            }
             Request::CreateCoordinators => of(Kind::CreateCoordinators),
             Request::DrainBroker { broker, leaders_only, .. } => {
                 RequestWire { broker: broker.0, leaders_only, ..of(Kind::DrainBroker) }
@@ -200,6 +206,9 @@ impl Request {
             }
             Kind::RestoreTopic => Request::RestoreTopic { topic_id: required_id? },
             Kind::RecordCuts => Request::RecordCuts(wire.cuts),
+            Kind::RecoverPartition => {
+                Request::RecoverPartition { recovery: wire.recovery.unwrap_or_default(), validate_only }
+            }
             Kind::CreateCoordinators => Request::CreateCoordinators,
             Kind::DrainBroker => {
                 Request::DrainBroker { broker, leaders_only: wire.leaders_only, validate_only }

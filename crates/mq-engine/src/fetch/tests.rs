@@ -25,6 +25,7 @@ fn view() -> PartitionView {
         size_bytes: 1_000,
         caught_up: true,
         leader_changed_at_ms: 0,
+        log_end: None,
         members: [].into(),
     }
 }

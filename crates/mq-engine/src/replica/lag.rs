@@ -6,7 +6,8 @@
 use super::membership::all_members;
 use crate::MemberView;
 use mq_raft::{ELECTION_TICKS, Member, Peer};
-use mq_types::{Index, ReplicaId};
+use mq_types::message::MessageKind;
+use mq_types::{Index, Message, ReplicaId, Term};
 use std::sync::Arc;
 
 /// A replica keeps up if it has what was committed this long ago, in ticks.
@@ -47,6 +48,8 @@ pub(super) struct Lag {
     ticks: u64,
     /// What this replica must reach to have caught up; `None`: no leader has told it yet.
     own_target: Option<Checkpoint>,
+    /// The first commit index that the newest leader has told this replica, with that leader's term.
+    first_told: Option<(Term, Index)>,
     followers: Vec<Follower>,
     members: Arc<[MemberView]>,
     /// The membership entry that `members` shows, if they show no progress: until the next one, nothing changes.
@@ -60,11 +63,26 @@ impl Lag {
         self.ticks += 1;
     }
 
-    /// A heartbeat has told the leader's commit index.
-    pub(super) fn leader_committed(&mut self, commit: Index) {
-        if self.own_target.is_none_or(|target| self.ticks - target.tick > LAG_TICKS_MAX) {
+    /// Notes what a message says of the leader's commit index. `term` is that of this replica.
+    pub(super) fn heard(&mut self, message: &Message, term: Term) {
+        if message.term < term {
+            return;
+        }
+        let told =
+            message.leader_commit().or((message.kind == MessageKind::Append).then_some(message.commit));
+        if self.first_told.is_none_or(|(told_in, _)| told_in < message.term) {
+            self.first_told = told.map(|commit| (message.term, commit)).or(self.first_told);
+        }
+        if let Some(commit) = message.leader_commit()
+            && self.own_target.is_none_or(|target| self.ticks - target.tick > LAG_TICKS_MAX)
+        {
             self.own_target = Some(Checkpoint { commit, tick: self.ticks });
         }
+    }
+
+    /// Whether this replica has applied what the leader of `term` had committed when it was first heard in this run.
+    pub(super) fn has_reached_leader(&self, term: Term, applied: Index) -> bool {
+        self.first_told.is_some_and(|(told_in, commit)| told_in == term && applied >= commit)
     }
 
     /// Whether this replica has applied what its leader had committed a short while ago.

@@ -18,6 +18,8 @@ pub(crate) struct ReplicaStatus {
     /// Whether an entry of the current term has been applied, and with it everything that earlier terms committed.
     /// False after a restart until everything is applied again that may have been applied before.
     pub(crate) has_applied_current_term: bool,
+    /// Whether the replica leads, or has applied all that its leader had committed when it first heard from it.
+    pub(crate) has_reached_leader: bool,
     /// Whether the replica may serve reads: it leads, has applied an entry of its own term, and does not withhold its state.
     pub(crate) serving: bool,
     /// The last applied index.
@@ -59,6 +61,8 @@ impl Replica {
             replica: self.replica,
             leadership,
             has_applied_current_term,
+            has_reached_leader: leadership.role == Role::Leader
+                || self.lag.has_reached_leader(leadership.term, self.applied),
             serving: has_applied_current_term && leadership.role == Role::Leader && !withholds_state,
             applied: self.applied,
             health: self.shown_health(),

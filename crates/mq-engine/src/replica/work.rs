@@ -82,7 +82,10 @@ impl Replica {
         {
             let work = member.take_work();
             if work.is_empty() {
-                break;
+                match self.take_over_if_ordered(turn) {
+                    true => continue,
+                    false => break,
+                }
             }
             works += 1;
             assert!(works <= WORKS_PER_TURN_MAX, "quorum {} does not come to rest", self.quorum);
@@ -140,6 +143,7 @@ impl Replica {
                 || self.lag.has_caught_up(self.applied),
             leader_changed_at_ms: with_same_leader.map_or(turn.now.wall_ms, |old| old.leader_changed_at_ms),
             members: self.lag.members(),
+            log_end: self.log_end_without_leader(),
         };
         if old == Some(&view) {
             return;

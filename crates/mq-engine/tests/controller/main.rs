@@ -17,6 +17,7 @@ mod operations;
 mod operator;
 mod placement;
 mod properties;
+mod recovery;
 mod requests;
 mod second_level;
 mod shares;

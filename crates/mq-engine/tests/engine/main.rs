@@ -18,6 +18,7 @@ mod healing;
 mod install_snapshots;
 mod lifecycle;
 mod lost;
+mod lost_majority;
 mod members;
 mod operations;
 mod passes;

@@ -203,6 +203,26 @@ impl ClusterService for Cluster {
         Ok(Response::new(v1::TransferLeaderResponse { leader_id: describe::broker_id(leader) }))
     }
 
+    async fn recover_partition(
+        &self,
+        request: Request<v1::RecoverPartitionRequest>,
+    ) -> Result<Response<v1::RecoverPartitionResponse>, Status> {
+        let broker = Call::of(request.extensions()).broker;
+        let v1::RecoverPartitionRequest { topic_partition, give_up, validate_only, expected_broker_id: id } =
+            request.into_inner();
+        let partition = resolve(&broker, topic_partition)?;
+        let expected_broker = (id != 0).then(|| broker_id(&broker, id)).transpose()?;
+        let options = mq_broker::RecoveryOptions { give_up, expected_broker, validate_only };
+        let left = broker.recover_partition(&partition, options).await.map_err(|error| status(&error))?;
+        let given_up = |(id, reason)| v1::GivenUpReplica { broker_id: describe::broker_id(id), reason };
+        Ok(Response::new(v1::RecoverPartitionResponse {
+            broker_id: describe::broker_id(left.broker),
+            high_watermark: left.high_watermark.as_i64(),
+            next_offset: left.next_offset.as_i64(),
+            given_up: left.given_up.into_iter().map(given_up).collect(),
+        }))
+    }
+
     async fn drain_broker(
         &self,
         request: Request<v1::DrainBrokerRequest>,

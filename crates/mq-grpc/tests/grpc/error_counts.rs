@@ -110,6 +110,7 @@ async fn an_invalid_request_is_counted_once() {
         case("ClusterService/Explain", ()),
         case("ClusterService/MovePartition", ()),
         case("ClusterService/TransferLeader", ()),
+        case("ClusterService/RecoverPartition", ()),
         case!("ClusterService/RaiseLevel", RaiseLevelRequest { level: -1 }),
         case!("ClusterService/RemoveBroker", RemoveBrokerRequest { broker_id: 1 }),
         case!("ClusterService/ListPartitions", ListPartitionsRequest { page_token: "nope".into() }),

@@ -12,7 +12,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 72] = [
+const SERVED: [&str; 73] = [
     "AccessService/AddRules",
     "AccessService/AlterUser",
     "AccessService/CreateRole",
@@ -46,6 +46,7 @@ const SERVED: [&str; 72] = [
     "ClusterService/MovePartition",
     "ClusterService/RaiseLevel",
     "ClusterService/Rebalance",
+    "ClusterService/RecoverPartition",
     "ClusterService/RemoveBroker",
     "ClusterService/TransferLeader",
     "ClusterService/UndrainBroker",

@@ -98,6 +98,7 @@ fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>
             request!(ExplainRequest { subject: t().map(v1::explain_request::Subject::TopicPartition) })
         }
         "MovePartition" => request!(MovePartitionRequest { topic_partition: t(), to_broker_ids: vec![1] }),
+        "RecoverPartition" => request!(RecoverPartitionRequest { topic_partition: t(), validate_only: true }),
         "TransferLeader" => request!(TransferLeaderRequest { topic_partition: t(), validate_only: true }),
         "DrainBroker" | "UndrainBroker" | "RemoveBroker" => request!(RemoveBrokerRequest { broker_id: 9 }),
         "CheckStop" => request!(CheckStopRequest { broker_id: 1 }),

@@ -93,6 +93,7 @@ fn a_majority_does_not_follow_a_leader_from_another_history() {
     world.restart(id(1));
     world.restart(id(2));
     world.leaders.clear();
+    world.committed.clear(); // the world would object to a leader that lacks them
     assert_eq!(diverged(&mut world, &[id(3)]), []);
     assert!(world.leaders.values().any(|leader| *leader == id(3)));
     assert!(!world.member(id(3)).has_committed_in_term());

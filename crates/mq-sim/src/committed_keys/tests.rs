@@ -37,6 +37,7 @@ fn view(high_watermark: Offset) -> PartitionView {
         size_bytes: 0,
         caught_up: true,
         leader_changed_at_ms: 0,
+        log_end: None,
         members: [].into(),
     }
 }

@@ -184,6 +184,9 @@ pub enum Partition {
     /// Make another replica the leader of a partition
     #[command(after_help = examples::PARTITION_TRANSFER)]
     Transfer(PartitionTransfer),
+    /// Let a partition go on that has lost its majority for good; acknowledged records may be lost
+    #[command(after_help = examples::PARTITION_RECOVER)]
+    Recover(PartitionRecover),
 }
 
 /// `partition list`. Several filters choose the partitions that any of them chooses.
@@ -233,6 +236,25 @@ pub struct PartitionTransfer {
     /// Only show what would be done
     #[arg(long)]
     pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `partition recover`.
+#[derive(Debug, Args)]
+pub struct PartitionRecover {
+    /// The partition, e.g. orders/3
+    #[arg(value_name = "TOPIC/N", value_parser = topic_partition)]
+    pub partition: TopicPartition,
+    /// No replica survives: give up all records, and begin again at offset 0
+    #[arg(long)]
+    pub give_up: bool,
+    /// Only show what would be lost
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
     #[command(flatten)]
     pub output: OutputArgs,
 }

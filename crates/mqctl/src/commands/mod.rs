@@ -22,6 +22,7 @@ mod log;
 mod log_repair;
 mod mirror;
 mod partition;
+mod partition_recover;
 mod produce;
 mod produce_input;
 mod produce_tally;
@@ -186,6 +187,7 @@ async fn partition(
     match command {
         Partition::List(args) => partition::list(&open(args.output).await?, args).await,
         Partition::Move(args) => partition::move_replicas(&open(args.change.output).await?, args).await,
+        Partition::Recover(args) => partition_recover::run(&open(args.output).await?, args).await,
         Partition::Transfer(args) => partition::transfer(&open(args.output).await?, args).await,
     }
 }

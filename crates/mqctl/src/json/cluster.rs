@@ -143,6 +143,28 @@ pub struct Transfer {
     pub leader_id: i32,
 }
 
+/// `partition recover`.
+#[derive(Debug, Serialize)]
+pub struct RecoveredPartition {
+    pub dry_run: bool,
+    pub topic: String,
+    pub partition: i32,
+    /// The broker of the replica that is left.
+    pub broker_id: i32,
+    /// Groups go back to this offset.
+    pub high_watermark: i64,
+    /// Acknowledged records from this offset on are lost.
+    pub next_offset: i64,
+    pub given_up: Vec<GivenUpReplica>,
+}
+
+/// A replica that `partition recover` gives up.
+#[derive(Debug, Serialize)]
+pub struct GivenUpReplica {
+    pub broker_id: i32,
+    pub reason: String,
+}
+
 /// `cluster raise-level`.
 #[derive(Debug, Serialize)]
 pub struct RaisedLevel {

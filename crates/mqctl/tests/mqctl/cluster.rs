@@ -175,6 +175,7 @@ service_without! {
     list_connections(ListConnectionsRequest) -> ListConnectionsResponse;
     close_connections(CloseConnectionsRequest) -> CloseConnectionsResponse;
     move_partition(MovePartitionRequest) -> MovePartitionResponse;
+    recover_partition(RecoverPartitionRequest) -> RecoverPartitionResponse;
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
     drain_broker(DrainBrokerRequest) -> DrainBrokerResponse;
     undrain_broker(UndrainBrokerRequest) -> UndrainBrokerResponse;

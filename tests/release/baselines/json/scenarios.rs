@@ -197,8 +197,11 @@ fn cluster(runs: &mut Runs, dir: &Path, kafka: &str) {
     runs.until("cluster info", &["/controller_leader_id", "/brokers/2/drain"]);
     runs.until("cluster brokers", &["/2/drain"]);
     runs.until("cluster undrain 3", &["/complete"]);
+    runs.ok(&["topic create gone -p 1 -r 1"]);
+    runs.until("partition move gone/0 --to 3 --yes", &["/complete"]);
 
     cluster.kill(2);
+    runs.until("partition recover gone/0 --give-up --yes", &["/given_up/0"]);
     runs.until("cluster can-stop 1", &["/blocking/0"]);
     runs.until("cluster disks", &["/disks/0/partitions/0", "/unanswered/0"]);
     runs.until("connection list", &["/unanswered/0"]);

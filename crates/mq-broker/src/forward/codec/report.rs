@@ -4,10 +4,10 @@ use super::{decode_bounds, encode_bounds};
 use crate::broker::Bounds;
 use crate::health::{Finding, Severity};
 use crate::reports::BrokerReport;
-use mq_engine::{MemberView, PartitionView};
+use mq_engine::{LogEnd, MemberView, PartitionView};
 use mq_peer::wire::response::{self, Health};
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{QuorumId, ReplicaId};
+use mq_types::{Index, Offset, QuorumId, ReplicaId, Term};
 
 pub(super) fn encode_report(report: BrokerReport) -> response::Report {
     response::Report {
@@ -54,6 +54,11 @@ fn encode_view(view: &PartitionView) -> response::View {
         caught_up: view.caught_up,
         leader_changed_at_ms: view.leader_changed_at_ms,
         members: view.members.iter().map(member).collect(),
+        log_end: view.log_end.map(|end| response::LogEnd {
+            last_term: end.last_term.0,
+            last_index: end.last_index.0,
+            next_offset: end.next_offset.0,
+        }),
     }
 }
 
@@ -92,6 +97,11 @@ fn decode_view(view: &response::View) -> Option<PartitionView> {
         caught_up: view.caught_up,
         leader_changed_at_ms: view.leader_changed_at_ms,
         members: view.members.iter().map(member).collect(),
+        log_end: view.log_end.map(|end| LogEnd {
+            last_term: Term(end.last_term),
+            last_index: Index(end.last_index),
+            next_offset: Offset(end.next_offset),
+        }),
     })
 }
 

@@ -27,6 +27,11 @@ fn a_report_arrives_as_it_was_sent() {
         size_bytes: 4,
         leader_changed_at_ms: 5,
         members: [member].into(),
+        log_end: Some(mq_engine::LogEnd {
+            last_term: mq_types::Term(9),
+            last_index: mq_types::Index(10),
+            next_offset: Offset(11),
+        }),
         ..view(Some(2), false)
     };
     let [code, subject, message] = ["A", "b", "c"].map(str::to_owned);

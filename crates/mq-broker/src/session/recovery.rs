@@ -1,0 +1,108 @@
+//! The call that lets a partition go on which has lost its majority.
+
+use super::BrokerSession;
+use crate::api::Error;
+use crate::audit::audited;
+use crate::broker::{NO_LEADER, ResolvedPartition};
+use crate::forward::WRONG_REPLY;
+use crate::reports::ReportRequest;
+use mq_auth::Permission;
+use mq_engine::access::Operation::Alter;
+use mq_engine::controller::{GivenUp, Recovery, Reply, Request, Survivors};
+use mq_types::{BrokerId, Offset, ReplicaId};
+use std::sync::Arc;
+
+/// What the operator has agreed to.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RecoveryOptions {
+    /// That all records are given up. Required if no replica survives, and refused if one does.
+    pub give_up: bool,
+    /// That the survivor is on this broker; `None`: on any.
+    pub expected_broker: Option<BrokerId>,
+    /// Only check the request.
+    pub validate_only: bool,
+}
+
+/// What a recovery has left of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecoveredPartition {
+    /// The broker of the only replica.
+    pub broker: BrokerId,
+    /// The offset to which groups go back.
+    pub high_watermark: Offset,
+    /// The offset of the next record.
+    pub next_offset: Offset,
+    /// The brokers of the other replicas, and why each is given up, for people.
+    pub given_up: Vec<(BrokerId, String)>,
+}
+
+impl BrokerSession {
+    /// Gives up all replicas of a partition but the surviving one with the longest log, or all if none survives.
+    ///
+    /// # Errors
+    /// The client may not alter the cluster, the partition has a leader or can elect one, what is left is not what
+    /// `options` expect, or the controller has no leader.
+    pub async fn recover_partition(
+        &self,
+        partition: &ResolvedPartition,
+        options: RecoveryOptions,
+    ) -> Result<RecoveredPartition, Error> {
+        self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
+        let found = self.survivors(partition).await.and_then(|found| check(found, options));
+        let Survivors { request: recovery, next_offset, given_up } = self.count_if_error(found)?;
+        let high_watermark = Offset(recovery.cut_offset);
+        let request = Request::RecoverPartition { recovery, validate_only: options.validate_only };
+        let audit = self.inner.audit_metadata_change(self.session(), &request);
+        let reply = audited(audit, self.inner.change_metadata(&self.caller, request)).await;
+        let Reply::Moves(moves) = self.count_if_error(reply)? else { return Err(WRONG_REPLY) };
+        let broker = *moves.first().and_then(|only| only.to.first()).ok_or(WRONG_REPLY)?;
+        let given_up = given_up.into_iter().map(|(id, why)| (id.broker(), reason(why))).collect();
+        Ok(RecoveredPartition { broker, high_watermark, next_offset, given_up })
+    }
+
+    async fn survivors(&self, partition: &ResolvedPartition) -> Result<Survivors, Error> {
+        let (quorum, image) = (partition.quorum, self.inner.confirmed_image(&self.caller).await?);
+        image.require(Recovery::FEATURE)?;
+        let (_, info) = image.partition(quorum).ok_or(NO_LEADER)?;
+        let request = ReportRequest { quorums: vec![quorum], findings: false };
+        let survey = self.inner.survey(self.session(), Arc::clone(&image), request).await;
+        survey
+            .survivors(info)
+            .map_err(|refused| invalid("topic_partition", format!("{refused}; nothing was given up")))
+    }
+}
+
+/// Refuses what the operator has not agreed to.
+fn check(found: Survivors, options: RecoveryOptions) -> Result<Survivors, Error> {
+    match found.request.survivor.map(|id| ReplicaId(id).broker()) {
+        None if !options.give_up => Err(invalid(
+            "give_up",
+            "no replica survives, so the partition can only begin again, empty; to agree to that, set give_up (--give-up)"
+                .to_owned(),
+        )),
+        Some(broker) if options.give_up => Err(invalid(
+            "give_up",
+            format!("the replica on broker {broker} survives; recover from it, without give_up (--give-up)"),
+        )),
+        Some(broker) if options.expected_broker.is_some_and(|expected| expected != broker) => Err(invalid(
+            "expected_broker_id",
+            format!("the longest log is now that of broker {broker}; nothing was given up"),
+        )),
+        _ => Ok(found),
+    }
+}
+
+fn invalid(field: &'static str, problem: String) -> Error {
+    Error::InvalidRequest { field, problem }
+}
+
+fn reason(given_up: GivenUp) -> String {
+    match given_up {
+        GivenUp::Silent => "it does not answer".to_owned(),
+        GivenUp::Lost { high_watermark: Offset(0) } => "it is lost".to_owned(),
+        GivenUp::Lost { high_watermark } => {
+            format!("it is lost, but its files have records up to offset {high_watermark}")
+        }
+        GivenUp::Shorter => "it has no more records than are kept".to_owned(),
+    }
+}
