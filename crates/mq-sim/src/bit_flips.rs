@@ -151,33 +151,39 @@ impl BitFlips {
         let segments = stored_files::segments(disk, of);
         let Some(newest) = segments.last() else { return false };
         let segment = if random.one_in(3) { newest } else { random.pick(&segments) };
+        let commit = self.stored_commit(disk, of);
         let needless_index_max = match of.0.is_partition() {
-            true => self.stored_commit(disk, of),
+            true => commit,
             false => stored_files::snapshot(disk, of).map_or(0, |(index, _)| index),
         };
         let frames = detectable(self.frames(disk, segment), segment);
         // The term of a leader's first entry cannot be told from the entry before.
         let first_of_terms: Vec<&Frame> =
             frames.windows(2).filter(|pair| pair[0].term < pair[1].term).map(|pair| &pair[1]).collect();
-        if frames.is_empty() {
-            return false;
-        }
+        let Some(last) = frames.last() else { return false };
+        // Two flips in one header hide its index and term, which near the end of a log makes the replica lost.
+        let hits_end = segment.next_index.is_none() && random.one_in(4);
         let count_before = self.flips.len();
-        for _ in 0..random.scaled(1..=BITS_MAX) {
-            let is_first_of_term = !first_of_terms.is_empty() && random.one_in(4);
-            let frame = if is_first_of_term { *random.pick(&first_of_terms) } else { random.pick(&frames) };
+        for _ in 0..random.scaled(1..=BITS_MAX) + u64::from(hits_end) {
+            let frame = match () {
+                () if hits_end => last,
+                () if !first_of_terms.is_empty() && random.one_in(4) => *random.pick(&first_of_terms),
+                () => random.pick(&frames),
+            };
             let is_corrupt = self.corrupt_frames(&segment.path).any(|other| other.bytes == frame.bytes);
             // Recovery reads no sealed entry that is committed, or in the snapshot of a controller or coordinator.
             let is_needless = segment.next_index.is_some()
                 && !frame.is_segment_header()
                 && *frame.indexes.end() <= needless_index_max;
-            // Recovery locates one changed byte by the checksum, and so can still read the header.
-            let is_located =
-                !is_corrupt && of.0.is_partition() && (frame.is_segment_header() || frame.is_data_or_no_op());
+            // Recovery locates one changed byte by the checksum, and so can still read the header. Of an uncommitted
+            // entry it needs the payload too, unless that is a batch.
+            let needs_payload =
+                !frame.is_segment_header() && !frame.is_data_or_no_op() && *frame.indexes.end() > commit;
+            let is_located = !is_corrupt && !needs_payload;
             let risks_replica = !is_needless && !is_located;
             if may_flip(frame, risks_replica) {
                 let header = frame.bytes.start..frame.bytes.start + stored_files::FRAME_HEADER_BYTES as u64;
-                let bit = bit_in(if random.one_in(4) { &header } else { &frame.bytes }, random);
+                let bit = bit_in(if hits_end || random.one_in(4) { &header } else { &frame.bytes }, random);
                 let target = Target::Frame { frame: frame.clone(), risks_replica };
                 self.flip(disk, Flip { of: Some(of), file: segment.path.clone(), bit, target });
             }

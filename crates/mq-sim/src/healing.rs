@@ -10,9 +10,9 @@ use crate::sometimes;
 use mq_engine::Input;
 use mq_log::healing::{HealingOptions, HealingPass, HealingState};
 use mq_log::{MemDisk, Reader, ScrubCursor};
-use mq_types::healing::{HealOrder, HealReport};
-use mq_types::{Entry, Offset, QuorumId, ReplicaId};
-use std::collections::BTreeMap;
+use mq_types::healing::{HealOrder, HealReport, Place};
+use mq_types::{Entry, Offset, QuorumId, ReplicaId, SegmentNumber};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The healing of one process.
 pub(crate) struct Healing {
@@ -20,6 +20,10 @@ pub(crate) struct Healing {
     scrubs: Vec<Scrub>,
     /// The offset below which each log is compacted, as its engine has last stored it.
     pub(crate) clean_ends: BTreeMap<QuorumId, Offset>,
+    /// The corrupt segments that engines have been told of in their past turns.
+    pub(crate) reported: BTreeSet<(QuorumId, ReplicaId, SegmentNumber)>,
+    /// Whether the scrub after the end of the faults has begun.
+    pub(crate) is_last_scrub_begun: bool,
     is_step_due: bool,
     step_bytes_max: u64,
     pause_us_max: u64,
@@ -47,6 +51,8 @@ impl Healing {
             passes: BTreeMap::new(),
             scrubs: Vec::new(),
             clean_ends: BTreeMap::new(),
+            reported: BTreeSet::new(),
+            is_last_scrub_begun: false,
             is_step_due: false,
             step_bytes_max: random.scaled(1_000..=16_000),
             pause_us_max: random.scaled(1_000..=40_000),
@@ -57,6 +63,14 @@ impl Healing {
     /// Whether a pass is under way.
     pub(crate) fn is_rewriting(&self) -> bool {
         !self.passes.is_empty()
+    }
+}
+
+/// The segment that an input reports as corrupt.
+pub(crate) fn reported_segment(input: &Input) -> Option<(QuorumId, ReplicaId, SegmentNumber)> {
+    match *input {
+        Input::Damaged { quorum, replica, place: Place::Segment(number) } => Some((quorum, replica, number)),
+        _ => None,
     }
 }
 

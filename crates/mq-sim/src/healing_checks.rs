@@ -6,7 +6,8 @@
 //! | H2 | A pass fetches at most twice the corrupt entries. |
 //! | H3 | Healing brings back no record that compaction has removed from the clean part of a log. |
 //! | H4 | A replica with incomplete state is not sound. While it withholds the state, it does not serve, store or send it. |
-//! | H5 | After the faults, every replica becomes sound and complete, and has no flipped bit. |
+//! | H5 | A replica becomes sound only when all segments that were reported to it have left its log. |
+//! | H6 | After the faults, every replica becomes sound and complete, and has no flipped bit. |
 
 use crate::bit_flips::BitFlips;
 use crate::broker::{Broker, broker_index};
@@ -38,7 +39,7 @@ pub(crate) struct PassAudit {
 impl PassAudit {
     pub(crate) fn new(disk: &MemDisk, order: HealOrder) -> PassAudit {
         let mut segments = stored_files::segments(disk, (order.quorum, order.replica)).into_iter();
-        let damaged = segments.find(|segment| segment.sequence == order.segment.sequence());
+        let damaged = segments.find(|segment| segment.number == order.segment);
         PassAudit { file: damaged.map(|segment| segment.path).unwrap_or_default(), supplied_count: 0 }
     }
 
@@ -104,11 +105,19 @@ fn check_effect(engine: &Engine, effect: &Effect) -> Result<(), String> {
 }
 
 impl Broker {
-    /// Checks H1 and H4 for the effects of a shard's latest turn, before they are carried out.
+    /// Checks H1, H4 and H5 for the effects of a shard's latest turn, before they are carried out.
     pub(crate) fn check_healing_effects(&self, shard: usize, effects: &[Effect]) -> Result<(), String> {
         let Some(process) = &self.process else { return Ok(()) };
         for effect in effects {
             check_effect(&process.shards[shard].engine, effect)?;
+            if let Effect::Event(Event::Healed { quorum, replica }) = *effect {
+                let mut segments = stored_files::segments(self.disk.mem(), (quorum, replica)).into_iter();
+                if let Some(left) =
+                    segments.find(|it| process.healing.reported.contains(&(quorum, replica, it.number)))
+                {
+                    return Err(format!("H5: a replica is sound again with {}", left.path.display()));
+                }
+            }
             let Effect::Heal(order) = effect else { continue };
             let published = effects.iter().rev().find_map(|effect| match effect {
                 Effect::Publish { quorum, view } if *quorum == order.quorum => Some(view),
@@ -117,7 +126,7 @@ impl Broker {
             let Some(view) = published.or_else(|| process.views.get(&order.quorum)) else { continue };
             let (disk, of) = (self.disk.mem(), (order.quorum, order.replica));
             let mut segments = stored_files::segments(disk, of).into_iter();
-            let next = segments.find(|segment| segment.sequence > order.segment.sequence());
+            let next = segments.find(|segment| segment.number.sequence() > order.segment.sequence());
             let header = next.and_then(|next| self.disk.bit_flips.frames(disk, &next).into_iter().next());
             if let Some(end) =
                 header.map(|header| header.offsets.start).filter(|end| *end > view.high_watermark.0)
@@ -175,17 +184,21 @@ impl Broker {
 }
 
 impl World {
-    /// Scrubs the logs that have flipped bits. The background scrub is slow, and half of the runs have none.
+    /// Scrubs the logs that have flipped bits, once in each process. The background scrub is slow, and half of the runs
+    /// have none.
     pub(crate) fn scrub_corrupt_logs(&mut self) {
         for broker in &mut self.brokers {
-            let views = broker.process.iter().flat_map(|process| &process.views);
-            let mut replicas: Vec<_> = views.map(|(quorum, view)| (*quorum, view.replica)).collect();
+            let Some(process) = broker.process.as_mut().filter(|it| !it.healing.is_last_scrub_begun) else {
+                continue;
+            };
+            process.healing.is_last_scrub_begun = true;
+            let mut replicas = Vec::from_iter(process.readers.values().map(|it| (it.quorum(), it.replica())));
             replicas.retain(|of| !broker.disk.bit_flips.corruption(broker.disk.mem(), *of).is_none());
             replicas.into_iter().for_each(|of| broker.begin_scrub(of, false, &mut self.context));
         }
     }
 
-    /// Checks H5.
+    /// Checks H6.
     pub(crate) fn replicas_are_sound(&self) -> Result<(), String> {
         let processes = self.brokers.iter().filter_map(|broker| broker.process.as_ref());
         let newest = processes.max_by_key(|process| process.image.revision).ok_or("all brokers are down")?;

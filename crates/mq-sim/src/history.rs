@@ -189,6 +189,10 @@ impl History {
 
     /// An engine publishes a new view of a partition.
     pub(crate) fn published(&mut self, at_us: u64, quorum: QuorumId, view: &PartitionView) {
+        // A lost replica has left its quorum and shows no term. Only a partition's has offsets to check.
+        if !quorum.is_partition() && matches!(view.health, ReplicaHealth::Lost(_)) {
+            return;
+        }
         let PartitionView { replica, term, leader, serving, log_start, high_watermark, .. } = *view;
         self.fact(
             at_us,

@@ -40,9 +40,6 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     let (partitions, readers) = (world.clients.undeleted_partitions(), world.clients.readers());
     world.context.history.fact(healed_at_us, Fact::Healed { partitions, readers });
 
-    if world.config.heals() {
-        world.scrub_corrupt_logs();
-    }
     let until_us = healed_at_us + ACKNOWLEDGED_US_MAX;
     wait(world, until_us, "some partitions do not acknowledge", all_acknowledge)?;
     world.clients.is_draining = true;
@@ -54,7 +51,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     }
     if world.config.heals() {
         let until_us = world.context.now_us() + HEALED_US_MAX;
-        wait(world, until_us, "replicas do not heal (H5)", World::replicas_are_sound)?;
+        wait(world, until_us, "replicas do not heal (H6)", World::replicas_are_sound)?;
     }
     let until_us = world.context.now_us() + MEMBERS_US_MAX;
     wait(world, until_us, "membership does not settle", membership_is_settled)?;
@@ -206,6 +203,9 @@ fn wait(
     holds: impl Fn(&World) -> Result<(), String>,
 ) -> Result<(), String> {
     loop {
+        if world.config.heals() {
+            world.scrub_corrupt_logs();
+        }
         world.run_until(world.context.now_us() + STEP_US)?;
         let Err(why) = holds(world) else { return Ok(()) };
         if world.context.now_us() >= until_us {

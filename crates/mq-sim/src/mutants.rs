@@ -229,7 +229,7 @@ fn hunt_one(
 /// before it has healed.
 fn scenario_for(bug: &str, planted_in: &[String]) -> Option<Scenario> {
     let is_in = |part: &str| planted_in.iter().any(|file| file.contains(part));
-    let needs_corruption = ["healing", "damage", "incomplete_state", "corrupt_frame"];
+    let needs_corruption = ["healing", "damage", "incomplete_state", "corrupt", "lost_state"];
     if needs_corruption.iter().any(|word| bug.contains(word)) {
         Some(Scenario::Corruption)
     } else {

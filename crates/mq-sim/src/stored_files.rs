@@ -4,7 +4,7 @@
 //! bugs.
 
 use mq_log::MemDisk;
-use mq_types::{QuorumId, ReplicaId};
+use mq_types::{QuorumId, ReplicaId, SegmentNumber};
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ const GAP_KIND: u8 = 6;
 #[derive(Clone, Debug)]
 pub(crate) struct SegmentFile {
     pub(crate) path: PathBuf,
-    pub(crate) sequence: u64,
+    pub(crate) number: SegmentNumber,
     /// The first index of the next segment; `None`: this is the newest. Frames from that index on were cut off.
     pub(crate) next_index: Option<u64>,
 }
@@ -64,9 +64,9 @@ pub(crate) fn segments(disk: &MemDisk, of: (QuorumId, ReplicaId)) -> Vec<Segment
     let next_indexes = found.iter().skip(1).map(|((.., first_index), _)| Some(*first_index)).chain([None]);
     let with_next = found.iter().zip(next_indexes);
     with_next
-        .map(|(&((sequence, ..), name), next_index)| SegmentFile {
+        .map(|(&((sequence, generation, _), name), next_index)| SegmentFile {
             path: dir.join(name),
-            sequence,
+            number: SegmentNumber::new(sequence, generation),
             next_index,
         })
         .collect()

@@ -5,6 +5,7 @@ use crate::broker::{Broker, ExitReason};
 use crate::clients::HIDDEN_TOPICS;
 use crate::context::{Outgoing, SimContext};
 use crate::event_queue::{Event, LogRead};
+use crate::healing;
 use crate::queue_judge::Scene;
 use crate::sometimes;
 use crate::trace;
@@ -51,6 +52,7 @@ impl Broker {
         }
         let mut inputs = std::mem::take(&mut running.writer_inputs);
         inputs.append(&mut running.inputs);
+        let reported = Vec::from_iter(inputs.iter().filter_map(healing::reported_segment));
         let now_us = context.now_us();
         let judged = context.queue_judge.as_mut().and_then(|judge| Some((judge.quorum?, judge)));
         let effects = match judged.filter(|(quorum, _)| usize::from(quorum.shard(self.shards).0) == shard) {
@@ -67,6 +69,7 @@ impl Broker {
         if self.config.heals() {
             self.check_healing_effects(shard, &effects).map_err(ExitReason::Violation)?;
         }
+        self.process.iter_mut().for_each(|process| process.healing.reported.extend(&reported));
         self.carry_out_all(shard, effects.into(), context)
     }
 
