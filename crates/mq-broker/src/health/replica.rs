@@ -98,7 +98,9 @@ fn damaged_finding(
         ),
         None => (
             Severity::Warning,
-            "It heals by itself, as soon as a broker with a good copy answers; check the disk".to_owned(),
+            "It heals by itself, as soon as a broker with a good copy answers. Start any broker that is down, and check \
+             the disk"
+                .to_owned(),
         ),
     };
     let message = format!("broker {broker}'s copy {}. {advice}", damage_text(&report, data_dir));

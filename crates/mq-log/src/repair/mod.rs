@@ -151,8 +151,8 @@ impl Cut {
 pub enum Refusal {
     /// The damage lies below an intact end.
     #[error(
-        "only a place below the log's end is damaged: reads of that place fail, and a cut would lose everything after \
-         it; `mqctl log verify` names the place"
+        "only a place below the log's end is damaged: a running broker heals it from any good copy, and a cut would \
+         lose everything after it; `mqctl log verify` names the place"
     )]
     DamagedBelowEnd,
     /// The quorum has other members.
