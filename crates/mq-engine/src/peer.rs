@@ -93,7 +93,7 @@ pub enum EntryRefusal {
         /// The offset at which that log begins.
         base_offset: Offset,
     },
-    /// The member cannot read the first entry either, and has applied all that were asked for.
+    /// The member has no good copy of the first entry either, and has the effects of all that were asked for.
     Unreadable,
 }
 

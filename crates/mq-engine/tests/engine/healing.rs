@@ -253,6 +253,21 @@ fn a_corrupt_entry_that_the_others_have_trimmed_is_replaced_by_a_filler() {
 }
 
 #[test]
+fn new_replicas_get_past_a_corrupt_entry_below_the_log_start_of_the_only_old_one() {
+    let mut scene = Scene::new();
+    scene.cluster.reassign(&[1]);
+    scene.cluster.pass(6_000);
+    let before = Some(Offset(5));
+    scene.ask_leader(Request::DeleteRecords { quorum: scene.quorum, before, validate_only: false });
+    scene.flip(0, 2);
+    scene.cluster.reassign(&[1, 2, 3]);
+    scene.cluster.pass(10_000);
+    scene.assert_whole();
+    assert_eq!((scene.batches(0).len(), scene.work(0).1), (9, 1));
+    assert_eq!([1, 2].map(|at| scene.cluster.end_of(at, scene.quorum)), [Offset(10); 2]);
+}
+
+#[test]
 fn a_source_that_is_less_compacted_catches_up_first() {
     let mut scene = Scene::with(Level::THIRD, &[("cleanup.policy", "compact")]);
     // A broker that does not believe its clock seals no segment by age, and so has none to compact.

@@ -69,11 +69,8 @@ fn a_leader_that_missed_the_second_of_two_moves_gives_no_vote_to_a_replica_that_
     assert_eq!(cluster.image().replicas_to_delete[&quorum], [cluster.brokers[2].views[&quorum].replica]);
 
     let replica = cluster.brokers[0].views[&quorum].replica;
-    cluster.brokers[0].shards[0].inputs.push(Input::Damaged {
-        quorum,
-        replica,
-        place: Place::Segment(SegmentNumber(1)),
-    });
+    let place = Place::Segment(SegmentNumber(2)); // an install snapshot has replaced the first
+    cluster.brokers[0].shards[0].inputs.push(Input::Damaged { quorum, replica, place });
     cluster.pass(6_000);
     assert_eq!(cluster.leader(quorum), 1);
     cluster.lost = None;

@@ -3,8 +3,8 @@
 //! Each replica has its own segment boundaries, and trims whole segments. So a replica may keep a corrupt entry below
 //! the log start that all others have trimmed, and would stay damaged until its whole segment is deleted.
 //!
-//! Fillers never stand for a record that can be read. The caller must know that all members have applied the real
-//! entries. A member that is added later is sent fillers after an install snapshot, which has the effects of those.
+//! Fillers never stand for a record that can be read. The caller must know that all members have the effects of
+//! the real entries. A member that is added later gets these effects with its install snapshot.
 
 use mq_types::healing::Hole;
 use mq_types::{Batch, Body, Entry, Index, Offset, TermHistory};

@@ -70,6 +70,10 @@ impl Replica {
         if let Some(trimmed) = self.trimmed(request) {
             return Err(trimmed);
         }
+        // A new member may be waiting for these very entries from the damaged replica, and would for ever.
+        if request.first_index > member.last_index() && self.has_effects_of(request) {
+            return Err(EntryRefusal::Unreadable);
+        }
         let last_index = match mq_types::planted!("healing_takes_uncommitted_entries") {
             true => member.last_index(),
             false => self.applied,
@@ -82,6 +86,13 @@ impl Replica {
             return Err(EntryRefusal::NotYet);
         }
         Ok(request.end_index.min(last_index.next()))
+    }
+
+    /// Whether the effects of all requested entries are here: applied, or in the install snapshot that this log began with.
+    fn has_effects_of(&self, request: &EntryRequest) -> bool {
+        let complete = self.machine.partition().filter(|partition| partition.has_complete_state());
+        let index = complete.map_or(self.applied, |partition| partition.state_index().max(self.applied));
+        request.end_index.previous() <= index
     }
 
     fn trimmed(&self, request: &EntryRequest) -> Option<EntryRefusal> {
@@ -101,8 +112,8 @@ impl Replica {
         let Some(at) = in_flight.iter().position(|read| read.id == id) else { return };
         let ServedRead { request, clean_end, .. } = in_flight.swap_remove(at);
         // `Unreadable` lets the other replica conclude that this one needs none of the hole's entries any more.
-        let has_applied_all = request.end_index.previous() <= self.applied;
-        let unread = if has_applied_all { EntryRefusal::Unreadable } else { EntryRefusal::NotYet };
+        let unread =
+            if self.has_effects_of(&request) { EntryRefusal::Unreadable } else { EntryRefusal::NotYet };
         let entries = entries.filter(|entries| !entries.is_empty());
         reply(&request, clean_end, entries.ok_or(self.trimmed(&request).unwrap_or(unread)), turn);
     }
