@@ -2,6 +2,7 @@
 //!
 //! Nothing here asks another broker or repairs anything. `diagnosis` has the problems of the whole cluster.
 
+mod damaged_replica;
 mod quarantine;
 mod replica;
 mod starting;

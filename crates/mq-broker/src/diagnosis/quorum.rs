@@ -175,9 +175,11 @@ impl Survey {
             1 => "only 1 replica is".to_owned(),
             count => format!("only {count} replicas are"),
         };
+        let heals = self.image.level >= Level::THIRD && behind.iter().any(|replica| replica.is_damaged);
+        let healing = if heals { "; a damaged replica heals by itself from any good copy" } else { "" };
         let message = match (state.leader_view, self.describe(assignment, behind.into_iter())) {
             (None, _) => format!("the leader, broker {leader}, has not said which replicas are in sync"),
-            (Some(_), Some(behind)) => format!("{count} in sync: {behind}"),
+            (Some(_), Some(behind)) => format!("{count} in sync: {behind}{healing}"),
             (Some(_), None) => {
                 format!("{count} placed; the rest follows when another broker is up and has room")
             }
@@ -214,9 +216,6 @@ impl Survey {
             Some(Obstacle::Silent) => format!("broker {broker} does not answer"),
             Some(Obstacle::NotCreated) => format!("broker {broker} is still creating its replica"),
             Some(Obstacle::DiskFull) => format!("broker {broker} has a full disk"),
-            Some(Obstacle::Damaged) if self.image.level >= Level::THIRD => {
-                format!("broker {broker} has a damaged replica (which heals by itself from a good copy)")
-            }
             Some(Obstacle::Damaged) => format!("broker {broker} has a damaged replica"),
             None => format!("broker {broker} has yet to catch up"),
         });

@@ -229,7 +229,9 @@ fn corrupt_records_are_an_error_when_the_last_sound_replica_does_not_answer() {
     }
     let finding = survey.explain_first().remove(0);
     assert_eq!(finding.severity, Severity::Warning);
-    assert!(finding.message.contains("broker 2 has a damaged replica"), "{}", finding.message);
+    assert!(finding.message.ends_with("broker 2 has a damaged replica"), "{}", finding.message);
+    Arc::make_mut(&mut survey.image).level = Level::THIRD;
+    assert!(survey.explain_first()[0].message.ends_with("heals by itself from any good copy"));
     survey.reports.remove(&BrokerId(3));
     assert_eq!(lines(&survey.health())[0], "Error DAMAGED_REPLICA t/0");
 }
