@@ -240,7 +240,7 @@ async fn assemble(
     let peers =
         Peers::new(identity, Arc::clone(&security), Arc::clone(&inboxes), Arc::clone(&images), ended.token());
     peer_port.into_iter().for_each(|port| peers.listen(port));
-    progress.set_recovered(&peers, &images);
+    progress.set_recovered(&peers, &images, &views);
     let metrics = Arc::new(metrics.with_peers(&peers).with_security(&security));
     let corrupt_ranges = Arc::new(CorruptRanges {
         data_dir: data_dir.path().to_owned(),

@@ -3,7 +3,9 @@
 use super::{Finding, RECOVER, Severity, broker_subject};
 use crate::peers::{PeerStatus, Peers};
 use crate::routing::Images;
-use mq_types::{BrokerId, FindingCode};
+use crate::views::Views;
+use mq_types::persist::ReplicaHealth;
+use mq_types::{BrokerId, FindingCode, QuorumId};
 use std::sync::{Arc, Weak};
 use tokio::sync::SetOnce;
 
@@ -19,12 +21,18 @@ struct Recovered {
     broker: BrokerId,
     peers: Weak<Peers>,
     images: Weak<Images>,
+    views: Weak<Views>,
 }
 
 impl StartProgress {
-    pub(crate) fn set_recovered(&self, peers: &Arc<Peers>, images: &Arc<Images>) {
+    pub(crate) fn set_recovered(&self, peers: &Arc<Peers>, images: &Arc<Images>, views: &Arc<Views>) {
         let broker = peers.identity.hello().broker;
-        let recovered = Recovered { broker, peers: Arc::downgrade(peers), images: Arc::downgrade(images) };
+        let recovered = Recovered {
+            broker,
+            peers: Arc::downgrade(peers),
+            images: Arc::downgrade(images),
+            views: Arc::downgrade(views),
+        };
         assert!(self.0.set(recovered).is_ok(), "a broker starts once");
     }
 
@@ -47,7 +55,7 @@ impl StartProgress {
 
     /// For administrators: what the broker waits for, for whom, and what to do.
     pub async fn finding(&self) -> Finding {
-        let Recovered { broker, peers, .. } = self.0.wait().await;
+        let Recovered { broker, peers, views, .. } = self.0.wait().await;
         let message = match self.awaited().zip(peers.upgrade()) {
             None => "it is about to serve; its log says how far it is".to_owned(),
             Some((FOR_SEEDS, peers)) => {
@@ -56,15 +64,17 @@ impl StartProgress {
             }
             Some((_, peers)) => {
                 let is_new = peers.identity.hello().controller_replica.is_none();
-                format!("{FOR_MAJORITY}: {}", why_no_majority(is_new, &peers.statuses()))
+                let own = views.upgrade().and_then(|views| views.view(QuorumId::CONTROLLER));
+                let is_lost = own.is_some_and(|view| matches!(view.health, ReplicaHealth::Lost(_)));
+                format!("{FOR_MAJORITY}: {}", why_no_majority(is_new, is_lost, &peers.statuses()))
             }
         };
         Finding::new(Severity::Error, FindingCode::BrokerStarting, broker_subject(*broker), message)
     }
 }
 
-/// `is_new`: this broker's own data directory has no metadata.
-fn why_no_majority(is_new: bool, peers: &[PeerStatus]) -> String {
+/// `is_new`: this broker's own data directory has no metadata. `is_lost`: its replica of the controller is lost.
+fn why_no_majority(is_new: bool, is_lost: bool, peers: &[PeerStatus]) -> String {
     let (up, down): (Vec<&PeerStatus>, Vec<_>) = peers.iter().partition(|peer| peer.is_connected);
     let own = is_new.then(|| "this broker".to_owned());
     let others =
@@ -81,6 +91,12 @@ fn why_no_majority(is_new: bool, peers: &[PeerStatus]) -> String {
             "if that lasts, the majority is lost, unless the earlier data directories are put back (is the disk \
              mounted?); if they are gone for good, {RECOVER}"
         )
+    } else if is_lost {
+        return format!(
+            "its replica of the metadata is lost, and only a majority of the others can replace it; if that lasts, \
+             most have lost theirs: put copies of their data directories back, or if one broker still has the \
+             metadata, {RECOVER}"
+        );
     } else {
         return "all that it knows answer, and an election or a copy of the metadata is under way".to_owned();
     };

@@ -1,8 +1,8 @@
 //! What is corrupt in one replica is read from another, and healed with its copy.
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, eventually, listen};
 use crate::running::{LONG, client, metric, one, partition, read_all, request, resolved, segments, unary};
-use mq_broker::{Credit, Finding, Isolation, OffsetSpec};
+use mq_broker::{Broker, Credit, Finding, Isolation, OffsetSpec, StartProgress};
 use mq_types::batch::{ProducerIdentity, TransactionPart};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{ErrorReason, QuorumId};
@@ -83,6 +83,15 @@ impl Replicas {
         if let Some(is_commit) = is_commit {
             session.end_transaction(value, producer, is_commit, false).await.expect("it ends");
         }
+    }
+}
+
+fn corrupt_snapshot(cluster: &Cluster, broker: u32, quorum: QuorumId) {
+    let segment = &segments(&cluster.data_dir(broker), quorum)[0];
+    let files = std::fs::read_dir(segment.parent().expect("it is in a directory")).expect("readable");
+    let paths = files.map(|file| file.expect("readable").path());
+    for snapshot in paths.filter(|path| path.extension().is_some_and(|it| it == "snap")) {
+        std::fs::write(snapshot, "corrupt").expect("writable");
     }
 }
 
@@ -280,12 +289,7 @@ async fn two_brokers_that_restart_without_metadata_groups_and_outcomes_get_them_
         replicas.cluster.stop(id).await;
         replicas.corrupt(id, "aborted", IN_FRAME_HEADER);
         for quorum in &with_snapshots {
-            let segment = &segments(&replicas.cluster.data_dir(id), *quorum)[0];
-            let files =
-                std::fs::read_dir(segment.parent().unwrap()).unwrap().map(|file| file.unwrap().path());
-            let snapshots =
-                Vec::from_iter(files.filter(|path| path.extension().is_some_and(|it| it == "snap")));
-            std::fs::write(&snapshots[0], "corrupt").unwrap();
+            corrupt_snapshot(&replicas.cluster, id, *quorum);
         }
     }
     replicas.cluster.start(&[2, 3]).await;
@@ -311,4 +315,28 @@ async fn two_brokers_that_restart_without_metadata_groups_and_outcomes_get_them_
         }
     };
     assert!(tokio::time::timeout(LONG, describing).await.unwrap().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_that_have_all_lost_the_metadata_say_so_while_they_wait() {
+    let mut cluster = Cluster::of_three().await;
+    for id in 1..=3 {
+        cluster.kill(id).await;
+        corrupt_snapshot(&cluster, id, QuorumId::CONTROLLER);
+    }
+    let progress = [(); 3].map(|()| StartProgress::default());
+    let mut starts = Vec::new();
+    for (id, progress) in (1..).zip(&progress) {
+        let port = listen(&cluster.endpoint(id)).await;
+        starts.push(Broker::start_reporting(cluster.options(id), port, progress.clone()));
+    }
+    let saying = async {
+        while !progress[0].finding().await.message.contains("its replica of the metadata is lost") {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        (started, ..) = futures::future::select_all(starts) => panic!("a start has ended: {:?}", started.err()),
+        said = tokio::time::timeout(LONG, saying) => said.unwrap(),
+    }
 }
