@@ -23,7 +23,8 @@ const RELEASED_DIR_VARIABLE: &str = "MQ_OLD_BIN_DIR";
 /// Runs all scenarios with this share of their full number of faults. Returns whether they passed, and adds the last
 /// line of each to `results`.
 pub(crate) fn faults(metadata: &Metadata, percent: u32, results: &mut String) -> Result<bool> {
-    run(test_command(metadata)?.arg("chaos::").env("MQ_CHAOS_PERCENT", percent.to_string()), results)
+    let scenarios = ["--", "chaos::", "--include-ignored", "--skip", "upgrades::"];
+    run(test_command(metadata)?.args(scenarios).env("MQ_CHAOS_PERCENT", percent.to_string()), results)
 }
 
 /// Runs the tests of upgrades: from the released build to the present one, and from that to one that supports one more

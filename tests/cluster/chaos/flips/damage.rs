@@ -29,6 +29,8 @@ pub(super) enum Kind {
     SealedFrame,
     ActiveFrame,
     LastFrame,
+    /// A second byte in the header of a flipped last frame. One byte alone hardly ever makes a replica lost.
+    LastFrameAgain,
     SegmentHeader,
     Zeros,
     Index,
@@ -42,12 +44,12 @@ pub(super) enum Kind {
 
 /// The kinds are dealt from this deck. Positions drawn from all bytes would hit little but records and the ballast.
 #[rustfmt::skip]
-pub(super) const DECK: [Kind; 24] = {
+pub(super) const DECK: [Kind; 25] = {
     use Kind::*;
     [
         SealedFrame, SealedFrame, SealedFrame, SealedFrame, SealedFrame, SealedFrame, ActiveFrame, ActiveFrame,
-        ActiveFrame, LastFrame, SegmentHeader, SegmentHeader, Zeros, Index, Index, Snapshot, Snapshot, Snapshot,
-        State, State, Meta, Roster, Clock, Ballast,
+        ActiveFrame, LastFrame, LastFrame, SegmentHeader, SegmentHeader, Zeros, Index, Index, Snapshot, Snapshot,
+        Snapshot, State, State, Meta, Roster, Clock, Ballast,
     ]
 };
 
@@ -158,6 +160,9 @@ impl Damage {
                 (self.allows(&flip) && round.allows(&flip)).then_some(flip)?.apply(random)
             });
             self.until_start.extend(flip.clone().filter(|flip| flip.quorum.is_none()));
+            if kind == Kind::LastFrame && flip.is_some() {
+                self.deck.push(Kind::LastFrameAgain);
+            }
             round.flips.extend(flip);
         }
         round.flips
@@ -214,6 +219,7 @@ impl Round<'_> {
             Kind::Clock => path.join("clock"),
             Kind::Ballast => path.join("ballast"),
             Kind::State => list(list(&path.join("state")).choose(random)?).choose(random)?.clone(),
+            Kind::LastFrameAgain => return self.draw_again(random),
             _ => return self.draw_in_replica(random, kind, broker, quorum),
         };
         let bytes = match kind {
@@ -285,6 +291,19 @@ impl Round<'_> {
         let flip =
             Flip { kind, broker, quorum: Some(quorum), frame, file, position, is_risky: false, written: 0 };
         Some(Flip { is_risky: self.fates[broker] != Fate::Runs && self.may_be_lost(replica, &flip), ..flip })
+    }
+
+    fn draw_again(&self, random: &mut ChaCha8Rng) -> Option<Flip> {
+        let first = self.flips.last()?;
+        let start = first.frame.as_ref()?.bytes.start;
+        let position = random.random_range(start..start + FRAME_HEADER_BYTES);
+        let is_risky = self.fates[first.broker] != Fate::Runs;
+        (position != first.position).then(|| Flip {
+            kind: Kind::LastFrameAgain,
+            position,
+            is_risky,
+            ..first.clone()
+        })
     }
 
     /// Whether a start may rightly find a replica lost after this flip, because its log is no longer certain.

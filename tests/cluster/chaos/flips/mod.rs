@@ -25,7 +25,7 @@ mod survey;
 
 use super::history::{PARTITIONS, quorum};
 use super::processes::stop;
-use super::run::{Run, faults, require};
+use super::run::{Run, require};
 use clients::MoreClients;
 use damage::{Damage, Flip, Kind};
 use mq_tests::cluster::{BROKERS, Cluster};
@@ -40,6 +40,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use survey::Directory;
 
+const FLIPS_COUNT: usize = 200;
 const ROUND_FLIPS_COUNT: usize = 10;
 /// From this many flips on, every kind must have been hit.
 const ALL_KINDS_FLIPS_MIN: usize = 100;
@@ -74,8 +75,9 @@ struct Scenario {
 }
 
 #[test]
+#[ignore = "takes minutes: cargo xtask long --only chaos"]
 fn flipped_bytes_heal_without_a_command() {
-    let flips_count = variable("MQ_FLIPS").map_or(faults(ROUND_FLIPS_COUNT, 200), |count| count as usize);
+    let flips_count = variable("MQ_FLIPS").map_or(FLIPS_COUNT, |count| count as usize);
     let seed = variable("MQ_SEED").unwrap_or_else(rand::random);
     println!("to repeat the choices: MQ_SEED={seed} MQ_FLIPS={flips_count}");
     let dir = scratch();
@@ -130,7 +132,11 @@ fn assert_logs_verify(cluster: &Cluster) {
 }
 
 fn survey(cluster: &Cluster) -> [Directory; BROKERS] {
-    cluster.hosts.each_ref().map(|host| Directory::read(&host.data_dir))
+    std::thread::scope(|scope| {
+        let readers =
+            cluster.hosts.each_ref().map(|host| scope.spawn(move || Directory::read(&host.data_dir)));
+        readers.map(|reader| reader.join().expect("a survey does not panic"))
+    })
 }
 
 impl Scenario {
