@@ -161,12 +161,13 @@ impl BitFlips {
         let first_of_terms: Vec<&Frame> =
             frames.windows(2).filter(|pair| pair[0].term < pair[1].term).map(|pair| &pair[1]).collect();
         let Some(last) = frames.last() else { return false };
-        // Two flips in one header hide its index and term, which near the end of a log makes the replica lost.
-        let hits_end = segment.next_index.is_none() && random.one_in(4);
+        // Two flips in one header hide its index and term. Where a term begins, or above the commit index, that makes the
+        // replica lost.
+        let hides_header = segment.next_index.is_none() && random.one_in(4);
         let count_before = self.flips.len();
-        for _ in 0..random.scaled(1..=BITS_MAX) + u64::from(hits_end) {
+        for _ in 0..random.scaled(1..=BITS_MAX) + u64::from(hides_header) {
             let frame = match () {
-                () if hits_end => last,
+                () if hides_header => first_of_terms.last().copied().unwrap_or(last),
                 () if !first_of_terms.is_empty() && random.one_in(4) => *random.pick(&first_of_terms),
                 () => random.pick(&frames),
             };
@@ -183,7 +184,8 @@ impl BitFlips {
             let risks_replica = !is_needless && !is_located;
             if may_flip(frame, risks_replica) {
                 let header = frame.bytes.start..frame.bytes.start + stored_files::FRAME_HEADER_BYTES as u64;
-                let bit = bit_in(if hits_end || random.one_in(4) { &header } else { &frame.bytes }, random);
+                let bit =
+                    bit_in(if hides_header || random.one_in(4) { &header } else { &frame.bytes }, random);
                 let target = Target::Frame { frame: frame.clone(), risks_replica };
                 self.flip(disk, Flip { of: Some(of), file: segment.path.clone(), bit, target });
             }

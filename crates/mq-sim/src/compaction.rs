@@ -4,6 +4,7 @@
 use crate::broker::{Broker, ExitReason};
 use crate::context::SimContext;
 use crate::random::Random;
+use crate::run_config::Scenario;
 use crate::sometimes;
 use mq_engine::Input;
 use mq_log::compaction::{CompactionError, Compactor, CompactorOptions};
@@ -33,9 +34,9 @@ pub(crate) struct Compaction {
 }
 
 impl CompactionOptions {
-    /// A quarter of the runs compact.
-    pub(crate) fn draw(random: &mut Random) -> Option<CompactionOptions> {
-        random.one_in(4).then(|| CompactionOptions {
+    /// A quarter of the runs compact. Where bits flip often, half do: few sources of healing lag in compaction.
+    pub(crate) fn draw(random: &mut Random, scenario: Scenario) -> Option<CompactionOptions> {
+        random.one_in(if scenario == Scenario::Corruption { 2 } else { 4 }).then(|| CompactionOptions {
             limits: CompactorOptions {
                 key_map_bytes_max: random.scaled(300..=10_000) as usize,
                 step_bytes_max: random.scaled(2_000..=64_000) as usize,

@@ -207,7 +207,7 @@ fn hunt_one(
             break;
         }
         let config = RunConfig::draw(seed, plan.scenario);
-        if bug.is_some() && !planted_in.iter().any(|file| may_run(&config, file)) {
+        if bug.is_some_and(|bug| !planted_in.iter().any(|file| may_run(&config, bug, file))) {
             continue;
         }
         row.seeds += 1;
@@ -237,13 +237,13 @@ fn scenario_for(bug: &str, planted_in: &[String]) -> Option<Scenario> {
     }
 }
 
-/// Whether a run can reach the code in this file. Most runs have no groups, no queues and no compaction.
-fn may_run(config: &RunConfig, file: &str) -> bool {
+/// Whether a run can reach this bug in this file. Most runs have no groups, no queues and no compaction.
+fn may_run(config: &RunConfig, bug: &str, file: &str) -> bool {
     (config.groups.members > 0 || !file.contains("/groups/"))
         && (config.groups.classic_members > 0 || !file.contains("/classic"))
         && (config.groups.migrating_members > 0 || !(file.contains("/migration") || file.contains("/mixed")))
         && (config.jobs.is_some() || !file.contains("/queues/"))
-        && (config.compaction.is_some() || !file.contains("/compaction"))
+        && (config.compaction.is_some() || !(file.contains("/compaction") || bug.contains("less_compacted")))
 }
 
 #[cfg(mq_planted)]

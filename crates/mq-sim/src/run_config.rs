@@ -197,7 +197,7 @@ impl RunConfig {
             network: draw_network(random, &mut members, scenario),
             disk: draw_disk(random),
             scrub: draw_scrub(&mut Random::new(seed, "scrub")),
-            compaction: CompactionOptions::draw(&mut Random::new(seed, "compaction")),
+            compaction: CompactionOptions::draw(&mut Random::new(seed, "compaction"), scenario),
             load: draw_load(random),
             groups,
             contest: draw_contest(&mut Random::new(seed, "contest"), &groups)
