@@ -44,6 +44,15 @@ pub(crate) enum HealingJob {
     Verify { replica: ReplicaId, quorum: QuorumId },
 }
 
+/// The queue from the shards to the thread.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the replicas bound the jobs, and a shard may neither wait nor drop one"
+)]
+pub(crate) fn job_queue() -> (Sender<HealingJob>, Receiver<HealingJob>) {
+    channel()
+}
+
 struct OpenPass {
     order: HealOrder,
     pass: HealingPass<OsDisk>,
@@ -76,7 +85,7 @@ pub(crate) struct Healing {
 impl Healing {
     /// Returns the thread's state, and the sender of its jobs.
     pub(crate) fn new(broker: &Inner, reserve_bytes: u64) -> (Healing, Sender<HealingJob>) {
-        let (sender, jobs) = channel();
+        let (sender, jobs) = job_queue();
         let healing = Healing {
             options: HealingOptions { step_bytes_max: STEP_BYTES_MAX, free_bytes_min: reserve_bytes },
             jobs,
@@ -165,7 +174,7 @@ impl Healing {
             match pass.state() {
                 HealingState::Swapping => self.metrics.healing.count(&pass.step()),
                 HealingState::NeedsEntries if self.reader(order.quorum, order.replica).is_none() => {
-                    pass.supply(None)
+                    pass.supply(None);
                 }
                 _ => {}
             }

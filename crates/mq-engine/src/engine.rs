@@ -313,7 +313,7 @@ impl Engine {
                 }
             }
             Input::Healing { quorum, replica, report } => {
-                self.healing_reported(quorum, replica, report, turn)
+                self.healing_reported(quorum, replica, report, turn);
             }
             Input::Unreachable { quorum, broker } => {
                 if let Some(replica) = self.touch(quorum) {

@@ -393,7 +393,7 @@ impl Replica {
         if let Err(error) = member.step(message) {
             match error {
                 StepError::ShorterThanAcknowledged { .. } => {
-                    self.mark_lost(LostReason::ShorterThanAcknowledged)
+                    self.mark_lost(LostReason::ShorterThanAcknowledged);
                 }
                 StepError::Diverged { .. } => self.mark_lost(LostReason::Diverged),
                 _ => {}

@@ -67,7 +67,7 @@ impl Tail {
             match walker.step()? {
                 Step::Frame(frame) if frame.header.index <= index => {}
                 Step::Frame(frame) => {
-                    self.entries.push(RecoveredEntry { meta: frame.meta(), body: frame.body })
+                    self.entries.push(RecoveredEntry { meta: frame.meta(), body: frame.body });
                 }
                 Step::End => return Ok(()),
                 Step::Bad => {

@@ -155,7 +155,7 @@ impl Broker {
             Effect::Verify { quorum, replica } => self.begin_scrub((quorum, replica), true, context),
             Effect::Heal(order) => self.begin_healing(order, context),
             Effect::Supply { quorum, replica, entries } => {
-                self.supply((quorum, replica), entries, context)?
+                self.supply((quorum, replica), entries, context)?;
             }
             Effect::Compact(order) => {
                 process.compaction.as_mut().expect("this run compacts").waiting.push_back(order);

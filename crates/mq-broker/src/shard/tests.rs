@@ -85,7 +85,7 @@ fn shard() -> (TempDir, Shard) {
         ),
         security,
         compaction_orders: std::sync::mpsc::sync_channel(1).0,
-        healing_jobs: std::sync::mpsc::channel().0,
+        healing_jobs: crate::healing::job_queue().0,
         read_pacer: Arc::new(ReadPacer::new(1)),
         writer: Writer::new(ShardId(0), store, context),
         fatal: Arc::new(|error| panic!("{error}")),

@@ -319,7 +319,7 @@ impl Replica {
         match reply.entries {
             Err(EntryRefusal::NotYet) => {}
             Ok(entries) if entries.iter().all(is_of_this_log) => {
-                rebuild.take_fetched(reply.from, Some(&entries))
+                rebuild.take_fetched(reply.from, Some(&entries));
             }
             _ => rebuild.take_fetched(reply.from, None),
         }
@@ -331,7 +331,8 @@ impl Replica {
         let Some(member) = &self.member else { return Some(StateContent::Refusal) };
         let is_complete =
             !self.is_stateless() && self.machine.partition().is_none_or(Partition::has_complete_state);
-        if !is_complete && !(self.quorum.is_partition() && mq_types::planted!("incomplete_state_offered")) {
+        let offers_any = self.quorum.is_partition() && mq_types::planted!("incomplete_state_offered");
+        if !is_complete && !offers_any {
             let may_get_one = matches!(&self.refill, Refill::Searching(search)
                 if search.rebuild.is_some() || search.offer.is_some());
             return (!may_get_one).then_some(StateContent::Refusal);

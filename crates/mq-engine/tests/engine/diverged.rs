@@ -17,7 +17,7 @@ fn restored() -> (Cluster, QuorumId) {
     let copies = [0, 1].map(|at| cluster.disks[at].fork());
     for _ in 0..3 {
         cluster.produce(quorum, 1);
-        cluster.control(&Request::AllocateProducerIds).unwrap();
+        cluster.control(&Request::AllocateProducerIds).expect("the controller has a leader");
     }
     cluster.pass(1_000);
     cluster.cut.insert(2);
@@ -40,8 +40,9 @@ fn assert_replaced(cluster: &mut Cluster, quorum: QuorumId) {
         assert_eq!(members.iter().filter(|member| member.voter && member.in_sync).count(), 3, "{members:?}");
     }
     assert_eq!(cluster.end_of(2, quorum), Offset(2));
-    let kept =
-        |at: usize| Vec::from_iter(kept_replicas(&cluster.disks[at]).unwrap().iter().map(|it| it.quorum));
+    let kept = |at: usize| {
+        Vec::from_iter(kept_replicas(&cluster.disks[at]).expect("the disk works").iter().map(|it| it.quorum))
+    };
     assert_eq!([kept(0), kept(1), kept(2)], [vec![], vec![], vec![QuorumId::CONTROLLER, quorum]]);
 }
 

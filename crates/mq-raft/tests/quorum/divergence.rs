@@ -59,7 +59,8 @@ fn lead_without_third(world: &mut World, records: &[&str]) {
 
 #[test]
 fn a_follower_with_other_committed_entries_finds_that_out() {
-    let cases: [(&str, &[&[&str]], &[&str]); 5] = [
+    type Records = &'static [&'static str];
+    let cases: [(&str, &[Records], Records); 5] = [
         ("longer than the leader", &[&["a", "b", "c", "d"]], &[]),
         ("as long as the leader", &[&["a", "b"]], &[]),
         ("shorter than the leader", &[&["a", "b"]], &["x", "y", "z"]),

@@ -70,7 +70,7 @@ pub(super) async fn run(globals: &Globals, output: Output, args: DebugBundle) ->
         _ if !has_part => print_message(&format!("mqctl: every call has failed; {} says how", written.file)),
         0 => session.say(&format!("wrote {}", written.file)),
         count => {
-            session.say(&format!("wrote {}, which notes {}", written.file, counted(count as u64, "problem")))
+            session.say(&format!("wrote {}, which notes {}", written.file, counted(count as u64, "problem")));
         }
     }
     Ok(if has_part { Exit::Ok } else { Exit::Error })
