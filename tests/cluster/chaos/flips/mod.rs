@@ -159,7 +159,7 @@ impl Scenario {
         for (broker, fate) in fates.into_iter().enumerate() {
             match fate {
                 Fate::IsStoppedBefore => {
-                    assert_eq!(self.run.cluster.take(broker).terminate().code(), Some(0))
+                    assert_eq!(self.run.cluster.take(broker).terminate().code(), Some(0));
                 }
                 Fate::IsKilledBefore => self.run.cluster.kill(broker),
                 Fate::Runs | Fate::IsKilledAfter => {}
