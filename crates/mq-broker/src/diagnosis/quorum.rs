@@ -121,7 +121,10 @@ impl Survey {
 
     /// The lightest way out if the majority of this partition is gone for good.
     fn recovery_advice(&self, partition: &PartitionInfo) -> String {
-        if !self.image.has(Recovery::FEATURE) || self.controller().leader.is_none() {
+        let controller = self.controller();
+        let controller_works = controller.leader.is_some()
+            && self.has_working_majority(&self.image.controller_assignment, &controller);
+        if !self.image.has(Recovery::FEATURE) || !controller_works {
             return RECOVER.to_owned();
         }
         let is_all_gone = self.survivors(partition).is_ok_and(|left| left.request.survivor.is_none());
@@ -194,8 +197,10 @@ impl Survey {
     /// Whether a majority of the voters can store what the leader sends. A leader takes seconds to notice that it has none.
     fn has_working_majority(&self, assignment: &Assignment, state: &QuorumState<'_>) -> bool {
         let voters = || state.replicas.iter().filter(|replica| replica.is_voter);
-        let works = |voter: &&ReplicaState<'_>| {
-            voter.keeps_up || matches!(self.obstacle(assignment, voter), None | Some(Obstacle::Damaged))
+        let works = |voter: &&ReplicaState<'_>| match self.obstacle(assignment, voter) {
+            None | Some(Obstacle::Damaged) => true,
+            Some(Obstacle::Lost | Obstacle::OtherDirectory) => false,
+            Some(Obstacle::Silent | Obstacle::NotCreated | Obstacle::DiskFull) => voter.keeps_up,
         };
         // The leader's broker may reach voters that this one does not, and only its view would show that.
         let is_unknown = state.leader.is_some_and(|leader| !self.reports.contains_key(&leader));
