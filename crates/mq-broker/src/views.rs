@@ -4,20 +4,35 @@
 
 use mq_engine::PartitionView;
 use mq_log::{OsDisk, Reader};
-use mq_types::{QuorumId, Term};
+use mq_types::{QuorumId, ReplicaId, Term};
 use std::collections::HashMap;
 use std::sync::{PoisonError, RwLock};
 use tokio::sync::watch;
 
 /// The views and readers of all shards.
 pub(crate) struct Views {
-    views: RwLock<HashMap<QuorumId, watch::Sender<PartitionView>>>,
+    views: RwLock<HashMap<QuorumId, Watched>>,
     readers: RwLock<HashMap<QuorumId, Reader<OsDisk>>>,
     /// Changes when the first view of a quorum is published, and when a quorum's replica is deleted.
     quorum_changes: watch::Sender<u64>,
     pub(crate) queues: crate::queueing::LedQueues,
     pub(crate) near_limits: crate::shared_limits::NearLimits,
     pub(crate) timestamps: crate::timestamp_index::TimestampIndexes,
+}
+
+/// The channels of one quorum.
+struct Watched {
+    view: watch::Sender<PartitionView>,
+    /// A channel of its own, or each append would wake every consumer that only waits for a new leader. Changed and read
+    /// under the lock of `view`, so the two always agree.
+    leadership: watch::Sender<Leadership>,
+}
+
+/// The leader, its term, and whether this broker's replica serves.
+type Leadership = (Option<ReplicaId>, Term, bool);
+
+fn leadership(view: &PartitionView) -> Leadership {
+    (view.leader, view.term, view.serving)
 }
 
 impl Views {
@@ -36,12 +51,17 @@ impl Views {
     pub(crate) fn publish(&self, quorum: QuorumId, view: PartitionView) {
         let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(watched) = views.get(&quorum) {
-            watched.send_replace(view);
+            let new = leadership(&view);
+            watched.view.send_modify(|published| {
+                *published = view;
+                watched.leadership.send_if_modified(|old| std::mem::replace(old, new) != new);
+            });
             return;
         }
         drop(views);
         let mut views = self.views.write().unwrap_or_else(PoisonError::into_inner);
-        views.insert(quorum, watch::Sender::new(view));
+        let leadership = watch::Sender::new(leadership(&view));
+        views.insert(quorum, Watched { view: watch::Sender::new(view), leadership });
         drop(views);
         self.quorum_changes.send_modify(|changes| *changes += 1);
     }
@@ -69,13 +89,13 @@ impl Views {
     /// The newest view of a quorum.
     pub(crate) fn view(&self, quorum: QuorumId) -> Option<PartitionView> {
         let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
-        views.get(&quorum).map(|watched| watched.borrow().clone())
+        views.get(&quorum).map(|watched| watched.view.borrow().clone())
     }
 
     /// A channel with the newest view of a quorum.
     pub(crate) fn watch(&self, quorum: QuorumId) -> Option<watch::Receiver<PartitionView>> {
         let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
-        views.get(&quorum).map(watch::Sender::subscribe)
+        views.get(&quorum).map(|watched| watched.view.subscribe())
     }
 
     /// The reader of a quorum's log.
@@ -111,15 +131,15 @@ impl Views {
 
     /// Completes when the quorum's leadership is no longer as at the time of this call. Never, without a replica here.
     pub(crate) fn leader_changed(&self, quorum: QuorumId) -> impl Future<Output = ()> + use<> {
-        let leadership = |view: &PartitionView| (view.leader, view.term, view.serving);
-        let watched = self.watch(quorum);
-        let before = watched.as_ref().map(|watched| leadership(&watched.borrow()));
+        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let watched = views.get(&quorum).map(|watched| {
+            let view = watched.view.borrow();
+            (watched.leadership.subscribe(), leadership(&view))
+        });
         async move {
             match watched {
                 // Boxed, because every call carries this future, and few poll it.
-                Some(mut watched) => {
-                    drop(Box::pin(watched.wait_for(|view| Some(leadership(view)) != before)).await);
-                }
+                Some((mut watched, before)) => drop(Box::pin(watched.wait_for(|now| *now != before)).await),
                 None => std::future::pending().await,
             }
         }
@@ -134,14 +154,14 @@ impl Views {
         submit: impl FnOnce() -> T,
     ) -> Option<T> {
         let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
-        let view = views.get(&quorum)?.borrow();
+        let view = views.get(&quorum)?.view.borrow();
         (view.term <= term).then(submit)
     }
 
     /// The newest views of all quorums, in no order.
     pub(crate) fn all(&self) -> Vec<(QuorumId, PartitionView)> {
         let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
-        views.iter().map(|(quorum, watched)| (*quorum, watched.borrow().clone())).collect()
+        views.iter().map(|(quorum, watched)| (*quorum, watched.view.borrow().clone())).collect()
     }
 }
 

@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::tests::view;
-use std::task::{Context, Waker};
+use mq_types::Offset;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
 
 #[test]
 fn the_wait_for_a_leader_ends_when_this_replica_serves_or_another_one_leads() {
@@ -29,4 +32,26 @@ fn a_batch_that_was_routed_in_an_earlier_term_is_not_submitted() {
         [3, 5].map(|term| views.until_term(quorum, Term(term), || "submitted")),
         [None, Some("submitted")]
     );
+}
+
+#[test]
+fn appends_do_not_wake_those_who_wait_for_another_leader() {
+    struct Woken(AtomicBool);
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let (views, quorum) = (Views::new(), QuorumId(1_024));
+    let woken = Arc::new(Woken(AtomicBool::new(false)));
+    let waker = Waker::from(Arc::clone(&woken));
+    views.publish(quorum, view(Some(1), true));
+    let mut changed = std::pin::pin!(views.leader_changed(quorum));
+    assert!(changed.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+
+    views.publish(quorum, PartitionView { high_watermark: Offset(7), ..view(Some(1), true) });
+    assert!(!woken.0.load(Ordering::Relaxed));
+    views.publish(quorum, view(Some(2), false));
+    assert!(woken.0.load(Ordering::Relaxed));
+    assert!(changed.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
 }
