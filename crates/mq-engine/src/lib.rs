@@ -12,6 +12,7 @@ mod no_asserts;
 pub mod access;
 pub mod api;
 mod catch_up;
+pub mod client;
 mod clock;
 pub mod controller;
 mod controller_driver;

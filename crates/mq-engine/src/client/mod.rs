@@ -1,0 +1,4 @@
+//! The rules of a broker's own clients: code that calls engines, and keeps promises about loss, duplicates and order.
+//!
+//! Each is a state machine without I/O. It takes the time and the outcomes of its requests, and says what to send and whom
+//! to answer. The shell and the simulator run the same machines, each in a small loop of its own.
