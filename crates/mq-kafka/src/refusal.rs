@@ -36,11 +36,10 @@ pub(crate) fn status_of<T>(result: &Result<T, Refusal>) -> (ErrorCode, Option<St
 impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         use ErrorReason::*;
-        let detail = |key: &str| error.metadata().remove(key).unwrap_or_default();
         let code = match error.reason() {
-            InvalidRequest => code_of_field(&detail("field")),
+            InvalidRequest => code_of_field(&error.invalid_field().unwrap_or_default()),
             Unauthenticated | SessionExpired => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-            Forbidden => code_of_permission(&detail("permission")),
+            Forbidden => code_of_permission(&error.missing_permission().unwrap_or_default()),
             Unimplemented => ErrorCode::UNSUPPORTED_VERSION,
             NotLeader | NoLeader | OffsetNotAvailable => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             OutOfOrderSequence => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,

@@ -147,6 +147,19 @@ impl ErrorReason {
                 | ErrorReason::OffsetNotAvailable
         )
     }
+
+    /// Whether the cluster's trouble passes by itself, so that the broker's own clients try again. Unlike with
+    /// [`retriable`](Self::retriable), the request may have been carried out, and must do no harm twice.
+    pub fn is_transient(self) -> bool {
+        use ErrorReason::{DiskFull, NoLeader, NotLeader, OutcomeUnknown, Overloaded};
+        matches!(self, NoLeader | NotLeader | Overloaded | OutcomeUnknown | DiskFull)
+    }
+
+    /// Whether the topic, partition or queue of the request does not exist, or was deleted and created again.
+    pub fn is_gone(self) -> bool {
+        use ErrorReason::{TopicIdMismatch, UnknownPartition, UnknownQueue, UnknownTopic};
+        matches!(self, UnknownTopic | UnknownPartition | TopicIdMismatch | UnknownQueue)
+    }
 }
 
 impl fmt::Display for ErrorReason {

@@ -361,8 +361,9 @@ pub enum Error {
         /// The queue's group.
         group: String,
     },
-    /// The error of another broker, to which the request was forwarded. It may have any reason, so callers of a broker
-    /// tell errors apart by [`Error::reason`], not by their variant.
+    /// The error of another broker, to which the request was forwarded. Only its public parts travel, which cannot fill
+    /// the fields of the other variants. So callers ask for [`Error::reason`] and for details such as
+    /// [`Error::log_start`], and match no variant.
     #[error("{message}")]
     Remote {
         /// The other broker's [`Error::reason`].

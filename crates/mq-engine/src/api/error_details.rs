@@ -1,8 +1,10 @@
-//! What a protocol tells of an error besides its message: the reason, when to try again, and details.
+//! What a caller learns from an error besides its message: the reason, when to try again, and details. Each method gives
+//! the same answer for an error of this broker and for a forwarded one.
 
 use super::Error;
-use mq_types::ErrorReason;
+use mq_types::{ErrorReason, Offset};
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 impl Error {
     /// The error for a request that the shell has sent to the wrong quorum.
@@ -72,7 +74,36 @@ impl Error {
         }
     }
 
-    /// The details of the error, under the keys that the public API defines for its reason.
+    /// The field of the request that is not valid.
+    pub fn invalid_field(&self) -> Option<String> {
+        self.detail("field")
+    }
+
+    /// What the user may not do, e.g. `write topic:orders`.
+    pub fn missing_permission(&self) -> Option<String> {
+        self.detail("permission")
+    }
+
+    /// Where the log starts, if an offset is out of range.
+    pub fn log_start(&self) -> Option<Offset> {
+        self.detail("log_start_offset").map(Offset)
+    }
+
+    /// The sequence number that the partition would append, if a batch is out of order.
+    pub fn expected_sequence(&self) -> Option<i32> {
+        self.detail("expected_sequence")
+    }
+
+    /// How many more records a full queue would take.
+    pub fn queue_room(&self) -> Option<u64> {
+        self.detail("room")
+    }
+
+    fn detail<T: FromStr>(&self, key: &str) -> Option<T> {
+        self.metadata().get(key)?.parse().ok()
+    }
+
+    /// The details to pass on to a client or another broker, under the keys that the public API defines for the reason.
     pub fn metadata(&self) -> BTreeMap<&str, String> {
         let pairs: Vec<(&str, String)> = match self {
             Error::InvalidRequest { field, .. } => vec![("field", (*field).to_owned())],

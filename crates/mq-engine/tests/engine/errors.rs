@@ -40,6 +40,34 @@ fn an_error_has_the_details_that_the_public_api_defines_for_its_reason() {
 }
 
 #[test]
+fn a_forwarded_error_has_the_details_of_the_original() {
+    let both = |error: Error| {
+        let forwarded = Error::Remote {
+            reason: error.reason(),
+            message: error.to_string(),
+            metadata: error.metadata().into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
+            retry_after_ms: error.retry_after_ms(),
+        };
+        [error, forwarded]
+    };
+    for error in both(Error::InvalidRequest { field: "acks", problem: String::new() }) {
+        assert_eq!((error.invalid_field().as_deref(), error.log_start()), (Some("acks"), None));
+    }
+    for error in both(Error::Forbidden { user: "u".to_owned(), permission: "read topic:t".to_owned() }) {
+        assert_eq!(error.missing_permission().as_deref(), Some("read topic:t"));
+    }
+    for error in both(Error::OffsetOutOfRange { asked: 1, log_start: Offset(2), high_watermark: Offset(3) }) {
+        assert_eq!(error.log_start(), Some(Offset(2)));
+    }
+    for error in both(Error::OutOfOrderSequence { producer_id: 7, base_sequence: 5, expected_sequence: 3 }) {
+        assert_eq!(error.expected_sequence(), Some(3));
+    }
+    for error in both(Error::QueueFull { group: "g".to_owned(), room: 4 }) {
+        assert_eq!(error.queue_room(), Some(4));
+    }
+}
+
+#[test]
 fn an_error_that_passes_with_time_says_when_to_try_again() {
     for (error, expected_ms) in [
         (Error::Overloaded { problem: String::new(), retry_after_ms: 20 }, 20),

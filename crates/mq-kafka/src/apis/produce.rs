@@ -333,7 +333,7 @@ async fn respond(
 /// Clients tell the application which records were at fault, and that the others can be sent again.
 fn records_without_key(batch: &Batch, error: &Error, count_max: usize) -> Vec<BatchIndexAndErrorMessage> {
     // Only a batch that has passed validation is refused for its keys, so its decompressed size is within the limit.
-    let is_refused_for_keys = error.metadata().get("field").is_some_and(|field| field == "key");
+    let is_refused_for_keys = error.invalid_field().is_some_and(|field| field == "key");
     let records = is_refused_for_keys.then(|| batch.records(usize::MAX)).into_iter().flatten().flatten();
     let faulty = (0..).zip(records).filter(|(_, record)| record.as_ref().is_ok_and(|it| it.key.is_none()));
     let named = |(batch_index, _)| BatchIndexAndErrorMessage { batch_index, batch_index_error_message: None };
@@ -361,7 +361,7 @@ async fn resume(
     let Some(identity) = batch.producer() else { return Err(refusal_of(error)) };
     let sent = SentBatch { topic: &partition.topic.name, partition: partition.partition as i32, identity };
     let offer = call.client.refused_batches().offer(sent, Instant::now());
-    let is_known = error.metadata().get("expected_sequence").is_some_and(|sequence| sequence != "0");
+    let is_known = error.expected_sequence().is_some_and(|sequence| sequence != 0);
     let Some(offer) = offer.filter(|offer| !is_known || *offer == Offer::Overdue) else {
         return Err(try_again(error));
     };
@@ -384,7 +384,7 @@ async fn resume(
 fn refusal_of(error: Error) -> Refusal {
     let code = match error.reason() {
         ErrorReason::Overloaded => ErrorCode::NOT_ENOUGH_REPLICAS, // clients try again, and know that nothing was appended
-        _ if error.metadata().get("field").is_some_and(|field| field == "level") => ErrorCode::INVALID_RECORD,
+        _ if error.invalid_field().is_some_and(|field| field == "level") => ErrorCode::INVALID_RECORD,
         _ => return error.into(),
     };
     Refusal::new(code, error.to_string())
