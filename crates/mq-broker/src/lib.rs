@@ -85,12 +85,12 @@ pub use options::{FatalError, FatalHook, Limits, Options, Settings, StartError, 
 pub use peers::PeerStatus;
 pub use produce::QueuedBatch;
 pub use queueing::{
-    Credit, DeadLetterRoute, DeadLetterTarget, Locked, QueueDefaults, QueuePartition, ResolvedQueue,
-    SharedCredit, SubscribeOptions, Subscription,
+    Credit, DeadLetterRoute, DeadLetterTarget, Locked, Oversize, QueueDefaults, QueuePartition, Receipt,
+    ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
 };
 pub use session::{
-    BrokerSession, ClientConnection, ConnectionFilter, DiskUse, Enlisted, FoundRecord, PartitionDiskUse,
-    RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse,
+    Authorized, BrokerSession, ClientConnection, ConnectionFilter, DiskUse, Enlisted, FoundRecord,
+    PartitionDiskUse, Publisher, RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse,
 };
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};

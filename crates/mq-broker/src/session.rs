@@ -14,6 +14,7 @@ mod disk_use;
 mod groups;
 mod held_back;
 mod permissions;
+mod publishing;
 mod queues;
 mod recovery;
 mod stop_check;
@@ -22,6 +23,7 @@ mod transactions;
 
 pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
 pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
+pub use publishing::{Authorized, Publisher};
 pub use recovery::{RecoveredPartition, RecoveryOptions};
 pub use timestamps::FoundRecord;
 pub use transactions::Enlisted;

@@ -18,7 +18,7 @@ mod subscription;
 pub(crate) use cache::RecordCache;
 pub(crate) use chores::LedQueues;
 pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
-pub(crate) use publisher::{Oversize, Publisher, Receipt};
+pub use publisher::{Oversize, Receipt};
 pub(crate) use reading::ScanReader;
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
 
@@ -185,7 +185,7 @@ pub(crate) struct Queues {
     pub(crate) cache: Arc<RecordCache>,
     /// See [`ScanReader::broker`].
     pub(crate) broker: Arc<OnceLock<Weak<Inner>>>,
-    pub(crate) publisher: Publisher,
+    pub(crate) publisher: publisher::Senders,
     partly_passed: dead_letters::PartlyPassed,
     quota_waits: dead_letter_route::QuotaWaits,
     discards: discards::UnreportedDiscards,

@@ -32,7 +32,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The senders of one broker.
 #[derive(Default)]
-pub(crate) struct Publisher {
+pub(crate) struct Senders {
     senders: Mutex<HashMap<QuorumId, Arc<Sender>>>,
     /// How many senders wait for room on a disk.
     blocked_count: AtomicUsize,
@@ -68,7 +68,8 @@ struct QueuedRecords {
 
 /// What to do with a record that is too large for its topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Oversize {
+pub enum Oversize {
+    /// Refuse it.
     Refuse,
     /// Refuse it only if it is too large when it is compressed, too.
     Compress,
@@ -87,7 +88,7 @@ pub(super) struct Shortfall {
 
 /// Says when a record is stored.
 #[derive(Clone)]
-pub(crate) struct Receipt {
+pub struct Receipt {
     /// The partition that the record goes to.
     pub(super) quorum: QuorumId,
     result: Arc<BatchResult>,
@@ -115,15 +116,20 @@ impl Receipt {
     }
 
     /// The error of a record that is too large for its topic. It is known at once.
-    pub(crate) fn size_error(&self) -> Option<&Error> {
+    pub fn size_error(&self) -> Option<&Error> {
         Some(&self.shortfall()?.error).filter(|error| error.reason() == ErrorReason::BatchTooLarge)
     }
 
-    pub(crate) fn is_done(&self) -> bool {
+    /// Whether [`Receipt::outcome`] would return at once.
+    pub fn is_done(&self) -> bool {
         self.result.initialized()
     }
 
-    pub(crate) async fn outcome(&self) -> Result<(), Error> {
+    /// Waits until the record is on a majority of its partition's disks.
+    ///
+    /// # Errors
+    /// OUTCOME_UNKNOWN: the record may be stored.
+    pub async fn outcome(&self) -> Result<(), Error> {
         self.result.wait().await;
         self.shortfall().map_or(Ok(()), |shortfall| Err(shortfall.error.clone()))
     }
@@ -145,7 +151,7 @@ fn queued_bytes(builder: &BatchBuilder) -> usize {
     if builder.is_empty() { 0 } else { builder.size_bytes() }
 }
 
-impl Publisher {
+impl Senders {
     /// Waits while too many bytes are queued. A message that is routed to many queues is as many times as large here.
     pub(crate) async fn wait_for_room(&self) {
         let is_full = || self.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES_MAX;
@@ -174,7 +180,7 @@ impl Publisher {
 
 impl Inner {
     /// Queues a record for a partition, behind all earlier ones. A caller with many copies of a record calls
-    /// [`Publisher::wait_for_room`] before each.
+    /// [`Senders::wait_for_room`] before each.
     pub(crate) fn publish(
         self: &Arc<Self>,
         topic: &Arc<Topic>,
