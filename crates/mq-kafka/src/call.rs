@@ -8,7 +8,7 @@ use crate::refused_batches::RefusedBatches;
 use crate::server::{Options, Server, WAITING_RESPONSES_BYTES_MAX};
 use bytes::{Buf, Bytes};
 use mq_broker::access::Operation;
-use mq_broker::api::Error;
+use mq_broker::api::{Error, GroupCall};
 use mq_broker::auth::Permission;
 use mq_broker::controller::Topic;
 use mq_broker::{BrokerSession, Isolation, ResolvedPartition, TopicPartition, groups};
@@ -170,11 +170,11 @@ impl Call {
     }
 
     /// Calls a group's coordinator.
-    pub(crate) async fn group(&self, request: groups::Request) -> Result<groups::Reply, Refusal> {
+    pub(crate) async fn group<C: GroupCall>(&self, request: C) -> Result<C::Reply, Refusal> {
         self.reserve_gathered(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
-        let reply = self.broker.call_group(request).await.map_err(for_groups)?;
+        let reply = self.broker.call_group(request.into()).await.map_err(for_groups)?;
         self.add_gathered(reply.encoded_len());
-        Ok(reply)
+        Ok(C::open(reply)?)
     }
 
     /// Notes that the request keeps so much more for its response.
@@ -237,9 +237,4 @@ pub(crate) type FoundTopic = Result<Arc<Topic>, Refusal>;
 pub(crate) fn partition_of(topic: &FoundTopic, number: i32) -> Result<ResolvedPartition, Refusal> {
     let topic = topic.as_ref().map_err(Refusal::clone)?;
     Ok(ResolvedPartition::of(topic, number.into())?)
-}
-
-/// The refusal after a reply of the wrong kind, which only a faulty broker gives.
-pub(crate) fn wrong_reply() -> Refusal {
-    Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, "a request was answered by something else")
 }

@@ -9,6 +9,8 @@ use std::str::FromStr;
 impl Error {
     /// The error for a request that the shell has sent to the wrong quorum.
     pub(crate) const MISROUTED: Error = Error::Internal { what: "a request was routed to the wrong quorum" };
+    /// The error for a reply that does not belong to its kind of request.
+    pub const WRONG_REPLY: Error = Error::Internal { what: "a request was answered by something else" };
 
     /// The error's reason in the public API.
     pub fn reason(&self) -> ErrorReason {

@@ -5,9 +5,11 @@
 mod error;
 mod error_details;
 mod size_limit;
+mod typed;
 
 pub use error::Error;
 pub use size_limit::SizeLimit;
+pub use typed::{GroupCall, QueueCall};
 
 use crate::{controller, groups, queues};
 use mq_types::batch::ValidatedBatch;

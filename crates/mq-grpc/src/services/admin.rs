@@ -250,13 +250,7 @@ async fn delete_records_of(
 }
 
 fn topic_of(broker: &BrokerSession, reply: Reply) -> Result<Arc<Topic>, Status> {
-    match reply {
-        Reply::Topic(topic) => Ok(topic),
-        _ => Err(rejection_status(
-            broker,
-            &Error::Internal { what: "a change of a topic answered with something else" },
-        )),
-    }
+    reply.try_into().map_err(|error| rejection_status(broker, &error))
 }
 
 fn check_scope(broker: &BrokerSession, scope: i32) -> Result<(), Status> {

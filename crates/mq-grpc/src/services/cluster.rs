@@ -19,8 +19,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-const WRONG_REPLY: Error =
-    Error::Internal { what: "a change of the cluster was answered with something else" };
 /// Features of this version that the first version did not have. Clients check for a feature before they use it.
 const FEATURES: [&str; 0] = [];
 
@@ -271,10 +269,9 @@ impl ClusterService for Cluster {
         let broker = Call::of(request.extensions()).broker;
         let v1::RaiseLevelRequest { level, validate_only } = request.into_inner();
         let level = count(&broker, "level", level)?.map(Level);
-        match change(&broker, MetadataRequest::RaiseLevel { level, validate_only }).await? {
-            Reply::Level(level) => Ok(Response::new(v1::RaiseLevelResponse { level: level.0 as i32 })),
-            _ => Err(rejection_status(&broker, &WRONG_REPLY)),
-        }
+        let reply = change(&broker, MetadataRequest::RaiseLevel { level, validate_only }).await?;
+        let Level(level) = reply.try_into().map_err(|error| rejection_status(&broker, &error))?;
+        Ok(Response::new(v1::RaiseLevelResponse { level: level as i32 }))
     }
 }
 
@@ -339,9 +336,8 @@ async fn begin_moves(
     broker: &BrokerSession,
     request: MetadataRequest,
 ) -> Result<Vec<v1::PartitionMove>, Status> {
-    let Reply::Moves(moves) = change(broker, request).await? else {
-        return Err(rejection_status(broker, &WRONG_REPLY));
-    };
+    let reply = change(broker, request).await?;
+    let moves: Vec<Move> = reply.try_into().map_err(|error| rejection_status(broker, &error))?;
     let image = broker.image();
     // A topic in the trash is not found by its name. Its moves have no topic id and no size.
     let find = |planned: &Move| {

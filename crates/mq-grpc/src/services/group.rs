@@ -12,8 +12,8 @@ use crate::status::{invalid, rejection_status, status, stopping};
 use crate::transport::calls::Call;
 use budget::{RESPONSE_ESTIMATE_BYTES, WaitingRequests, once_within_budget, within_budget};
 use futures::{StreamExt, TryStreamExt, stream};
-use mq_broker::api::Error;
-use mq_broker::groups::{self, Reply, Request as GroupRequest};
+use mq_broker::api::{Error, GroupCall};
+use mq_broker::groups;
 use mq_broker::{BrokerSession, OffsetSpec, ResolvedPartition};
 use mq_port::COPIES;
 use mq_proto::v1;
@@ -62,14 +62,9 @@ impl GroupService for Group {
         heartbeat.max_wait_ms = heartbeat.max_wait_ms.min(wait_ms_max.unwrap_or(u32::MAX));
         // Nothing is reserved while a heartbeat is held. One that is repeated for its large assignment is not held.
         let answered = within_budget(broker, budget, 0, || {
-            let request = GroupRequest::Heartbeat(heartbeat.clone());
+            let request = heartbeat.clone();
             heartbeat.max_wait_ms = 0;
-            async move {
-                let Reply::Heartbeat(reply) = call(broker, request).await? else {
-                    return Err(wrong_reply(broker));
-                };
-                Ok(messages::heartbeat_response(&reply))
-            }
+            async move { Ok(messages::heartbeat_response(&call(broker, request).await?)) }
         });
         self.consumer.stopping.run_until_cancelled(answered).await.ok_or_else(stopping)?
     }
@@ -85,7 +80,7 @@ impl GroupService for Group {
         let offsets = self
             .parse_all(&broker, "offsets", offsets, |offset| messages::partition_offset(&broker, offset))?;
         let commit = groups::Commit { group, member, epoch, offsets, ..Default::default() };
-        call(&broker, GroupRequest::Commit(commit)).await?;
+        call(&broker, commit).await?;
         Ok(Response::new(v1::CommitOffsetsResponse {}))
     }
 
@@ -107,10 +102,7 @@ impl GroupService for Group {
             count => RESPONSE_ESTIMATE_BYTES.min(count * OFFSET_BYTES_MAX * COPIES),
         };
         within_budget(broker, budget, estimate_bytes, || async move {
-            let Reply::Offsets(mut found) = call(broker, GroupRequest::FetchOffsets(fetch.clone())).await?
-            else {
-                return Err(wrong_reply(broker));
-            };
+            let mut found = call(broker, fetch.clone()).await?;
             let is_unstable = |partition| found.unstable.binary_search(partition).is_ok();
             let has_to_wait = match fetch.partitions.as_slice() {
                 [] => !found.unstable.is_empty(),
@@ -146,9 +138,7 @@ impl GroupService for Group {
         let page_size = page_size(broker, request.page_size)? as u32;
         let list = &groups::List { after: request.page_token, page_size, with_details: false };
         within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
-            let Reply::Groups(page) = call(broker, GroupRequest::List(list.clone())).await? else {
-                return Err(wrong_reply(broker));
-            };
+            let page = call(broker, list.clone()).await?;
             // A compiled pattern may take megabytes, so none is kept while the call waits.
             let pattern = pattern(broker, name_pattern)?;
             let is_wanted =
@@ -210,7 +200,7 @@ impl GroupService for Group {
         let offsets = lookups.buffered(LOOKUPS_CONCURRENT_MAX_COUNT).try_collect().await?;
         let seek = &groups::Seek { group, offsets, validate_only };
         once_within_budget(broker, budget, validate_only, |validate_only| async move {
-            let seek = GroupRequest::Seek(groups::Seek { validate_only, ..seek.clone() });
+            let seek = groups::Seek { validate_only, ..seek.clone() };
             Ok(v1::SeekGroupResponse { changes: changes(broker, seek).await?.0 })
         })
         .await
@@ -224,7 +214,7 @@ impl GroupService for Group {
         let Call { broker, budget } = &Call::of(request.extensions());
         let v1::UndoSeekRequest { ref group, validate_only } = request.into_inner();
         once_within_budget(broker, budget, validate_only, |validate_only| async move {
-            let undo = GroupRequest::Undo(groups::Undo { group: group.clone(), validate_only });
+            let undo = groups::Undo { group: group.clone(), validate_only };
             Ok(v1::UndoSeekResponse { changes: changes(broker, undo).await?.0 })
         })
         .await
@@ -248,7 +238,7 @@ impl GroupService for Group {
             page_size: page_size(broker, request.page_size)? as u32,
         };
         within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
-            let (changes, next_page_token) = changes(broker, GroupRequest::History(history.clone())).await?;
+            let (changes, next_page_token) = changes(broker, history.clone()).await?;
             Ok(v1::ListGroupHistoryResponse { changes, next_page_token })
         })
         .await
@@ -264,9 +254,7 @@ impl GroupService for Group {
         once_within_budget(broker, budget, validate_only, |validate_only| async move {
             let remove =
                 groups::RemoveMember { group: group.clone(), member: member_id.clone(), validate_only };
-            let Reply::Group(before) = call(broker, GroupRequest::RemoveMember(remove)).await? else {
-                return Err(wrong_reply(broker));
-            };
+            let before = call(broker, remove).await?;
             let by_id = before.members.iter().find(|member| member.id == *member_id);
             let removed =
                 by_id.or_else(|| before.members.iter().find(|member| member.profile.instance == *member_id));
@@ -283,8 +271,8 @@ impl GroupService for Group {
         let Call { broker, budget } = &Call::of(request.extensions());
         let v1::DeleteGroupRequest { ref group, validate_only } = request.into_inner();
         once_within_budget(broker, budget, validate_only, |validate_only| async move {
-            let delete = GroupRequest::Delete(groups::Delete { group: group.clone(), validate_only });
-            let Reply::Group(before) = call(broker, delete).await? else { return Err(wrong_reply(broker)) };
+            let delete = groups::Delete { group: group.clone(), validate_only };
+            let before = call(broker, delete).await?;
             Ok(v1::DeleteGroupResponse {
                 offsets: messages::committed_offsets(&broker.image(), before.offsets),
             })
@@ -312,16 +300,16 @@ impl Group {
     }
 }
 
-async fn call(broker: &BrokerSession, request: GroupRequest) -> Result<Reply, Status> {
-    broker.call_group(request).await.map_err(|error| status(&error))
+async fn call<C: GroupCall>(broker: &BrokerSession, request: C) -> Result<C::Reply, Status> {
+    broker.call_group(request.into()).await.and_then(C::open).map_err(|error| status(&error))
 }
 
 /// The changes that a request makes or lists, and the token of their next page.
 async fn changes(
     broker: &BrokerSession,
-    request: GroupRequest,
+    request: impl GroupCall<Reply = groups::Changes>,
 ) -> Result<(Vec<v1::OffsetChange>, String), Status> {
-    let Reply::Changes(page) = call(broker, request).await? else { return Err(wrong_reply(broker)) };
+    let page = call(broker, request).await?;
     Ok((
         messages::changes(&broker.image(), page.changes),
         page.next.map(|next| next.to_string()).unwrap_or_default(),
@@ -336,11 +324,4 @@ async fn find_offset(
     let found = broker.with_forwarding().find_offset(&to, spec).await.map_err(|error| status(&error))?;
     let partition = to.key();
     Ok(groups::PartitionOffset { partition, offset: found.offset.0, ..Default::default() })
-}
-
-fn wrong_reply(broker: &BrokerSession) -> Status {
-    rejection_status(
-        broker,
-        &Error::Internal { what: "a request of a group was answered with something else" },
-    )
 }

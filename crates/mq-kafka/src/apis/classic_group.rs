@@ -1,13 +1,13 @@
 //! The classic protocol of groups, in which a member assigns the partitions: JoinGroup, SyncGroup, Heartbeat and
 //! LeaveGroup. The coordinator has the rules.
 
-use crate::call::{Call, wrong_reply};
+use crate::call::Call;
 use crate::refusal::{Refusal, code_of};
 use mq_broker::access::Operation;
 use mq_broker::auth::Permission;
 use mq_broker::groups::{
-    ClassicHeartbeat, ClassicLeave, Join, Joined, MemberAssignment, Profile, Protocol, RemoveMember, Reply,
-    Request, SyncAssignment,
+    ClassicHeartbeat, ClassicLeave, Join, Joined, MemberAssignment, Profile, Protocol, RemoveMember, Request,
+    SyncAssignment,
 };
 use mq_kafka_wire::join_group::{self, JoinGroupResponseMember};
 use mq_kafka_wire::leave_group::{self, MemberIdentity, MemberResponse};
@@ -97,10 +97,7 @@ async fn join(call: &Call, request: join_group::Request, member: String) -> Resu
         protocols: protocols.collect(),
         ..Default::default()
     };
-    match call.group(Request::Join(join)).await? {
-        Reply::Joined(joined) => Ok(joined),
-        _ => Err(wrong_reply()),
-    }
+    call.group(join).await
 }
 
 pub(super) async fn sync_group(call: &Call, request: sync_group::Request) -> sync_group::Response {
@@ -117,17 +114,14 @@ pub(super) async fn sync_group(call: &Call, request: sync_group::Request) -> syn
         assignments: assignments.collect(),
         ..Default::default()
     };
-    match call.group(Request::Sync(sync)).await {
-        Ok(Reply::Synced(synced)) => sync_group::Response {
+    match call.group(sync).await {
+        Ok(synced) => sync_group::Response {
             protocol_type: Some(synced.protocol_type),
             protocol_name: Some(synced.protocol),
             assignment: synced.assignment,
             ..Default::default()
         },
-        other => sync_group::Response {
-            error_code: other.err().unwrap_or_else(wrong_reply).code,
-            ..Default::default()
-        },
+        Err(refusal) => sync_group::Response { error_code: refusal.code, ..Default::default() },
     }
 }
 
@@ -172,7 +166,7 @@ async fn leave(call: &Call, group: &str, member: &str, instance: &str) -> ErrorC
     let leave = ClassicLeave { group, member, instance, ..Default::default() };
     let left = match code_of(&call.group(Request::ClassicLeave(leave)).await) {
         ErrorCode::ILLEGAL_GENERATION | ErrorCode::UNKNOWN_MEMBER_ID if may_remove => {
-            code_of(&call.group(Request::RemoveMember(remove)).await)
+            code_of(&call.group(remove).await)
         }
         ErrorCode::ILLEGAL_GENERATION => ErrorCode::GROUP_AUTHORIZATION_FAILED,
         code => code,

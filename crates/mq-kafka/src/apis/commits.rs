@@ -1,13 +1,13 @@
 //! The committed offsets of groups: OffsetCommit, OffsetFetch and OffsetDelete.
 
 use super::groups;
-use crate::call::{Call, FoundTopic, partition_of, wrong_reply};
+use crate::call::{Call, FoundTopic, partition_of};
 use crate::refusal::{Refusal, code_of};
 use mq_broker::access::Operation;
 use mq_broker::auth::Permission;
 use mq_broker::groups::{
-    ClassicHeartbeat, Commit, DeleteOffsets, FetchOffsets, METADATA_BYTES_MAX, PartitionOffset, Reply,
-    Request, TopicPartition,
+    ClassicHeartbeat, Commit, DeleteOffsets, FetchOffsets, METADATA_BYTES_MAX, PartitionOffset, Request,
+    TopicPartition,
 };
 use mq_kafka_wire::offset_commit::{
     self, OffsetCommitRequestPartition, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -110,7 +110,7 @@ pub(super) async fn position(
 /// commit what they have lost along with the rest, and would otherwise never store anything again.
 async fn commit(call: &Call, mut commit: Commit) -> (ErrorCode, BTreeSet<TopicPartition>) {
     let mut not_held = BTreeSet::new();
-    let mut code = code_of(&call.group(Request::Commit(commit.clone())).await);
+    let mut code = code_of(&call.group(commit.clone()).await);
     if code == ErrorCode::ILLEGAL_GENERATION && !is_of_classic_member(call, &commit).await {
         let Ok(group) = groups::describe(call, &commit.group).await else {
             return (ErrorCode::COORDINATOR_NOT_AVAILABLE, not_held);
@@ -121,7 +121,7 @@ async fn commit(call: &Call, mut commit: Commit) -> (ErrorCode, BTreeSet<TopicPa
         let held = BTreeSet::from_iter(held.map(|held| held.partition));
         not_held
             .extend(commit.offsets.extract_if(.., |it| !held.contains(&it.partition)).map(|it| it.partition));
-        let again = call.group(Request::Commit(commit)).await;
+        let again = call.group(commit).await;
         code = code_of(
             &again.map_err(|it| it.replacing(ErrorCode::ILLEGAL_GENERATION, ErrorCode::STALE_MEMBER_EPOCH)),
         );
@@ -211,14 +211,12 @@ async fn fetch(
     require_stable: bool,
 ) -> Result<Offsets, Refusal> {
     let (loading, is_of_all) = (ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, partitions.is_empty());
-    let request =
-        Request::FetchOffsets(FetchOffsets { group: group.to_owned(), partitions, ..Default::default() });
+    let request = FetchOffsets { group: group.to_owned(), partitions, ..Default::default() };
     // After COORDINATOR_NOT_AVAILABLE, librdkafka may take the request for answered.
-    let reply = call
+    let found = call
         .group(request)
         .await
         .map_err(|it| it.replacing(ErrorCode::COORDINATOR_NOT_AVAILABLE, loading))?;
-    let Reply::Offsets(found) = reply else { return Err(wrong_reply()) };
     let mut offsets =
         Offsets::from_iter(found.offsets.into_iter().map(|it| (it.position.partition, Some(it.position))));
     offsets.extend(found.unstable.into_iter().filter(|_| require_stable).map(|key| (key, None)));

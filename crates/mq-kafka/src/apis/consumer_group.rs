@@ -4,12 +4,12 @@
 use super::acls::operations_if_asked;
 use super::classic_group::new_member_id;
 use super::groups::{self, by_topic};
-use crate::call::{Call, wrong_reply};
+use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
 use mq_broker::access::ResourceType;
 use mq_broker::groups::{
-    GroupKind, Heartbeat, HeartbeatReply, HeldPartition, Leave, MemberDescription, Owned, Profile, Reply,
-    Request, Subscription, TopicPartition,
+    GroupKind, Heartbeat, HeartbeatReply, HeldPartition, Leave, MemberDescription, Owned, Profile,
+    Subscription, TopicPartition,
 };
 use mq_kafka_wire::{
     ErrorCode, Uuid, consumer_group_describe as describe, consumer_group_heartbeat as heartbeat,
@@ -151,9 +151,7 @@ async fn beat(call: &Call, mut request: heartbeat::Request) -> Result<HeartbeatR
         },
         ..Default::default()
     };
-    let Reply::Heartbeat(reply) = call.group(Request::Heartbeat(heartbeat)).await? else {
-        return Err(wrong_reply());
-    };
+    let reply = call.group(heartbeat).await?;
     if let Some(assignment) = &reply.assignment {
         kept.assign(&assignment.partitions);
     }

@@ -4,14 +4,13 @@ use super::acls::operations_if_asked;
 use super::share_group::Queues;
 use super::share_offsets::delete_queues;
 use crate::brokers::Brokers;
-use crate::call::{Call, wrong_reply};
+use crate::call::Call;
 use crate::refusal::{Refusal, code_of, status_of};
 use mq_broker::ResolvedQueue;
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::auth::Permission;
 use mq_broker::groups::{
-    Delete, Describe, GroupDescription, GroupKind, HeldPartition, List, MemberDescription, Profile, Reply,
-    Request,
+    Delete, Describe, GroupDescription, GroupKind, HeldPartition, List, MemberDescription, Profile,
 };
 use mq_kafka_wire::delete_groups::{self, DeletableGroupResult};
 use mq_kafka_wire::describe_groups::{self, DescribedGroup, DescribedGroupMember};
@@ -96,10 +95,7 @@ async fn listed_here(call: &Call) -> Result<Vec<ListedGroup>, Refusal> {
     };
     let (mut groups, mut next) = (Vec::new(), Some(String::new()));
     while let Some(after) = next {
-        let Reply::Groups(page) = call.group(Request::List(List { after, ..Default::default() })).await?
-        else {
-            return Err(wrong_reply());
-        };
+        let page = call.group(List { after, ..Default::default() }).await?;
         next = page.groups.last().filter(|_| page.has_more).map(|last| last.name.clone());
         groups.extend(page.groups.into_iter().map(as_in_kafka).filter_map(list));
     }
@@ -186,10 +182,9 @@ pub(super) async fn delete_groups(call: &Call, request: delete_groups::Request) 
 /// A queue that only has the group's name stays: its workers come by other protocols, and would lose their records.
 /// The coordinator's part goes last, because it tells which queues are the group's.
 async fn delete(call: &Call, group: &str, queues: &[ResolvedQueue]) -> Result<(), Refusal> {
-    let at_coordinator =
-        |validate_only| call.group(Request::Delete(Delete { group: group.to_owned(), validate_only }));
+    let at_coordinator = |validate_only| call.group(Delete { group: group.to_owned(), validate_only });
     if !queues.is_empty() {
-        let Reply::Group(found) = at_coordinator(true).await? else { return Err(wrong_reply()) };
+        let found = at_coordinator(true).await?;
         let is_own = |queue: &&ResolvedQueue| {
             found.is_sharing() && found.shared_topics.binary_search(&queue.topic.name).is_ok()
         };
@@ -199,10 +194,7 @@ async fn delete(call: &Call, group: &str, queues: &[ResolvedQueue]) -> Result<()
 }
 
 pub(super) async fn describe(call: &Call, group: &str) -> Result<GroupDescription, Refusal> {
-    match call.group(Request::Describe(Describe { group: group.to_owned() })).await? {
-        Reply::Group(description) => Ok(as_in_kafka(description)),
-        _ => Err(wrong_reply()),
-    }
+    call.group(Describe { group: group.to_owned() }).await.map(as_in_kafka)
 }
 
 /// Describes a group unless it is a share group.

@@ -7,13 +7,11 @@ use super::acls::operations_if_asked;
 use super::classic_group::new_member_id;
 use super::consumer_group::{LEAVING, SESSION_TIMEOUT_MS};
 use super::groups;
-use crate::call::{Call, wrong_reply};
+use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
 use mq_broker::access::ResourceType;
 use mq_broker::controller::{DeclaredQueue, Topic};
-use mq_broker::groups::{
-    GroupDescription, Heartbeat, Leave, MemberDescription, Profile, Reply, Request, Subscription,
-};
+use mq_broker::groups::{GroupDescription, Heartbeat, Leave, MemberDescription, Profile, Subscription};
 use mq_broker::{QueueDefaults, ResolvedQueue};
 use mq_kafka_wire::{ErrorCode, Uuid, share_group_describe as describe, share_group_heartbeat as heartbeat};
 use std::collections::BTreeMap;
@@ -61,9 +59,9 @@ pub(super) async fn register(call: &Call, group: &str, topics: Vec<String>) -> R
     let (group, member) = (group.to_owned(), new_member_id(call));
     let known = Heartbeat { group, member, profile: call.profile(None), ..Default::default() };
     let subscription = Some(subscription_to(topics));
-    call.group(Request::Heartbeat(Heartbeat { subscription, ..known.clone() })).await?;
+    call.group(Heartbeat { subscription, ..known.clone() }).await?;
     let leave = Some(Leave { coming_back: false });
-    call.group(Request::Heartbeat(Heartbeat { leave, ..known })).await.map(drop)
+    call.group(Heartbeat { leave, ..known }).await.map(drop)
 }
 
 fn subscription_to(mut topics: Vec<String>) -> Subscription {
@@ -95,9 +93,7 @@ async fn beat(call: &Call, request: heartbeat::Request) -> Result<heartbeat::Res
         profile: Profile { session_timeout_ms: SESSION_TIMEOUT_MS, rack, ..call.profile(None) },
         ..Default::default()
     };
-    let Reply::Heartbeat(reply) = call.group(Request::Heartbeat(heartbeat)).await? else {
-        return Err(wrong_reply());
-    };
+    let reply = call.group(heartbeat).await?;
     let assignment = match reply.subscription.filter(Subscription::is_sharing) {
         Some(subscription) => Some(assign(call, &request.group_id, &subscription.topics).await?),
         None => None,

@@ -2,7 +2,7 @@
 
 use super::quorum::METADATA_TOPIC;
 use super::topic_configs;
-use crate::call::{Call, wrong_reply};
+use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
 use mq_broker::access::Operation;
 use mq_broker::auth::Permission;
@@ -91,10 +91,7 @@ async fn create(
         configs,
         validate_only,
     };
-    match change(call, placed(request, placement)).await? {
-        Reply::Topic(topic) => Ok(topic),
-        _ => Err(wrong_reply()),
-    }
+    Ok(change(call, placed(request, placement)).await?.try_into()?)
 }
 
 /// Returns the configs to store, and the brokers that the client has chosen.
