@@ -31,6 +31,7 @@ pub(crate) fn view(leader: Option<u32>, serving: bool) -> PartitionView {
         caught_up: true,
         leader_changed_at_ms: 0,
         log_end: None,
+        completeness: Default::default(),
         members: [].into(),
     }
 }

@@ -43,7 +43,7 @@ pub use effect::{Effect, LogReadId, WriteNumber};
 pub use engine::{Engine, OpenError, Options};
 pub use event::Event;
 pub use input::{Input, Now, RequestId};
-pub use partition_view::{LogEnd, MemberView, PartitionView};
+pub use partition_view::{Completeness, LogEnd, MemberView, PartitionView};
 pub use peer::{
     EntryRefusal, EntryReply, EntryRequest, PeerMessage, Recipient, StateContent, StateMessage, StateOffer,
 };

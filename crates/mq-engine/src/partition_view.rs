@@ -4,7 +4,7 @@
 
 use mq_types::outcomes::Outcomes;
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Index, Offset, ReplicaId, Term};
+use mq_types::{BrokerId, Index, Offset, ReplicaId, Term};
 use std::sync::Arc;
 
 /// The state of a partition on this broker, as readers may see it. Its offsets never go back while the process runs.
@@ -41,6 +41,23 @@ pub struct PartitionView {
     /// Where the log ends, for the choice of a survivor. `None`: the replica is lost, or it votes and knows a leader, so
     /// that appends need not change the view.
     pub log_end: Option<LogEnd>,
+    /// Whether the replica knows all producers, outcomes of transactions and queues. Not sent to other brokers.
+    pub completeness: Completeness,
+}
+
+/// Whether corruption or a cut has hidden a part of a partition's state from a replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Completeness {
+    /// Nothing is missing.
+    #[default]
+    Complete,
+    /// The replica does not serve, because it may still get a complete state.
+    Withheld {
+        /// A broker that may have one, and has not sent it; `None`: the replica has just begun to ask, or replays its log.
+        awaited: Option<BrokerId>,
+    },
+    /// No member has a complete state, and the replica works with what it has.
+    Incomplete,
 }
 
 /// The end of a log, committed or not. The log that would win an election is the greater one.

@@ -5,7 +5,7 @@
 //! | H1 | Only committed entries are healed, each with the entry that was written. |
 //! | H2 | A pass fetches at most twice the corrupt entries. |
 //! | H3 | Healing brings back no record that compaction has removed from the clean part of a log. |
-//! | H4 | A replica with incomplete state is not sound. While it withholds the state, it does not serve, store or send it. |
+//! | H4 | A replica with incomplete state is not sound. It does not serve, store or send the state, unless an operator has removed a broker that may have had a complete one. |
 //! | H5 | A replica becomes sound only when all segments that were reported to it have left its log. |
 //! | H6 | After the faults, every replica becomes sound and complete, and has no flipped bit. |
 
@@ -15,7 +15,7 @@ use crate::context::SimContext;
 use crate::stored_files::{self, Frame};
 use crate::world::World;
 use crate::{payload, redundancy};
-use mq_engine::controller::ReportedHealth;
+use mq_engine::controller::{Image, ReportedHealth};
 use mq_engine::partition::ProducerTable;
 use mq_engine::queues::QueueState;
 use mq_engine::{Effect, Engine, Event, PeerMessage};
@@ -75,7 +75,7 @@ fn is_complete(engine: &Engine, quorum: QuorumId) -> bool {
 }
 
 /// Checks H4 for an effect of the engine's latest turn.
-fn check_effect(engine: &Engine, effect: &Effect) -> Result<(), String> {
+fn check_effect(engine: &Engine, image: &Image, effect: &Effect) -> Result<(), String> {
     let (quorum, what) = match effect {
         Effect::Publish { quorum, view } if view.health == ReplicaHealth::Sound => {
             return match is_complete(engine, *quorum) {
@@ -98,7 +98,8 @@ fn check_effect(engine: &Engine, effect: &Effect) -> Result<(), String> {
         }
         _ => return Ok(()),
     };
-    match engine.withholds_state(quorum) {
+    let has_removals = !image.leaving.is_empty() || !image.removed_directories.is_empty();
+    match engine.withholds_state(quorum) || (engine.lacks_state(quorum) && !has_removals) {
         true => Err(format!("H4: the replica of quorum {quorum} {what} its incomplete state")),
         false => Ok(()),
     }
@@ -109,7 +110,7 @@ impl Broker {
     pub(crate) fn check_healing_effects(&self, shard: usize, effects: &[Effect]) -> Result<(), String> {
         let Some(process) = &self.process else { return Ok(()) };
         for effect in effects {
-            check_effect(&process.shards[shard].engine, effect)?;
+            check_effect(&process.shards[shard].engine, &process.image, effect)?;
             if let Effect::Event(Event::Healed { quorum, replica }) = *effect {
                 let mut segments = stored_files::segments(self.disk.mem(), (quorum, replica)).into_iter();
                 if let Some(left) =

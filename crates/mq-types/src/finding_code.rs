@@ -76,6 +76,10 @@ codes! {
     DiskNearlyFull = "DISK_NEARLY_FULL";
     /// Some members of the group have no partition. Check what they subscribe to, or add partitions.
     IdleMembers = "IDLE_MEMBERS";
+    /// Corruption or a cut has hidden some of a partition's producers, outcomes of transactions or queues from its leader.
+    /// An error while the leader waits for a broker that may have them, since nothing can be read or written: start that
+    /// broker, or run `mqctl cluster remove` if it is gone for good. If no replica has them, the partition goes on without.
+    IncompleteState = "INCOMPLETE_STATE";
     /// Records have a header `mq-deliver-at`, `mq-ttl-ms` or `mq-priority` that is not a whole number, or a time in seconds
     /// instead of milliseconds. The header has no effect. Correct the producer.
     InvalidHeaders = "INVALID_HEADERS";

@@ -26,6 +26,7 @@ fn view() -> PartitionView {
         caught_up: true,
         leader_changed_at_ms: 0,
         log_end: None,
+        completeness: Default::default(),
         members: [].into(),
     }
 }

@@ -146,6 +146,9 @@ impl Partition {
         let builder = builder.ok_or_else(|| turn.not_leader(status.leadership))?;
         let batch = produce.batch.batch();
         let size_bytes = batch.len_bytes();
+        if status.withholds_state {
+            return Err(turn.not_leader(status.leadership)); // batches that waited would hold memory without a time limit
+        }
         if !status.serving && !builder.has_majority_with_room() {
             return Err(turn.not_leader(status.leadership)); // a new leader has not heard from all followers yet
         }

@@ -99,6 +99,11 @@ impl Partition {
         self.producers.table().is_complete() && self.queues.state().is_complete()
     }
 
+    /// Whether a leader has served this state although it was incomplete.
+    pub(crate) fn was_served_incomplete(&self) -> bool {
+        self.producers.table().was_served_incomplete()
+    }
+
     /// The last entry that the state covers. After an install snapshot, the log may not have reached it yet.
     pub(crate) fn state_index(&self) -> Index {
         self.queues.state().index()

@@ -10,21 +10,23 @@
 //! | the controller or a coordinator | no state at all, and applies nothing | it is lost |
 //!
 //! A replica *withholds* an incomplete state: it does not serve, sends no install snapshot, and stores a snapshot only if a
-//! trim needs one. A partition does that for a limited time, or a member that is down for good would stop it for good.
+//! trim needs one. A partition does that until each other member has refused, or is *written off*: the metadata calls it lost
+//! or removed, or an operator is removing its broker. A member that is merely down is waited for, however long.
 
 mod rebuild;
 mod recent;
 
 use super::Replica;
 use super::membership::all_members;
-use crate::controller::Feature;
+use crate::controller::{Feature, Image, ReportedHealth};
 use crate::partition::Partition;
 use crate::recovery::lacks_machine;
 use crate::turn::Turn;
+use crate::{Completeness, EntryRefusal, EntryReply, EntryRequest};
 use crate::{
     Effect, Engine, Event, LogReadId, PeerMessage, Recipient, StateContent, StateMessage, StateOffer,
 };
-use crate::{EntryRefusal, EntryReply, EntryRequest};
+use mq_raft::Member;
 use mq_types::persist::{LostReason, RecoveredReplica, Snapshot};
 use mq_types::{Body, Entry, EntryMeta, Index, Level, Offset, QuorumId, ReplicaId, Term};
 use rebuild::{Rebuild, Source};
@@ -38,8 +40,9 @@ pub(super) const REBUILD_READ: LogReadId = LogReadId(u64::MAX);
 const ASK_INTERVAL_MS: u64 = 500;
 /// The same, while a state has come that the log has yet to reach.
 const ASK_WITH_OFFER_INTERVAL_MS: u64 = 5_000;
-/// For how long a partition's replica withholds its state once the quorum has a leader, in ms.
-const WITHHELD_MS_MAX: u64 = 10_000;
+/// For how long members that are written off can still answer, in ms from when the quorum has a leader. A broker that is
+/// being removed may be running.
+const WRITTEN_OFF_WAIT_MS: u64 = 10_000;
 
 /// Whether a replica looks for a complete state.
 pub(super) enum Refill {
@@ -61,9 +64,30 @@ pub(super) struct Search {
     /// A complete state, and the replica that it is from.
     offer: Option<(ReplicaId, StateOffer)>,
     rebuild: Option<Rebuild>,
-    /// On the monotonic clock; `None`: the quorum has had no leader yet.
-    withheld_until_ms: Option<u64>,
+    /// When the wait for members that are written off ends, on the monotonic clock; `None`: the quorum has had no leader yet.
+    written_off_at_ms: Option<u64>,
+    /// A member that may have a complete state, and has not refused in the last round.
+    awaited: Option<ReplicaId>,
     is_withheld: bool,
+}
+
+impl Search {
+    /// Stops withholding once no complete state is to be expected. `candidates`: the members that are not written off.
+    fn update_withholding(&mut self, candidates: &[ReplicaId], member: &Member, now_ms: u64) {
+        if member.leader().is_some() {
+            self.written_off_at_ms.get_or_insert(now_ms + WRITTEN_OFF_WAIT_MS);
+        }
+        let is_active = |id: &ReplicaId| member.peer(*id).is_some_and(|peer| peer.is_active());
+        let awaited =
+            candidates.iter().copied().filter(|id| !self.refused.contains(id)).min_by_key(is_active);
+        if self.unasked.is_empty() && self.next_ask_ms.is_some_and(|next_ms| now_ms >= next_ms) {
+            self.awaited = awaited;
+        }
+        let may_get_state = awaited.is_some() || self.offer.is_some() || self.rebuild.is_some();
+        if !may_get_state && self.written_off_at_ms.is_some_and(|at_ms| now_ms >= at_ms) {
+            self.is_withheld = false;
+        }
+    }
 }
 
 impl Refill {
@@ -76,7 +100,8 @@ impl Refill {
             next_ask_ms: None,
             offer: None,
             rebuild,
-            withheld_until_ms: None,
+            written_off_at_ms: None,
+            awaited: None,
             is_withheld: true,
         }))
     }
@@ -118,6 +143,17 @@ impl Replica {
     /// Whether the replica must not serve its state, pass it on, or store it.
     pub(super) fn withholds_state(&self) -> bool {
         matches!(&self.refill, Refill::Searching(search) if search.is_withheld) || self.is_stateless()
+    }
+
+    /// What the view says of a partition's state.
+    pub(super) fn completeness(&self) -> Completeness {
+        match (&self.refill, self.quorum.is_partition()) {
+            (Refill::NotNeeded, _) | (_, false) => Completeness::Complete,
+            (Refill::Searching(search), true) if search.is_withheld => {
+                Completeness::Withheld { awaited: search.awaited.map(ReplicaId::broker) }
+            }
+            (Refill::Searching(_) | Refill::GivenUp, true) => Completeness::Incomplete,
+        }
     }
 
     /// Whether the state machine is an empty stand-in, which must get no entries.
@@ -165,17 +201,19 @@ impl Replica {
         if member.is_installing() || self.writes.is_marking_lost() {
             return;
         }
-        let now_ms = turn.now.monotonic_ms;
-        if member.leader().is_some() {
-            let until_ms = *search.withheld_until_ms.get_or_insert(now_ms + WITHHELD_MS_MAX);
-            if search.is_withheld && now_ms >= until_ms {
-                search.is_withheld = false;
-                self.needs_publish = true;
-            }
-        }
         let mut others = Vec::from_iter(all_members(member.membership()).filter(|id| *id != self.replica));
         others.sort_by_key(|id| (Some(*id) == member.leader(), *id));
         others.dedup();
+        if let Some(partition) = self.machine.partition().filter(|_| search.is_withheld) {
+            // What a leader has served already is not made worse by serving it again.
+            let may_help = |id: &ReplicaId| {
+                !partition.was_served_incomplete() && !is_written_off(&turn.image, self.quorum, *id)
+            };
+            let candidates = Vec::from_iter(others.iter().copied().filter(may_help));
+            let awaited_before = search.awaited;
+            search.update_withholding(&candidates, member, turn.now.monotonic_ms);
+            self.needs_publish |= !search.is_withheld || search.awaited != awaited_before;
+        }
         let have_all_refused = search.offer.is_none()
             && search.rebuild.is_none()
             && others.iter().all(|id| search.refused.contains(id));
@@ -364,4 +402,17 @@ fn known_level(quorum: QuorumId, turn: &Turn) -> Option<Level> {
         true => Some(turn.image.level),
         false => (quorum == QuorumId::CONTROLLER).then_some(turn.options.new_cluster_level),
     }
+}
+
+/// Whether the metadata says that this member has no state any more, or that an operator is removing its broker.
+fn is_written_off(image: &Image, quorum: QuorumId, member: ReplicaId) -> bool {
+    let Some(assignment) = image.assignment(quorum) else { return false };
+    let mut listed = assignment.replicas.iter().chain(&assignment.removing);
+    let Some(info) = listed.find(|info| info.replica == member) else {
+        return image.was_removed(quorum, member);
+    };
+    let directory = image.brokers.get(&member.broker()).map(|broker| broker.directory);
+    image.leaving.contains(&member.broker())
+        || info.health == ReportedHealth::Lost
+        || info.accepted_directory.is_some_and(|accepted| Some(accepted) != directory)
 }

@@ -144,6 +144,7 @@ impl Replica {
             leader_changed_at_ms: with_same_leader.map_or(turn.now.wall_ms, |old| old.leader_changed_at_ms),
             members: self.lag.members(),
             log_end: self.log_end_without_leader(),
+            completeness: self.completeness(),
         };
         if old == Some(&view) {
             return;

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 pub(crate) const QUORUM: QuorumId = QuorumId::FIRST_PARTITION;
 
 /// A request with one record.
-fn record(id: i64, base_sequence: i32) -> Produce {
+pub(crate) fn record(id: i64, base_sequence: i32) -> Produce {
     let mut batch = batch(1).into_batch();
     batch.set_producer(Some(ProducerIdentity { id, epoch: 0, base_sequence }));
     let limits = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };

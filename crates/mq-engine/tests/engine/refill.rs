@@ -1,16 +1,18 @@
 //! Replicas that restart without a part of their state, or without all of it, and get it from the others.
 
 use crate::brokers::{Cluster, broker_options};
-use crate::producers::{QUORUM, allocate, delete_all, send, with_first_record};
+use crate::producers::{QUORUM, allocate, delete_all, record, send, with_first_record};
 use crate::shell::Broker;
 use mq_engine::api::{Error, Request};
 use mq_engine::partition::ProducerTable;
 use mq_engine::queues::QueueState;
-use mq_engine::{Engine, Event, OpenError, PeerMessage, Recipient, StateContent, StateMessage, controller};
+use mq_engine::{
+    Completeness, Engine, Event, OpenError, PeerMessage, Recipient, StateContent, StateMessage, controller,
+};
 use mq_log::disk::Crash;
 use mq_log::{Disk, DiskFile, MemDisk};
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{BrokerId, Level, QuorumId, ReplicaId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ReplicaId, TopicId};
 use std::path::{Path, PathBuf};
 
 const CONTROLLER: QuorumId = QuorumId::CONTROLLER;
@@ -85,7 +87,7 @@ fn has_given_up(broker: &Broker) -> bool {
 }
 
 fn transfer_to(cluster: &mut Cluster, at: usize) {
-    let (leader, to) = (cluster.leader(QUORUM), Some(BrokerId(at as u32 + 1)));
+    let (leader, to) = (cluster.leader(QUORUM), Some(broker_at(at)));
     cluster.brokers[leader].ask(Request::TransferLeader { quorum: QUORUM, to, validate_only: false });
     cluster.settle();
     assert_eq!(cluster.leader(QUORUM), at);
@@ -175,8 +177,23 @@ fn a_state_that_is_out_of_date_when_it_arrives_is_brought_up_to_date() {
     assert_eq!(table(follower), table(leader));
 }
 
-#[test]
-fn an_incomplete_leader_withholds_its_state_for_a_while_and_all_get_the_complete_one_when_that_returns() {
+/// The position of the broker that leads without serving, and the broker that it waits for.
+fn waiting_leader(cluster: &Cluster) -> (usize, Option<BrokerId>) {
+    let waits = |(at, broker): (usize, &Broker)| {
+        let view =
+            broker.views.get(&QUORUM).filter(|view| view.leader == Some(view.replica) && !view.serving)?;
+        let Completeness::Withheld { awaited } = view.completeness else { return None };
+        Some((at, awaited))
+    };
+    cluster.brokers.iter().enumerate().find_map(waits).expect("a leader withholds its state")
+}
+
+fn broker_at(at: usize) -> BrokerId {
+    BrokerId(at as u32 + 1)
+}
+
+/// The leader's state is incomplete, one follower needs an install snapshot, and the other one, which is returned, is down.
+fn with_complete_replica_down() -> (Cluster, usize) {
     let mut cluster = three_brokers();
     let leader = cluster.leader(QUORUM);
     let (lagging, complete) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -185,25 +202,91 @@ fn an_incomplete_leader_withholds_its_state_for_a_while_and_all_get_the_complete
     delete_all(&mut cluster);
     cluster.cut = [complete].into();
     restart_without_snapshot(&mut cluster, &[leader], QUORUM);
-    let has_installed = |cluster: &Cluster| {
-        has_event(&cluster.brokers[lagging], |event| {
-            matches!(event, Event::SnapshotInstalled { quorum: QUORUM, .. })
-        })
-    };
-    cluster.pass(9_000);
-    let view = &cluster.brokers[leader].views[&QUORUM];
-    assert_eq!((view.leader, view.serving), (Some(view.replica), false));
-    assert!(!has_installed(&cluster) && files(&cluster.disks[leader], QUORUM, ".snap").is_empty());
+    cluster.pass(40_000);
+    assert_eq!(waiting_leader(&cluster), (leader, Some(broker_at(complete))));
+    let is_install = |event: &Event| matches!(event, Event::SnapshotInstalled { quorum: QUORUM, .. });
+    assert!(!has_event(&cluster.brokers[lagging], is_install));
+    assert!(files(&cluster.disks[leader], QUORUM, ".snap").is_empty());
+    (cluster, complete)
+}
 
-    cluster.pass(30_000);
-    assert!(has_installed(&cluster));
-    assert_eq!(send(&mut cluster, 7, 1), Err(Error::UnknownProducer { producer_id: 7 }));
-    assert_eq!([leader, lagging].map(|at| health(&cluster, QUORUM)[at]), [ReplicaHealth::Damaged; 2]);
+/// Two replicas have incomplete states, and the third one, which is returned, is down.
+fn with_two_incomplete_replicas(brokers: usize) -> (Cluster, usize) {
+    let mut cluster = with_first_record(brokers, 3);
+    cluster.run_passes();
+    delete_all(&mut cluster);
+    let replicas = Vec::from_iter(cluster.brokers_of(QUORUM).iter().map(|id| *id as usize - 1));
+    cluster.cut = [replicas[2]].into();
+    restart_without_snapshot(&mut cluster, &replicas[..2], QUORUM);
+    cluster.pass(20_000);
+    assert_eq!(waiting_leader(&cluster).1, Some(broker_at(replicas[2])));
+    (cluster, replicas[2])
+}
 
+fn remove_broker(cluster: &mut Cluster, at: usize) -> Result<(), Error> {
+    let request = controller::Request::RemoveBroker { broker: broker_at(at), validate_only: false };
+    cluster.control(&request).map(|_| ())
+}
+
+/// Checks that the partition works with this many sound voters, and has forgotten producer 7.
+fn assert_goes_on_incomplete(cluster: &mut Cluster, voters: usize) {
+    cluster.pass(40_000);
+    let view = &cluster.brokers[cluster.leader(QUORUM)].views[&QUORUM];
+    assert_eq!((view.completeness, view.health), (Completeness::Incomplete, ReplicaHealth::Sound));
+    assert_eq!(Vec::from_iter(view.members.iter().map(|it| it.voter && it.in_sync)), vec![true; voters]);
+    assert_eq!(send(cluster, 7, 0), Err(Error::UnknownProducer { producer_id: 7 }));
+}
+
+#[test]
+fn an_incomplete_leader_waits_for_a_member_that_is_down_and_all_get_its_state() {
+    let (mut cluster, _) = with_complete_replica_down();
+    let (leader, _) = waiting_leader(&cluster);
+    let id = cluster.brokers[leader].ask(Request::Produce(record(7, 1)));
+    cluster.settle();
+    assert!(matches!(cluster.brokers[leader].replies[&id], Err(Error::NoLeader { .. })));
     cluster.cut.clear();
-    cluster.pass(8_000);
+    cluster.pass(15_000);
     assert!((0..3).all(|at| is_complete(&cluster, at)));
     assert_eq!(send(&mut cluster, 7, 1), Ok((1, true)));
+}
+
+#[test]
+fn removing_the_awaited_broker_ends_the_wait() {
+    let (mut cluster, gone) = with_complete_replica_down();
+    remove_broker(&mut cluster, gone).unwrap();
+    assert_goes_on_incomplete(&mut cluster, 2);
+
+    let (mut cluster, gone) = with_two_incomplete_replicas(4);
+    remove_broker(&mut cluster, gone).unwrap();
+    assert_goes_on_incomplete(&mut cluster, 3);
+}
+
+#[test]
+fn starting_the_awaited_broker_on_an_empty_directory_ends_the_wait() {
+    let (mut cluster, gone) = with_two_incomplete_replicas(3);
+    assert!(remove_broker(&mut cluster, gone).unwrap_err().to_string().contains("add a broker"));
+    let options =
+        mq_engine::Options { directory: DirectoryId([99; 16]), new_cluster_id: None, ..broker_options(gone) };
+    cluster.disks[gone] = MemDisk::new();
+    let mut empty = Broker::start_on_log(options, cluster.disks[gone].clone());
+    (empty.now, empty.leads_controller) = (cluster.brokers[gone].now, false);
+    cluster.brokers[gone] = empty;
+    cluster.cut.clear();
+    assert_goes_on_incomplete(&mut cluster, 3);
+}
+
+#[test]
+fn a_state_that_was_served_incomplete_waits_for_no_member_after_a_restart() {
+    let mut cluster = trimmed();
+    restart_without_snapshot(&mut cluster, &[0, 1, 2], QUORUM);
+    assert_goes_on_incomplete(&mut cluster, 3);
+    let leader = cluster.leader(QUORUM);
+    cluster.cut = [(leader + 1) % 3].into();
+    cluster.restart(leader, |_| ());
+    let withholds = |cluster: &Cluster| cluster.brokers[leader].shards[0].engine.withholds_state(QUORUM);
+    assert!(withholds(&cluster));
+    cluster.pass(20_000);
+    assert!(!withholds(&cluster));
 }
 
 #[test]

@@ -38,6 +38,7 @@ fn view(high_watermark: Offset) -> PartitionView {
         caught_up: true,
         leader_changed_at_ms: 0,
         log_end: None,
+        completeness: Default::default(),
         members: [].into(),
     }
 }

@@ -148,6 +148,11 @@ impl ProducerTable {
         self.missed == Missed::None
     }
 
+    /// Whether a leader has served with this table since it missed batches. Only such a leader learns which ids to trust.
+    pub(crate) fn was_served_incomplete(&self) -> bool {
+        matches!(self.missed, Missed::IdsBelow(_))
+    }
+
     /// The last entry that the table covers.
     pub(crate) fn index(&self) -> Index {
         self.index
