@@ -89,8 +89,8 @@ pub use queueing::{
     ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
 };
 pub use session::{
-    Authorized, BrokerSession, ClientConnection, ConnectionFilter, DiskUse, Enlisted, FoundRecord,
-    PartitionDiskUse, Publisher, RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse,
+    BrokerSession, ClientConnection, ConnectionFilter, DiskUse, Enlisted, FoundRecord, PartitionDiskUse,
+    Publisher, RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse,
 };
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};

@@ -23,7 +23,7 @@ mod transactions;
 
 pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
 pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
-pub use publishing::{Authorized, Publisher};
+pub use publishing::Publisher;
 pub use recovery::{RecoveredPartition, RecoveryOptions};
 pub use timestamps::FoundRecord;
 pub use transactions::Enlisted;
