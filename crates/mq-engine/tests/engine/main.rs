@@ -24,6 +24,7 @@ mod operations;
 mod passes;
 mod produce;
 mod producers;
+mod publisher;
 mod queues;
 mod real_log;
 mod refill;
