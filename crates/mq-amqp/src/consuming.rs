@@ -197,6 +197,6 @@ async fn subscribe(
 ) -> Result<Arc<Source>, Error> {
     let mut followed = FollowedPartitions::default();
     client.budget.follow(queue.queue.topic.partitions.len(), &mut followed)?;
-    let subscription = client.broker.subscribe(vec![queue.queue.clone()], options).await?;
+    let subscription = client.broker.queues().subscribe(vec![queue.queue.clone()], options).await?;
     Ok(Arc::new(Source { subscription, queue, _followed: followed, _memory: memory }))
 }

@@ -89,8 +89,9 @@ pub use queueing::{
     ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
 };
 pub use session::{
-    BrokerSession, ClientConnection, ConnectionFilter, DiskUse, Enlisted, FoundRecord, PartitionDiskUse,
-    Publisher, RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse,
+    AccessCalls, BrokerSession, ClientConnection, ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted,
+    FoundRecord, GroupCalls, OperationCalls, PartitionDiskUse, Permissions, Publisher, QueueCalls,
+    RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse, TransactionCalls,
 };
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};

@@ -160,7 +160,7 @@ pub(crate) async fn create_first_administrator(broker: &Broker, file: &Path) -> 
         };
         let may_repeat =
             |error: &Error| error.reason().retriable() || error.reason() == ErrorReason::OutcomeUnknown;
-        match session.change_access(Change::CreateUser(create.into()), false).await {
+        match session.access().change(Change::CreateUser(create.into()), false).await {
             Err(error) if may_repeat(&error) => sleep(RETRY_PAUSE).await,
             created => created.map_err(|error| failed(error.to_string()))?,
         }

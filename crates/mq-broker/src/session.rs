@@ -3,51 +3,57 @@
 //! Front ends only translate their protocol into these calls, so a call means the same in every protocol. Every call
 //! works on every broker: what needs the leader is forwarded to it.
 //!
-//! Each call checks its permission here, before it does anything, so no front end can forget to. Every call that
-//! returns a `Result` can therefore also fail with UNAUTHENTICATED, SESSION_EXPIRED or FORBIDDEN.
+//! This file has the calls on topics and records. `subjects` leads to the others: groups, queues, transactions, access,
+//! diagnosis and operations.
+//!
+//! Each call checks its permission in this module, before it does anything, so no front end can forget to. Every call
+//! that returns a `Result` can therefore also fail with UNAUTHENTICATED, SESSION_EXPIRED or FORBIDDEN.
 
 mod access;
 mod amqp_rules;
 mod connections;
-mod dead_letters;
+mod diagnosis;
 mod disk_use;
 mod groups;
 mod held_back;
+mod login;
+mod operations;
 mod permissions;
 mod publishing;
 mod queues;
-mod recovery;
-mod stop_check;
+mod subjects;
 mod timestamps;
 mod transactions;
 
+pub use access::AccessCalls;
 pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
+pub use diagnosis::DiagnosisCalls;
 pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
+pub use groups::GroupCalls;
+pub use operations::{OperationCalls, RecoveredPartition, RecoveryOptions};
+pub use permissions::Permissions;
 pub use publishing::Publisher;
-pub use recovery::{RecoveredPartition, RecoveryOptions};
+pub use queues::QueueCalls;
 pub use timestamps::FoundRecord;
-pub use transactions::Enlisted;
+pub use transactions::{Enlisted, TransactionCalls};
 
 use crate::api::Error;
 use crate::audit::{self, audited};
 use crate::broker::{Bounds, Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
 use crate::broker::{ResolvedPartition, TopicPartition, WhenFull};
 use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
-use crate::health::Finding;
 use crate::metrics::Metrics;
 use crate::produce::QueuedBatch;
-use crate::reports::ReportRequest;
 use crate::routing;
 use crate::shutdown::EndOnDrop;
-use crate::survey::{BrokerState, Survey};
 use crate::unsent_records::FetchedRecords;
-use mq_auth::{Permission, Session};
+use mq_auth::{Authority, Permission, Session};
 use mq_engine::PartitionView;
-use mq_engine::access::Operation::{Alter, Delete, Describe, Read, Write};
-use mq_engine::controller::{self, ConfigEntry, Image, Topic, TopicConfig};
+use mq_engine::access::Operation::{Delete, Describe, Read, Write};
+use mq_engine::controller::{self, ActingUser, ConfigEntry, Image, Topic, TopicConfig};
 use mq_engine::fetch::Isolation;
+use mq_engine::queues::ConsumerId;
 use mq_types::{BrokerId, Index, Offset, QuorumId, TopicId};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -65,7 +71,7 @@ pub struct BrokerSession {
     inner: Arc<Inner>,
     caller: Caller,
     /// The AMQP connection that calls, as its exclusive queues name it.
-    owner: Option<mq_engine::queues::ConsumerId>,
+    owner: Option<ConsumerId>,
     _end: Arc<EndOnDrop>,
 }
 
@@ -149,7 +155,7 @@ impl BrokerSession {
     /// The cluster metadata as this broker knows it now, without the topics that the client may not describe. Leaving
     /// them out takes time in proportion to all topics.
     pub fn image(&self) -> Arc<Image> {
-        self.visible(self.inner.images.current())
+        self.permissions().visible(self.inner.images.current())
     }
 
     /// The revision of [`BrokerSession::image`].
@@ -167,7 +173,7 @@ impl BrokerSession {
     /// # Errors
     /// There is no such topic.
     pub fn topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
-        self.authorize_topic(Describe, name)?;
+        self.permissions().authorize_topic(Describe, name)?;
         let found = self.inner.images.current().topic(name).cloned();
         found.ok_or_else(|| Error::UnknownTopic { topic: name.to_owned() })
     }
@@ -185,7 +191,7 @@ impl BrokerSession {
     /// # Errors
     /// As for [`BrokerSession::resolve`].
     pub fn resolve_without_metrics(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
-        self.authorize_named(Describe, to)?;
+        self.permissions().authorize_named(Describe, to)?;
         routing::resolve(&self.inner.images.current(), to)
     }
 
@@ -196,8 +202,8 @@ impl BrokerSession {
     pub fn resolve_for_writing(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
         let resolved = self.resolve_without_metrics(to)?;
         // While rules are only observed, the produce itself is audited.
-        if !self.allows(Permission::topic(Write, &resolved.topic.name)) {
-            self.authorize_partition(Write, &resolved)?;
+        if !self.permissions().allows(Permission::topic(Write, &resolved.topic.name)) {
+            self.permissions().authorize_partition(Write, &resolved)?;
         }
         Ok(resolved)
     }
@@ -207,11 +213,11 @@ impl BrokerSession {
     /// # Errors
     /// As for [`BrokerSession::resolve`].
     pub fn resolve_quorum(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
+        self.require(Permission::cluster(Describe))?;
         let image = self.inner.images.current();
         let resolved = self.count_if_error(routing::resolve_quorum(&image, to))?;
         if image.is_exclusive(&resolved.topic) {
-            self.count_if_error(self.authorize_named(Describe, to))?;
+            self.count_if_error(self.permissions().authorize_named(Describe, to))?;
         }
         Ok(resolved)
     }
@@ -226,7 +232,7 @@ impl BrokerSession {
     /// # Errors
     /// Nothing was appended, and nothing will be.
     pub async fn produce(&self, produce: Produce, when_full: WhenFull) -> Result<QueuedBatch, Error> {
-        self.count_if_error(self.authorize_named(Write, &produce.to))?;
+        self.count_if_error(self.permissions().authorize_named(Write, &produce.to))?;
         self.count_if_error(self.inner.produce(&self.caller, produce, when_full, None).await)
     }
 
@@ -250,7 +256,7 @@ impl BrokerSession {
         from: i64,
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
-        self.count_if_error(self.authorize_partition(Read, partition))?;
+        self.count_if_error(self.permissions().authorize_partition(Read, partition))?;
         self.count_if_error(self.inner.fetch(&self.caller, partition, from, bytes_max).await)
     }
 
@@ -265,7 +271,7 @@ impl BrokerSession {
         from: i64,
         bytes_max: usize,
     ) -> Result<FetchedRecords, Error> {
-        self.count_if_error(self.authorize_partition(Read, partition))?;
+        self.count_if_error(self.permissions().authorize_partition(Read, partition))?;
         self.count_if_error(self.inner.fetch_records(&self.caller, partition, from, bytes_max).await)
     }
 
@@ -279,7 +285,7 @@ impl BrokerSession {
     /// # Errors
     /// The topic was deleted, or the partition has no leader.
     pub async fn bounds(&self, partition: &ResolvedPartition) -> Result<Bounds, Error> {
-        self.count_if_error(self.authorize_partition(Describe, partition))?;
+        self.count_if_error(self.permissions().authorize_partition(Describe, partition))?;
         self.count_if_error(self.inner.bounds(&self.caller, partition).await)
     }
 
@@ -287,7 +293,7 @@ impl BrokerSession {
     /// records. They may be a moment old, and then [`BrokerSession::readable_after`] is about to return. A
     /// client that may not read gets none, so it fetches and is refused even if there is nothing to read.
     pub fn known_bounds(&self, partition: &ResolvedPartition) -> Option<Bounds> {
-        let may_read = self.allows(Permission::topic(Read, &partition.topic.name));
+        let may_read = self.permissions().allows(Permission::topic(Read, &partition.topic.name));
         self.inner.known_bounds(&self.caller, partition).filter(|_| may_read)
     }
 
@@ -310,7 +316,7 @@ impl BrokerSession {
         // A failure is not counted: the read that follows meets it too.
         tokio::select! {
             biased;
-            error = self.authority().until_refused(|| self.authorize_partition(Read, partition)) => Err(error),
+            error = self.authority().until_refused(|| self.permissions().authorize_partition(Read, partition)) => Err(error),
             waited = self.inner.readable_after(&self.caller, partition, offset, wait) => waited,
         }
     }
@@ -324,7 +330,7 @@ impl BrokerSession {
         partition: &ResolvedPartition,
         spec: OffsetSpec,
     ) -> Result<FoundOffset, Error> {
-        self.count_if_error(self.authorize_partition(Describe, partition))?;
+        self.count_if_error(self.permissions().authorize_partition(Describe, partition))?;
         let mut found =
             self.count_if_error(self.inner.look_up_offset(&self.caller, partition, spec).await)?;
         if spec == OffsetSpec::Latest {
@@ -344,34 +350,12 @@ impl BrokerSession {
         before: OffsetSpec,
         validate_only: bool,
     ) -> Result<Offset, Error> {
-        self.count_if_error(self.authorize_partition(Delete, partition))?;
+        self.count_if_error(self.permissions().authorize_partition(Delete, partition))?;
         let audit =
             self.inner.audit(self.session(), |_| (!validate_only).then(|| audit::trim(partition, before)));
         let deleted = self.inner.trim(&self.caller, partition, before, validate_only);
         match self.count_if_error(audited(audit, deleted).await)? {
             Reply::DeletedBefore(log_start) => Ok(log_start),
-            _ => Err(WRONG_REPLY),
-        }
-    }
-
-    /// Moves a partition's leadership to the broker `to`, or to the best other voter. Returns the new leader.
-    ///
-    /// # Errors
-    /// The broker cannot lead the partition, the partition has no leader, or the outcome is unknown.
-    pub async fn transfer_leader(
-        &self,
-        partition: &ResolvedPartition,
-        to: Option<BrokerId>,
-        validate_only: bool,
-    ) -> Result<BrokerId, Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
-        let audit = self
-            .inner
-            .audit(self.session(), |_| (!validate_only).then(|| audit::leader_transfer(partition, to)));
-        let moved =
-            self.call_leader(Request::TransferLeader { partition: partition.clone(), to, validate_only });
-        match audited(audit, moved).await? {
-            Reply::TransferredTo(leader) => Ok(leader),
             _ => Err(WRONG_REPLY),
         }
     }
@@ -383,10 +367,10 @@ impl BrokerSession {
     /// # Errors
     /// The controller refused the request, or the outcome is unknown.
     pub async fn change_metadata(&self, request: controller::Request) -> Result<controller::Reply, Error> {
-        self.count_if_error(self.authorize_change(&request))?;
+        self.count_if_error(self.permissions().authorize_change(&request))?;
         let audit = self.inner.audit_metadata_change(self.session(), &request);
         let reply = audited(audit, self.inner.change_metadata(&self.caller, request)).await;
-        self.count_if_error(reply).map(|reply| self.hide_exclusive_moves(reply))
+        self.count_if_error(reply).map(|reply| self.permissions().hide_exclusive_moves(reply))
     }
 
     /// A new random topic id.
@@ -414,60 +398,37 @@ impl BrokerSession {
         &self.inner.kafka_endpoints
     }
 
-    /// The brokers of this image as this broker sees them, without asking any.
-    pub fn broker_states(&self, image: &Image) -> BTreeMap<BrokerId, BrokerState> {
-        let mut states = self.inner.broker_states(image);
-        for broker in self.brokers_of_hidden_queues(image) {
-            states.entry(broker).and_modify(|state| state.replica_count += 1);
-        }
-        states
-    }
-
-    /// Asks all brokers about these quorums. A broker that hangs delays this by a second and a half.
-    pub async fn survey(&self, quorums: Vec<QuorumId>) -> Survey {
-        self.inner.survey(self.session(), self.image(), ReportRequest { quorums, findings: false }).await
-    }
-
-    /// A quick survey that is good for leaders and terms only. It asks nobody if they are known here.
-    pub async fn survey_leaders(&self, quorums: Vec<QuorumId>) -> Survey {
-        self.inner.survey_leaders(self.session(), quorums).await
-    }
-
-    /// The problems of the whole cluster, the worst first, and what to do about each.
-    ///
-    /// # Errors
-    /// The client may not describe the cluster. If it may, it sees the names of all topics but exclusive queues.
-    pub async fn cluster_health(&self) -> Result<Vec<Finding>, Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
-        let image = self.inner.images.current();
-        let quorums =
-            image.partitions().map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
-        let survey =
-            self.inner.survey(self.session(), image, ReportRequest { quorums, findings: true }).await;
-        Ok(self.hide_exclusive_in(self.with_held_back(survey.health(), &survey).await))
-    }
-
-    /// The same as [`Broker::health`], for a client that may describe the cluster.
-    pub fn broker_health(&self) -> Vec<Finding> {
-        self.hide_exclusive_in(crate::health::check(&self.inner))
-    }
-
-    /// Why a partition is stuck or at risk, since when, and what to do. Empty if it is neither.
-    ///
-    /// # Errors
-    /// As for [`BrokerSession::cluster_health`].
-    pub async fn explain(&self, partition: &ResolvedPartition) -> Result<Vec<Finding>, Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
-        let request = ReportRequest { quorums: vec![partition.quorum, QuorumId::CONTROLLER], findings: true };
-        let survey = self.inner.survey(self.session(), self.inner.images.current(), request).await;
-        let findings =
-            survey.explain(&partition.topic, &partition.topic.partitions[partition.partition as usize]);
-        Ok(self.with_held_back(findings, &survey).await)
-    }
-
     /// Counts a request that a front end rejected without calling the broker, like any other failure.
     pub fn count_rejection(&self, error: &Error) {
         count_error(self.session(), &self.inner.metrics, error);
+    }
+
+    /// The broker's authority, which logs clients in.
+    pub fn authority(&self) -> &Authority {
+        &self.inner.security.authority
+    }
+
+    /// What a queue stores of this client.
+    pub(crate) fn acting_user(&self) -> ActingUser {
+        self.authority().acting_user(self.session())
+    }
+
+    /// The handle for the AMQP connection that owns exclusive queues under this id.
+    pub(crate) fn owning(&self, owner: ConsumerId) -> BrokerSession {
+        BrokerSession { owner: Some(owner), ..self.clone() }
+    }
+
+    pub(crate) fn inner(&self) -> &Arc<Inner> {
+        &self.inner
+    }
+
+    /// What this client may do and see.
+    pub fn permissions(&self) -> Permissions<'_> {
+        Permissions { inner: &self.inner, session: self.session(), owner: self.owner }
+    }
+
+    fn require(&self, permission: Permission<'_>) -> Result<(), Error> {
+        self.count_if_error(self.permissions().authorize(permission))
     }
 
     async fn call_leader(&self, request: Request) -> Result<Reply, Error> {

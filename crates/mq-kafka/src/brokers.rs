@@ -19,7 +19,7 @@ pub(crate) struct Brokers {
 impl Brokers {
     pub(crate) fn of(call: &Call, image: &Image) -> Brokers {
         let own_id = call.broker.broker_id();
-        let states = call.broker.broker_states(image).into_iter();
+        let states = call.broker.diagnosis().broker_states(image).into_iter();
         let up =
             BTreeSet::from_iter(states.filter(|(_, state)| state.is_up).map(|(id, _)| id).chain([own_id]));
         // A broker that is cut off must name the others, or its clients would know no broker to go on with.

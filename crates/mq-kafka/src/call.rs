@@ -146,7 +146,7 @@ impl Call {
     }
 
     pub(crate) fn authorize(&self, permission: Permission<'_>) -> Result<(), Refusal> {
-        Ok(self.broker.authorize(permission)?)
+        Ok(self.broker.permissions().authorize(permission)?)
     }
 
     /// The topic of this name. A client that may not describe it is told so, whether it exists or not: told that it is
@@ -172,7 +172,7 @@ impl Call {
     /// Calls a group's coordinator.
     pub(crate) async fn group<C: GroupCall>(&self, request: C) -> Result<C::Reply, Refusal> {
         self.reserve_gathered(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
-        let reply = self.broker.call_group(request.into()).await.map_err(for_groups)?;
+        let reply = self.broker.groups().call(request.into()).await.map_err(for_groups)?;
         self.add_gathered(reply.encoded_len());
         Ok(C::open(reply)?)
     }

@@ -80,11 +80,11 @@ impl Trial {
             }
             rule
         }));
-        let access = administrator.access().expect("an administrator sees the rules");
+        let access = administrator.access().all().expect("an administrator sees the rules");
         let present = BTreeSet::from_iter(access.rules.iter().filter(|rule| rule.subject == USER).cloned());
         let change = async |kind: fn(Rules) -> Change, rules: Vec<Rule>| {
             if !rules.is_empty() {
-                Box::pin(administrator.change_access(kind(Rules { rules }), false))
+                Box::pin(administrator.access().change(kind(Rules { rules }), false))
                     .await
                     .expect("the rules are valid");
             }

@@ -306,8 +306,9 @@ async fn ready(State(admin): State<Arc<Admin>>, session: Option<Extension<Sessio
     if !broker.is_ready() {
         return unready("the broker's replicas are catching up\n");
     }
-    let findings =
-        session.into_iter().flat_map(|Extension(session)| broker.with_session(session).broker_health());
+    let findings = session
+        .into_iter()
+        .flat_map(|Extension(session)| broker.with_session(session).diagnosis().broker_health());
     let findings = findings.map(|found| format!("{} {}: {}", found.code, found.subject, found.message));
     let lines = std::iter::once("ready".to_owned()).chain(at_most(PROBLEMS_MAX, findings.collect()));
     (StatusCode::OK, lines.collect::<Vec<_>>().join("\n") + "\n")

@@ -25,7 +25,7 @@ fn rule(deny: bool, operation: Operation, kind: ResourceType, prefix: &str) -> R
 }
 
 async fn change(running: &Running, change: Change) {
-    running.local().change_access(change, false).await.unwrap();
+    running.local().access().change(change, false).await.unwrap();
 }
 
 async fn allow_all(running: &Running) {
@@ -59,7 +59,7 @@ async fn queue_of_ada(running: &Running) -> ResolvedQueue {
     create_topic(&running.local(), "jobs", 1).await;
     let set =
         [("dead.letter.topic", "dead"), ("ttl.ms", "0")].map(|(key, it)| (key.to_owned(), it.to_owned()));
-    log_in(running, "ada").await.configure_queue("jobs", "workers", set.into(), Vec::new()).await.unwrap()
+    log_in(running, "ada").await.queues().configure("jobs", "workers", set.into(), Vec::new()).await.unwrap()
 }
 
 async fn produce_job(running: &Running, value: &[u8]) {
@@ -99,9 +99,9 @@ async fn dead_letters_wait_while_their_user_lacks_a_right() {
 
         change(&running, Change::RemoveRules(deny)).await;
         assert_eq!(next(&mut admin, "dead").await.body, topic);
-        let of = running.local().queue("payroll", "amqp").unwrap().partition(0).unwrap();
+        let of = running.local().queues().find("payroll", "amqp").unwrap().partition(0).unwrap();
         within(async {
-            while running.local().describe_queue(&of).await.unwrap().dead_count > 0 {
+            while running.local().queues().describe(&of).await.unwrap().dead_count > 0 {
                 pause().await;
             }
         })
@@ -122,9 +122,9 @@ async fn the_dead_letters_of_a_deleted_user_wait_until_they_are_taken_over() {
     assert_eq!(admin.count("dead").await, 0);
 
     let session = log_in(&running, "admin").await;
-    let queue = session.queue("jobs", "workers").unwrap();
-    let queue = session.take_over_queue(&queue, BTreeMap::new(), Vec::new()).await.unwrap();
-    let route = session.dead_letter_route(&queue).unwrap();
+    let queue = session.queues().find("jobs", "workers").unwrap();
+    let queue = session.queues().take_over(&queue, BTreeMap::new(), Vec::new()).await.unwrap();
+    let route = session.queues().dead_letter_route(&queue).unwrap();
     assert_eq!((route.user.as_deref(), route.obstacle), (Some("admin"), None));
     assert_eq!(next(&mut admin, "dead").await.body, "job");
 }
@@ -134,7 +134,7 @@ async fn nobody_takes_over_what_it_could_not_move() {
     let (running, _admin) = start().await;
     let queue = queue_of_ada(&running).await;
     change(&running, Change::AddRules(rule(true, Operation::Write, ResourceType::Topic, "dead"))).await;
-    let taken = log_in(&running, "ada").await.take_over_queue(&queue, BTreeMap::new(), Vec::new()).await;
+    let taken = log_in(&running, "ada").await.queues().take_over(&queue, BTreeMap::new(), Vec::new()).await;
     assert!(taken.unwrap_err().to_string().contains("write topic:dead"));
 }
 
@@ -147,7 +147,7 @@ async fn dead_letters_count_against_the_quota_and_wait_for_it() {
     produce_job(&running, &[0; 10_000]).await;
     next(&mut admin, "dead").await;
     let (ada, local) = (log_in(&running, "ada").await, running.local());
-    let dead_count = async || local.describe_queue(&of).await.unwrap().dead_count;
+    let dead_count = async || local.queues().describe(&of).await.unwrap().dead_count;
     within(async {
         while dead_count().await > 0 {
             pause().await;

@@ -192,7 +192,7 @@ async fn stream_consumers_of_all_brokers_go_on_after_a_trim_and_no_record_counts
         readers.push(reader);
     }
     let local = brokers[0].local();
-    let queue = local.queue("s", "amqp").unwrap();
+    let queue = local.queues().find("s", "amqp").unwrap();
     assert_eq!(queue.topic.replication_factor, 1);
     let partition = ResolvedPartition::of(&queue.topic, 0).unwrap();
     within(local.delete_records(&partition, OffsetSpec::Offset(10), false)).await.unwrap();
@@ -209,7 +209,7 @@ async fn stream_consumers_of_all_brokers_go_on_after_a_trim_and_no_record_counts
             }
         }
     }
-    let summary = local.describe_queue(&queue.partition(0).unwrap()).await.unwrap();
+    let summary = local.queues().describe(&queue.partition(0).unwrap()).await.unwrap();
     assert_eq!((summary.ready_count, summary.trimmed_count, summary.obstacle.as_str()), (0, 0, ""));
     metric(&brokers, r#"ready_records{topic="s",group="amqp"}"#, 0).await;
 }

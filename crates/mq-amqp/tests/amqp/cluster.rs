@@ -16,7 +16,7 @@ async fn clients_of_other_brokers_go_on_in_order_when_the_leader_stops() {
     let local = brokers[2].local();
     let partition = ResolvedPartition::of(&local.topic("q").unwrap(), 0).unwrap();
     within(async {
-        while local.transfer_leader(&partition, Some(BrokerId(3)), false).await.is_err() {
+        while local.operations().transfer_leader(&partition, Some(BrokerId(3)), false).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     })

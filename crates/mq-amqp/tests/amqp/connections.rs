@@ -165,7 +165,8 @@ async fn a_client_that_an_operator_closes_is_told_why_and_its_message_is_deliver
 
     let (protocol, user) = (Some("amqp".to_owned()), Some("anonymous".to_owned()));
     let filter = mq_broker::ConnectionFilter { protocol, user, ..Default::default() };
-    let closed = running.local().close_connections(&filter, "it is stuck", None, false).await.unwrap();
+    let closed =
+        running.local().operations().close_connections(&filter, "it is stuck", None, false).await.unwrap();
     assert_eq!(closed.count, 1);
     let told = client.connection_error().await;
     assert_eq!(told, (320, "CONNECTION_FORCED - closed by an operator: it is stuck".to_owned()));

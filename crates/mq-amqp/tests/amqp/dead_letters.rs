@@ -105,7 +105,7 @@ async fn a_message_that_is_published_again_begins_a_new_history() {
 
 async fn set_dead_letter_topic(running: &Running, queue: &str, target: &str) {
     let set = [("dead.letter.topic".to_owned(), target.to_owned())];
-    running.local().configure_queue(queue, "amqp", set.into(), Vec::new()).await.unwrap();
+    running.local().queues().configure(queue, "amqp", set.into(), Vec::new()).await.unwrap();
 }
 
 #[tokio::test]

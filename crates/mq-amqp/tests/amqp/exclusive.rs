@@ -46,17 +46,17 @@ async fn others_can_only_write_to_it_whatever_their_rules() {
         produce(&other, name, &NewRecord { value: Some(&b"secret"[..]), ..NewRecord::default() })
             .await
             .unwrap();
-        let of = running.local().queue(name, "amqp").unwrap().partition(0).unwrap();
+        let of = running.local().queues().find(name, "amqp").unwrap().partition(0).unwrap();
         for (session, is_allowed) in [(&other, false), (&admin, true)] {
             let outcomes = [
                 session.image().topic(name).is_some(),
-                session.queues().iter().any(|queue| queue.topic.name == *name),
+                session.queues().list().iter().any(|queue| queue.topic.name == *name),
                 session.fetch(&of.resolved(), 0, 1_000).await.is_ok(),
-                session.peek(&of, Peek { items_max: 1, ..Peek::default() }).await.is_ok(),
-                session.open_queue(name, "copy", QueueDefaults::Native).await.is_ok(),
-                session.change_queue(&of, Operation::Purge(true)).await.is_ok(),
+                session.queues().peek(&of, Peek { items_max: 1, ..Peek::default() }).await.is_ok(),
+                session.queues().open(name, "copy", QueueDefaults::Native).await.is_ok(),
+                session.queues().change(&of, Operation::Purge(true)).await.is_ok(),
                 session.delete_records(&of.resolved(), OffsetSpec::Latest, true).await.is_ok(),
-                session.configure_queue(name, "amqp", Default::default(), Vec::new()).await.is_ok(),
+                session.queues().configure(name, "amqp", Default::default(), Vec::new()).await.is_ok(),
             ];
             assert_eq!(outcomes, [is_allowed; 8], "{name}");
         }
@@ -80,7 +80,7 @@ async fn an_operator_who_drains_its_broker_counts_it_and_is_not_told_its_name() 
     let operator = session_of(running, "ada").await;
     let broker = operator.broker_id();
     for (session, name) in [(&operator, "(exclusive)"), (&running.local(), "private")] {
-        assert_eq!(session.broker_states(&session.image())[&broker].replica_count, 1);
+        assert_eq!(session.diagnosis().broker_states(&session.image())[&broker].replica_count, 1);
         let drain = controller::Request::DrainBroker { broker, leaders_only: false, validate_only: true };
         let plan = within(async {
             loop {
@@ -106,7 +106,7 @@ async fn no_pattern_matches_it() {
     let (local, mut heartbeat) = (running.local(), join("p.*"));
     let assigned = within(async {
         loop {
-            let reply = local.call_group(Request::Heartbeat(heartbeat.clone())).await.unwrap();
+            let reply = local.groups().call(Request::Heartbeat(heartbeat.clone())).await.unwrap();
             let Reply::Heartbeat(reply) = reply else { panic!("{reply:?}") };
             if let Some(assignment) = reply.assignment.filter(|it| !it.partitions.is_empty()) {
                 return assignment.partitions;
@@ -176,5 +176,5 @@ async fn without_a_rule_a_user_has_a_quota_for_all_its_connections() {
 
     set_rules(&running, "allow create topic:amq.gen-*").await;
     let name = declare_server_named(&mut second).await;
-    assert!(!running.local().queue(&name, "amqp").unwrap().configs().contains_key("length.max"));
+    assert!(!running.local().queues().find(&name, "amqp").unwrap().configs().contains_key("length.max"));
 }

@@ -23,11 +23,11 @@ pub(crate) async fn start_secured(tls: Option<Arc<Tls>>) -> Running {
 
 /// Creates the users of [`start_secured`], and enforces rules.
 pub(crate) async fn secure(running: &Running) {
-    let password = Some(running.local().password_keys("correct horse".to_owned()).await.unwrap());
+    let password = Some(running.local().access().password_keys("correct horse".to_owned()).await.unwrap());
     let (roles, initial_mode) = (vec!["admin".to_owned()], Some(Mode::Enforce.into()));
     let ada = CreateUser { name: "ada".to_owned(), password, ..Default::default() };
     for user in [CreateUser { name: "admin".to_owned(), roles, initial_mode, ..ada.clone() }, ada] {
-        running.local().change_access(Change::CreateUser(Box::new(user)), false).await.unwrap();
+        running.local().access().change(Change::CreateUser(Box::new(user)), false).await.unwrap();
     }
 }
 
@@ -60,13 +60,13 @@ async fn a_user_may_do_what_the_rules_say_for_as_long_as_it_exists() {
         operation: Operation::Write.into(),
         ..Default::default()
     };
-    running.local().change_access(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
+    running.local().access().change(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
     ada.publish("q", "allowed");
     ada.send(&consume("q", true, &[]));
     assert_eq!(ada.channel_error().await.0, 403);
     assert_eq!(admin.get("q", true).await.body, "allowed");
 
-    running.local().change_access(Change::DeleteUser("ada".to_owned()), false).await.unwrap();
+    running.local().access().change(Change::DeleteUser("ada".to_owned()), false).await.unwrap();
     assert_eq!(ada.connection_error().await.0, 320);
 }
 
@@ -77,7 +77,7 @@ async fn direct_replies_need_no_rule() {
         Resource { kind: ResourceType::Topic.into(), name: "requests".to_owned(), is_prefix: false };
     let rule =
         Rule { subject: "ada".to_owned(), resource, operation: Operation::All.into(), ..Default::default() };
-    running.local().change_access(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
+    running.local().access().change(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
     let log_in = async || {
         Client::connect(running.address).await.log_in("PLAIN", b"\0ada\0correct horse").await.unwrap()
     };
@@ -89,7 +89,7 @@ async fn a_publisher_over_its_quota_is_not_read_for_a_while() {
     let running = start_secured(None).await;
     let quota = Some(Quota { bytes_in_per_second: 100_000, ..Default::default() });
     let change = Change::SetQuota(SetQuota { user: "admin".to_owned(), quota });
-    running.local().change_access(change, false).await.unwrap();
+    running.local().access().change(change, false).await.unwrap();
     let mut admin =
         Client::connect(running.address).await.log_in("PLAIN", b"\0admin\0correct horse").await.unwrap();
     admin.ok(&declare("q", false, &[])).await;

@@ -45,12 +45,12 @@ pub(crate) async fn set_rules(running: &Running, rules: &str) {
         }
     };
     let (local, rules) = (running.local(), Vec::from_iter(rules.split_terminator(", ").map(parse)));
-    let before = local.access().unwrap().rules.clone();
+    let before = local.access().all().unwrap().rules.clone();
     if !before.is_empty() {
-        local.change_access(Change::RemoveRules(Rules { rules: before }), false).await.unwrap();
+        local.access().change(Change::RemoveRules(Rules { rules: before }), false).await.unwrap();
     }
     if !rules.is_empty() {
-        local.change_access(Change::AddRules(Rules { rules }), false).await.unwrap();
+        local.access().change(Change::AddRules(Rules { rules }), false).await.unwrap();
     }
 }
 
@@ -115,7 +115,7 @@ async fn a_rule_matches_only_in_its_virtual_host_on_every_port() {
             let fetches = ada.fetch(partition, 0, 1).await.is_ok();
             let resource = Resource::in_host(host, name);
             let rule =
-                running.local().explain_access("ada", running.address.ip(), Operation::Read, &resource);
+                running.local().access().explain("ada", running.address.ip(), Operation::Read, &resource);
             let is_explained = rule.unwrap().is_some_and(|rule| !rule.deny);
             assert_eq!([consumes, fetches, is_explained], [mark == 'x'; 3], "{rules}: {resource}");
             if !rules.contains("deny") {
@@ -138,7 +138,7 @@ async fn no_topic_exchange_or_pattern_leads_into_another_virtual_host() {
         let declared = ada.virtual_host(host).declare_exchange("x", Some(fanout.clone())).await;
         assert_eq!(declared.err().map(|refusal| refusal.code), code, "{host}");
     }
-    let joined = ada.call_group(groups::Request::Heartbeat(join(r"prod\..*"))).await;
+    let joined = ada.groups().call(groups::Request::Heartbeat(join(r"prod\..*"))).await;
     assert_eq!(joined.err().map(|error| error.reason()), Some(ErrorReason::Forbidden));
 
     // The first topic waits for the queue `jobs` of `team/a`. The second stays a plain one when a queue adopts it.
@@ -154,7 +154,7 @@ async fn no_topic_exchange_or_pattern_leads_into_another_virtual_host() {
 async fn changing_a_queue_takes_the_same_right_on_every_port() {
     let running = start_secured(None).await;
     connect_as(&running, "admin").await.ok(&declare("q", false, &[])).await;
-    let of = running.local().queue("q", "amqp").unwrap().partition(0).unwrap();
+    let of = running.local().queues().find("q", "amqp").unwrap().partition(0).unwrap();
     let (mut client, ada) = (connect_as(&running, "ada").await, session_of(&running, "ada").await);
     let is_allowed = |result: Result<u64, Error>| {
         result.inspect_err(|error| assert_eq!(error.reason(), ErrorReason::Forbidden)).is_ok()
@@ -174,18 +174,18 @@ async fn changing_a_queue_takes_the_same_right_on_every_port() {
             false => assert_eq!(client.channel_error().await.0, 403, "{rules}"),
         }
         for change in [queues::Operation::Purge(false), queues::Operation::Restart(0)] {
-            assert_eq!(is_allowed(ada.change_queue(&of, change).await), may_change, "{rules}");
+            assert_eq!(is_allowed(ada.queues().change(&of, change).await), may_change, "{rules}");
         }
         // A short time to live would purge too. Configuring takes no right to read.
         let configured =
-            ada.configure_queue("q", "amqp", [("ttl.ms".into(), "1".into())].into(), vec![]).await;
+            ada.queues().configure("q", "amqp", [("ttl.ms".into(), "1".into())].into(), vec![]).await;
         let may_configure = may_change || !rules.contains("read") && !rules.contains("deny");
         assert_eq!(is_allowed(configured.map(|_| 0)), may_configure, "{rules}");
     }
 
     set_rules(&running, "allow all topic:q, deny all group:amqp").await;
-    assert!(ada.queues().is_empty());
-    assert!(!is_allowed(ada.delete_queue(&of.queue).await.map(|()| 0)));
+    assert!(ada.queues().list().is_empty());
+    assert!(!is_allowed(ada.queues().delete(&of.queue).await.map(|()| 0)));
     assert_eq!(ada.virtual_host("/").delete_queue("q", false, false).await.unwrap_err().code, 403);
     client.send(&Method::BasicGet { queue: "q".to_owned(), no_ack: true });
     assert_eq!(client.channel_error().await.0, 403);

@@ -21,7 +21,7 @@ async fn start_with_rights() -> Running {
     let resource = Resource { kind: ResourceType::Topic.into(), name: String::new(), is_prefix: true };
     let rule =
         Rule { subject: "ada".to_owned(), operation: Operation::All.into(), resource, ..Rule::default() };
-    running.local().change_access(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
+    running.local().access().change(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
     running
 }
 
@@ -37,7 +37,7 @@ fn bind(exchange: &str, arguments: Table) -> Method {
 
 async fn near_limit(running: &Running) -> Finding {
     loop {
-        let findings = running.local().cluster_health().await.unwrap();
+        let findings = running.local().diagnosis().cluster_health().await.unwrap();
         if let Some(found) = findings.into_iter().find(|finding| finding.code == "SHARED_LIMIT_NEAR") {
             return found;
         }
@@ -104,7 +104,7 @@ async fn a_new_connection_skips_no_pause_for_requests() {
     let running = start_secured(None).await;
     let quota = Some(Quota { requests_per_second: 10, ..Quota::default() });
     let change = Change::SetQuota(SetQuota { user: "admin".to_owned(), quota });
-    running.local().change_access(change, false).await.unwrap();
+    running.local().access().change(change, false).await.unwrap();
     let mut first = log_in(&running, "admin").await.unwrap();
     let began = Instant::now();
     (0..20).for_each(|_| first.send(&declare("q", false, &[])));

@@ -64,7 +64,7 @@ async fn only_an_administrator_produces_another_users_id() {
         operation: Operation::Write.into(),
         ..Default::default()
     };
-    local.change_access(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
+    local.access().change(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
     let log_in = async |user| {
         let (session, credentials) =
             (Session::anonymous(running.address, "test"), Credentials::from_password(user, "correct horse"));
@@ -84,7 +84,7 @@ async fn only_an_administrator_produces_another_users_id() {
     create_topic(&local, "q2", 1).await;
     let set = [("dead.letter.topic", "q"), ("length.max", "0")]
         .map(|(key, value)| (key.to_owned(), value.to_owned()));
-    local.configure_queue("q2", "workers", set.into(), Vec::new()).await.unwrap();
+    local.queues().configure("q2", "workers", set.into(), Vec::new()).await.unwrap();
     claim(&ada, "q2", "admin").await.unwrap();
     consumer.ok(&consume("q", true, &[])).await;
     let properties = consumer.delivery().await.properties;

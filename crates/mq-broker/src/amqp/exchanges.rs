@@ -56,7 +56,10 @@ impl VirtualHost {
                 arguments: arguments.to_bytes(),
                 charged_to: String::new(),
             };
-            self.session.change_queues(&self.name, name, QueueAction::DeclareExchange(exchange)).await?;
+            self.session
+                .queues()
+                .change_queues(&self.name, name, QueueAction::DeclareExchange(exchange))
+                .await?;
         }
         // An exchange that another client has deleted at once was as declared.
         let Some(current) = self.exchange(name) else { return Ok(()) };
@@ -102,7 +105,7 @@ impl VirtualHost {
                 return Err(Refusal::precondition_failed(format_args!("{named} in use")));
             }
         }
-        Ok(self.session.change_queues(&self.name, name, QueueAction::DeleteExchange(())).await?)
+        Ok(self.session.queues().change_queues(&self.name, name, QueueAction::DeleteExchange(())).await?)
     }
 
     /// Adds or removes a binding. When this returns, all brokers that answer route by it.
@@ -154,7 +157,7 @@ impl VirtualHost {
             return Ok(());
         }
         let action = if is_bound { QueueAction::Bind(binding) } else { QueueAction::Unbind(binding) };
-        Ok(self.session.change_queues(&self.name, "", action).await?)
+        Ok(self.session.queues().change_queues(&self.name, "", action).await?)
     }
 
     /// Returns whether the source routes by the arguments of its bindings. `arguments`: those of a new binding.

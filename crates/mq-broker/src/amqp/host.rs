@@ -161,7 +161,10 @@ impl VirtualHost {
 
     async fn create(&self, name: &str, declare: Declare) -> Result<(), Error> {
         self.has_exclusive_queues.fetch_or(declare.queue.owner.is_some(), Ordering::Relaxed);
-        self.session.change_queues(&self.name, name, QueueAction::Declare(Box::new(declare))).await?;
+        self.session
+            .queues()
+            .change_queues(&self.name, name, QueueAction::Declare(Box::new(declare)))
+            .await?;
         let topic = self.find(&self.image(), name).map(|found| found.queue.topic);
         self.session.inner().wait_for_leaders(topic.as_slice()).await;
         Ok(())
@@ -248,7 +251,7 @@ impl VirtualHost {
             Err(refusal) if refusal.code == 404 => return Ok(0),
             found => found?.queue,
         };
-        self.session.authorize_group_on(&queue.topic.name, Delete, &queue.group)?;
+        self.session.permissions().authorize_group_on(&queue.topic.name, Delete, &queue.group)?;
         let counts = match self.counts(&queue).await {
             Err(error) if is_gone(&error) || !(if_unused || if_empty) => Counts::default(),
             counts => counts?,
@@ -272,7 +275,7 @@ impl VirtualHost {
             return Err(Refusal::new(540, "NOT_IMPLEMENTED", "queue.purge not supported by stream queues"));
         }
         for of in queue.queue.partitions() {
-            count += self.session.change_queue(&of, Operation::Purge(false)).await?;
+            count += self.session.queues().change(&of, Operation::Purge(false)).await?;
         }
         Ok(count.try_into().unwrap_or(u32::MAX))
     }
@@ -298,13 +301,14 @@ impl VirtualHost {
     }
 
     async fn remove(&self, queue: &ResolvedQueue) -> Result<(), Error> {
-        self.session.change_queues(&self.name, &queue.group, QueueAction::Delete(queue.id)).await
+        self.session.queues().change_queues(&self.name, &queue.group, QueueAction::Delete(queue.id)).await
     }
 
     async fn counts(&self, queue: &ResolvedQueue) -> Result<Counts, Error> {
         let (mut messages, mut consumers) = (0, 0);
         for of in queue.partitions() {
-            let Reply::Described(summary) = self.session.call_queue(&of, Operation::Describe(true)).await?
+            let Reply::Described(summary) =
+                self.session.queues().call(&of, Operation::Describe(true)).await?
             else {
                 return Err(WRONG_REPLY);
             };
@@ -366,7 +370,7 @@ impl VirtualHost {
             "queue" => server_named::queue_permission(right, &known_as),
             _ => Permission::amqp(right, &known_as),
         };
-        self.session.authorize(permission).map_err(|error| {
+        self.session.permissions().authorize(permission).map_err(|error| {
             self.session.count_rejection(&error);
             Refusal::access_refused(format_args!("access to {} refused: {error}", self.named(kind, name)))
         })
@@ -376,7 +380,7 @@ impl VirtualHost {
     pub(super) fn authorize_publishing(&self, exchange: &str, key: Option<&str>) -> Result<(), Refusal> {
         match (exchange, key) {
             ("", Some(queue)) => self.authorize(Write, "queue", queue),
-            ("", None) => Ok(self.session.authorize(Permission::all_topics(Write))?),
+            ("", None) => Ok(self.session.permissions().authorize(Permission::all_topics(Write))?),
             _ => self.authorize(Write, "exchange", exchange),
         }
     }

@@ -74,7 +74,7 @@ impl Exchanges {
         self.check_length("virtual_host", host)?;
         self.check_length("exchange", name)?;
         let known_as = self.session.inner().amqp_name(&self.image, host, name);
-        let authorized = self.session.authorize(Permission::amqp(Describe, &known_as));
+        let authorized = self.session.permissions().authorize(Permission::amqp(Describe, &known_as));
         authorized.inspect_err(|error| self.session.count_rejection(error))?;
         let found = routing::exchange(self.host(host), name).filter(|_| self.hosts().contains(host));
         found.ok_or_else(|| self.invalid("exchange", format!("there is no {name:?} in vhost {host:?}")))
@@ -154,6 +154,7 @@ impl Exchanges {
 
     fn shows_exchange(&self, host: &str, name: &str) -> bool {
         self.session
+            .permissions()
             .allows(Permission::amqp(Describe, &self.session.inner().amqp_name(&self.image, host, name)))
     }
 
@@ -163,7 +164,7 @@ impl Exchanges {
         }
         let queue = self.image.topology.queue(host, hop.destination());
         let topic = queue.and_then(|queue| self.image.topics.get(&queue.topic()));
-        topic.is_some_and(|topic| self.session.lists(&self.image, topic))
+        topic.is_some_and(|topic| self.session.permissions().lists(&self.image, topic))
     }
 
     fn check_length(&self, field: &'static str, text: &str) -> Result<(), Error> {

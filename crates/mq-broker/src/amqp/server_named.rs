@@ -53,7 +53,10 @@ impl VirtualHost {
     ) -> Result<Option<Arc<CountedQueue>>, Refusal> {
         let (inner, image) = (self.session.inner(), self.image());
         if !needs_no_rule(name)
-            || self.session.allows(Permission::amqp(Create, &inner.amqp_name(&image, &self.name, name)))
+            || self
+                .session
+                .permissions()
+                .allows(Permission::amqp(Create, &inner.amqp_name(&image, &self.name, name)))
         {
             return Ok(None);
         }

@@ -227,7 +227,7 @@ impl Subscription {
 
     /// Reads locked records. Those that cannot be read are given back, and left out.
     pub async fn read(&self, locked: &Locked) -> Vec<(Delivery, Record)> {
-        let (records, unread) = self.shared.session.read_deliveries(locked).await;
+        let (records, unread) = self.shared.session.queues().read_deliveries(locked).await;
         if !unread.is_empty() {
             drop(self.acknowledge(&locked.from, Ack::new(Verdict::Unsent, unread)));
         }

@@ -2,7 +2,7 @@
 //!
 //! Rules know such a topic by its queue's name and virtual host. That of an exclusive queue belongs to one connection.
 
-use super::BrokerSession;
+use super::Permissions;
 use crate::amqp::needs_no_rule;
 use crate::api::Error;
 use crate::broker::Inner;
@@ -51,28 +51,23 @@ impl Inner {
     }
 }
 
-impl BrokerSession {
-    /// The handle for the AMQP connection that owns exclusive queues under this id.
-    pub(crate) fn owning(&self, owner: ConsumerId) -> BrokerSession {
-        BrokerSession { owner: Some(owner), ..self.clone() }
-    }
-
+impl Permissions<'_> {
     /// See [`Inner::judge`].
-    pub(super) fn judge<T>(&self, permission: Permission<'_>, judge: impl FnOnce(Permission<'_>) -> T) -> T {
-        self.inner.judge(self.session(), self.owner, permission, judge)
+    pub(super) fn judge<T>(self, permission: Permission<'_>, judge: impl FnOnce(Permission<'_>) -> T) -> T {
+        self.inner.judge(self.session, self.owner, permission, judge)
     }
 
     /// Whether lists show this topic to the client.
-    pub(crate) fn lists(&self, image: &Image, topic: &Topic) -> bool {
+    pub(crate) fn lists(self, image: &Image, topic: &Topic) -> bool {
         let operation = if image.is_exclusive(topic) { Read } else { Describe };
         self.allows(Permission::topic(operation, &topic.name))
     }
 
     /// Checks a right on the group of a queue. AMQP's clients know no groups, so for their queues the topic's rules do
     /// instead: whoever may delete the topic may also change the queue. A rule that denies wins all the same.
-    pub(crate) fn authorize_group_on(&self, topic: &str, right: Operation, group: &str) -> Result<(), Error> {
+    pub(crate) fn authorize_group_on(self, topic: &str, right: Operation, group: &str) -> Result<(), Error> {
         let may_delete = || {
-            let grants = |delete: Permission<'_>| self.authority().grants(self.session(), delete);
+            let grants = |delete: Permission<'_>| self.inner.security.authority.grants(self.session, delete);
             self.judge(Permission::topic(Delete, topic), grants)
         };
         let is_implied = group == DeclaredQueue::GROUP && (matches!(right, Describe | Read) || may_delete());
@@ -82,7 +77,7 @@ impl BrokerSession {
 
     /// Checks that a member may read the AMQP queues whose topics begin with a prefix. A rule that covers the prefix
     /// may be for another virtual host than theirs.
-    pub(super) fn authorize_queues_under(&self, prefix: &str) -> Result<(), Error> {
+    pub(super) fn authorize_queues_under(self, prefix: &str) -> Result<(), Error> {
         let image = self.inner.images.current();
         if prefix.is_empty() || self.inner.virtual_hosts(&image).all(|host| host == DEFAULT_HOST) {
             return Ok(());
@@ -94,11 +89,11 @@ impl BrokerSession {
             return Ok(());
         }
         let permission = format!("read topic:{prefix}* in every virtual host");
-        Err(Error::Forbidden { user: self.session().user().to_owned(), permission })
+        Err(Error::Forbidden { user: self.session.user().to_owned(), permission })
     }
 
     /// Where the replicas are of the exclusive queues that `visible` lacks. Whoever drains a broker waits for these too.
-    pub(super) fn brokers_of_hidden_queues(&self, visible: &Image) -> Vec<BrokerId> {
+    pub(super) fn brokers_of_hidden_queues(self, visible: &Image) -> Vec<BrokerId> {
         if !self.allows(Permission::cluster(Describe)) {
             return Vec::new();
         }
@@ -111,7 +106,7 @@ impl BrokerSession {
     }
 
     /// Takes the names of other connections' exclusive queues out of a plan of moves.
-    pub(super) fn hide_exclusive_moves(&self, mut reply: Reply) -> Reply {
+    pub(super) fn hide_exclusive_moves(self, mut reply: Reply) -> Reply {
         if let Reply::Moves(moves) = &mut reply {
             let image = self.inner.images.current();
             for planned in moves.iter_mut().filter(|it| self.hides(&image, &it.topic)) {
@@ -121,12 +116,12 @@ impl BrokerSession {
         reply
     }
 
-    pub(super) fn hides(&self, image: &Image, topic: &str) -> bool {
+    pub(super) fn hides(self, image: &Image, topic: &str) -> bool {
         image.topic(topic).is_some_and(|topic| image.is_exclusive(topic) && !self.lists(image, topic))
     }
 
     /// Takes the names of other connections' exclusive queues out of findings. Such a queue has one partition.
-    pub(super) fn hide_exclusive_in(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
+    pub(super) fn hide_exclusive_in(self, mut findings: Vec<Finding>) -> Vec<Finding> {
         let image = self.inner.images.current();
         let is_hidden = |name: &&str| self.hides(&image, name);
         for finding in &mut findings {

@@ -1,6 +1,6 @@
 //! The calls that list and close the connections of clients, on all brokers.
 
-use super::BrokerSession;
+use super::OperationCalls;
 use crate::api::Error;
 use crate::audit::{self, audited};
 use crate::each_broker::Answers;
@@ -70,21 +70,21 @@ struct Selection<'call> {
     spared: Option<ConnectionId>,
 }
 
-impl BrokerSession {
+impl OperationCalls<'_> {
     /// The connections that match, from the one behind `after` on. At most `count_max` are described.
     ///
     /// # Errors
     /// The client may not describe the cluster, or the filter is not valid.
     pub async fn list_connections(
-        &self,
+        self,
         filter: &ConnectionFilter,
         after: Option<ConnectionId>,
         count_max: usize,
     ) -> Result<SelectedConnections, Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
-        self.count_if_error(filter.check())?;
+        self.client.require(Permission::cluster(Describe))?;
+        self.client.count_if_error(filter.check())?;
         let selection = Selection { filter, after, count_max, close_reason: None, spared: None };
-        self.count_if_error(self.select_connections(selection).await)
+        self.client.count_if_error(self.select_connections(selection).await)
     }
 
     /// Closes the connections that match, but not `own`, which has to carry the response.
@@ -92,36 +92,36 @@ impl BrokerSession {
     /// # Errors
     /// The client may not alter the cluster, or the request is not valid. Nothing was closed.
     pub async fn close_connections(
-        &self,
+        self,
         filter: &ConnectionFilter,
         reason: &str,
         own: Option<ConnectionId>,
         validate_only: bool,
     ) -> Result<SelectedConnections, Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
-        self.count_if_error(filter.check().and_then(|()| check_close(filter, reason)))?;
+        self.client.require(Permission::cluster(Alter))?;
+        self.client.count_if_error(filter.check().and_then(|()| check_close(filter, reason)))?;
         let close_reason = (!validate_only).then_some(reason);
-        let audit = self
-            .inner
-            .audit(self.session(), |_| close_reason.map(|reason| audit::close_connections(filter, reason)));
+        let audit = self.client.inner.audit(self.client.session(), |_| {
+            close_reason.map(|reason| audit::close_connections(filter, reason))
+        });
         let selection =
             Selection { filter, after: None, count_max: CLOSED_NAMED_MAX_COUNT, close_reason, spared: own };
-        self.count_if_error(audited(audit, self.select_connections(selection)).await)
+        self.client.count_if_error(audited(audit, self.select_connections(selection)).await)
     }
 
-    async fn select_connections(&self, selection: Selection<'_>) -> Result<SelectedConnections, Error> {
+    async fn select_connections(self, selection: Selection<'_>) -> Result<SelectedConnections, Error> {
         let named = selection.filter.broker.or(selection.filter.id.map(|id| id.broker));
-        let requests = self.inner.brokers_to_ask(named)?.into_iter();
+        let requests = self.client.inner.brokers_to_ask(named)?.into_iter();
         let requests =
             requests.filter_map(|broker| Some((broker, Request::Connections(selection.call(broker)?))));
         let requests: BTreeMap<_, _> = requests.collect();
         let own_reply = async {
             let spared = selection.spared.map(|id| id.number);
-            let select = |call| self.inner.open_connections.select(&call, spared);
-            Ok(Reply::Connections(selection.call(self.broker_id()).map(select).unwrap_or_default()))
+            let select = |call| self.client.inner.open_connections.select(&call, spared);
+            Ok(Reply::Connections(selection.call(self.client.broker_id()).map(select).unwrap_or_default()))
         };
         let Answers { items: replies, unanswered } =
-            self.inner.ask_each(self.session(), CONNECTIONS, requests, own_reply).await;
+            self.client.inner.ask_each(self.client.session(), CONNECTIONS, requests, own_reply).await;
         let (mut items, mut count) = (Vec::new(), 0);
         for (broker, reply) in replies {
             let Reply::Connections(selected) = reply else { return Err(WRONG_REPLY) };

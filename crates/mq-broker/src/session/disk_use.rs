@@ -1,6 +1,6 @@
 //! The call that says how full each broker's disk is, and what fills it.
 
-use super::BrokerSession;
+use super::DiagnosisCalls;
 use super::amqp_rules::HIDDEN_NAME;
 use crate::api::Error;
 use crate::broker::Inner;
@@ -95,24 +95,24 @@ impl Inner {
     }
 }
 
-impl BrokerSession {
+impl DiagnosisCalls<'_> {
     /// The disk of one broker or of all, each with its `largest_count` largest topics and replicas.
     ///
     /// # Errors
     /// There is no such broker, or the client may not describe the cluster. If it may, it sees the names of all topics
     /// but exclusive queues.
     pub async fn disk_use(
-        &self,
+        self,
         broker: Option<BrokerId>,
         largest_count: usize,
     ) -> Result<Answers<DiskUse>, Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Describe)))?;
-        let brokers = self.count_if_error(self.inner.brokers_to_ask(broker))?;
+        self.client.require(Permission::cluster(Describe))?;
+        let brokers = self.client.count_if_error(self.client.inner.brokers_to_ask(broker))?;
         let requests = brokers.into_iter().map(|broker| (broker, Request::DiskUse)).collect();
-        let own_reply = async { self.inner.disk_use().await.map(Reply::DiskUse) };
+        let own_reply = async { self.client.inner.disk_use().await.map(Reply::DiskUse) };
         let Answers { items, unanswered } =
-            self.inner.ask_each(self.session(), DISK_USE, requests, own_reply).await;
-        let image = self.inner.images.current();
+            self.client.inner.ask_each(self.client.session(), DISK_USE, requests, own_reply).await;
+        let image = self.client.inner.images.current();
         let disks = items.into_iter().map(|(broker, reply)| match reply {
             Reply::DiskUse(measured) => Ok(self.name_largest(&image, broker, &measured, largest_count)),
             _ => Err(WRONG_REPLY),
@@ -121,7 +121,7 @@ impl BrokerSession {
     }
 
     fn name_largest(
-        &self,
+        self,
         image: &Image,
         broker: BrokerId,
         measured: &response::DiskUse,
@@ -140,7 +140,7 @@ impl BrokerSession {
         }
         topics.sort_by_key(|&(bytes, topic, _)| (Reverse(bytes), &topic.name));
         partitions.sort_by_key(|&(bytes, topic, partition)| (Reverse(bytes), &topic.name, partition));
-        let name = |topic: &Topic| match self.hides(image, &topic.name) {
+        let name = |topic: &Topic| match self.client.permissions().hides(image, &topic.name) {
             true => HIDDEN_NAME.to_owned(),
             false => topic.name.clone(),
         };

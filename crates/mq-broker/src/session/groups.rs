@@ -3,25 +3,23 @@
 use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, group_change};
-use crate::broker::ResolvedPartition;
 use crate::forward::{Caller, WRONG_REPLY};
 use crate::group_lag::GroupStatus;
-use crate::health::{Finding, Severity};
-use mq_auth::{AuditedChange, Permission};
-use mq_engine::access::Operation;
+use mq_auth::AuditedChange;
 use mq_engine::groups::{
     ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, Profile, RemoveMember,
     Reply, Request, Subscription, SyncAssignment,
 };
-use mq_types::{BrokerId, ErrorReason, FindingCode};
+use mq_types::{BrokerId, ErrorReason};
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
-/// How long an explanation waits for the coordinator's leader, before it says that there is none.
-const EXPLAIN_WAIT: Duration = Duration::from_secs(1);
+/// The calls of one session about consumer groups.
+#[derive(Clone, Copy)]
+pub struct GroupCalls<'a> {
+    pub(super) client: &'a BrokerSession,
+}
 
-impl BrokerSession {
+impl GroupCalls<'_> {
     /// Has a group's coordinator carry out a request; a list merges those of all coordinators. The first consumer of a
     /// cluster creates the coordinators. The future may be dropped, which leaves the outcome unknown. A join or a
     /// sync of a classic member returns when the other members are ready, which may take minutes.
@@ -29,98 +27,105 @@ impl BrokerSession {
     /// # Errors
     /// The coordinator refused the request or has no leader; or, except for reads, heartbeats, joins and syncs, the
     /// outcome is unknown.
-    pub async fn call_group(&self, mut request: Request) -> Result<Reply, Error> {
-        self.count_if_error(self.authorize_group_request(&request))?;
+    pub async fn call(self, mut request: Request) -> Result<Reply, Error> {
+        self.client.count_if_error(self.client.permissions().authorize_group_request(&request))?;
         if let Request::Heartbeat(Heartbeat { profile: Profile { user, .. }, .. })
         | Request::Join(Join { profile: Profile { user, .. }, .. })
         | Request::Sync(SyncAssignment { user, .. })
         | Request::ClassicHeartbeat(ClassicHeartbeat { user, .. })
         | Request::ClassicLeave(ClassicLeave { user, .. }) = &mut request
         {
-            *user = self.session().logged_in_user().unwrap_or_default().to_owned();
+            *user = self.client.session().logged_in_user().unwrap_or_default().to_owned();
         }
         let request = match request {
             Request::List(list) => return Box::pin(self.list_groups(list)).await,
             Request::Heartbeat(heartbeat) => {
-                let is_judged_by_reply = heartbeat.session == 0 && self.session().logged_in_user().is_some();
+                let is_judged_by_reply =
+                    heartbeat.session == 0 && self.client.session().logged_in_user().is_some();
                 // In a task of its own, or a client that cancels each call would escape the check of the reply.
-                return self.count_if_error(match is_judged_by_reply {
+                return self.client.count_if_error(match is_judged_by_reply {
                     true => {
-                        let this = self.clone();
-                        let beating = tokio::spawn(async move { this.heartbeat(heartbeat).await });
+                        let this = self.client.clone();
+                        let beating = tokio::spawn(async move { this.groups().heartbeat(heartbeat).await });
                         beating.await.unwrap_or(Err(Error::NoLeader { retry_after_ms: 0 }))
                     }
                     false => self.heartbeat(heartbeat).await,
                 });
             }
             waiting @ (Request::Join(_) | Request::Sync(_)) => {
-                return self.count_if_error(Box::pin(self.repeat_while_pending(waiting)).await);
+                return self.client.count_if_error(Box::pin(self.repeat_while_pending(waiting)).await);
             }
             other => other,
         };
         let audit = self.audit_group_change(&request);
-        let mut reply =
-            self.count_if_error(audited(audit, self.inner.call_group(&self.caller, request)).await)?;
-        self.count_if_error(self.hide_in(&mut reply))?;
+        let mut reply = self.client.count_if_error(
+            audited(audit, self.client.inner.call_group(&self.client.caller, request)).await,
+        )?;
+        self.client.count_if_error(self.client.permissions().hide_in(&mut reply))?;
         Ok(reply)
     }
 
-    async fn heartbeat(&self, mut heartbeat: Heartbeat) -> Result<Reply, Error> {
+    async fn heartbeat(self, mut heartbeat: Heartbeat) -> Result<Reply, Error> {
         // With repetitions, the right to read one topic would do to fill the memory of a coordinator.
         let mut seen = BTreeSet::new();
         heartbeat.subscription.iter_mut().for_each(|to| to.topics.retain(|topic| seen.insert(topic.clone())));
         let (group, member) = (heartbeat.group.clone(), heartbeat.member.clone());
-        let mut reply = self.inner.call_group(&self.caller, Request::Heartbeat(heartbeat)).await?;
+        let mut reply =
+            self.client.inner.call_group(&self.client.caller, Request::Heartbeat(heartbeat)).await?;
         if let Reply::Heartbeat(HeartbeatReply { subscription: Some(subscription), .. }) = &reply
-            && let Err(refusal) = self.authorize_member(&group, Some(subscription))
+            && let Err(refusal) = self.client.permissions().authorize_member(&group, Some(subscription))
         {
             // A member that may no longer read would keep its partitions from the others for as long as it calls. One
             // whose login has expired goes on with a new one.
             if refusal.reason() == ErrorReason::Forbidden {
                 let remove = RemoveMember { group, member, validate_only: false };
-                let _ = self.inner.call_group(&self.caller, Request::RemoveMember(remove)).await;
+                let _ =
+                    self.client.inner.call_group(&self.client.caller, Request::RemoveMember(remove)).await;
             }
             return Err(refusal);
         }
-        self.hide_in(&mut reply)?;
+        self.client.permissions().hide_in(&mut reply)?;
         Ok(reply)
     }
 
     /// Repeats a join or a sync until it is answered. The repetitions are the member's heartbeats meanwhile.
-    async fn repeat_while_pending(&self, mut request: Request) -> Result<Reply, Error> {
-        let mut reply = self.inner.call_group(&self.caller, request.clone()).await?;
+    async fn repeat_while_pending(self, mut request: Request) -> Result<Reply, Error> {
+        let mut reply = self.client.inner.call_group(&self.client.caller, request.clone()).await?;
         if let Request::Join(join) = &mut request {
             join.is_repeat = true;
         }
         // The coordinator may change its leader long after the caller's deadline for finding one.
-        let caller = Caller { waits_until: None, ..self.caller.clone() };
+        let caller = Caller { waits_until: None, ..self.client.caller.clone() };
         while matches!(reply, Reply::Pending(())) {
-            self.authorize_group_request(&request)?;
-            reply = self.inner.call_group(&caller, request.clone()).await?;
+            self.client.permissions().authorize_group_request(&request)?;
+            reply = self.client.inner.call_group(&caller, request.clone()).await?;
         }
         Ok(reply)
     }
 
     /// Completes when the client may no longer be a member of this group with this subscription.
-    pub async fn until_member_is_refused(&self, group: &str, subscription: &Subscription) -> Error {
-        let refused = self.authority().until_refused(|| self.authorize_member(group, Some(subscription)));
+    pub async fn until_member_is_refused(self, group: &str, subscription: &Subscription) -> Error {
+        let refused = self
+            .client
+            .authority()
+            .until_refused(|| self.client.permissions().authorize_member(group, Some(subscription)));
         tokio::select! {
-            error = self.until_session_ends() => error,
+            error = self.client.until_session_ends() => error,
             error = refused => {
-                self.count_rejection(&error);
+                self.client.count_rejection(&error);
                 error
             }
         }
     }
 
     /// The first page with a group that the client may see. The next page begins after the last name in it.
-    async fn list_groups(&self, mut list: List) -> Result<Reply, Error> {
+    async fn list_groups(self, mut list: List) -> Result<Reply, Error> {
         loop {
-            let listed = self.inner.call_group(&self.caller, Request::List(list.clone())).await;
-            let mut reply = self.count_if_error(listed)?;
+            let listed = self.client.inner.call_group(&self.client.caller, Request::List(list.clone())).await;
+            let mut reply = self.client.count_if_error(listed)?;
             let Reply::Groups(page) = &reply else { return Err(WRONG_REPLY) };
             let next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
-            self.count_if_error(self.hide_in(&mut reply))?;
+            self.client.count_if_error(self.client.permissions().hide_in(&mut reply))?;
             match (&reply, next) {
                 (Reply::Groups(page), Some(next)) if page.groups.is_empty() => list.after = next,
                 _ => return Ok(reply),
@@ -128,11 +133,11 @@ impl BrokerSession {
         }
     }
 
-    fn audit_group_change(&self, request: &Request) -> AuditedChange {
-        let audit = self.inner.audit(self.session(), |image| group_change(image, request));
+    fn audit_group_change(self, request: &Request) -> AuditedChange {
+        let audit = self.client.inner.audit(self.client.session(), |image| group_change(image, request));
         match request {
             // A consumer that chooses its own partitions commits without a member all day.
-            Request::Commit(commit) => audit.once_a_minute(self.authority(), &commit.group),
+            Request::Commit(commit) => audit.once_a_minute(self.client.authority(), &commit.group),
             _ => audit,
         }
     }
@@ -141,47 +146,28 @@ impl BrokerSession {
     ///
     /// # Errors
     /// There is no such group, its coordinator has no leader, or too many descriptions are being made.
-    pub async fn describe_group(&self, group: &str) -> Result<GroupStatus, Error> {
-        let reply = self.call_group(Request::Describe(Describe { group: group.to_owned() })).await?;
+    pub async fn describe(self, group: &str) -> Result<GroupStatus, Error> {
+        let reply = self.call(Request::Describe(Describe { group: group.to_owned() })).await?;
         let reply_bytes = reply.encoded_len();
         let Reply::Group(group) = reply else { return Err(WRONG_REPLY) };
-        let mut status = GroupStatus::new(&self.image(), group);
+        let mut status = GroupStatus::new(&self.client.image(), group);
         let bytes = reply_bytes + size_of_val(status.partitions.as_slice());
-        let _permit = self.count_if_error(self.inner.coordinators.admit_description(bytes).await)?;
-        self.inner.measure_lag(self.session(), std::slice::from_mut(&mut status)).await;
+        let _permit =
+            self.client.count_if_error(self.client.inner.coordinators.admit_description(bytes).await)?;
+        self.client.inner.measure_lag(self.client.session(), std::slice::from_mut(&mut status)).await;
         Ok(status)
     }
 
     /// The broker that leads a group's coordinator, if one is known.
-    pub async fn coordinator_leader(&self, group: &str) -> Option<BrokerId> {
-        let quorum = self.inner.images.current().coordinator_of(group)?;
-        Some(self.inner.leader_for(&self.with_forwarding().caller, quorum, None).await.ok()?.broker)
-    }
-
-    /// Why a group makes no progress, since when, and what to do. Empty if no problem is found.
-    ///
-    /// # Errors
-    /// There is no such group.
-    pub async fn explain_group(&self, group: &str) -> Result<Vec<Finding>, Error> {
-        let error = match self.waiting_for_leaders(EXPLAIN_WAIT).describe_group(group).await {
-            Ok(status) => return Ok(self.group_findings(status).await),
-            Err(error) if matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::CorruptLog) => error,
-            Err(error) => return Err(error),
-        };
-        let image = self.inner.images.current();
-        let (topic, info) =
-            image.coordinator_of(group).and_then(|quorum| image.partition(quorum)).ok_or(error)?;
-        let message = format!(
-            "its coordinator {}/{} does not answer, so members cannot join or commit",
-            topic.name, info.id
-        );
-        let mut findings =
-            vec![Finding::new(Severity::Error, FindingCode::CoordinatorUnavailable, "group", message)];
-        let coordinator =
-            ResolvedPartition { topic: Arc::clone(topic), partition: info.id.0, quorum: info.quorum };
-        if self.allows(Permission::cluster(Operation::Describe)) {
-            findings.extend(self.explain(&coordinator).await?);
-        }
-        Ok(findings)
+    pub async fn coordinator_leader(self, group: &str) -> Option<BrokerId> {
+        let quorum = self.client.inner.images.current().coordinator_of(group)?;
+        Some(
+            self.client
+                .inner
+                .leader_for(&self.client.with_forwarding().caller, quorum, None)
+                .await
+                .ok()?
+                .broker,
+        )
     }
 }

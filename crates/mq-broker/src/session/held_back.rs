@@ -3,7 +3,7 @@
 //! A partition knows only the producer of a transaction, and a coordinator only the transactional id of a producer. So
 //! the batch at the last stable offset is read, and its producer is looked for in all coordinators.
 
-use super::BrokerSession;
+use super::DiagnosisCalls;
 use crate::api::Error;
 use crate::broker::{Bounds, ResolvedPartition};
 use crate::clock;
@@ -30,21 +30,21 @@ const LOOKUP_WAIT: Duration = Duration::from_secs(2);
 /// How much is read to see whether only markers and aborted records lie before a last stable offset.
 const GAP_BYTES_MAX: usize = 64 << 10;
 
-impl BrokerSession {
+impl DiagnosisCalls<'_> {
     /// The transactions at which readers of these partitions stop, the oldest first.
     ///
     /// # Errors
     /// The client may not describe a topic.
     pub async fn explain_held_back(
-        &self,
+        self,
         partitions: &[ResolvedPartition],
         includes_short: bool,
     ) -> Result<Vec<Finding>, Error> {
         let keys = partitions.iter().map(ResolvedPartition::key);
-        self.count_if_error(self.authorize_partitions(Describe, keys))?;
+        self.client.count_if_error(self.client.permissions().authorize_partitions(Describe, keys))?;
         let (caller, mut known) = (self.diagnosing(), Vec::new());
         for some in partitions.chunks(LOOKUPS_MAX_COUNT) {
-            let asked = Vec::from_iter(some.iter().map(|it| in_time(self.inner.bounds(&caller, it))));
+            let asked = Vec::from_iter(some.iter().map(|it| in_time(self.client.inner.bounds(&caller, it))));
             let found = some.iter().zip(join_all(asked).await);
             known.extend(found.filter_map(|(partition, bounds)| Some((partition.clone(), bounds?))));
         }
@@ -52,7 +52,7 @@ impl BrokerSession {
     }
 
     /// Adds the transactions that hold back the partitions of a survey.
-    pub(super) async fn with_held_back(&self, findings: Vec<Finding>, survey: &Survey) -> Vec<Finding> {
+    pub(super) async fn with_held_back(self, findings: Vec<Finding>, survey: &Survey) -> Vec<Finding> {
         let mut known = Vec::new();
         for topic in survey.image.topics.values().filter(|topic| topic.deleted_at_ms.is_none()) {
             known.extend(topic.partitions.iter().filter_map(|info| {
@@ -67,7 +67,7 @@ impl BrokerSession {
     }
 
     /// The problems of a group. A member is not blamed for records that a transaction keeps from it.
-    pub(super) async fn group_findings(&self, mut status: GroupStatus) -> Vec<Finding> {
+    pub(super) async fn group_findings(self, mut status: GroupStatus) -> Vec<Finding> {
         let mut known = Vec::new();
         for some in status.partitions.chunks_mut(LOOKUPS_MAX_COUNT) {
             let asked = Vec::from_iter(some.iter().map(|lag| self.waits_for_transaction(lag)));
@@ -80,19 +80,20 @@ impl BrokerSession {
             }
         }
         let held_back = self.held_back_findings(known, SHORT_MS).await;
-        merged(status.findings(&self.image(), clock::wall_ms()), held_back)
+        merged(status.findings(&self.client.image(), clock::wall_ms()), held_back)
     }
 
     /// Whether a group has committed all records before an open transaction. Clients commit the offset after their
     /// last record, so markers and aborted records may lie in between.
-    async fn waits_for_transaction(&self, lag: &PartitionLag) -> bool {
+    async fn waits_for_transaction(self, lag: &PartitionLag) -> bool {
         let Some(bounds) = lag.bounds.filter(is_held_back) else { return false };
         let next = lag.committed.unwrap_or(bounds.log_start);
         if next >= bounds.last_stable || lag.lag_ms < Some(SHORT_MS) {
             return next == bounds.last_stable;
         }
         let caller = Caller { isolation: Isolation::Committed, ..self.diagnosing() };
-        let gap = in_time(self.inner.fetch(&caller, &lag.partition, next.as_i64(), GAP_BYTES_MAX)).await;
+        let gap =
+            in_time(self.client.inner.fetch(&caller, &lag.partition, next.as_i64(), GAP_BYTES_MAX)).await;
         gap.is_some_and(|gap| {
             let has_records = gap.batches.iter().any(|batch| !batch.attributes().is_control());
             gap.next_offset >= bounds.last_stable && !has_records
@@ -100,7 +101,7 @@ impl BrokerSession {
     }
 
     async fn held_back_findings(
-        &self,
+        self,
         known: Vec<(ResolvedPartition, Bounds)>,
         age_ms_min: i64,
     ) -> Vec<Finding> {
@@ -112,14 +113,18 @@ impl BrokerSession {
         held.sort_by_key(|one| Reverse(one.age_ms));
         let unnamed = held.split_off(held.len().min(NAMED_MAX_COUNT));
         let producer_ids = join_all(Vec::from_iter(held.iter().map(|one| self.producer_holding(one)))).await;
-        let coordinators = Vec::from_iter(self.inner.images.current().coordinators());
+        let coordinators = Vec::from_iter(self.client.inner.images.current().coordinators());
         let asked = coordinators.into_iter().map(|quorum| self.unfinished_in(quorum, &producer_ids));
         let unfinished = join_all(Vec::from_iter(asked)).await.concat();
         let now_ms = clock::wall_ms();
         let mut findings = Vec::from_iter(held.iter().zip(&producer_ids).map(|(one, producer_id)| {
             let found = unfinished.iter().find(|it| unfinished_producer_id(&it.info) == *producer_id);
             let holder = found.map(|it| Holder {
-                id: self.allows(Permission::transaction(Describe, &it.id)).then_some(it.id.as_str()),
+                id: self
+                    .client
+                    .permissions()
+                    .allows(Permission::transaction(Describe, &it.id))
+                    .then_some(it.id.as_str()),
                 info: it.info,
             });
             one.finding(holder.as_ref(), now_ms)
@@ -136,11 +141,11 @@ impl BrokerSession {
     }
 
     /// Asks the leaders for how long each last stable offset has stood, and leaves out those that have moved on.
-    async fn held_back(&self, mut known: Vec<(ResolvedPartition, Bounds)>) -> Vec<HeldBack> {
+    async fn held_back(self, mut known: Vec<(ResolvedPartition, Bounds)>) -> Vec<HeldBack> {
         known.retain(|(_, bounds)| is_held_back(bounds));
         let positions =
             known.iter().map(|(partition, bounds)| (partition.quorum, bounds.last_stable)).collect();
-        let tails = self.inner.tails_of_all_brokers(self.session(), positions).await;
+        let tails = self.client.inner.tails_of_all_brokers(self.client.session(), positions).await;
         Vec::from_iter(known.into_iter().filter_map(|(partition, Bounds { last_stable, .. })| {
             let tail = tails.get(&(partition.quorum, last_stable))?;
             let held = HeldBack { partition, bounds: tail.bounds, age_ms: tail.age_ms.unwrap_or(0) };
@@ -148,15 +153,15 @@ impl BrokerSession {
         }))
     }
 
-    async fn producer_holding(&self, held: &HeldBack) -> Option<i64> {
+    async fn producer_holding(self, held: &HeldBack) -> Option<i64> {
         let (caller, from) = (self.diagnosing(), held.bounds.last_stable.as_i64());
-        let fetched = in_time(self.inner.fetch(&caller, &held.partition, from, 1)).await?;
+        let fetched = in_time(self.client.inner.fetch(&caller, &held.partition, from, 1)).await?;
         fetched.batches.first().map(mq_types::Batch::producer_id)
     }
 
     /// The unfinished transactions of these producers in one coordinator; none if it does not answer.
     async fn unfinished_in(
-        &self,
+        self,
         quorum: QuorumId,
         producer_ids: &[Option<i64>],
     ) -> Vec<TransactionDescription> {
@@ -164,13 +169,13 @@ impl BrokerSession {
             unfinished_producer_id(&it.info).is_some_and(|id| producer_ids.contains(&Some(id)))
         };
         let caller = self.diagnosing();
-        let listed = self.inner.transactions_in(&caller, quorum, "", producer_ids.len(), &is_wanted);
+        let listed = self.client.inner.transactions_in(&caller, quorum, "", producer_ids.len(), &is_wanted);
         in_time(listed).await.unwrap_or_default()
     }
 
     /// A caller that reaches any leader, and reads uncommitted records.
-    fn diagnosing(&self) -> Caller {
-        Caller::new(self.session().clone())
+    fn diagnosing(self) -> Caller {
+        Caller::new(self.client.session().clone())
     }
 }
 

@@ -3,52 +3,61 @@
 //! A topic that the client may not describe does not exist for it. So a name is checked before it is looked up:
 //! otherwise the kind of the error would tell whether there is such a topic.
 
-use super::BrokerSession;
 use crate::api::Error;
-use crate::broker::{ResolvedPartition, TopicPartition};
+use crate::broker::{Inner, ResolvedPartition, TopicPartition};
 use crate::classic_members::redact_members;
-use mq_auth::{Need, Permission};
+use mq_auth::{Need, Permission, Session};
 use mq_engine::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
 use mq_engine::controller::{self, Image};
 use mq_engine::groups::{self, GroupDescription, PartitionOffset, Subscription};
+use mq_engine::queues::ConsumerId;
 use mq_types::{ErrorReason, TopicId};
 use std::sync::Arc;
 
 /// The longest pattern of a subscription that is taken apart. Coordinators accept no longer one.
 const PATTERN_BYTES_MAX: usize = 1_024;
 
-impl BrokerSession {
+/// The checks of one client's permissions. A refusal is audited, but not counted among the errors in the metrics.
+#[derive(Clone, Copy)]
+pub struct Permissions<'a> {
+    pub(super) inner: &'a Inner,
+    pub(super) session: &'a Session,
+    /// The AMQP connection that asks, as its exclusive queues name it.
+    pub(super) owner: Option<ConsumerId>,
+}
+
+impl Permissions<'_> {
     /// Checks that the caller has this permission.
     ///
     /// # Errors
     /// As for [`Authority::authorize`](crate::auth::Authority::authorize).
-    pub fn authorize(&self, permission: Permission<'_>) -> Result<(), Error> {
-        self.judge(permission, |permission| self.authority().authorize(self.session(), permission))
+    pub fn authorize(self, permission: Permission<'_>) -> Result<(), Error> {
+        self.judge(permission, |permission| self.inner.security.authority.authorize(self.session, permission))
     }
 
     /// Whether the caller has this permission.
-    pub fn allows(&self, permission: Permission<'_>) -> bool {
-        self.judge(permission, |permission| self.authority().allows(self.session(), permission))
+    pub fn allows(self, permission: Permission<'_>) -> bool {
+        self.judge(permission, |permission| self.inner.security.authority.allows(self.session, permission))
     }
 
-    pub(super) fn authorize_topic(&self, operation: Operation, name: &str) -> Result<(), Error> {
+    pub(super) fn authorize_topic(self, operation: Operation, name: &str) -> Result<(), Error> {
         self.authorize_topic_known_as(operation, name, || name.to_owned())
     }
 
     pub(super) fn authorize_partition(
-        &self,
+        self,
         operation: Operation,
         of: &ResolvedPartition,
     ) -> Result<(), Error> {
         self.authorize_topic(operation, &of.topic.name)
     }
 
-    pub(super) fn authorize_named(&self, operation: Operation, to: &TopicPartition) -> Result<(), Error> {
+    pub(super) fn authorize_named(self, operation: Operation, to: &TopicPartition) -> Result<(), Error> {
         self.authorize_name_or_id(operation, &to.topic, to.topic_id)
     }
 
     fn authorize_name_or_id(
-        &self,
+        self,
         operation: Operation,
         name: &str,
         id: Option<TopicId>,
@@ -60,18 +69,21 @@ impl BrokerSession {
     }
 
     /// An id that this broker does not know yet may be that of any topic.
-    fn authorize_topic_id(&self, operation: Operation, id: TopicId) -> Result<(), Error> {
+    fn authorize_topic_id(self, operation: Operation, id: TopicId) -> Result<(), Error> {
         match self.inner.images.current().topics.get(&id) {
             Some(topic) => self.authorize_topic_known_as(operation, &topic.name, || id.to_string()),
             None if self.allows(Permission::all_topics(operation)) => Ok(()),
-            None => {
-                self.authority().admit(self.session()).and(Err(Error::UnknownTopic { topic: id.to_string() }))
-            }
+            None => self
+                .inner
+                .security
+                .authority
+                .admit(self.session)
+                .and(Err(Error::UnknownTopic { topic: id.to_string() })),
         }
     }
 
     fn authorize_topic_known_as(
-        &self,
+        self,
         operation: Operation,
         name: &str,
         known_as: impl FnOnce() -> String,
@@ -83,7 +95,7 @@ impl BrokerSession {
         })
     }
 
-    pub(super) fn authorize_change(&self, request: &controller::Request) -> Result<(), Error> {
+    pub(super) fn authorize_change(self, request: &controller::Request) -> Result<(), Error> {
         use controller::Request::*;
         match request {
             CreateTopic { name, .. } => self.authorize(Permission::topic(Create, name)),
@@ -94,7 +106,7 @@ impl BrokerSession {
             DeleteTopic { name, topic_id, .. } => self.authorize_name_or_id(Delete, name, *topic_id),
             ConfigureBroker { .. } => self.authorize(Permission::cluster(AlterConfigs)),
             ChangeQueues(_) => Err(Error::Internal { what: "queues have calls of their own" }),
-            ChangeAccess { .. } => self.authority().authorize_administrator(self.session()),
+            ChangeAccess { .. } => self.inner.security.authority.authorize_administrator(self.session),
             ReassignPartition { .. }
             | RecoverPartition { .. }
             | DrainBroker { .. }
@@ -108,7 +120,7 @@ impl BrokerSession {
         }
     }
 
-    pub(super) fn authorize_group_request(&self, request: &groups::Request) -> Result<(), Error> {
+    pub(super) fn authorize_group_request(self, request: &groups::Request) -> Result<(), Error> {
         use groups::Request as Asked;
         let group = request.group().unwrap_or_default();
         let on_group = |operation| self.authorize(Permission::group(operation, group));
@@ -130,23 +142,23 @@ impl BrokerSession {
                 on_group(Read)
             }
             Asked::FetchOffsets(_) | Asked::History(_) | Asked::Describe(_) => on_group(Describe),
-            Asked::List(_) => self.authority().admit(self.session()),
+            Asked::List(_) => self.inner.security.authority.admit(self.session),
             Asked::Transaction(_) => Err(Error::Internal { what: "transactions have calls of their own" }),
         }
     }
 
-    pub(super) fn authorize_commit(&self, commit: &groups::Commit) -> Result<(), Error> {
+    pub(super) fn authorize_commit(self, commit: &groups::Commit) -> Result<(), Error> {
         self.authorize(Permission::group(Read, &commit.group))?;
         self.authorize_offsets(Read, &commit.offsets)
     }
 
-    fn authorize_offsets(&self, operation: Operation, offsets: &[PartitionOffset]) -> Result<(), Error> {
+    fn authorize_offsets(self, operation: Operation, offsets: &[PartitionOffset]) -> Result<(), Error> {
         self.authorize_partitions(operation, offsets.iter().map(|offset| offset.partition))
     }
 
     /// Checks a topic once for all its partitions in a row.
     pub(super) fn authorize_partitions(
-        &self,
+        self,
         operation: Operation,
         partitions: impl Iterator<Item = groups::TopicPartition>,
     ) -> Result<(), Error> {
@@ -159,7 +171,7 @@ impl BrokerSession {
     /// A member must be able to read all that it subscribes to, or it would keep partitions from members that can. The
     /// topics need not exist, so a refusal hides nothing.
     pub(super) fn authorize_member(
-        &self,
+        self,
         group: &str,
         subscription: Option<&Subscription>,
     ) -> Result<(), Error> {
@@ -177,7 +189,7 @@ impl BrokerSession {
     }
 
     /// The image without the topics that the client may not describe, and without the exclusive queues of others.
-    pub(super) fn visible(&self, image: Arc<Image>) -> Arc<Image> {
+    pub(super) fn visible(self, image: Arc<Image>) -> Arc<Image> {
         let sees_cluster = self.allows(Permission::cluster(Describe));
         let need = if image.topology.hosts.is_empty() { Need::Rule } else { Need::Administrator };
         if sees_cluster && self.allows(Permission::all_topics(Describe).needing(need)) {
@@ -195,7 +207,7 @@ impl BrokerSession {
     /// # Errors
     /// The client's login has ended while it waited. It may then describe nothing, and would take a reply without
     /// offsets or partitions for the truth.
-    pub(super) fn hide_in(&self, reply: &mut groups::Reply) -> Result<(), Error> {
+    pub(super) fn hide_in(self, reply: &mut groups::Reply) -> Result<(), Error> {
         use groups::Reply::{
             Changes, Done, Endings, Enlisted, Group, Groups, Heartbeat, Joined, Offsets, Pending, Producer,
             Synced, Ticket, Transactions,
@@ -241,6 +253,6 @@ impl BrokerSession {
             Done(()) | Joined(_) | Synced(_) | Pending(()) => {}
             Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) => {}
         }
-        self.authority().admit(self.session())
+        self.inner.security.authority.admit(self.session)
     }
 }

@@ -27,7 +27,7 @@ impl Publisher<'_> {
     /// The client may not write to the topic, or the record claims to be from another user.
     pub async fn publish(self, to: &ResolvedPartition, record: &NewRecord<'_>) -> Result<Receipt, Error> {
         let (client, mut batch) = (self.0, BatchBuilder::new());
-        client.count_if_error(client.authorize_partition(Write, to))?;
+        client.count_if_error(client.permissions().authorize_partition(Write, to))?;
         let size_bytes = batch.size_bytes_with(record);
         if !record.headers.is_empty() && batch.push(record).is_ok() {
             let batch = batch.finish(Compression::None);

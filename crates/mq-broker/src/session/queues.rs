@@ -5,10 +5,10 @@
 use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, records_change};
-use crate::broker::Inner;
 use crate::forward::{Caller, WRONG_REPLY};
 use crate::queueing::{
-    Credit, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions, Subscription, is_passing,
+    Credit, DeadLetterRoute, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions,
+    Subscription, is_passing,
 };
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -22,51 +22,51 @@ use mq_engine::queues::{Summary, Token, Verdict};
 use mq_types::Offset;
 use mq_types::batch::Record;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The pause before records are given back that could not be read, and before a pull that has failed is repeated.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
-impl BrokerSession {
+/// The calls of one session about queues.
+#[derive(Clone, Copy)]
+pub struct QueueCalls<'a> {
+    pub(super) client: &'a BrokerSession,
+}
+
+impl QueueCalls<'_> {
     /// The queue of this group on this topic.
     ///
     /// # Errors
     /// There is no such topic or queue.
-    pub fn queue(&self, topic: &str, group: &str) -> Result<ResolvedQueue, Error> {
-        let topic = self.topic(topic)?;
-        self.authorize_group_on(&topic.name, Describe, group)?;
+    pub fn find(self, topic: &str, group: &str) -> Result<ResolvedQueue, Error> {
+        let topic = self.client.topic(topic)?;
+        self.client.permissions().authorize_group_on(&topic.name, Describe, group)?;
         ResolvedQueue::of(&topic, group)
     }
 
     /// All queues that the client may describe, by topic and group.
-    pub fn queues(&self) -> Vec<ResolvedQueue> {
-        let image = self.inner.images.current();
+    pub fn list(self) -> Vec<ResolvedQueue> {
+        let image = self.client.inner.images.current();
         let topics =
             image.names.values().map(|id| &image.topics[id]).filter(|topic| !topic.queues.is_empty());
-        let topics = topics.filter(|topic| self.lists(&image, topic));
+        let topics = topics.filter(|topic| self.client.permissions().lists(&image, topic));
         let all = topics
             .flat_map(|topic| topic.queues.keys().filter_map(|group| ResolvedQueue::of(topic, group).ok()));
         all.filter(|queue| {
             let need = if queue.group == DeclaredQueue::GROUP { Need::NoDenial } else { Need::Rule };
-            self.allows(Permission::group(Describe, &queue.group).needing(need))
+            self.client.permissions().allows(Permission::group(Describe, &queue.group).needing(need))
         })
         .collect()
     }
 
-    /// The same as [`BrokerSession::queue`] for a consumer, but creates the queue if it is missing.
+    /// The same as [`QueueCalls::find`] for a consumer, but creates the queue if it is missing.
     ///
     /// # Errors
     /// There is no such topic, it has too many queues, or the controller has no leader.
-    pub async fn open_queue(
-        &self,
-        topic: &str,
-        group: &str,
-        kind: QueueDefaults,
-    ) -> Result<ResolvedQueue, Error> {
-        self.count_if_error(self.authorize_queue((Read, topic), (Read, group)))?;
-        let found = self.topic(topic)?;
+    pub async fn open(self, topic: &str, group: &str, kind: QueueDefaults) -> Result<ResolvedQueue, Error> {
+        self.client.count_if_error(self.authorize_queue((Read, topic), (Read, group)))?;
+        let found = self.client.topic(topic)?;
         if let Ok(queue) = ResolvedQueue::of(&found, group) {
             return Ok(queue);
         }
@@ -77,15 +77,15 @@ impl BrokerSession {
             }
         };
         let set = set.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        self.configure(topic, group, Configure { set, only_if_new: true, ..Configure::default() }).await
+        self.apply_configs(topic, group, Configure { set, only_if_new: true, ..Configure::default() }).await
     }
 
     /// Sets and unsets configs of a queue, which is created if it is missing.
     ///
     /// # Errors
-    /// As for [`BrokerSession::open_queue`], or a config is not valid.
-    pub async fn configure_queue(
-        &self,
+    /// As for [`QueueCalls::open`], or a config is not valid.
+    pub async fn configure(
+        self,
         topic: &str,
         group: &str,
         set: BTreeMap<String, String>,
@@ -94,60 +94,66 @@ impl BrokerSession {
         self.alter_queue(topic, group, Configure { set, unset, ..Configure::default() }).await
     }
 
-    pub(super) async fn alter_queue(
-        &self,
+    async fn alter_queue(
+        self,
         topic: &str,
         group: &str,
         configure: Configure,
     ) -> Result<ResolvedQueue, Error> {
         let set = &configure.set;
-        self.count_if_error(self.authorize_queue((AlterConfigs, topic), (Alter, group)))?;
+        self.client.count_if_error(self.authorize_queue((AlterConfigs, topic), (Alter, group)))?;
         // The broker will read the one and write to the other on this client's behalf.
         if let Some(target) = QueueConfig::dead_letter_topic(set) {
-            self.count_if_error(
-                self.authorize_topic(Read, topic).and_then(|()| self.authorize_topic(Write, target)),
+            self.client.count_if_error(
+                self.client
+                    .permissions()
+                    .authorize_topic(Read, topic)
+                    .and_then(|()| self.client.permissions().authorize_topic(Write, target)),
             )?;
-            self.count_if_error(self.topic(target))?;
+            self.client.count_if_error(self.client.topic(target))?;
         }
         if group == DeclaredQueue::GROUP && set.keys().any(|key| key == "idle.max.ms" || key == "auto.delete")
         {
-            self.count_if_error(self.authorize_topic(Delete, topic))?;
+            self.client.count_if_error(self.client.permissions().authorize_topic(Delete, topic))?;
         }
-        self.configure(topic, group, Configure { acting_user: Some(self.acting_user().into()), ..configure })
-            .await
+        self.apply_configs(
+            topic,
+            group,
+            Configure { acting_user: Some(self.client.acting_user().into()), ..configure },
+        )
+        .await
     }
 
     /// The configs that are set on a group.
     ///
     /// # Errors
     /// The client may not describe the group.
-    pub fn group_configs(&self, group: &str) -> Result<BTreeMap<String, String>, Error> {
-        self.count_if_error(self.authorize(Permission::group(Describe, group)))?;
-        Ok(self.inner.images.current().configs_of_group(group))
+    pub fn group_configs(self, group: &str) -> Result<BTreeMap<String, String>, Error> {
+        self.client.require(Permission::group(Describe, group))?;
+        Ok(self.client.inner.images.current().configs_of_group(group))
     }
 
     /// Sets and unsets configs of all queues of a group, also of those that it gets later.
     ///
     /// # Errors
     /// A config is not valid for a group, or the controller has no leader.
-    pub async fn configure_group(&self, group: &str, change: controller::GroupConfigs) -> Result<(), Error> {
-        self.count_if_error(self.authorize(Permission::group(AlterConfigs, group)))?;
+    pub async fn configure_group(self, group: &str, change: controller::GroupConfigs) -> Result<(), Error> {
+        self.client.require(Permission::group(AlterConfigs, group))?;
         self.change_queues("", group, QueueAction::ConfigureGroup(change)).await
     }
 
-    async fn configure(
-        &self,
+    async fn apply_configs(
+        self,
         topic: &str,
         group: &str,
         configure: Configure,
     ) -> Result<ResolvedQueue, Error> {
-        let topic_id = self.count_if_error(self.topic(topic))?.id.0.to_vec().into();
+        let topic_id = self.client.count_if_error(self.client.topic(topic))?.id.0.to_vec().into();
         self.change_queues("", group, QueueAction::Configure(Configure { topic_id, ..configure })).await?;
-        let queue = ResolvedQueue::of(&self.topic(topic)?, group)?;
+        let queue = ResolvedQueue::of(&self.client.topic(topic)?, group)?;
         if queue.config().starts_at_latest {
             // A record that is appended after this call must not lie before the queue's start.
-            let opened =
-                queue.partitions().map(async |of| self.call_queue(&of, Operation::Describe(true)).await);
+            let opened = queue.partitions().map(async |of| self.call(&of, Operation::Describe(true)).await);
             futures::future::try_join_all(Vec::from_iter(opened)).await?;
         }
         Ok(queue)
@@ -157,9 +163,10 @@ impl BrokerSession {
     ///
     /// # Errors
     /// The controller has no leader, or the outcome is unknown.
-    pub async fn delete_queue(&self, queue: &ResolvedQueue) -> Result<(), Error> {
+    pub async fn delete(self, queue: &ResolvedQueue) -> Result<(), Error> {
         let on_topic = if queue.group == DeclaredQueue::GROUP { Delete } else { Describe };
-        self.count_if_error(self.authorize_queue((on_topic, &queue.topic.name), (Delete, &queue.group)))?;
+        self.client
+            .count_if_error(self.authorize_queue((on_topic, &queue.topic.name), (Delete, &queue.group)))?;
         self.change_queues("", &queue.group, QueueAction::Delete(queue.id)).await
     }
 
@@ -167,14 +174,14 @@ impl BrokerSession {
     ///
     /// # Errors
     /// The queue is gone, or the partition has no leader.
-    pub async fn describe_queue(&self, of: &QueuePartition) -> Result<Summary, Error> {
+    pub async fn describe(self, of: &QueuePartition) -> Result<Summary, Error> {
         self.authorize_on(of, Describe, Describe)?;
-        let Reply::Described(mut summary) = self.call_queue(of, Operation::Describe(false)).await? else {
+        let Reply::Described(mut summary) = self.call(of, Operation::Describe(false)).await? else {
             return Err(WRONG_REPLY);
         };
         crate::amqp::correct_for_stream(
             &mut summary,
-            &self.inner.images.current(),
+            &self.client.inner.images.current(),
             &of.queue.topic,
             &of.queue.group,
         );
@@ -184,10 +191,10 @@ impl BrokerSession {
     /// Lists records that a queue has not settled, without locking them.
     ///
     /// # Errors
-    /// As for [`BrokerSession::describe_queue`].
-    pub async fn peek(&self, of: &QueuePartition, peek: Peek) -> Result<Vec<Item>, Error> {
+    /// As for [`QueueCalls::describe`].
+    pub async fn peek(self, of: &QueuePartition, peek: Peek) -> Result<Vec<Item>, Error> {
         self.authorize_on(of, Read, Read)?;
-        let Reply::Peeked(peeked) = self.call_queue(of, Operation::Peek(peek)).await? else {
+        let Reply::Peeked(peeked) = self.call(of, Operation::Peek(peek)).await? else {
             return Err(WRONG_REPLY);
         };
         Ok(peeked.items)
@@ -196,13 +203,13 @@ impl BrokerSession {
     /// Cancels, redrives or purges records, or restarts the queue. Returns how many records have changed.
     ///
     /// # Errors
-    /// As for [`BrokerSession::describe_queue`], or the outcome is unknown.
-    pub async fn change_queue(&self, of: &QueuePartition, change: Operation) -> Result<u64, Error> {
+    /// As for [`QueueCalls::describe`], or the outcome is unknown.
+    pub async fn change(self, of: &QueuePartition, change: Operation) -> Result<u64, Error> {
         self.authorize_on(of, Read, Alter)?;
         let action = records_change(of, &change)
             .ok_or(Error::Internal { what: "this request does not change a queue" })?;
-        let audit = self.inner.audit(self.session(), |_| Some(action));
-        let Reply::Changed(count) = audited(audit, self.call_queue(of, change)).await? else {
+        let audit = self.client.inner.audit(self.client.session(), |_| Some(action));
+        let Reply::Changed(count) = audited(audit, self.call(of, change)).await? else {
             return Err(WRONG_REPLY);
         };
         Ok(count)
@@ -211,18 +218,18 @@ impl BrokerSession {
     /// Says what has become of records. Returns the tokens whose locks are lost; all other acks are durable.
     ///
     /// # Errors
-    /// As for [`BrokerSession::describe_queue`]. The call may be repeated.
-    pub async fn acknowledge(&self, of: &QueuePartition, acks: Vec<Ack>) -> Result<Vec<Token>, Error> {
+    /// As for [`QueueCalls::describe`]. The call may be repeated.
+    pub async fn acknowledge(self, of: &QueuePartition, acks: Vec<Ack>) -> Result<Vec<Token>, Error> {
         self.authorize_on(of, Read, Read)?;
-        let reply = self.call_queue(of, Operation::Acknowledge(Acknowledge { acks })).await?;
+        let reply = self.call(of, Operation::Acknowledge(Acknowledge { acks })).await?;
         let Reply::Acknowledged(lost) = reply else { return Err(WRONG_REPLY) };
         Ok(lost.tokens)
     }
 
     /// Releases the records of a client that has gone. They count an attempt, unless this broker stops or their leader
     /// has changed: that may be why it has gone. If this fails, the locks expire.
-    pub async fn release_left_behind(&self, of: &QueuePartition, tokens: Vec<Token>) {
-        let verdict = if self.inner.is_stop_expected() { Verdict::Return } else { Verdict::Release };
+    pub async fn release_left_behind(self, of: &QueuePartition, tokens: Vec<Token>) {
+        let verdict = if self.client.inner.is_stop_expected() { Verdict::Return } else { Verdict::Release };
         let _ = self.acknowledge(of, vec![Ack { is_implied: true, ..Ack::new(verdict, tokens) }]).await;
     }
 
@@ -232,7 +239,7 @@ impl BrokerSession {
     /// # Errors
     /// Nothing was locked, and a queue is gone or no partition has a leader.
     pub async fn pull(
-        &self,
+        self,
         from: &[QueuePartition],
         credit: Credit,
         wait: Duration,
@@ -267,7 +274,7 @@ impl BrokerSession {
                         sleep(FAILURE_PAUSE.min(deadline - Instant::now()) / 4).await;
                     }
                     Ok(_) => {}
-                    Err(error) if is_passing(&error) && self.inner.check_running().is_ok() => {
+                    Err(error) if is_passing(&error) && self.client.inner.check_running().is_ok() => {
                         sleep(FAILURE_PAUSE).await;
                     }
                     Err(error) => return Err(error),
@@ -278,19 +285,20 @@ impl BrokerSession {
 
     /// Locks what is ready in these partitions. One without a leader is passed over, unless `are_all` and none has one.
     async fn take(
-        &self,
+        self,
         from: &[&QueuePartition],
         mut credit: Credit,
         lock_ms: u32,
         are_all: bool,
     ) -> Result<Vec<Locked>, Error> {
         let (mut all, mut failures) = (Vec::new(), Vec::new());
-        let session = if from.len() > 1 { &self.waiting_for_leaders(FAILURE_PAUSE) } else { self };
+        let client =
+            if from.len() > 1 { &self.client.waiting_for_leaders(FAILURE_PAUSE) } else { self.client };
         for of in from {
             if credit.less((0, 0)) == Credit::NONE {
                 break;
             }
-            match session.pull_for(of, credit.pull(0, lock_ms), Role::Holder).await {
+            match client.queues().pull_for(of, credit.pull(0, lock_ms), Role::Holder).await {
                 Ok(pulled) => {
                     let locked = Locked::new(of, pulled);
                     credit = locked.as_ref().map_or(credit, |it| {
@@ -311,20 +319,21 @@ impl BrokerSession {
     /// # Errors
     /// A queue is gone, or an exclusive consumer is in the way.
     pub async fn subscribe(
-        &self,
+        self,
         queues: Vec<ResolvedQueue>,
         options: SubscribeOptions,
     ) -> Result<Subscription, Error> {
         let allowed = queues
             .iter()
             .try_for_each(|queue| self.authorize_queue((Read, &queue.topic.name), (Read, &queue.group)));
-        self.count_if_error(allowed)?;
-        let session = BrokerSession { caller: Caller::new(self.session().clone()), ..self.clone() };
+        self.client.count_if_error(allowed)?;
+        let session =
+            BrokerSession { caller: Caller::new(self.client.session().clone()), ..self.client.clone() };
         Subscription::start(session, &queues, options).await
     }
 
-    /// Reads records that [`BrokerSession::pull`] has locked. Those that cannot be read are given back, and left out.
-    pub async fn read_locked(&self, locked: &Locked) -> Vec<(Delivery, Record)> {
+    /// Reads records that [`QueueCalls::pull`] has locked. Those that cannot be read are given back, and left out.
+    pub async fn read_locked(self, locked: &Locked) -> Vec<(Delivery, Record)> {
         let (records, unread) = self.read_deliveries(locked).await;
         if !unread.is_empty() {
             // If this fails too, the locks expire.
@@ -337,15 +346,17 @@ impl BrokerSession {
     ///
     /// # Errors
     /// As for [`BrokerSession::fetch`].
-    pub async fn read_queued(&self, of: &QueuePartition, location: u64) -> Result<Option<Record>, Error> {
+    pub async fn read_queued(self, of: &QueuePartition, location: u64) -> Result<Option<Record>, Error> {
         self.authorize_on(of, Read, Read)?;
-        self.count_if_error(self.inner.record_reader(&self.caller, of.resolved()).read(location, 16).await)
+        self.client.count_if_error(
+            self.client.inner.record_reader(&self.client.caller, of.resolved()).read(location, 16).await,
+        )
     }
 
     /// The records that could be read, each with its offset in the queue, and the tokens of the others.
-    pub(crate) async fn read_deliveries(&self, locked: &Locked) -> (Vec<(Delivery, Record)>, Vec<Token>) {
+    pub(crate) async fn read_deliveries(self, locked: &Locked) -> (Vec<(Delivery, Record)>, Vec<Token>) {
         let (mut records, mut unread) = (Vec::with_capacity(locked.deliveries.len()), Vec::new());
-        let mut reader = self.inner.record_reader(&self.caller, locked.from.resolved());
+        let mut reader = self.client.inner.record_reader(&self.client.caller, locked.from.resolved());
         let mut has_failed = self.authorize_on(&locked.from, Read, Read).is_err();
         for (at, delivery) in locked.deliveries.iter().enumerate() {
             let read = if has_failed {
@@ -354,7 +365,7 @@ impl BrokerSession {
                 reader.read(delivery.location, locked.deliveries.len() - at).await
             };
             has_failed |= read.is_err();
-            match self.count_if_error(read) {
+            match self.client.count_if_error(read) {
                 Ok(Some(record)) => {
                     records.push((*delivery, Record { offset: Offset(delivery.token.offset), ..record }));
                 }
@@ -369,7 +380,7 @@ impl BrokerSession {
 
     /// A consumer that leaves needs no permission: its rules may be gone.
     pub(crate) fn pull_for(
-        &self,
+        self,
         from: &QueuePartition,
         pull: Pull,
         role: Role,
@@ -379,39 +390,67 @@ impl BrokerSession {
         {
             return std::future::ready(Err(error)).left_future();
         }
-        self.inner
-            .pull(&self.caller, from, pull)
-            .map(move |pulled| self.count_if_error(pulled))
+        self.client
+            .inner
+            .pull(&self.client.caller, from, pull)
+            .map(move |pulled| self.client.count_if_error(pulled))
             .right_future()
     }
 
     /// Makes a change whose permission is checked already.
     pub(crate) async fn change_queues(
-        &self,
+        self,
         host: &str,
         name: &str,
         action: QueueAction,
     ) -> Result<(), Error> {
         let change = QueueChange { name: name.to_owned(), host: host.to_owned(), action: Some(action) };
-        self.count_if_error(self.inner.change_queues(&self.caller, change).await)
+        self.client.count_if_error(self.client.inner.change_queues(&self.client.caller, change).await)
     }
 
-    pub(crate) async fn call_queue(&self, of: &QueuePartition, operation: Operation) -> Result<Reply, Error> {
-        self.count_if_error(self.inner.call_queue(&self.caller, of, operation).await)
+    pub(crate) async fn call(self, of: &QueuePartition, operation: Operation) -> Result<Reply, Error> {
+        self.client.count_if_error(self.client.inner.call_queue(&self.client.caller, of, operation).await)
     }
 
-    pub(crate) fn inner(&self) -> &Arc<Inner> {
-        &self.inner
-    }
-
-    fn authorize_on(&self, of: &QueuePartition, on_topic: Right, on_group: Right) -> Result<(), Error> {
-        self.count_if_error(
+    fn authorize_on(self, of: &QueuePartition, on_topic: Right, on_group: Right) -> Result<(), Error> {
+        self.client.count_if_error(
             self.authorize_queue((on_topic, &of.queue.topic.name), (on_group, &of.queue.group)),
         )
     }
 
-    fn authorize_queue(&self, topic: (Right, &str), group: (Right, &str)) -> Result<(), Error> {
-        self.authorize_topic(topic.0, topic.1)
-            .and_then(|()| self.authorize_group_on(topic.1, group.0, group.1))
+    fn authorize_queue(self, topic: (Right, &str), group: (Right, &str)) -> Result<(), Error> {
+        self.client
+            .permissions()
+            .authorize_topic(topic.0, topic.1)
+            .and_then(|()| self.client.permissions().authorize_group_on(topic.1, group.0, group.1))
+    }
+
+    /// Where the broker moves a queue's dead letters; `None`: they stay in the queue, or are discarded.
+    pub fn dead_letter_route(self, queue: &ResolvedQueue) -> Option<DeadLetterRoute> {
+        self.client.inner.dead_letter_route(&self.client.inner.images.current(), queue)
+    }
+
+    /// The same as [`QueueCalls::configure`] for a queue that exists. Its dead letters then move with this
+    /// client's rights and quota.
+    ///
+    /// # Errors
+    /// The client could not move them itself, or the cluster's level is too low.
+    pub async fn take_over(
+        self,
+        queue: &ResolvedQueue,
+        set: BTreeMap<String, String>,
+        unset: Vec<String>,
+    ) -> Result<ResolvedQueue, Error> {
+        // A new topic is checked as in any change of it.
+        if QueueConfig::dead_letter_topic(&set).is_none() {
+            let image = self.client.inner.images.current();
+            let allowed =
+                queue.check_dead_letter_rights(&self.client.inner, &image, self.client.session(), |it| {
+                    self.client.permissions().authorize(it)
+                });
+            self.client.count_if_error(allowed)?;
+        }
+        let configure = Configure { set, unset, takes_over: true, ..Configure::default() };
+        self.alter_queue(&queue.topic.name, &queue.group, configure).await
     }
 }

@@ -34,20 +34,22 @@ pub struct Enlisted {
     high_watermarks: BTreeMap<QuorumId, Offset>,
 }
 
-impl BrokerSession {
+/// The calls of one session about transactions.
+#[derive(Clone, Copy)]
+pub struct TransactionCalls<'a> {
+    pub(super) client: &'a BrokerSession,
+}
+
+impl TransactionCalls<'_> {
     /// Gives a transactional id to a new producer, whose transactions time out after `timeout_ms`. Returns when the last
     /// transaction of the old producer has ended. See [`Init::current`].
     ///
     /// # Errors
     /// The coordinator has refused, or has no leader. OVERLOADED: the last transaction is still ending; call again.
-    pub async fn init_transactions(
-        &self,
-        id: &str,
-        timeout_ms: i32,
-        current: Option<Producer>,
-    ) -> Result<Producer, Error> {
-        self.count_if_error(self.authorize(Permission::transaction(Write, id)))?;
-        let producer_id = self.count_if_error(self.inner.new_producer_id(&self.caller).await)?;
+    pub async fn init(self, id: &str, timeout_ms: i32, current: Option<Producer>) -> Result<Producer, Error> {
+        self.client.require(Permission::transaction(Write, id))?;
+        let producer_id =
+            self.client.count_if_error(self.client.inner.new_producer_id(&self.client.caller).await)?;
         match self.call_transaction(id, Action::Init(Init { producer_id, timeout_ms, current })).await? {
             Reply::Producer(producer) => Ok(producer),
             _ => Err(WRONG_REPLY),
@@ -57,18 +59,25 @@ impl BrokerSession {
     /// Adds partitions and groups to a producer's transaction, which begins if none is open; or only checks that.
     ///
     /// # Errors
-    /// As for [`BrokerSession::init_transactions`].
-    pub async fn enlist(&self, id: &str, enlist: Enlist) -> Result<Enlisted, Error> {
+    /// As for [`TransactionCalls::init`].
+    pub async fn enlist(self, id: &str, enlist: Enlist) -> Result<Enlisted, Error> {
         let (producer, mut participants) = (enlist.producer, enlist.participants.clone());
         participants.partitions.sort_unstable();
         participants.groups.sort_unstable();
         let allowed = self
+            .client
+            .permissions()
             .authorize(Permission::transaction(Write, id))
-            .and_then(|()| self.authorize_partitions(Write, participants.partitions.iter().copied()))
             .and_then(|()| {
-                participants.groups.iter().try_for_each(|it| self.authorize(Permission::group(Read, it)))
+                self.client.permissions().authorize_partitions(Write, participants.partitions.iter().copied())
+            })
+            .and_then(|()| {
+                participants
+                    .groups
+                    .iter()
+                    .try_for_each(|it| self.client.permissions().authorize(Permission::group(Read, it)))
             });
-        self.count_if_error(allowed)?;
+        self.client.count_if_error(allowed)?;
         match self.call_transaction(id, Action::Enlist(enlist)).await? {
             Reply::Enlisted(number) => Ok(Enlisted {
                 id: id.to_owned(),
@@ -81,13 +90,13 @@ impl BrokerSession {
         }
     }
 
-    /// The same as [`BrokerSession::enlist`], for partitions that get a batch now. However long that is delayed, they
+    /// The same as [`TransactionCalls::enlist`], for partitions that get a batch now. However long that is delayed, they
     /// can then tell whether its transaction may have ended.
     ///
     /// # Errors
-    /// As for [`BrokerSession::init_transactions`].
+    /// As for [`TransactionCalls::init`].
     pub async fn enlist_for_batches(
-        &self,
+        self,
         id: &str,
         producer: Producer,
         partitions: &[ResolvedPartition],
@@ -95,14 +104,14 @@ impl BrokerSession {
     ) -> Result<Enlisted, Error> {
         let (mut high_watermarks, mut elsewhere) = (BTreeMap::new(), BTreeMap::new());
         for partition in partitions {
-            match self.inner.views.view(partition.quorum) {
+            match self.client.inner.views.view(partition.quorum) {
                 Some(view) => _ = high_watermarks.insert(partition.quorum, view.high_watermark),
                 None => _ = elsewhere.insert(partition.quorum, partition),
             }
         }
-        let caller = &self.caller.without_waiting();
+        let caller = &self.client.caller.without_waiting();
         let found =
-            join_all(Vec::from_iter(elsewhere.values().map(|it| self.inner.bounds(caller, it)))).await;
+            join_all(Vec::from_iter(elsewhere.values().map(|it| self.client.inner.bounds(caller, it)))).await;
         for (quorum, bounds) in elsewhere.into_keys().zip(found) {
             high_watermarks.insert(quorum, bounds.map_or(Offset(0), |bounds| bounds.high_watermark));
         }
@@ -116,35 +125,46 @@ impl BrokerSession {
     ///
     /// # Errors
     /// Nothing was appended, and nothing will be.
-    pub async fn produce_in(&self, transaction: &Enlisted, produce: Produce) -> Result<QueuedBatch, Error> {
-        let partition = self.count_if_error(self.resolve_for_writing(&produce.to))?;
+    pub async fn produce(self, transaction: &Enlisted, produce: Produce) -> Result<QueuedBatch, Error> {
+        let partition = self.client.count_if_error(self.client.resolve_for_writing(&produce.to))?;
         let (Enlisted { producer, number, participants, .. }, batch) = (transaction, &produce.batch);
         let is_enlisted = batch.attributes().is_transactional()
             && (batch.producer_id(), batch.producer_epoch().into()) == (producer.id, producer.epoch)
             && participants.partitions.binary_search(&partition.key()).is_ok();
-        self.count_if_error(
-            self.authorize_partition(Write, &partition).and_then(|()| check(is_enlisted, *producer)),
+        self.client.count_if_error(
+            self.client
+                .permissions()
+                .authorize_partition(Write, &partition)
+                .and_then(|()| check(is_enlisted, *producer)),
         )?;
         let confirmed =
             Confirmed { number: *number, after: transaction.high_watermarks.get(&partition.quorum).copied() };
-        self.count_if_error(self.inner.produce(&self.caller, produce, WhenFull::Wait, Some(confirmed)).await)
+        self.client.count_if_error(
+            self.client.inner.produce(&self.client.caller, produce, WhenFull::Wait, Some(confirmed)).await,
+        )
     }
 
     /// Stages offsets, which their group gets if the transaction is committed.
     ///
     /// # Errors
-    /// As for a commit by [`BrokerSession::call_group`]; or the transaction has ended.
-    pub async fn stage_offsets(&self, transaction: &Enlisted, commit: Commit) -> Result<(), Error> {
+    /// As for a commit by [`crate::GroupCalls::call`]; or the transaction has ended.
+    pub async fn stage_offsets(self, transaction: &Enlisted, commit: Commit) -> Result<(), Error> {
         let Enlisted { id, producer, number, participants, .. } = transaction;
         let is_enlisted = participants.groups.binary_search(&commit.group).is_ok();
-        self.count_if_error(self.authorize_commit(&commit).and_then(|()| check(is_enlisted, *producer)))?;
+        self.client.count_if_error(
+            self.client.permissions().authorize_commit(&commit).and_then(|()| check(is_enlisted, *producer)),
+        )?;
         let mut ticket = 0;
         for _ in 0..TICKETS_MAX_COUNT {
             let (commit, group) = (commit.clone(), &commit.group);
             let stage =
                 StageOffsets { commit, producer_id: producer.id, number: *number, ticket: Some(ticket) };
-            let staged = self.inner.call_group(&self.caller, Action::StageOffsets(stage).on(group)).await;
-            let Reply::Ticket(present) = self.count_if_error(staged)? else { return Ok(()) };
+            let staged = self
+                .client
+                .inner
+                .call_group(&self.client.caller, Action::StageOffsets(stage).on(group))
+                .await;
+            let Reply::Ticket(present) = self.client.count_if_error(staged)? else { return Ok(()) };
             ticket = present;
             let verify =
                 Enlist { producer: *producer, participants: participants.clone(), verify_only: true };
@@ -153,24 +173,24 @@ impl BrokerSession {
             }
         }
         let problem = "too many other producers end their transactions in the group's coordinator".to_owned();
-        self.count_if_error(Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }))
+        self.client.count_if_error(Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }))
     }
 
     /// Commits or aborts a producer's transaction, and returns when readers see that, or after three seconds of trying.
     /// Returns who the producer is from now on: the same, unless `raises_epoch`.
     ///
     /// # Errors
-    /// As for [`BrokerSession::init_transactions`].
-    pub async fn end_transaction(
-        &self,
+    /// As for [`TransactionCalls::init`].
+    pub async fn end(
+        self,
         id: &str,
         producer: Producer,
         is_commit: bool,
         raises_epoch: bool,
     ) -> Result<Producer, Error> {
-        self.count_if_error(self.authorize(Permission::transaction(Write, id)))?;
+        self.client.require(Permission::transaction(Write, id))?;
         let successor = match raises_epoch {
-            true => Some(self.count_if_error(self.successor_of(producer, is_commit).await)?),
+            true => Some(self.client.count_if_error(self.successor_of(producer, is_commit).await)?),
             false => None,
         };
         match self.call_transaction(id, Action::End(End { producer, is_commit, successor })).await? {
@@ -181,26 +201,26 @@ impl BrokerSession {
 
     /// After an abort the producer gets a new id. The reason may be a partition that has lost its producer table and
     /// refuses old ids, and a client of KIP-890 never asks for another by itself.
-    async fn successor_of(&self, producer: Producer, is_commit: bool) -> Result<Producer, Error> {
+    async fn successor_of(self, producer: Producer, is_commit: bool) -> Result<Producer, Error> {
         if is_commit && producer.epoch < Producer::EPOCH_MAX {
             return Ok(Producer { epoch: producer.epoch + 1, ..producer });
         }
-        Ok(Producer { id: self.inner.new_producer_id(&self.caller).await?, epoch: 0 })
+        Ok(Producer { id: self.client.inner.new_producer_id(&self.client.caller).await?, epoch: 0 })
     }
 
     /// A transactional id, if a coordinator knows it.
     ///
     /// # Errors
     /// The coordinator has no leader.
-    pub async fn describe_transaction(&self, id: &str) -> Result<Option<TransactionDescription>, Error> {
-        self.count_if_error(self.authorize(Permission::transaction(Describe, id)))?;
+    pub async fn describe(self, id: &str) -> Result<Option<TransactionDescription>, Error> {
+        self.client.require(Permission::transaction(Describe, id))?;
         let mut found = match self.call_transaction(id, Action::Describe(())).await {
             Ok(Reply::Transactions(mut page)) => page.transactions.pop(),
             Err(Error::UnknownGroup { .. }) => None, // there are no coordinators yet
             other => return other.and(Err(WRONG_REPLY)),
         };
         if let Some(found) = &mut found {
-            let image = self.image();
+            let image = self.client.image();
             found.partitions.retain(|partition| image.topics.contains_key(&partition.topic()));
         }
         Ok(found)
@@ -210,40 +230,40 @@ impl BrokerSession {
     ///
     /// # Errors
     /// A coordinator has no leader.
-    pub async fn list_transactions(
-        &self,
+    pub async fn list(
+        self,
         is_wanted: impl Fn(&TransactionDescription) -> bool + Sync,
     ) -> Result<Vec<TransactionDescription>, Error> {
-        self.list_transactions_after("", usize::MAX, is_wanted).await
+        self.list_after("", usize::MAX, is_wanted).await
     }
 
-    /// The first `count_max` of [`BrokerSession::list_transactions`] whose ids sort after `after`, in their order.
+    /// The first `count_max` of [`TransactionCalls::list`] whose ids sort after `after`, in their order.
     ///
     /// # Errors
     /// A coordinator has no leader.
-    pub async fn list_transactions_after(
-        &self,
+    pub async fn list_after(
+        self,
         after: &str,
         count_max: usize,
         is_wanted: impl Fn(&TransactionDescription) -> bool + Sync,
     ) -> Result<Vec<TransactionDescription>, Error> {
-        self.count_if_error(self.authority().admit(self.session()))?;
+        self.client.count_if_error(self.client.authority().admit(self.client.session()))?;
         let is_listed = |it: &TransactionDescription| {
-            is_wanted(it) && self.allows(Permission::transaction(Describe, &it.id))
+            is_wanted(it) && self.client.permissions().allows(Permission::transaction(Describe, &it.id))
         };
         self.find_transactions(after, count_max, &is_listed).await
     }
 
     async fn find_transactions(
-        &self,
+        self,
         after: &str,
         count_max: usize,
         is_wanted: &(dyn Fn(&TransactionDescription) -> bool + Sync),
     ) -> Result<Vec<TransactionDescription>, Error> {
-        let (caller, mut all) = (self.with_forwarding().caller, Vec::new());
-        for quorum in Vec::from_iter(self.inner.images.current().coordinators()) {
-            let found = self.inner.transactions_in(&caller, quorum, after, count_max, is_wanted).await;
-            all.extend(self.count_if_error(found)?);
+        let (caller, mut all) = (self.client.with_forwarding().caller, Vec::new());
+        for quorum in Vec::from_iter(self.client.inner.images.current().coordinators()) {
+            let found = self.client.inner.transactions_in(&caller, quorum, after, count_max, is_wanted).await;
+            all.extend(self.client.count_if_error(found)?);
         }
         all.sort_unstable_by(|one, other| one.id.cmp(&other.id));
         all.truncate(count_max);
@@ -255,18 +275,15 @@ impl BrokerSession {
     ///
     /// # Errors
     /// The id is unknown, its last transaction is decided as committed, or its coordinator has no leader.
-    pub async fn abort_transaction(
-        &self,
-        id: &str,
-        validate_only: bool,
-    ) -> Result<TransactionDescription, Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
+    pub async fn abort(self, id: &str, validate_only: bool) -> Result<TransactionDescription, Error> {
+        self.client.require(Permission::cluster(Alter))?;
         let unknown =
             || Error::InvalidRequest { field: "transactional_id", problem: format!("{id:?} is not known") };
-        let found = self.describe_transaction(id).await?.ok_or_else(unknown);
-        let found = self.count_if_error(found)?;
-        if self.count_if_error(needs_abort(&found.info))? && !validate_only {
-            let audit = self.inner.audit(self.session(), |_| Some(audit::abort_transaction(id)));
+        let found = self.describe(id).await?.ok_or_else(unknown);
+        let found = self.client.count_if_error(found)?;
+        if self.client.count_if_error(needs_abort(&found.info))? && !validate_only {
+            let audit =
+                self.client.inner.audit(self.client.session(), |_| Some(audit::abort_transaction(id)));
             audited(audit, Box::pin(self.fence_and_abort(id, found.info.producer))).await?;
         }
         Ok(found)
@@ -274,9 +291,10 @@ impl BrokerSession {
 
     /// The coordinator decides, as for the producer's own abort, so a commit that comes first is not split. The successor
     /// fences the producer, which would otherwise go on and commit the second half of its work.
-    async fn fence_and_abort(&self, id: &str, producer: Producer) -> Result<(), Error> {
-        let successor =
-            Some(self.count_if_error(self.with_forwarding().successor_of(producer, false).await)?);
+    async fn fence_and_abort(self, id: &str, producer: Producer) -> Result<(), Error> {
+        let successor = Some(self.client.count_if_error(
+            self.client.with_forwarding().transactions().successor_of(producer, false).await,
+        )?);
         self.call_transaction(id, Action::End(End { producer, is_commit: false, successor })).await.map(drop)
     }
 
@@ -285,18 +303,18 @@ impl BrokerSession {
     /// # Errors
     /// This broker has no replica of the partition.
     pub async fn describe_producers(
-        &self,
+        self,
         partition: &ResolvedPartition,
     ) -> Result<Vec<ProducerState>, Error> {
-        self.count_if_error(self.authorize_partition(Read, partition))?;
+        self.client.count_if_error(self.client.permissions().authorize_partition(Read, partition))?;
         let quorum = partition.quorum;
-        self.count_if_error(match self.inner.views.view(quorum) {
-            Some(_) => routing::check_live(&self.inner.images.current(), partition).map(drop),
-            None => self.inner.live_view(partition).map(drop),
+        self.client.count_if_error(match self.client.inner.views.view(quorum) {
+            Some(_) => routing::check_live(&self.client.inner.images.current(), partition).map(drop),
+            None => self.client.inner.live_view(partition).map(drop),
         })?;
-        match self
-            .count_if_error(self.inner.submit_and_wait(quorum, api::Request::Producers { quorum }).await)?
-        {
+        match self.client.count_if_error(
+            self.client.inner.submit_and_wait(quorum, api::Request::Producers { quorum }).await,
+        )? {
             api::Reply::Producers(producers) => Ok(producers),
             _ => Err(WRONG_REPLY),
         }
@@ -307,34 +325,35 @@ impl BrokerSession {
     ///
     /// # Errors
     /// The transaction is decided as committed, the partition or a coordinator has no leader, or the outcome is unknown.
-    pub async fn abort_in(&self, partition: &ResolvedPartition, producer: Producer) -> Result<(), Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
-        let audit = self.inner.audit(self.session(), |_| Some(audit::abort(partition, producer.id)));
+    pub async fn abort_in(self, partition: &ResolvedPartition, producer: Producer) -> Result<(), Error> {
+        self.client.require(Permission::cluster(Alter))?;
+        let audit =
+            self.client.inner.audit(self.client.session(), |_| Some(audit::abort(partition, producer.id)));
         audited(audit, Box::pin(self.abort_known_and_mark(partition, producer))).await
     }
 
     async fn abort_known_and_mark(
-        &self,
+        self,
         partition: &ResolvedPartition,
         producer: Producer,
     ) -> Result<(), Error> {
         let is_wanted = |it: &TransactionDescription| unfinished_producer_id(&it.info) == Some(producer.id);
         if let Some(known) = self.find_transactions("", 1, &is_wanted).await?.pop()
-            && self.count_if_error(needs_abort(&known.info))?
+            && self.client.count_if_error(needs_abort(&known.info))?
         {
             self.fence_and_abort(&known.id, known.info.producer).await?;
         }
         let marker = Marker { producer, number: Marker::OF_OPERATOR, is_commit: false };
-        self.call_leader(Request::Mark { quorum: partition.quorum, marker }).await.map(drop)
+        self.client.call_leader(Request::Mark { quorum: partition.quorum, marker }).await.map(drop)
     }
 
-    async fn call_transaction(&self, id: &str, action: Action) -> Result<Reply, Error> {
+    async fn call_transaction(self, id: &str, action: Action) -> Result<Reply, Error> {
         let invalid = |_| Error::InvalidRequest {
             field: "transactional_id",
             problem: "expected 1 to 249 bytes, without control characters or spaces at the ends".to_owned(),
         };
-        self.count_if_error(check_group_name(id).map_err(invalid))?;
-        self.count_if_error(self.inner.call_transaction(&self.caller, id, action).await)
+        self.client.count_if_error(check_group_name(id).map_err(invalid))?;
+        self.client.count_if_error(self.client.inner.call_transaction(&self.client.caller, id, action).await)
     }
 }
 

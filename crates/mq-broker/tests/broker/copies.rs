@@ -68,9 +68,12 @@ impl Replicas {
     async fn transact(&self, value: &str, is_commit: Option<bool>) {
         let broker = &self.cluster[self.first_leader];
         let (session, partitions) = (client(broker), [resolved(broker, TOPIC, 0)]);
-        let producer = session.init_transactions(value, 600_000, None).await.expect("it has a coordinator");
-        let enlisted =
-            session.enlist_for_batches(value, producer, &partitions, false).await.expect("it opens");
+        let producer = session.transactions().init(value, 600_000, None).await.expect("it has a coordinator");
+        let enlisted = session
+            .transactions()
+            .enlist_for_batches(value, producer, &partitions, false)
+            .await
+            .expect("it opens");
         let mut batch = crate::running::batch([value]);
         batch.set_producer(Some(ProducerIdentity {
             id: producer.id,
@@ -78,10 +81,10 @@ impl Replicas {
             base_sequence: 0,
         }));
         let produce = request(partition(TOPIC, 0), batch.into_part(TransactionPart::Records));
-        let queued = session.produce_in(&enlisted, produce).await.expect("it is accepted");
+        let queued = session.transactions().produce(&enlisted, produce).await.expect("it is accepted");
         queued.outcome().await.expect("it is appended");
         if let Some(is_commit) = is_commit {
-            session.end_transaction(value, producer, is_commit, false).await.expect("it ends");
+            session.transactions().end(value, producer, is_commit, false).await.expect("it ends");
         }
     }
 }
@@ -171,7 +174,7 @@ async fn a_damaged_leader_serves_its_readers_and_is_not_in_sync() {
     let topic = session.topic(TOPIC).unwrap();
     let surveying = async {
         loop {
-            let survey = session.survey(vec![replicas.quorum]).await;
+            let survey = session.diagnosis().survey(vec![replicas.quorum]).await;
             let state = survey.partition(&topic.partitions[0]);
             if state.replicas.iter().all(|it| it.keeps_up) && state.replicas.iter().any(|it| it.is_damaged) {
                 let out_of_sync = state.replicas.iter().filter(|it| !it.is_in_sync);
@@ -218,15 +221,15 @@ async fn a_queue_delivers_all_records_although_each_replica_has_a_corrupt_one() 
     replicas.corrupt_all(0);
     let session = client(&replicas.cluster[1]);
     let configs = [("start".to_owned(), "earliest".to_owned())].into();
-    let queue = session.configure_queue(TOPIC, "workers", configs, Vec::new()).await;
+    let queue = session.queues().configure(TOPIC, "workers", configs, Vec::new()).await;
     let partitions = [queue.and_then(|queue| queue.partition(0)).expect("the queue is created")];
     let mut delivered = BTreeSet::new();
     let pulling = async {
         while delivered.len() < RECORDS_COUNT as usize {
             let credit = Credit { records: RECORDS_COUNT, bytes: u64::MAX };
             // A pull may fail while a damaged leader gives way.
-            for locked in session.pull(&partitions, credit, LONG, 0).await.unwrap_or_default() {
-                for (_, record) in session.read_locked(&locked).await {
+            for locked in session.queues().pull(&partitions, credit, LONG, 0).await.unwrap_or_default() {
+                for (_, record) in session.queues().read_locked(&locked).await {
                     let value = String::from_utf8_lossy(&record.value.unwrap_or_default()).into_owned();
                     delivered.insert((record.offset.0, value));
                 }
@@ -308,7 +311,7 @@ async fn two_brokers_that_restart_without_metadata_groups_and_outcomes_get_them_
     let describing = async {
         loop {
             // The call may fail during the election.
-            if let Ok(found) = session.describe_transaction("aborted").await {
+            if let Ok(found) = session.transactions().describe("aborted").await {
                 return found;
             }
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;

@@ -71,7 +71,7 @@ async fn a_topic_created_through_any_broker_takes_records_at_once_through_the_ne
         assert_eq!(create_with(next, topic, 1, &[]).await.unwrap_err().reason(), ErrorReason::TopicExists);
     }
     let all_report = async {
-        while !client(&cluster[1]).cluster_health().await.expect("it is open").is_empty() {
+        while !client(&cluster[1]).diagnosis().cluster_health().await.expect("it is open").is_empty() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -143,7 +143,7 @@ async fn pipelined_batches_keep_their_order_while_leadership_moves() {
                 break;
             }
             // An overloaded machine may let a transfer time out. The order must hold all the same.
-            let _ = client(&cluster[4]).transfer_leader(&at, Some(BrokerId(to)), false).await;
+            let _ = client(&cluster[4]).operations().transfer_leader(&at, Some(BrokerId(to)), false).await;
             tokio::time::sleep(Duration::from_millis(30)).await;
         }
         is_done.store(true, Ordering::Relaxed);
@@ -232,7 +232,7 @@ async fn a_broker_without_a_replica_does_not_send_a_client_back_to_the_old_leade
     let cluster = of_four().await;
     let (session, at) = (client(&cluster[4]), resolved(&cluster[4], "three", 0));
     unary(&session, one("three", "a")).await.unwrap();
-    let leader = session.transfer_leader(&at, None, false).await.unwrap();
+    let leader = session.operations().transfer_leader(&at, None, false).await.unwrap();
     cluster.leader(at.quorum).await;
     let produced = unary(&session.only_led_by(leader), one("three", "b")).await;
     assert_eq!(produced.unwrap().base_offset, Some(Offset(1)));

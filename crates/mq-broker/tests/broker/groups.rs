@@ -13,7 +13,7 @@ use std::time::Duration;
 async fn call(session: &BrokerSession, request: Request) -> Result<Reply, Error> {
     let retrying = async {
         loop {
-            match session.call_group(request.clone()).await {
+            match session.groups().call(request.clone()).await {
                 Err(error)
                     if matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::OutcomeUnknown) =>
                 {
@@ -63,7 +63,8 @@ async fn held_heartbeats_take_no_permits_of_the_shards_and_move_on_when_the_coor
     let (mut cluster, leader) = with_one_coordinator(|limits| limits.shard_requests_max = 8).await;
     let (other, session) = (leader % 3 + 1, client(&cluster[leader % 3 + 1]));
     let beat = async |heartbeat: groups::Heartbeat| match session
-        .call_group(Request::Heartbeat(heartbeat.clone()))
+        .groups()
+        .call(Request::Heartbeat(heartbeat.clone()))
         .await?
     {
         Reply::Heartbeat(reply) => {
@@ -106,7 +107,7 @@ async fn a_broker_that_is_cut_off_does_not_claim_that_there_are_no_groups_or_off
         Request::List(groups::List::default()),
         Request::Describe(groups::Describe { group: "g".into() }),
     ] {
-        let outcome = client(&cluster[left]).waiting_for_leaders(Duration::ZERO).call_group(request).await;
+        let outcome = client(&cluster[left]).waiting_for_leaders(Duration::ZERO).groups().call(request).await;
         assert_eq!(outcome.unwrap_err().reason(), ErrorReason::NoLeader);
     }
     cluster.kill(left).await;
@@ -122,7 +123,7 @@ async fn a_forwarded_sync_of_a_classic_member_waits_through_a_change_of_the_coor
         &b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\xff\xff\xff\xff"[..],
     );
     let join = |member: &str| {
-        session.call_group(Request::Join(groups::Join {
+        session.groups().call(Request::Join(groups::Join {
             group: "g".into(),
             member: member.into(),
             profile: groups::Profile { session_timeout_ms: 600_000, ..Default::default() },
@@ -132,7 +133,7 @@ async fn a_forwarded_sync_of_a_classic_member_waits_through_a_change_of_the_coor
         }))
     };
     let sync = |member: &str| {
-        session.call_group(Request::Sync(groups::SyncAssignment {
+        session.groups().call(Request::Sync(groups::SyncAssignment {
             group: "g".into(),
             member: member.into(),
             generation: 2,
@@ -142,17 +143,17 @@ async fn a_forwarded_sync_of_a_classic_member_waits_through_a_change_of_the_coor
     };
     join("x").await.unwrap();
     let (of_y, ()) = tokio::join!(join("y"), async {
-        while session.describe_group("g").await.unwrap().group.member_count < 2 {}
+        while session.groups().describe("g").await.unwrap().group.member_count < 2 {}
         join("x").await.unwrap();
     });
     assert!(matches!(of_y, Ok(Reply::Joined(joined)) if joined.generation == 2 && joined.leader == "x"));
     let (of_y, ()) = tokio::join!(sync("y"), async {
-        while session.describe_group("g").await.unwrap().group.members[1].is_awaited {}
+        while session.groups().describe("g").await.unwrap().group.members[1].is_awaited {}
         cluster.kill(leader).await;
         sync("x").await.unwrap();
     });
     assert!(matches!(of_y, Ok(Reply::Synced(synced)) if synced.assignment == assignment));
-    let status = session.describe_group("g").await.unwrap();
+    let status = session.groups().describe("g").await.unwrap();
     assert_eq!(status.group.members[0].subscription.topics, ["t"]);
     assert_eq!(status.partitions[0].member.as_deref(), Some("y"));
     drop(session);

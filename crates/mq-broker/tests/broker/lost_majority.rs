@@ -104,7 +104,7 @@ async fn a_survivor_moves_groups_back_to_its_end_and_begins_a_coordinator_withou
         session.view(QuorumId(7)).filter(|view| view.leader.is_none())
     })
     .await;
-    let findings = session.cluster_health().await.expect("it is open");
+    let findings = session.diagnosis().cluster_health().await.expect("it is open");
     assert!(
         findings.iter().any(|found| found.message.contains("cannot be joined, and cannot commit")),
         "{findings:?}"
@@ -120,7 +120,7 @@ async fn a_survivor_moves_groups_back_to_its_end_and_begins_a_coordinator_withou
     cluster.start(&[kept]).await;
     for (group, expected) in groups.into_iter().zip([Some(1), None]) {
         let fetch = Request::FetchOffsets(FetchOffsets { group, ..FetchOffsets::default() });
-        let fetched = client(&cluster[kept]).call_group(fetch).await;
+        let fetched = client(&cluster[kept]).groups().call(fetch).await;
         let Ok(Reply::Offsets(found)) = fetched else { panic!("{fetched:?}") };
         assert_eq!(found.offsets.first().map(|found| found.position.offset), expected);
     }

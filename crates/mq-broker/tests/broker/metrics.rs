@@ -233,7 +233,11 @@ async fn brokers_export_every_metric_that_the_dashboard_and_the_alerts_use() {
     let mut cluster = Cluster::of_three().await;
     cluster.create("t", None).await;
     commit(&cluster[1], "g", "t", 0).await;
-    client(&cluster[1]).open_queue("t", "q", mq_broker::QueueDefaults::Native).await.expect("it is created");
+    client(&cluster[1])
+        .queues()
+        .open("t", "q", mq_broker::QueueDefaults::Native)
+        .await
+        .expect("it is created");
     // A reason has a series only after its first error.
     let refused =
         client(&cluster[1]).produce(request(partition("none", 0), batch(["a"])), WhenFull::Wait).await;

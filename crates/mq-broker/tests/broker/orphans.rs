@@ -20,14 +20,14 @@ const LOST: &str = "foobar";
 async fn begin(broker: &Broker, id: &str, topic: &str) -> (Producer, Enlisted, QuorumId) {
     create(broker, topic, 1).await;
     let (session, to) = (client(broker), resolved(broker, topic, 0));
-    let producer = session.init_transactions(id, 600_000, None).await.expect("it has a coordinator");
+    let producer = session.transactions().init(id, 600_000, None).await.expect("it has a coordinator");
     let participants = Participants { partitions: vec![to.key()], groups: vec![KEPT.to_owned()] };
     let enlist = Enlist { producer, participants, verify_only: false };
-    let enlisted = session.enlist(id, enlist).await.expect("it begins");
+    let enlisted = session.transactions().enlist(id, enlist).await.expect("it begins");
     let mut records = batch(["a"]);
     records.set_producer(Some(ProducerIdentity { id: producer.id, epoch: 0, base_sequence: 0 }));
     let produce = request(partition(topic, 0), records.into_part(TransactionPart::Records));
-    let queued = session.produce_in(&enlisted, produce).await.expect("it is accepted");
+    let queued = session.transactions().produce(&enlisted, produce).await.expect("it is accepted");
     queued.outcome().await.expect("it is appended");
     (producer, enlisted, to.quorum)
 }
@@ -37,7 +37,7 @@ async fn a_transaction_ends_as_decided_without_its_marker_and_is_aborted_without
     let directory = tempfile::tempdir().expect("there is a temporary directory");
     let (path, broker) = (directory.path(), start(directory.path()).await);
     let (producer, _, decided) = begin(&broker, KEPT, "decided").await;
-    client(&broker).end_transaction(KEPT, producer, true, false).await.expect("it is committed");
+    client(&broker).transactions().end(KEPT, producer, true, false).await.expect("it is committed");
     eventually("it has its marker", || {
         client(&broker).view(decided).filter(|it| it.last_stable == Offset(2))
     })
@@ -45,7 +45,7 @@ async fn a_transaction_ends_as_decided_without_its_marker_and_is_aborted_without
     let (_, enlisted, forgotten) = begin(&broker, LOST, "forgotten").await;
     let offset = PartitionOffset { partition: resolved(&broker, "forgotten", 0).key(), ..Default::default() };
     let commit = Commit { group: KEPT.to_owned(), offsets: vec![offset], ..Commit::default() };
-    client(&broker).stage_offsets(&enlisted, commit).await.expect("they are staged");
+    client(&broker).transactions().stage_offsets(&enlisted, commit).await.expect("they are staged");
     let coordinator = client(&broker).view(QuorumId(7)).expect("it is here").replica;
     stop(&broker).await;
     drop(broker);
@@ -65,7 +65,7 @@ async fn a_transaction_ends_as_decided_without_its_marker_and_is_aborted_without
     let session = client(&broker);
     let fetch = Request::FetchOffsets(FetchOffsets { group: KEPT.to_owned(), ..FetchOffsets::default() });
     let dropped = async {
-        while session.call_group(fetch.clone()).await.ok() != Some(Reply::Offsets(Offsets::default())) {
+        while session.groups().call(fetch.clone()).await.ok() != Some(Reply::Offsets(Offsets::default())) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 async fn queue(broker: &Broker, topic: &str, configs: &[(&str, &str)]) -> QueuePartition {
     let set = configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    let queue = client(broker).configure_queue(topic, "workers", set, Vec::new()).await;
+    let queue = client(broker).queues().configure(topic, "workers", set, Vec::new()).await;
     queue.and_then(|queue| queue.partition(0)).expect("the queue is created")
 }
 
@@ -27,9 +27,12 @@ async fn pull(broker: &Broker, from: &QueuePartition, count: usize) -> Vec<(Toke
     let (session, mut all) = (client(broker), Vec::new());
     while all.len() < count {
         let credit = Credit { records: (count - all.len()) as u64, bytes: u64::MAX };
-        let locked =
-            session.pull(std::slice::from_ref(from), credit, LONG, 0).await.expect("it has a leader");
-        for (delivery, record) in session.read_locked(locked.first().expect("records come")).await {
+        let locked = session
+            .queues()
+            .pull(std::slice::from_ref(from), credit, LONG, 0)
+            .await
+            .expect("it has a leader");
+        for (delivery, record) in session.queues().read_locked(locked.first().expect("records come")).await {
             all.push((
                 delivery.token,
                 String::from_utf8_lossy(&record.value.unwrap_or_default()).into_owned(),
@@ -41,7 +44,7 @@ async fn pull(broker: &Broker, from: &QueuePartition, count: usize) -> Vec<(Toke
 
 async fn ack(broker: &Broker, of: &QueuePartition, verdict: Verdict, pulled: &[(Token, String)]) {
     let ack = Ack::new(verdict, pulled.iter().map(|(token, _)| *token).collect());
-    assert_eq!(client(broker).acknowledge(of, vec![ack]).await, Ok(Vec::new()));
+    assert_eq!(client(broker).queues().acknowledge(of, vec![ack]).await, Ok(Vec::new()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,19 +121,19 @@ async fn a_dead_letter_does_not_pin_the_log_and_keeps_its_offset_over_a_restart(
         produce(&broker, "jobs", 0, &[&filler]).await;
     }
     let pulled = pull(&broker, &jobs, 13).await;
-    let appended_at_ms = client(&broker).describe_queue(&jobs).await.unwrap().oldest_appended_at_ms;
+    let appended_at_ms = client(&broker).queues().describe(&jobs).await.unwrap().oldest_appended_at_ms;
     ack(&broker, &jobs, Verdict::Reject, &pulled[..1]).await;
     ack(&broker, &jobs, Verdict::Accept, &pulled[1..]).await;
     wait_until("the log is trimmed", || client(&broker).view(quorum).unwrap().log_start.0 > 8).await;
     stop(&broker).await;
 
     let broker = Broker::start(options()).await.unwrap();
-    let summary = client(&broker).describe_queue(&jobs).await.unwrap();
+    let summary = client(&broker).queues().describe(&jobs).await.unwrap();
     assert_eq!((summary.ready_count, summary.dead_count, summary.trimmed_count), (0, 1, 0));
-    assert_eq!(client(&broker).change_queue(&jobs, Operation::Redrive(Default::default())).await, Ok(1));
+    assert_eq!(client(&broker).queues().change(&jobs, Operation::Redrive(Default::default())).await, Ok(1));
     let (token, value) = pull(&broker, &jobs, 1).await.remove(0);
     assert_eq!((token.offset, value.as_str()), (0, "poison"));
-    let summary = client(&broker).describe_queue(&jobs).await.unwrap();
+    let summary = client(&broker).queues().describe(&jobs).await.unwrap();
     assert_eq!(summary.oldest_appended_at_ms, appended_at_ms, "a time to live would count from here");
     stop(&broker).await;
 }
@@ -143,17 +146,18 @@ async fn an_idle_queue_is_deleted_and_its_topic_stays() {
     queue(&broker, "jobs", &[]).await;
     let set = [("idle.max.ms".to_owned(), "200".to_owned())].into();
     // The queue may be gone before the call returns.
-    let configured = client(&broker).configure_queue("jobs", "workers", set, Vec::new()).await.map(drop);
+    let configured = client(&broker).queues().configure("jobs", "workers", set, Vec::new()).await.map(drop);
     assert!(matches!(configured, Ok(()) | Err(Error::UnknownQueue { .. })), "{configured:?}");
-    wait_until("the queue is gone", || client(&broker).queues().is_empty()).await;
+    wait_until("the queue is gone", || client(&broker).queues().list().is_empty()).await;
     assert!(client(&broker).topic("jobs").is_ok());
     stop(&broker).await;
 }
 
 async fn subscribe(broker: &Broker, credit: Credit) -> Subscription {
-    let queue = client(broker).open_queue("jobs", "workers", QueueDefaults::Native).await.expect("it exists");
+    let queue =
+        client(broker).queues().open("jobs", "workers", QueueDefaults::Native).await.expect("it exists");
     let options = SubscribeOptions { credit, lock_ms: 600_000, ..SubscribeOptions::default() };
-    client(broker).subscribe(vec![queue], options).await.expect("nobody is in the way")
+    client(broker).queues().subscribe(vec![queue], options).await.expect("nobody is in the way")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -171,7 +175,7 @@ async fn a_busy_consumer_keeps_its_record_when_the_leader_dies_and_loses_it_when
     cluster.kill(leader).await;
     // A new leader holds deliveries back for half a second only, and a slow machine may take longer to name the lock.
     let is_named = async || {
-        let summary = client(&cluster[idle_on]).describe_queue(&held.from).await;
+        let summary = client(&cluster[idle_on]).queues().describe(&held.from).await;
         summary.is_ok_and(|summary| summary.locked_count == 1)
     };
     mq_testkit::within(async {
@@ -195,7 +199,7 @@ async fn a_busy_consumer_keeps_its_record_when_the_leader_dies_and_loses_it_when
 }
 
 async fn subscribe_to(broker: &Broker, of: &QueuePartition, options: SubscribeOptions) -> Subscription {
-    client(broker).subscribe(vec![of.queue.clone()], options).await.expect("nobody is in the way")
+    client(broker).queues().subscribe(vec![of.queue.clone()], options).await.expect("nobody is in the way")
 }
 
 fn with_prefetch(records: u64) -> SubscribeOptions {
@@ -298,6 +302,6 @@ async fn consumers_share_credit_and_an_idle_one_keeps_none_of_it() {
     take(&of_b, 2).await;
     shared.set(Some(5));
     take(&of_b, 2).await;
-    assert_eq!(client(&broker).describe_queue(&b).await.unwrap().locked_count, 5);
+    assert_eq!(client(&broker).queues().describe(&b).await.unwrap().locked_count, 5);
     stop(&broker).await;
 }

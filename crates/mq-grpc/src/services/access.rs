@@ -27,7 +27,7 @@ impl AccessService for Access {
             method: session.method().unwrap_or_default().to_owned(),
             roles: authority.roles(session),
             login_error: session.login_error().unwrap_or_default().to_owned(),
-            mode: messages::mode_message(broker.cluster_mode()).into(),
+            mode: messages::mode_message(broker.access().cluster_mode()).into(),
             enforced: authority.mode() == Mode::Enforce,
         }))
     }
@@ -37,7 +37,7 @@ impl AccessService for Access {
         request: Request<v1::DescribeAccessRequest>,
     ) -> Result<Response<v1::DescribeAccessResponse>, Status> {
         let Call { broker, budget } = Call::of(request.extensions());
-        let access = broker.access().map_err(|error| status(&error))?;
+        let access = broker.access().all().map_err(|error| status(&error))?;
         let response = messages::describe(&access);
         let bytes = prost::Message::encoded_len(&response);
         let permit =
@@ -60,8 +60,10 @@ impl AccessService for Access {
                 host.parse().map_err(|_| invalid(&broker, "host", "expected an IP address, e.g. 10.1.2.3"))?
             }
         };
-        let rule =
-            broker.explain_access(&request.user, ip, operation, &resource).map_err(|error| status(&error))?;
+        let rule = broker
+            .access()
+            .explain(&request.user, ip, operation, &resource)
+            .map_err(|error| status(&error))?;
         Ok(Response::new(v1::ExplainAccessResponse {
             allowed: rule.as_ref().is_some_and(|rule| !rule.deny),
             rule: rule
@@ -157,13 +159,13 @@ impl AccessService for Access {
 /// The broker would refuse everybody else too, but only after this service has told them what is wrong with a request.
 fn of_administrator<T>(request: Request<T>) -> Result<(BrokerSession, T), Status> {
     let broker = Call::of(request.extensions()).broker;
-    broker.access().map_err(|error| status(&error))?;
+    broker.access().all().map_err(|error| status(&error))?;
     Ok((broker, request.into_inner()))
 }
 
 async fn keys(broker: &BrokerSession, password: Option<String>) -> Result<Option<PasswordKeys>, Status> {
     let Some(password) = password else { return Ok(None) };
-    broker.password_keys(password).await.map(Some).map_err(|error| status(&error))
+    broker.access().password_keys(password).await.map(Some).map_err(|error| status(&error))
 }
 
 fn rules(given: Vec<v1::Rule>) -> Result<Rules, Error> {
@@ -176,6 +178,6 @@ async fn apply<Empty: Default>(
     validate_only: bool,
 ) -> Result<Response<Empty>, Status> {
     let change = change.map_err(|error| rejection_status(broker, &error))?;
-    broker.change_access(change, validate_only).await.map_err(|error| status(&error))?;
+    broker.access().change(change, validate_only).await.map_err(|error| status(&error))?;
     Ok(Response::new(Empty::default()))
 }

@@ -165,7 +165,7 @@ impl AdminService for Admin {
         check_scope(&broker, request.scope)?;
         let topic = find_topic(&broker, &request.name)?;
         let permission = Permission::topic(Operation::DescribeConfigs, &topic.name);
-        broker.authorize(permission).map_err(|error| rejection_status(&broker, &error))?;
+        broker.permissions().authorize(permission).map_err(|error| rejection_status(&broker, &error))?;
         let mut configs = configs(&broker, &topic);
         if let Some(unknown) =
             request.keys.iter().find(|key| !configs.iter().any(|config| config.key == **key))

@@ -43,8 +43,8 @@ impl ClusterService for Cluster {
         let quorums = named.iter().flat_map(|topic| describe::quorums(topic)).collect();
         // Clients and health checks call this without topics. They must not wait for other brokers.
         let survey = match request.omit_replicas || named.is_empty() {
-            true => broker.survey_leaders(quorums).await,
-            false => broker.survey(quorums).await,
+            true => broker.diagnosis().survey_leaders(quorums).await,
+            false => broker.diagnosis().survey(quorums).await,
         };
         let mut topics: Vec<_> = named.iter().map(|topic| describe::topic(&survey, topic)).collect();
         if request.omit_replicas {
@@ -54,7 +54,7 @@ impl ClusterService for Cluster {
                 .for_each(|partition| partition.replicas.clear());
         }
         let controller_leader = broker.view(QuorumId::CONTROLLER).and_then(|view| view.leader);
-        let states = broker.broker_states(&image).into_iter();
+        let states = broker.diagnosis().broker_states(&image).into_iter();
         Ok(Response::new(v1::DescribeClusterResponse {
             cluster_id: image.cluster_id.clone(),
             brokers: states.map(|(id, state)| describe_broker(&image, id, state)).collect(),
@@ -73,7 +73,7 @@ impl ClusterService for Cluster {
         request: Request<v1::CheckHealthRequest>,
     ) -> Result<Response<v1::CheckHealthResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
-        let findings = broker.cluster_health().await.map_err(|error| status(&error))?;
+        let findings = broker.diagnosis().cluster_health().await.map_err(|error| status(&error))?;
         let healthy = findings.iter().all(|finding| finding.severity != Severity::Error);
         Ok(Response::new(v1::CheckHealthResponse { healthy, findings: describe::findings(findings) }))
     }
@@ -84,7 +84,7 @@ impl ClusterService for Cluster {
     ) -> Result<Response<v1::CheckStopResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let stopping = broker_id(&broker, request.get_ref().broker_id)?;
-        let check = broker.check_stop(stopping).await.map_err(|error| status(&error))?;
+        let check = broker.diagnosis().check_stop(stopping).await.map_err(|error| status(&error))?;
         let affected = |AffectedQuorum { subject, reason }| v1::AffectedQuorum { subject, reason };
         Ok(Response::new(v1::CheckStopResponse {
             can_stop: check.blocking.count == 0,
@@ -139,7 +139,8 @@ impl ClusterService for Cluster {
             .filter(|(topic, info)| Some((topic.name.as_str(), info.id.0)) > after)
             .take(candidates_max)
             .collect();
-        let survey = broker.survey(candidates.iter().map(|(_, info)| info.quorum).collect()).await;
+        let survey =
+            broker.diagnosis().survey(candidates.iter().map(|(_, info)| info.quorum).collect()).await;
         let mut found = candidates.into_iter().filter_map(|(topic, info)| {
             let state = survey.partition(info);
             let is_healthy = state.leader.is_some() && !state.is_under_replicated;
@@ -158,8 +159,10 @@ impl ClusterService for Cluster {
     ) -> Result<Response<v1::ExplainResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let findings = match request.into_inner().subject {
-            Some(Subject::TopicPartition(named)) => broker.explain(&resolve(&broker, Some(named))?).await,
-            Some(Subject::Group(group)) => broker.explain_group(&group).await,
+            Some(Subject::TopicPartition(named)) => {
+                broker.diagnosis().explain(&resolve(&broker, Some(named))?).await
+            }
+            Some(Subject::Group(group)) => broker.diagnosis().explain_group(&group).await,
             None => return Err(invalid(&broker, "subject", "it is missing; name a partition or a group")),
         };
         let findings = findings.map_err(|error| status(&error))?;
@@ -196,8 +199,11 @@ impl ClusterService for Cluster {
             return Err(invalid(&broker, "topic_partition", problem.to_owned()));
         }
         let to = (to_broker_id != 0).then(|| broker_id(&broker, to_broker_id)).transpose()?;
-        let leader =
-            broker.transfer_leader(&partition, to, validate_only).await.map_err(|error| status(&error))?;
+        let leader = broker
+            .operations()
+            .transfer_leader(&partition, to, validate_only)
+            .await
+            .map_err(|error| status(&error))?;
         Ok(Response::new(v1::TransferLeaderResponse { leader_id: describe::broker_id(leader) }))
     }
 
@@ -211,7 +217,11 @@ impl ClusterService for Cluster {
         let partition = resolve(&broker, topic_partition)?;
         let expected_broker = (id != 0).then(|| broker_id(&broker, id)).transpose()?;
         let options = mq_broker::RecoveryOptions { give_up, expected_broker, validate_only };
-        let left = broker.recover_partition(&partition, options).await.map_err(|error| status(&error))?;
+        let left = broker
+            .operations()
+            .recover_partition(&partition, options)
+            .await
+            .map_err(|error| status(&error))?;
         let given_up = |(id, reason)| v1::GivenUpReplica { broker_id: describe::broker_id(id), reason };
         Ok(Response::new(v1::RecoverPartitionResponse {
             broker_id: describe::broker_id(left.broker),
@@ -345,7 +355,7 @@ async fn begin_moves(
         Some((topic.id, topic.partitions.get(planned.partition as usize)?))
     };
     let quorums = moves.iter().filter_map(find).map(|(_, info)| info.quorum).collect();
-    let survey = broker.survey(quorums).await;
+    let survey = broker.diagnosis().survey(quorums).await;
     let described = moves.into_iter().map(|planned| {
         let found =
             find(&planned).map(|(id, info)| (topic_id_bytes(id), survey.partition(info).size_bytes()));

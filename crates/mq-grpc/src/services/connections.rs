@@ -20,8 +20,11 @@ pub(super) async fn list(
     let bad_token =
         || invalid(&broker, "page_token", "it is not one that this call gave; begin with an empty one");
     let after = id(&request.page_token, bad_token)?;
-    let SelectedConnections { first, count } =
-        broker.list_connections(&filter, after, page_size).await.map_err(|error| status(&error))?;
+    let SelectedConnections { first, count } = broker
+        .operations()
+        .list_connections(&filter, after, page_size)
+        .await
+        .map_err(|error| status(&error))?;
     let last = first.items.last().filter(|_| count > first.items.len());
     Ok(v1::ListConnectionsResponse {
         next_page_token: last.map(|last| last.id.to_string()).unwrap_or_default(),
@@ -37,7 +40,8 @@ pub(super) async fn close(
     let own = request.extensions().get::<Arc<Connection>>().and_then(|connection| connection.id());
     let request = request.into_inner();
     let filter = filter(&broker, request.filter)?;
-    let closed = broker.close_connections(&filter, &request.reason, own, request.validate_only).await;
+    let closed =
+        broker.operations().close_connections(&filter, &request.reason, own, request.validate_only).await;
     let SelectedConnections { first, count } = closed.map_err(|error| status(&error))?;
     Ok(v1::CloseConnectionsResponse {
         closed_count: i32::try_from(count).unwrap_or(i32::MAX),

@@ -26,7 +26,7 @@ pub(super) async fn describe(
             return Err(invalid(&broker, "largest_count", problem));
         }
     };
-    let answers = broker.disk_use(named, count).await.map_err(|error| status(&error))?;
+    let answers = broker.diagnosis().disk_use(named, count).await.map_err(|error| status(&error))?;
     Ok(v1::DescribeDisksResponse {
         disks: answers.items.into_iter().map(disk).collect(),
         unanswered: describe::unanswered(answers.unanswered),

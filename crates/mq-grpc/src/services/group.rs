@@ -165,9 +165,9 @@ impl GroupService for Group {
         let Call { broker, budget } = &Call::of(request.extensions());
         let group = &request.into_inner().group;
         within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
-            let found = broker.describe_group(group).await.map_err(|error| status(&error))?;
+            let found = broker.groups().describe(group).await.map_err(|error| status(&error))?;
             Ok(v1::DescribeGroupResponse {
-                coordinator_id: broker.coordinator_leader(group).await.map_or(0, broker_id),
+                coordinator_id: broker.groups().coordinator_leader(group).await.map_or(0, broker_id),
                 summary: Some(messages::summary(&found.group)),
                 members: found.group.members.into_iter().map(messages::member).collect(),
                 partitions: found.partitions.into_iter().map(messages::lag).collect(),
@@ -301,7 +301,7 @@ impl Group {
 }
 
 async fn call<C: GroupCall>(broker: &BrokerSession, request: C) -> Result<C::Reply, Status> {
-    broker.call_group(request.into()).await.and_then(C::open).map_err(|error| status(&error))
+    broker.groups().call(request.into()).await.and_then(C::open).map_err(|error| status(&error))
 }
 
 /// The changes that a request makes or lists, and the token of their next page.

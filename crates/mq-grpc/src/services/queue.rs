@@ -67,7 +67,7 @@ impl QueueService for Queue {
             let failures = iter(given.0.clone()).map(|(origin, acks)| async move {
                 let tokens = acks.iter().flat_map(|ack| &ack.tokens).copied().collect();
                 let outcome =
-                    async { broker.acknowledge(&acks::resolve(broker, group, origin)?, acks).await };
+                    async { broker.queues().acknowledge(&acks::resolve(broker, group, origin)?, acks).await };
                 acks::failure(origin, tokens, outcome.await)
             });
             let failures = failures.buffered(PARTITIONS_CONCURRENT_MAX_COUNT).flat_map(iter).collect().await;
@@ -151,7 +151,7 @@ impl QueueService for Queue {
         let request = &request.into_inner();
         let page_size = page_size(broker, request.page_size)?;
         within_budget(broker, budget, 0, || async move {
-            let (image, mut found) = (broker.image(), broker.queues());
+            let (image, mut found) = (broker.image(), broker.queues().list());
             found.retain(|queue| match request.topic.as_str() {
                 "" => !image.is_exclusive(&queue.topic),
                 topic => queue.topic.name == topic,
@@ -173,13 +173,14 @@ impl QueueService for Queue {
         let Call { broker, budget } = &Call::of(request.extensions()).for_reading();
         let queue = &find(broker, &request.get_ref().topic, &request.get_ref().group)?;
         within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
-            let described = iter(Vec::from_iter(queue.partitions()))
-                .map(|of| async move { messages::partition(of.partition, broker.describe_queue(&of).await) });
+            let described = iter(Vec::from_iter(queue.partitions())).map(|of| async move {
+                messages::partition(of.partition, broker.queues().describe(&of).await)
+            });
             Ok(v1::DescribeQueueResponse {
                 queue: Some(messages::queue(queue)),
                 configs: messages::configs(queue),
                 partitions: described.buffered(PARTITIONS_CONCURRENT_MAX_COUNT).collect().await,
-                dead_letter_route: broker.dead_letter_route(queue).map(messages::dead_letter_route),
+                dead_letter_route: broker.queues().dead_letter_route(queue).map(messages::dead_letter_route),
             })
         })
         .await
@@ -194,8 +195,8 @@ impl QueueService for Queue {
         let broker = Call::of(request.extensions()).broker;
         let v1::ConfigureQueueRequest { topic, group, set, unset, take_over } = request.into_inner();
         let configured = match take_over {
-            true => broker.take_over_queue(&find(&broker, &topic, &group)?, set, unset).await,
-            false => broker.configure_queue(&topic, &group, set, unset).await,
+            true => broker.queues().take_over(&find(&broker, &topic, &group)?, set, unset).await,
+            false => broker.queues().configure(&topic, &group, set, unset).await,
         };
         let queue = configured.map_err(|error| status(&error))?;
         let (queue, configs) = (Some(messages::queue(&queue)), messages::configs(&queue));
@@ -208,13 +209,13 @@ impl QueueService for Queue {
     ) -> Result<Response<v1::DeleteQueueResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let queue = find(&broker, &request.get_ref().topic, &request.get_ref().group)?;
-        broker.delete_queue(&queue).await.map_err(|error| status(&error))?;
+        broker.queues().delete(&queue).await.map_err(|error| status(&error))?;
         Ok(Response::new(v1::DeleteQueueResponse {}))
     }
 }
 
 fn find(broker: &BrokerSession, topic: &str, group: &str) -> Result<ResolvedQueue, Status> {
-    broker.queue(topic, group).map_err(|error| rejection_status(broker, &error))
+    broker.queues().find(topic, group).map_err(|error| rejection_status(broker, &error))
 }
 
 /// The key that pages of queues are sorted by. The space sorts before every character of a topic's name.
@@ -245,7 +246,8 @@ async fn change(
         None => queue.partitions().collect(),
     };
     let operation = &operation;
-    let counts = iter(partitions).map(|of| async move { broker.change_queue(&of, operation.clone()).await });
+    let counts =
+        iter(partitions).map(|of| async move { broker.queues().change(&of, operation.clone()).await });
     let counts = counts.buffer_unordered(PARTITIONS_CONCURRENT_MAX_COUNT).try_collect::<Vec<u64>>().await;
     Ok(counts.map_err(|error| status(&error))?.into_iter().sum::<u64>().cast_signed())
 }
@@ -266,12 +268,12 @@ async fn peek(
     bytes_max: usize,
 ) -> Result<v1::PeekResponse, Status> {
     let items_max = asked.items_max as usize;
-    let items = broker.peek(of, asked).await.map_err(|error| status(&error))?;
+    let items = broker.queues().peek(of, asked).await.map_err(|error| status(&error))?;
     let last = items.last().filter(|_| items.len() == items_max);
     let mut next_offset = last.map_or(-1, |last| last.offset.cast_signed() + 1);
     let (mut records, mut size_bytes) = (Vec::new(), 0);
     for item in items {
-        let Some(read) = broker.read_queued(of, item.location).await.transpose() else { continue };
+        let Some(read) = broker.queues().read_queued(of, item.location).await.transpose() else { continue };
         let record = messages::queued_record(item, read);
         if size_bytes + record.encoded_len() > bytes_max && !records.is_empty() {
             next_offset = record.offset;

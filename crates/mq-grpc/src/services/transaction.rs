@@ -37,7 +37,7 @@ impl TransactionService for Transactions {
             !request.unfinished_only || it.info.phase() != TransactionPhase::Idle
         };
         // One transaction more than a page shows whether another page follows.
-        let listed = broker.list_transactions_after(&request.page_token, page_size + 1, is_wanted).await;
+        let listed = broker.transactions().list_after(&request.page_token, page_size + 1, is_wanted).await;
         let mut listed = listed.map_err(|error| status(&error))?;
         let next_page_token =
             if listed.len() > page_size { listed[page_size - 1].id.clone() } else { String::new() };
@@ -53,7 +53,7 @@ impl TransactionService for Transactions {
     ) -> Result<Response<v1::DescribeTransactionResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let id = request.into_inner().transactional_id;
-        let found = broker.describe_transaction(&id).await.map_err(|error| status(&error))?;
+        let found = broker.transactions().describe(&id).await.map_err(|error| status(&error))?;
         let transaction = found.map(|found| transaction(&broker.image(), found));
         Ok(Response::new(v1::DescribeTransactionResponse { transaction }))
     }
@@ -64,7 +64,7 @@ impl TransactionService for Transactions {
     ) -> Result<Response<v1::AbortTransactionResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let v1::AbortTransactionRequest { transactional_id, validate_only } = request.into_inner();
-        let before = broker.abort_transaction(&transactional_id, validate_only).await;
+        let before = broker.transactions().abort(&transactional_id, validate_only).await;
         let transaction = Some(transaction(&broker.image(), before.map_err(|error| status(&error))?));
         Ok(Response::new(v1::AbortTransactionResponse { transaction }))
     }
@@ -84,7 +84,7 @@ impl TransactionService for Transactions {
         let partitions: Result<Vec<_>, _> =
             numbers.into_iter().map(|number| ResolvedPartition::of(&topic, number)).collect();
         let partitions = partitions.map_err(|error| rejection_status(&broker, &error))?;
-        let findings = broker.explain_held_back(&partitions, include_short).await;
+        let findings = broker.diagnosis().explain_held_back(&partitions, include_short).await;
         let findings = describe::findings(findings.map_err(|error| status(&error))?);
         Ok(Response::new(v1::ExplainHeldBackResponse { findings }))
     }

@@ -371,12 +371,17 @@ async fn a_member_begins_only_when_no_transaction_has_staged_its_offset() {
     let running = with_topic(2).await;
     running.append("t", 0, &["a", "b", "c"]).await;
     let broker = running.administrator();
-    let producer = broker.init_transactions("job", 600_000, None).await.unwrap();
+    let producer = broker.transactions().init("job", 600_000, None).await.unwrap();
     let participants = Participants { partitions: Vec::new(), groups: vec!["g".into()] };
-    let enlisted = broker.enlist("job", Enlist { producer, participants, verify_only: false }).await.unwrap();
+    let enlisted = broker
+        .transactions()
+        .enlist("job", Enlist { producer, participants, verify_only: false })
+        .await
+        .unwrap();
     let partition = TopicPartition::new(broker.topic("t").unwrap().id, mq_types::PartitionId(0));
     let offsets = vec![PartitionOffset { partition, offset: 2, ..Default::default() }];
     broker
+        .transactions()
         .stage_offsets(&enlisted, Commit { group: "g".into(), offsets, ..Default::default() })
         .await
         .unwrap();
@@ -392,7 +397,7 @@ async fn a_member_begins_only_when_no_transaction_has_staged_its_offset() {
     };
     let refused = GroupServiceClient::new(running.channel()).fetch_offsets(request).await.unwrap_err();
     assert_eq!(reason(&refused), "OVERLOADED");
-    broker.end_transaction("job", producer, true, false).await.unwrap();
+    broker.transactions().end("job", producer, true, false).await.unwrap();
     assert_eq!(member.assigned(1).await, [(0, 2)]);
     assert_eq!(member.values().await, ["c"]);
 }

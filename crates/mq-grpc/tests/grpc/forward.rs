@@ -52,7 +52,7 @@ pub(crate) async fn create(
 pub(crate) async fn move_leader(through: &Running, partition: &ResolvedPartition, to: usize) {
     let to = Some(BrokerId(to as u32 + 1));
     within(async {
-        while let Err(error) = through.local().transfer_leader(partition, to, false).await {
+        while let Err(error) = through.local().operations().transfer_leader(partition, to, false).await {
             assert!(error.reason().retriable(), "{error}");
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }

@@ -152,7 +152,7 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
 
 /// Creates the queue of `g` on `t` again, if a call has deleted it.
 async fn restore_queue(running: &Running) {
-    running.administrator().open_queue("t", "g", QueueDefaults::Native).await.expect("it may");
+    running.administrator().queues().open("t", "g", QueueDefaults::Native).await.expect("it may");
 }
 
 /// Whether a call fails for want of a permission, as a whole or in an item of its first response.
@@ -191,7 +191,7 @@ fn all_but(missing: &str, method: &str) -> Vec<String> {
 }
 
 async fn set_rules(running: &Running, permissions: &[String]) {
-    let before = running.administrator().access().expect("it may").rules.clone();
+    let before = running.administrator().access().all().expect("it may").rules.clone();
     if !before.is_empty() {
         running.change_access(Change::RemoveRules(Rules { rules: before })).await;
     }

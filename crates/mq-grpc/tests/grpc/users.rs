@@ -17,7 +17,7 @@ impl Running {
     }
 
     pub(crate) async fn change_access(&self, change: Change) {
-        self.administrator().change_access(change, false).await.expect("the change is valid");
+        self.administrator().access().change(change, false).await.expect("the change is valid");
     }
 
     /// Creates the administrator `admin`, and enforces rules.
@@ -27,7 +27,7 @@ impl Running {
     }
 
     pub(crate) async fn create_user(&self, name: &str, roles: &[&str]) {
-        let password = self.administrator().password_keys(PASSWORD.to_owned()).await.ok();
+        let password = self.administrator().access().password_keys(PASSWORD.to_owned()).await.ok();
         let roles = roles.iter().map(|&role| role.to_owned()).collect();
         let create = CreateUser { name: name.to_owned(), password, roles, ..CreateUser::default() };
         self.change_access(Change::CreateUser(create.into())).await;

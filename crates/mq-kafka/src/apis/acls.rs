@@ -65,7 +65,7 @@ pub(super) fn allowed_operations(call: &Call, kind: ResourceType, name: &str) ->
     let is_allowed = |operation: Operation| {
         operation != Operation::All
             && kind.operations().contains(&operation)
-            && call.broker.allows(Permission::on(operation, &resource))
+            && call.broker.permissions().allows(Permission::on(operation, &resource))
     };
     OPERATIONS.iter().filter(|(_, operation)| is_allowed(*operation)).map(|(number, _)| 1_i32 << number).sum()
 }
@@ -88,7 +88,7 @@ fn operation_of(call: &Call, number: i8, is_denied: bool) -> Option<Operation> {
 /// The cluster's users and rules, for an administrator. Where rules are not enforced, the others get the answer of a
 /// Kafka without an authorizer, which tools take for "there are no ACLs".
 fn access(call: &Call) -> Result<Arc<Access>, Refusal> {
-    call.broker.access().map_err(|error| match call.broker.authority().mode() {
+    call.broker.access().all().map_err(|error| match call.broker.authority().mode() {
         Mode::Enforce => error.into(),
         Mode::Open | Mode::Observe => Refusal::new(
             ErrorCode::SECURITY_DISABLED,
@@ -215,7 +215,7 @@ pub(super) async fn create_acls(call: &Call, request: create_acls::Request) -> c
         let created = async {
             access(call)?;
             let rules = vec![to_rule(call, acl)?];
-            Ok(call.broker.change_access(Change::AddRules(Rules { rules }), false).await?)
+            Ok(call.broker.access().change(Change::AddRules(Rules { rules }), false).await?)
         };
         let (error_code, error_message) = status_of(&created.await);
         results.push(AclCreationResult { error_code, error_message });
@@ -250,7 +250,7 @@ pub(super) async fn delete_acls(call: &Call, request: delete_acls::Request) -> d
 async fn delete(call: &Call, filter: &Filter) -> Result<Vec<Rule>, Refusal> {
     let rules = find(call, filter)?;
     if !rules.is_empty() {
-        call.broker.change_access(Change::RemoveRules(Rules { rules: rules.clone() }), false).await?;
+        call.broker.access().change(Change::RemoveRules(Rules { rules: rules.clone() }), false).await?;
     }
     Ok(rules)
 }

@@ -160,7 +160,7 @@ pub(super) async fn leave_group(call: &Call, request: leave_group::Request) -> l
 /// user, they must be allowed to alter the group.
 async fn leave(call: &Call, group: &str, member: &str, instance: &str) -> ErrorCode {
     let (group, member, instance) = (group.to_owned(), member.to_owned(), instance.to_owned());
-    let may_remove = call.broker.allows(Permission::group(Operation::Alter, &group));
+    let may_remove = call.broker.permissions().allows(Permission::group(Operation::Alter, &group));
     let named = if member.is_empty() { &instance } else { &member };
     let remove = RemoveMember { group: group.clone(), member: named.clone(), validate_only: false };
     let leave = ClassicLeave { group, member, instance, ..Default::default() };

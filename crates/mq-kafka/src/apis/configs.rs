@@ -168,8 +168,9 @@ pub(super) async fn list_config_resources(
     let (image, types) = (call.broker.image(), BTreeSet::from_iter(request.resource_types));
     let topics = listed_topics(&image).map(|name| (TOPIC, name));
     let brokers = Brokers::of(call, &image).nodes.into_iter().map(|node| (BROKER, node.node_id.to_string()));
-    let may_describe =
-        |group: &&String| call.broker.allows(Permission::group(Operation::DescribeConfigs, group));
+    let may_describe = |group: &&String| {
+        call.broker.permissions().allows(Permission::group(Operation::DescribeConfigs, group))
+    };
     let groups = image.group_configs.keys().filter(may_describe).map(|group| (GROUP, group.clone()));
     // Version 0 asks only for subscriptions to the metrics of clients.
     let is_asked = |kind: i8| call.header.version > 0 && (types.is_empty() || types.contains(&kind));

@@ -24,7 +24,7 @@ pub(super) fn describe(call: &Call, group: &str) -> Result<Vec<Config>, Refusal>
 }
 
 fn configs_of(call: &Call, group: &str) -> Result<Vec<Config>, Refusal> {
-    let set = call.broker.group_configs(group)?;
+    let set = call.broker.queues().group_configs(group)?;
     Ok(Vec::from(CONFIGS.map(|(name, key, default)| Config {
         name: name.to_owned(),
         config_type: type_of(default),
@@ -57,7 +57,7 @@ pub(super) async fn alter(
         changes.set.extend(set);
     }
     if !validate_only {
-        call.broker.configure_group(group, changes).await?;
+        call.broker.queues().configure_group(group, changes).await?;
     }
     Ok(())
 }

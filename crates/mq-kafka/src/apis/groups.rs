@@ -44,7 +44,7 @@ pub(super) async fn find_coordinator(
             )),
         };
         // Any broker will do, since each forwards. The leader saves a hop.
-        let leader = if allowed.is_ok() { call.broker.coordinator_leader(&key).await } else { None };
+        let leader = if allowed.is_ok() { call.broker.groups().coordinator_leader(&key).await } else { None };
         let node = leader.and_then(|leader| brokers.node_for(leader));
         let node = node.or_else(|| brokers.node_for(call.broker.broker_id())).filter(|_| allowed.is_ok());
         let (node_id, host, port) =

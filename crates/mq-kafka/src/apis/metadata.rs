@@ -104,7 +104,7 @@ pub(super) fn listed_topics(image: &Image) -> impl Iterator<Item = String> {
 async fn find_leaders(call: &Call, topics: &[&Arc<Topic>]) -> Survey {
     let deadline = Instant::now() + LEADERS_WAIT;
     loop {
-        let survey = call.broker.survey_leaders(quorums(topics.iter().copied())).await;
+        let survey = call.broker.diagnosis().survey_leaders(quorums(topics.iter().copied())).await;
         let has_leaders =
             |topic: &&Arc<Topic>| topic.partitions.iter().all(|it| survey.partition(it).leader.is_some());
         if topics.iter().all(has_leaders) || Instant::now() >= deadline {
@@ -235,7 +235,7 @@ pub(super) async fn describe_topic_partitions(call: &Call, request: pages::Reque
     }
     let quorums =
         page.iter().flat_map(|(_, _, partitions)| partitions).map(|partition| partition.quorum).collect();
-    let (survey, brokers) = (call.broker.survey(quorums).await, Brokers::of(call, &image));
+    let (survey, brokers) = (call.broker.diagnosis().survey(quorums).await, Brokers::of(call, &image));
     let topics = page.into_iter().map(|(name, topic, partitions)| DescribeTopicPartitionsResponseTopic {
         error_code: code_of(&topic),
         topic_id: topic.map_or(Uuid::ZERO, |topic| Uuid(topic.id.0)),

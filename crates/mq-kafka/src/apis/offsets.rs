@@ -148,7 +148,7 @@ async fn delete(
     before: OffsetSpec,
 ) -> Result<i64, Refusal> {
     let partition = partition?;
-    broker.authorize(Permission::topic(Operation::Delete, &partition.topic.name))?;
+    broker.permissions().authorize(Permission::topic(Operation::Delete, &partition.topic.name))?;
     if TopicConfig::is_only_compacted(&partition.topic) {
         let message =
             "the topic is only compacted, so its records are state; `mqctl topic trim` deletes them";

@@ -158,7 +158,7 @@ async fn enlist(
         let Some(topic) = topic
             .as_ref()
             .ok()
-            .filter(|it| call.broker.allows(Permission::topic(Operation::Write, &it.name)))
+            .filter(|it| call.broker.permissions().allows(Permission::topic(Operation::Write, &it.name)))
         else {
             continue;
         };
@@ -169,7 +169,8 @@ async fn enlist(
     }
     let Some(first) = first.filter(|_| !partitions.is_empty()) else { return Ok(None) };
     let (producer, verify_only) = (producer(first.id, first.epoch), call.header.version < KIP_890_VERSION);
-    let enlisted = call.broker.enlist_for_batches(id, producer, &partitions, verify_only).await;
+    let enlisted =
+        call.broker.transactions().enlist_for_batches(id, producer, &partitions, verify_only).await;
     enlisted.map(Some).map_err(|error| match error.reason() {
         ErrorReason::UnknownProducer => {
             Refusal::new(ErrorCode::INVALID_PRODUCER_ID_MAPPING, error.to_string())
@@ -228,7 +229,7 @@ async fn hand_over(
             timeout: terms.timeout,
         };
         match &terms.transaction {
-            Some(transaction) => broker.produce_in(transaction, produce).await,
+            Some(transaction) => broker.transactions().produce(transaction, produce).await,
             None => broker.produce(produce, WhenFull::Wait).await,
         }
     };

@@ -63,7 +63,9 @@ pub(super) async fn describe_producers(
             let room =
                 check_room(items_count).and_then(|()| call.reserve_gathered(ErrorCode::REQUEST_TIMED_OUT));
             let found = match room.and_then(|()| partition_of(&topic, partition_index)) {
-                Ok(partition) => call.broker.describe_producers(&partition).await.map_err(Refusal::from),
+                Ok(partition) => {
+                    call.broker.transactions().describe_producers(&partition).await.map_err(Refusal::from)
+                }
                 Err(refusal) => Err(refusal),
             };
             let (error_code, error_message) = status_of(&found);
@@ -98,7 +100,7 @@ pub(super) async fn describe_transactions(
         let found = async {
             check_room(items_count)?;
             call.reserve_gathered(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
-            let found = call.broker.describe_transaction(&transactional_id).await.map_err(for_groups)?;
+            let found = call.broker.transactions().describe(&transactional_id).await.map_err(for_groups)?;
             found.ok_or_else(|| {
                 Refusal::new(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND, "there is no such transactional id")
             })
@@ -166,7 +168,7 @@ pub(super) async fn list_transactions(
                 || producer_id_filters.binary_search(&info.producer.id).is_ok())
             && (duration_filter < 0 || open_ms > Some(duration_filter))
     };
-    let listed = call.broker.list_transactions(is_wanted).await.map_err(for_groups);
+    let listed = call.broker.transactions().list(is_wanted).await.map_err(for_groups);
     let error_code = code_of(&listed);
     let listed = listed.into_iter().flatten().map(|it| list_transactions::TransactionState {
         transactional_id: it.id,
@@ -195,7 +197,9 @@ pub(super) async fn write_markers(
                     _ if marker.transaction_result => {
                         Err(Refusal::new(ErrorCode::INVALID_REQUEST, "only a producer can commit"))
                     }
-                    Ok(partition) => call.broker.abort_in(&partition, of).await.map_err(Refusal::from),
+                    Ok(partition) => {
+                        call.broker.transactions().abort_in(&partition, of).await.map_err(Refusal::from)
+                    }
                     Err(refusal) => Err(refusal),
                 };
                 partitions.push(WritableTxnMarkerPartitionResult {

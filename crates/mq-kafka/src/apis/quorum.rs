@@ -21,7 +21,7 @@ pub(super) async fn describe_quorum(call: &Call, request: Request) -> Response {
     if !is_of_metadata {
         return Response { error_code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ..Default::default() };
     }
-    let survey = call.broker.survey(vec![QuorumId::CONTROLLER]).await;
+    let survey = call.broker.diagnosis().survey(vec![QuorumId::CONTROLLER]).await;
     let (state, now_ms) = (survey.controller(), mq_broker::wall_ms());
     let high_watermark = call.broker.revision().next().0 as i64;
     let describe = |replica: &mq_broker::ReplicaState<'_>| ReplicaState {

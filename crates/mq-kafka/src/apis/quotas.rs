@@ -17,7 +17,7 @@ const EXACT_NAME: i8 = 0;
 const DEFAULT_ENTITY: i8 = 1;
 
 pub(super) async fn describe_quotas(call: &Call, request: describe::Request) -> describe::Response {
-    let access = call.broker.access_to_describe().map_err(Refusal::from);
+    let access = call.broker.access().all_to_describe().map_err(Refusal::from);
     let (error_code, error_message) = status_of(&access);
     let Ok(access) = access else {
         return describe::Response { error_code, error_message, ..Default::default() };
@@ -73,7 +73,7 @@ async fn alter_quota(call: &Call, entry: &alter::EntryData, validate_only: bool)
         }
         _ => return invalid("there are quotas only for a user, and a default for all users".to_owned()),
     };
-    let access = call.broker.access()?;
+    let access = call.broker.access().all()?;
     let (own, fallback) = match &name {
         Some(name) => {
             (access.users.get(name).and_then(|user| user.quota), access.default_quota.unwrap_or_default())
@@ -99,5 +99,5 @@ async fn alter_quota(call: &Call, entry: &alter::EntryData, validate_only: bool)
     }
     let change =
         SetQuota { user: name.unwrap_or_default(), quota: Some(quota).filter(|quota| *quota != fallback) };
-    Ok(call.broker.change_access(Change::SetQuota(change), validate_only).await?)
+    Ok(call.broker.access().change(Change::SetQuota(change), validate_only).await?)
 }

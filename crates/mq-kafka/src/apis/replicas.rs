@@ -138,7 +138,7 @@ async fn elect(
     let partition = partition?;
     let info = &partition.topic.partitions[partition.partition as usize];
     let preferred = info.assignment.brokers().first().copied();
-    match call.broker.survey_leaders(vec![partition.quorum]).await.partition(info).leader {
+    match call.broker.diagnosis().survey_leaders(vec![partition.quorum]).await.partition(info).leader {
         Some(leader) if Some(leader) == preferred || election_type != PREFERRED_ELECTION => {
             return Err(Refusal::new(ErrorCode::ELECTION_NOT_NEEDED, format!("broker {leader} leads")));
         }
@@ -148,7 +148,7 @@ async fn elect(
         }
         _ => {}
     }
-    let moved = call.broker.transfer_leader(&partition, preferred, false).await;
+    let moved = call.broker.operations().transfer_leader(&partition, preferred, false).await;
     moved
         .map(drop)
         .map_err(|error| Refusal::new(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, error.to_string()))
@@ -187,7 +187,7 @@ async fn reassign(
             return Err(Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
         }
         Some(ids) => broker_ids(&ids),
-        None => brokers_before_move(&call.broker.survey(vec![quorum]).await.partition(info))?,
+        None => brokers_before_move(&call.broker.diagnosis().survey(vec![quorum]).await.partition(info))?,
     };
     let request =
         Request::ReassignPartition { topic: topic.name.clone(), partition, brokers, validate_only: false };
@@ -211,7 +211,7 @@ pub(super) async fn list_reassignments(call: &Call, request: list::Request) -> l
         return list::Response { error_code: code, error_message: Some(message), ..Default::default() };
     }
     let image = call.broker.image();
-    let survey = call.broker.survey(quorums(live_topics(&image))).await;
+    let survey = call.broker.diagnosis().survey(quorums(live_topics(&image))).await;
     let asked = request.topics.map(|all| all.into_iter().map(|it| (it.name, it.partition_indexes)));
     let asked = Selection::new(&image, asked);
     let describe = |partition: &PartitionInfo| {

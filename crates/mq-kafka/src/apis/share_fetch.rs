@@ -134,7 +134,7 @@ impl Fetch<'_> {
     fn queue_on(&self, topic_id: Uuid) -> Result<ResolvedQueue, Refusal> {
         let topic = self.call.topic_by("", topic_id)?;
         self.call.authorize(Permission::topic(Operation::Read, &topic.name))?;
-        Ok(self.call.broker.queue(&topic.name, &self.session.group)?)
+        Ok(self.call.broker.queues().find(&topic.name, &self.session.group)?)
     }
 
     async fn collect(
@@ -155,7 +155,14 @@ impl Fetch<'_> {
             let wait = deadline.saturating_duration_since(Instant::now()).min(PULL_WAIT_MAX);
             let began = Instant::now();
             if credit.records > 0 && !from.is_empty() {
-                match self.call.broker.waiting_for_leaders(LEADERS_WAIT).pull(from, credit, wait, 0).await {
+                match self
+                    .call
+                    .broker
+                    .waiting_for_leaders(LEADERS_WAIT)
+                    .queues()
+                    .pull(from, credit, wait, 0)
+                    .await
+                {
                     Ok(locked) => self.read(locked).await,
                     Err(error) => {
                         let refusal = Refusal::from(error);
@@ -188,13 +195,16 @@ impl Fetch<'_> {
                 for locked in &all {
                     let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
                     // If this fails, the locks expire.
-                    let _ = broker.acknowledge(&locked.from, vec![Ack::new(Verdict::Unsent, tokens)]).await;
+                    let _ = broker
+                        .queues()
+                        .acknowledge(&locked.from, vec![Ack::new(Verdict::Unsent, tokens)])
+                        .await;
                 }
                 return;
             }
         }
         for locked in &all {
-            let records = broker.read_locked(locked).await;
+            let records = broker.queues().read_locked(locked).await;
             if !records.is_empty() {
                 self.session.hold(locked, records.iter().map(|(delivery, _)| delivery.token));
                 self.records.entry(key_of(&locked.from)).or_default().extend(records);

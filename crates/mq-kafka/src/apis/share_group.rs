@@ -29,7 +29,9 @@ pub(super) struct Queues(BTreeMap<String, Vec<ResolvedQueue>>);
 impl Queues {
     pub(super) fn of(call: &Call) -> Queues {
         let mut groups = BTreeMap::<String, Vec<ResolvedQueue>>::new();
-        for queue in call.broker.queues().into_iter().filter(|queue| queue.group != DeclaredQueue::GROUP) {
+        for queue in
+            call.broker.queues().list().into_iter().filter(|queue| queue.group != DeclaredQueue::GROUP)
+        {
             groups.entry(queue.group.clone()).or_default().push(queue);
         }
         groups
@@ -119,7 +121,7 @@ async fn assign(call: &Call, group: &str, topics: &[String]) -> Result<heartbeat
     for topic in topics.iter().filter_map(|name| call.topic(name).ok()) {
         if !topic.queues.contains_key(group) {
             let Some(left) = creations_left.checked_sub(1) else { continue };
-            match call.broker.open_queue(&topic.name, group, QueueDefaults::ShareGroup).await {
+            match call.broker.queues().open(&topic.name, group, QueueDefaults::ShareGroup).await {
                 Ok(_) => creations_left = left,
                 // The member goes on with its other topics while the controller has no leader.
                 Err(error) if error.reason().retriable() || call.topic(&topic.name).is_err() => {

@@ -52,7 +52,8 @@ async fn describe_topic(
         Ok(Some(
             call.broker
                 .waiting_for_leaders(LEADERS_WAIT)
-                .describe_queue(&queue.partition(number.into())?)
+                .queues()
+                .describe(&queue.partition(number.into())?)
                 .await?,
         ))
     };
@@ -90,7 +91,7 @@ pub(super) async fn alter(call: &Call, request: alter::Request) -> alter::Respon
         let opened = async {
             call.topic(&topic_name)?;
             Ok::<_, Refusal>(
-                call.broker.open_queue(&topic_name, &request.group_id, QueueDefaults::ShareGroup).await?,
+                call.broker.queues().open(&topic_name, &request.group_id, QueueDefaults::ShareGroup).await?,
             )
         };
         let (queue, mut partitions) = (opened.await, Vec::new());
@@ -99,7 +100,8 @@ pub(super) async fn alter(call: &Call, request: alter::Request) -> alter::Respon
                 let partition = queue.as_ref().map_err(Refusal::clone)?.partition(partition_index.into())?;
                 Ok(call
                     .broker
-                    .change_queue(&partition, queues::Operation::Restart(start_offset.cast_unsigned()))
+                    .queues()
+                    .change(&partition, queues::Operation::Restart(start_offset.cast_unsigned()))
                     .await?)
             };
             let (error_code, error_message) = status_of(&restarted.await);
@@ -140,14 +142,14 @@ pub(super) async fn delete(call: &Call, request: delete::Request) -> delete::Res
 /// Deletes queues, unless one has subscribers. Those come by other protocols, and the coordinator does not know them.
 pub(super) async fn delete_queues(call: &Call, queues: &[ResolvedQueue]) -> Result<(), Refusal> {
     for queue in queues {
-        if call.broker.describe_queue(&queue.partition(0)?).await?.subscribers_count > 0 {
+        if call.broker.queues().describe(&queue.partition(0)?).await?.subscribers_count > 0 {
             let message =
                 format!("the group's queue on topic {} has consumers; stop them first", queue.topic.name);
             return Err(Refusal::new(ErrorCode::NON_EMPTY_GROUP, message));
         }
     }
     for queue in queues {
-        call.broker.delete_queue(queue).await?;
+        call.broker.queues().delete(queue).await?;
     }
     Ok(())
 }

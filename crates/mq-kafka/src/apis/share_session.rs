@@ -180,7 +180,7 @@ impl ShareSession {
         async move {
             let releases = held.values().map(|held| {
                 let tokens = held.locks.values().map(|(token, _)| *token).collect();
-                broker.release_left_behind(&held.of, tokens)
+                broker.queues().release_left_behind(&held.of, tokens)
             });
             join_all(Vec::from_iter(releases)).await;
         }
@@ -216,7 +216,7 @@ impl Held {
             }
         }
         let found_count: usize = acks.iter().map(|ack| ack.tokens.len()).sum();
-        let lost = match broker.acknowledge(&self.of, acks.clone()).await.map_err(Refusal::from) {
+        let lost = match broker.queues().acknowledge(&self.of, acks.clone()).await.map_err(Refusal::from) {
             Err(gone) if gone.code == ErrorCode::GROUP_ID_NOT_FOUND => {
                 self.locks.clear();
                 return Err(not_held());

@@ -49,7 +49,7 @@ pub(super) async fn create_topics(call: &Call, request: create_topics::Request) 
 
 /// As in Kafka, the right to create a topic does not show the defaults that it has got.
 fn describe_created(call: &Call, image: &Image, topic: &Topic, result: &mut CreatableTopicResult) {
-    if !call.broker.allows(Permission::topic(Operation::DescribeConfigs, &topic.name)) {
+    if !call.broker.permissions().allows(Permission::topic(Operation::DescribeConfigs, &topic.name)) {
         result.topic_config_error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         return;
     }

@@ -68,7 +68,7 @@ pub(super) async fn init_producer_id(
     let current = (request.producer_id >= 0).then(|| producer(request.producer_id, request.producer_epoch));
     let given = match request.transactional_id {
         Some(id) => {
-            let given = call.broker.init_transactions(&id, request.transaction_timeout_ms, current);
+            let given = call.broker.transactions().init(&id, request.transaction_timeout_ms, current);
             unless_closed(call, given).await.map_err(|error| refusal(call, 4, error))
         }
         None => call.broker.new_producer_id().await.map(|id| producer(id, 0)).map_err(|error| {
@@ -104,8 +104,11 @@ pub(super) async fn add_partitions(
             let producer = producer(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
             let participants = Participants { partitions, groups: Vec::new() };
             let enlist = Enlist { producer, participants, verify_only: false };
-            let enlisted =
-                unless_closed(call, call.broker.enlist(&request.v3_and_below_transactional_id, enlist)).await;
+            let enlisted = unless_closed(
+                call,
+                call.broker.transactions().enlist(&request.v3_and_below_transactional_id, enlist),
+            )
+            .await;
             code_of(&enlisted.map_err(|error| refusal(call, 2, error)))
         }
     };
@@ -124,7 +127,8 @@ pub(super) async fn add_offsets(
     request: add_offsets_to_txn::Request,
 ) -> add_offsets_to_txn::Response {
     let enlist = of_group(producer(request.producer_id, request.producer_epoch), request.group_id, false);
-    let enlisted = unless_closed(call, call.broker.enlist(&request.transactional_id, enlist)).await;
+    let enlisted =
+        unless_closed(call, call.broker.transactions().enlist(&request.transactional_id, enlist)).await;
     let error_code = code_of(&enlisted.map_err(|error| refusal(call, 2, error)));
     add_offsets_to_txn::Response { error_code, throttle_time_ms: 0 }
 }
@@ -184,16 +188,16 @@ async fn stage(
     let verify_only = call.header.version < KIP_890_VERSION;
     let enlist =
         of_group(producer(request.producer_id, request.producer_epoch), request.group_id, verify_only);
-    let enlisted = call.broker.enlist(&request.transactional_id, enlist).await;
+    let enlisted = call.broker.transactions().enlist(&request.transactional_id, enlist).await;
     let enlisted = enlisted.map_err(|error| refusal(call, i16::MAX, error))?;
-    call.broker.stage_offsets(&enlisted, commit).await.map_err(for_groups)
+    call.broker.transactions().stage_offsets(&enlisted, commit).await.map_err(for_groups)
 }
 
 pub(super) async fn end(call: &Call, request: end_txn::Request) -> end_txn::Response {
     let (caller, raises_epoch) =
         (producer(request.producer_id, request.producer_epoch), call.header.version >= KIP_890_VERSION);
     let next =
-        call.broker.end_transaction(&request.transactional_id, caller, request.committed, raises_epoch);
+        call.broker.transactions().end(&request.transactional_id, caller, request.committed, raises_epoch);
     let next = unless_closed(call, next).await.map_err(|error| refusal(call, 2, error));
     let (error_code, Producer { id, epoch }) = (code_of(&next), next.unwrap_or(producer(-1, -1)));
     end_txn::Response { error_code, producer_id: id, producer_epoch: epoch as i16, throttle_time_ms: 0 }

@@ -36,7 +36,7 @@ fn no_credentials() -> Refusal {
 }
 
 pub(super) async fn describe_credentials(call: &Call, request: describe::Request) -> describe::Response {
-    let access = call.broker.access_to_describe().map_err(Refusal::from);
+    let access = call.broker.access().all_to_describe().map_err(Refusal::from);
     let (error_code, error_message) = status_of(&access);
     let Ok(access) = access else {
         return describe::Response { error_code, error_message, ..Default::default() };
@@ -81,7 +81,7 @@ pub(super) async fn alter_credentials(call: &Call, request: alter::Request) -> a
 
 /// Creates the user if need be.
 async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Result<(), Refusal> {
-    let user = call.broker.access()?.users.get(&name).cloned();
+    let user = call.broker.access().all()?.users.get(&name).cloned();
     let mut keys = match changes.upsertions.is_empty() {
         true => user.as_ref().and_then(|user| user.password.clone()).ok_or_else(no_credentials)?,
         false => PasswordKeys { sha256: Hash::Sha256.unusable_keys(), sha512: Hash::Sha512.unusable_keys() },
@@ -108,5 +108,5 @@ async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Resul
             Change::AlterUser(Box::new(AlterUser { name, password, remove_password, ..Default::default() }))
         }
     };
-    Ok(call.broker.change_access(change, false).await?)
+    Ok(call.broker.access().change(change, false).await?)
 }

@@ -135,5 +135,5 @@ async fn the_topic_of_an_exclusive_queue_is_not_listed() {
         ErrorCode::GROUP_ID_NOT_FOUND,
         "it is no share group"
     );
-    assert_eq!(running.local().queues().len(), 2);
+    assert_eq!(running.local().queues().list().len(), 2);
 }

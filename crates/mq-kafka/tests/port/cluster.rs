@@ -21,8 +21,11 @@ async fn move_leader(brokers: &[Running], to: u32) -> i32 {
     let mut client = brokers[0].connect().await;
     within(async {
         loop {
-            let _ =
-                brokers[0].local().transfer_leader(&brokers[0].partition(0), Some(BrokerId(to)), false).await;
+            let _ = brokers[0]
+                .local()
+                .operations()
+                .transfer_leader(&brokers[0].partition(0), Some(BrokerId(to)), false)
+                .await;
             let found =
                 client.call(&metadata::Request::default()).await.topics.remove(0).partitions.remove(0);
             if found.leader_id == to as i32 {

@@ -112,11 +112,21 @@ async fn an_operator_sees_a_connection_with_its_client_id_and_closes_it() {
     let running = start().await;
     let mut client = running.connect().await;
     client.call(&api_versions::Request::default()).await;
-    let listed = running.local().list_connections(&Default::default(), None, 10).await.unwrap().first.items;
+    let listed = running
+        .local()
+        .operations()
+        .list_connections(&Default::default(), None, 10)
+        .await
+        .unwrap()
+        .first
+        .items;
     let [connection] = listed.as_slice() else { panic!("{listed:?}") };
     assert_eq!([&connection.protocol, &connection.client_name], ["kafka", "test"]);
 
     let filter = mq_broker::ConnectionFilter { id: Some(connection.id), ..Default::default() };
-    assert_eq!(running.local().close_connections(&filter, "", None, false).await.unwrap().count, 1);
+    assert_eq!(
+        running.local().operations().close_connections(&filter, "", None, false).await.unwrap().count,
+        1
+    );
     assert_eq!(client.frame().await, None);
 }

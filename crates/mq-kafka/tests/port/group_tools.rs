@@ -84,7 +84,7 @@ async fn a_running_classic_group_loses_the_offsets_of_topics_that_no_consumer_su
 #[tokio::test]
 async fn a_queue_that_no_share_group_has_consumed_is_neither_listed_nor_deleted() {
     let running = start().await;
-    running.local().open_queue("orders", GROUP, QueueDefaults::Native).await.expect("it is created");
+    running.local().queues().open("orders", GROUP, QueueDefaults::Native).await.expect("it is created");
     let mut client = running.connect().await;
     let delete = delete_groups::Request { groups_names: vec![GROUP.to_owned()] };
     assert_eq!(listed(&mut client).await, [""; 0]);
@@ -93,7 +93,7 @@ async fn a_queue_that_no_share_group_has_consumed_is_neither_listed_nor_deleted(
     client.call_in(9, &commit_request(GROUP, &[(0, 1)])).await;
     assert_eq!(listed(&mut client).await, ["billing classic \"\""]);
     assert_eq!(client.call(&delete).await.results[0].error_code, ErrorCode::NONE);
-    running.local().queue("orders", GROUP).expect("its workers keep their records");
+    running.local().queues().find("orders", GROUP).expect("its workers keep their records");
 }
 
 #[tokio::test]

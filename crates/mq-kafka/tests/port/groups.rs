@@ -141,7 +141,8 @@ async fn classic_members_join_share_commit_and_leave() {
     assert_ne!(one, other);
     assert_eq!(commit(&mut first, &member_id, alone.generation_id).await, ErrorCode::ILLEGAL_GENERATION);
 
-    let described = running.local().call_group(Request::Describe(Describe { group: GROUP.to_owned() })).await;
+    let described =
+        running.local().groups().call(Request::Describe(Describe { group: GROUP.to_owned() })).await;
     let Ok(Reply::Group(described)) = described else { panic!("{described:?}") };
     assert!(described.members.iter().all(|member| member.assignment.partitions.len() == 1), "{described:?}");
     let delete = delete_groups::Request { groups_names: vec![GROUP.to_owned()] };
@@ -256,7 +257,7 @@ async fn a_partition_that_was_assigned_and_revoked_between_two_heartbeats_is_rel
     assert_eq!(other.client.call_in(2, &worker).await.error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
 
     let held_by_slow = async || {
-        let described = running.local().describe_group(GROUP).await.expect("the group exists").group;
+        let described = running.local().groups().describe(GROUP).await.expect("the group exists").group;
         let held = described
             .members
             .into_iter()

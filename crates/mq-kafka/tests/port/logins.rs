@@ -31,11 +31,12 @@ pub(crate) const WRITE: i8 = 4;
 /// A broker that enforces its rules, a connection of its administrator, and one of "ada", who has no rules.
 pub(crate) async fn start_secured() -> (Running, Client, Client) {
     let running = start().await;
-    let password = Some(running.local().password_keys(PASSWORD.to_owned()).await.expect("it is valid"));
+    let password =
+        Some(running.local().access().password_keys(PASSWORD.to_owned()).await.expect("it is valid"));
     let (name, roles, initial_mode) =
         ("admin".to_owned(), vec!["admin".to_owned()], Some(Mode::Enforce.into()));
     let admin = CreateUser { name, password, roles, initial_mode, ..Default::default() };
-    running.local().change_access(Change::CreateUser(Box::new(admin)), false).await.expect("it is created");
+    running.local().access().change(Change::CreateUser(Box::new(admin)), false).await.expect("it is created");
     let mut admin = log_in(&running, 1, "admin", PASSWORD).await.expect("the password is right");
     set_password(&mut admin, 1, salted(PASSWORD, b"salt", 8_192)).await;
     let ada = log_in(&running, 1, "ada", PASSWORD).await.expect("the password is right");
@@ -162,7 +163,7 @@ async fn a_user_may_do_what_acls_allow_and_is_told_what_is_forbidden() {
     );
 
     allow(&mut admin, READ).await;
-    let rules = running.local().access().expect("it is local").rules.clone();
+    let rules = running.local().access().all().expect("it is local").rules.clone();
     assert_eq!(Vec::from_iter(rules.iter().map(ToString::to_string)), ["allow ada read topic:ord*"]);
     let refused = ada.try_produce(&produce_request(0, batch(b"x").to_bytes())).await;
     assert_eq!(refused.error_code, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
@@ -240,7 +241,7 @@ async fn a_new_connection_for_each_request_skips_no_pause() {
     let (running, _admin, ada) = start_secured().await;
     let quota = Some(Quota { requests_per_second: 1, ..Quota::default() });
     let change = Change::SetQuota(SetQuota { user: "ada".to_owned(), quota });
-    running.local().change_access(change, false).await.expect("the quota is valid");
+    running.local().access().change(change, false).await.expect("the quota is valid");
     let (began, mut client) = (Instant::now(), ada);
     for _ in 0..3 {
         client.call(&metadata::Request::default()).await;
@@ -263,7 +264,8 @@ async fn a_reader_of_a_group_neither_sees_hidden_topics_in_it_nor_removes_the_me
         Rule { subject: "ada".to_owned(), resource, operation: Operation::Read.into(), ..Default::default() };
     running
         .local()
-        .change_access(Change::AddRules(Rules { rules: vec![rule] }), false)
+        .access()
+        .change(Change::AddRules(Rules { rules: vec![rule] }), false)
         .await
         .expect("it is valid");
     let joined = admin.call_in(2, &join).await;
@@ -295,7 +297,7 @@ async fn a_writer_of_a_topic_needs_a_rule_for_each_transactional_id() {
         operation: Operation::Write.into(),
         ..Default::default()
     };
-    running.local().change_access(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
+    running.local().access().change(Change::AddRules(Rules { rules: vec![rule] }), false).await.unwrap();
     assert_eq!(ada.call(&init_request("ada-1", 1_000)).await.error_code, ErrorCode::NONE);
     let theirs = admin.call(&init_request("other", 60_000)).await;
     let forbidden = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;

@@ -409,7 +409,7 @@ async fn a_member_must_be_allowed_to_read_the_group_and_the_topic_and_that_lets_
     let (running, mut admin, client) = start_secured().await;
     assert_eq!(configure(&mut admin, "share.auto.offset.reset", Some("earliest")).await, ErrorCode::NONE);
     admin.produce(0, &batch(b"job")).await;
-    running.local().open_queue("orders", GROUP, QueueDefaults::ShareGroup).await.expect("it is created");
+    running.local().queues().open("orders", GROUP, QueueDefaults::ShareGroup).await.expect("it is created");
     let mut ada = Member { client, id: "ada".to_owned(), topic_id: running.topic_id("orders"), epoch: 0 };
     let first_fetch = ada.next_fetch(1, 0);
     assert_eq!(ada.heartbeat(0, Some(&["orders"])).await.error_code, ErrorCode::GROUP_AUTHORIZATION_FAILED);

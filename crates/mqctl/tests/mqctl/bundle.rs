@@ -43,10 +43,10 @@ fn parts_with_problems(bundle: &Value) -> Vec<&str> {
 }
 
 async fn create_root(administrator: &BrokerSession) {
-    let password = administrator.password_keys(format!("{PLANTED}-password")).await.ok();
+    let password = administrator.access().password_keys(format!("{PLANTED}-password")).await.ok();
     let (name, roles) = ("root".to_owned(), vec!["admin".to_owned()]);
     let create = CreateUser { name, password, roles, ..CreateUser::default() };
-    administrator.change_access(Change::CreateUser(create.into()), false).await.expect("it is valid");
+    administrator.access().change(Change::CreateUser(create.into()), false).await.expect("it is valid");
 }
 
 /// Leaves a group with an offset, and a queue with one dead letter and one record that is ready.

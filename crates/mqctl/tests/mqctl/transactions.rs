@@ -39,9 +39,13 @@ impl Running {
     /// Begins a transaction, which writes its id to both partitions.
     async fn begin(&self, id: &str) -> Producer {
         let session = &self.session;
-        let producer = session.init_transactions(id, 900_000, None).await.expect("the id is free");
+        let producer = session.transactions().init(id, 900_000, None).await.expect("the id is free");
         let partitions = [0, 1].map(|number| session.resolve(&partition(number)).expect("it exists"));
-        let enlisted = session.enlist_for_batches(id, producer, &partitions, false).await.expect("it begins");
+        let enlisted = session
+            .transactions()
+            .enlist_for_batches(id, producer, &partitions, false)
+            .await
+            .expect("it begins");
         for number in [0, 1] {
             let mut builder = BatchBuilder::new();
             let record = NewRecord { timestamp_ms: 1, value: Some(id.as_bytes()), ..Default::default() };
@@ -57,7 +61,7 @@ impl Running {
                 expected_next_offset: None,
                 timeout: DEADLINE,
             };
-            let queued = session.produce_in(&enlisted, produce).await.expect("it is enlisted");
+            let queued = session.transactions().produce(&enlisted, produce).await.expect("it is enlisted");
             queued.outcome().await.expect("it is appended");
         }
         producer
@@ -135,7 +139,7 @@ async fn every_diagnosis_names_an_open_transaction_and_its_advice_lets_readers_g
     assert_eq!(running.held_back("cluster health").await, [""; 0]);
     assert_eq!(running.held_back_count(), "0");
     let refused =
-        running.session.end_transaction("job", producer, true, false).await.expect_err("it is fenced");
+        running.session.transactions().end("job", producer, true, false).await.expect_err("it is fenced");
     assert_eq!(refused.reason(), ErrorReason::FencedEpoch);
 }
 
@@ -145,7 +149,7 @@ async fn transactions_are_listed_and_described_and_only_an_open_one_is_aborted()
     let mqctl = &running.mqctl;
     assert_eq!(mqctl.json("transaction list").await, json!([]));
     let done = running.begin("done").await;
-    running.session.end_transaction("done", done, true, false).await.expect("it is open");
+    running.session.transactions().end("done", done, true, false).await.expect("it is open");
     assert_eq!(running.values().await, ["done\n", "done\n"]);
     running.begin("open").await;
 
@@ -154,7 +158,7 @@ async fn transactions_are_listed_and_described_and_only_an_open_one_is_aborted()
     };
     assert_eq!(states(mqctl.json("transaction list").await), ["committed", "open"]);
     assert_eq!(states(mqctl.json("transaction list --unfinished").await), ["open"]);
-    let page = running.session.list_transactions_after("done", 1, |_| true).await.expect("it may");
+    let page = running.session.transactions().list_after("done", 1, |_| true).await.expect("it may");
     assert_eq!(Vec::from_iter(page.iter().map(|it| it.id.as_str())), ["open"]);
 
     assert!(mqctl.fails(1, "transaction abort done").await.contains("is committed"));
@@ -176,9 +180,9 @@ async fn of_an_abort_and_a_commit_at_the_same_time_one_wins_in_all_partitions() 
         let producer = running.begin(&id).await;
         let commit = async {
             tokio::time::sleep(Duration::from_millis(round / 2)).await;
-            session.end_transaction(&id, producer, true, round % 2 == 0).await
+            session.transactions().end(&id, producer, true, round % 2 == 0).await
         };
-        let (commit, abort) = tokio::join!(commit, session.abort_transaction(&id, false));
+        let (commit, abort) = tokio::join!(commit, session.transactions().abort(&id, false));
         assert_ne!(commit.is_ok(), abort.is_ok(), "{commit:?}, {abort:?}");
         if commit.is_ok() {
             committed += &format!("{id}\n");
@@ -193,9 +197,10 @@ async fn an_abort_in_one_partition_as_kafkas_tools_send_it_does_not_split_the_tr
     let session = &running.session;
     let producer = running.begin("job").await;
     session
+        .transactions()
         .abort_in(&session.resolve(&partition(0)).expect("it exists"), producer)
         .await
         .expect("it is open");
-    session.end_transaction("job", producer, true, false).await.expect_err("it is fenced");
+    session.transactions().end("job", producer, true, false).await.expect_err("it is fenced");
     assert_eq!(running.values().await, ["", ""]);
 }

@@ -133,8 +133,8 @@ impl<'test> Scene<'test> {
     async fn state(&self) -> String {
         let (broker, mut queues) = (self.running.local(), Vec::new());
         let names = ["QUEUE", "TARGET"].map(|placeholder| self.trial.name(placeholder));
-        for queue in names.iter().filter_map(|name| broker.queue(name, DeclaredQueue::GROUP).ok()) {
-            let summary = broker.describe_queue(&queue.partition(0).unwrap()).await.unwrap();
+        for queue in names.iter().filter_map(|name| broker.queues().find(name, DeclaredQueue::GROUP).ok()) {
+            let summary = broker.queues().describe(&queue.partition(0).unwrap()).await.unwrap();
             queues.push((summary.ready_count, summary.locked_count, summary.subscribers_count));
         }
         // The controller fills in the assignment of a new topic's partitions in the background.

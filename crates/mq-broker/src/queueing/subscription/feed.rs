@@ -227,7 +227,7 @@ impl Feed {
         loop {
             let prefetch = lock(&shared.state).prefetch();
             let change = PrefetchChange { consumer: shared.id, prefetch };
-            drop(shared.session.call_queue(&self.of, Operation::SetPrefetch(change)).await);
+            drop(shared.session.queues().call(&self.of, Operation::SetPrefetch(change)).await);
             // Locked until the flag is cleared, so that a later change starts a task of its own.
             let state = lock(&shared.state);
             if state.revision == prefetch.revision || shared.cancelled.is_cancelled() {
@@ -265,7 +265,7 @@ impl Feed {
                 ..lock(&self.holder).presence(role)
             };
             let pull = Pull { presence: Some(presence), ..pull.clone() };
-            let pulled = timeout(PULL_TIME_MAX, shared.session.pull_for(&self.of, pull, role)).await;
+            let pulled = timeout(PULL_TIME_MAX, shared.session.queues().pull_for(&self.of, pull, role)).await;
             let mut pulled = pulled.unwrap_or(Err(NO_LEADER))?;
             shared.change(|state| {
                 // Nobody would take the records any more, so the reply counts as lost.
@@ -364,7 +364,7 @@ impl Feed {
     async fn send(&self, shared: &Shared, acks: &[Ack]) -> Answer {
         let deadline = Instant::now() + ACK_TIME_MAX;
         loop {
-            match shared.session.acknowledge(&self.of, acks.to_vec()).await {
+            match shared.session.queues().acknowledge(&self.of, acks.to_vec()).await {
                 Err(error)
                     if is_passing(&error)
                         && Instant::now() < deadline

@@ -44,7 +44,8 @@ impl Member {
         let begun = Instant::now();
         let mut unknown = None;
         loop {
-            let error = match self.broker.waiting_for_leaders(STALL_MAX).call_group(request.clone()).await {
+            let error = match self.broker.waiting_for_leaders(STALL_MAX).groups().call(request.clone()).await
+            {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
@@ -60,7 +61,7 @@ impl Member {
     }
 
     async fn until_refused(self, subscription: Subscription) -> Error {
-        self.broker.until_member_is_refused(&self.group, &subscription).await
+        self.broker.groups().until_member_is_refused(&self.group, &subscription).await
     }
 
     async fn heartbeat(self, heartbeat: Heartbeat, wait: Duration) -> Result<HeartbeatReply, Error> {

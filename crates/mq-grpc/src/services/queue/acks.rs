@@ -75,7 +75,7 @@ pub(super) fn resolve(broker: &BrokerSession, group: &str, origin: Origin) -> Re
     let find = || {
         let by_id =
             TopicPartition { topic: String::new(), topic_id: Some(topic), partition: partition.into() };
-        let queue = broker.queue(&broker.resolve_without_metrics(&by_id)?.topic.name, group)?;
+        let queue = broker.queues().find(&broker.resolve_without_metrics(&by_id)?.topic.name, group)?;
         if queue.id != queue_id {
             let problem = "they are of another group, or of a queue that was deleted since".to_owned();
             return Err(Error::InvalidRequest { field: "lock_tokens", problem });

@@ -43,7 +43,7 @@ pub(super) async fn open_queues(
     let topics: Vec<_> = topics.into_iter().map(topic_name).collect::<Result<_, _>>().map_err(refuse)?;
     let (mut queues, mut followed) = (Vec::new(), FollowedPartitions::default());
     for topic in topics {
-        let queue = call.broker.open_queue(&topic, group, QueueDefaults::Native).await?;
+        let queue = call.broker.queues().open(&topic, group, QueueDefaults::Native).await?;
         call.budget.follow(queue.topic.partitions.len(), &mut followed).map_err(refuse)?;
         queues.push(queue);
     }
@@ -66,7 +66,7 @@ pub(super) async fn pull(
     let lock_ms = not_negative("lock_ms", request.lock_ms).map_err(refuse)?;
     let (queues, _followed) = open_queues(call, &request.group, request.topics).await?;
     let partitions = Vec::from_iter(queues.iter().flat_map(ResolvedQueue::partitions));
-    let pulled = broker.pull(&partitions, credit, wait, lock_ms).await?;
+    let pulled = broker.queues().pull(&partitions, credit, wait, lock_ms).await?;
     let permit = match budget.acquire_in_time(pulled.iter().map(held_bytes).sum()).await {
         Ok(permit) => permit,
         Err(error) => {
@@ -77,7 +77,7 @@ pub(super) async fn pull(
     let mut response = v1::PullResponse::default();
     for locked in &pulled {
         broker.charge(Meter::BytesOut, locked.size_bytes());
-        response.locked.push(locked_records(locked, broker.read_locked(locked).await));
+        response.locked.push(locked_records(locked, broker.queues().read_locked(locked).await));
     }
     response.locked.retain(|locked| !locked.deliveries.is_empty());
     Ok((response, permit))
@@ -87,6 +87,6 @@ pub(super) async fn pull(
 async fn give_back(broker: &BrokerSession, pulled: &[Locked]) {
     for locked in pulled {
         let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
-        let _ = broker.acknowledge(&locked.from, vec![Ack::new(Verdict::Unsent, tokens)]).await;
+        let _ = broker.queues().acknowledge(&locked.from, vec![Ack::new(Verdict::Unsent, tokens)]).await;
     }
 }

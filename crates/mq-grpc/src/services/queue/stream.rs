@@ -133,7 +133,8 @@ impl Stream {
         let is_paused = options.credit.records == 0;
         let opened = open_queues(&call, &start.group, start.topics).await;
         let (queues, followed) = opened.map_err(|error| status(&error))?;
-        let subscription = broker.subscribe(queues, options).await.map_err(|error| status(&error))?;
+        let subscription =
+            broker.queues().subscribe(queues, options).await.map_err(|error| status(&error))?;
         Ok(Stream {
             group: start.group,
             subscription: Arc::new(subscription),

@@ -210,7 +210,7 @@ async fn commit(scene: &Scene<'_>) -> offset_commit::Request {
 /// Gives the group a queue with one record.
 async fn fill_queue(scene: &mut Scene<'_>) {
     let (topic, group) = (scene.topic().await, scene.group());
-    scene.running.local().open_queue(&topic, &group, QueueDefaults::ShareGroup).await.expect("it may");
+    scene.running.local().queues().open(&topic, &group, QueueDefaults::ShareGroup).await.expect("it may");
     scene.append().await;
 }
 

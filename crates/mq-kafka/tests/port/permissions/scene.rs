@@ -157,8 +157,14 @@ impl<'test> Scene<'test> {
     /// The group's queue on the topic, if it has one.
     pub(super) async fn queue(&self) -> Option<Summary> {
         let broker = self.running.local();
-        let queue = broker.queue(&self.trial.name("TOPIC"), &self.group()).ok()?;
-        Some(broker.describe_queue(&queue.partition(0).expect("a partition")).await.expect("it has a leader"))
+        let queue = broker.queues().find(&self.trial.name("TOPIC"), &self.group()).ok()?;
+        Some(
+            broker
+                .queues()
+                .describe(&queue.partition(0).expect("a partition"))
+                .await
+                .expect("it has a leader"),
+        )
     }
 
     /// All that a request of this trial could change, without what changes by itself.
@@ -170,11 +176,12 @@ impl<'test> Scene<'test> {
             let bounds = broker.bounds(&ResolvedPartition::of(topic, 0).expect("a partition")).await;
             offsets = bounds.ok().map(|it| (it.log_start, it.last_stable, it.high_watermark));
         }
-        let group = match broker.call_group(GroupRequest::Describe(Describe { group: self.group() })).await {
+        let group = match broker.groups().call(GroupRequest::Describe(Describe { group: self.group() })).await
+        {
             Ok(Reply::Group(group)) => Some((group.member_count, group.is_syncing, group.offsets)),
             _ => None,
         };
-        let transaction = broker.describe_transaction(&self.transactional_id()).await;
+        let transaction = broker.transactions().describe(&self.transactional_id()).await;
         // A refusal ends a share session, which gives its locks back in the background.
         let unsettled_count = self.queue().await.map(|queue| queue.ready_count + queue.locked_count);
         // The controller fills in the assignment of a new topic's partitions in the background.

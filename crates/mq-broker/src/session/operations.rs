@@ -1,10 +1,10 @@
-//! The call that lets a partition go on which has lost its majority.
+//! The calls by which operators move a leader, and let a partition go on that has lost its majority.
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::audit::audited;
+use crate::audit::{self, audited};
 use crate::broker::{NO_LEADER, ResolvedPartition};
-use crate::forward::WRONG_REPLY;
+use crate::forward::{self, WRONG_REPLY};
 use crate::reports::ReportRequest;
 use mq_auth::Permission;
 use mq_engine::access::Operation::Alter;
@@ -36,36 +36,68 @@ pub struct RecoveredPartition {
     pub given_up: Vec<(BrokerId, String)>,
 }
 
-impl BrokerSession {
+/// The calls of one session that act on leaders, replicas and connections.
+#[derive(Clone, Copy)]
+pub struct OperationCalls<'a> {
+    pub(super) client: &'a BrokerSession,
+}
+
+impl OperationCalls<'_> {
+    /// Moves a partition's leadership to the broker `to`, or to the best other voter. Returns the new leader.
+    ///
+    /// # Errors
+    /// The broker cannot lead the partition, the partition has no leader, or the outcome is unknown.
+    pub async fn transfer_leader(
+        self,
+        partition: &ResolvedPartition,
+        to: Option<BrokerId>,
+        validate_only: bool,
+    ) -> Result<BrokerId, Error> {
+        self.client.require(Permission::cluster(Alter))?;
+        let audit = self.client.inner.audit(self.client.session(), |_| {
+            (!validate_only).then(|| audit::leader_transfer(partition, to))
+        });
+        let moved = self.client.call_leader(forward::Request::TransferLeader {
+            partition: partition.clone(),
+            to,
+            validate_only,
+        });
+        match audited(audit, moved).await? {
+            forward::Reply::TransferredTo(leader) => Ok(leader),
+            _ => Err(WRONG_REPLY),
+        }
+    }
+
     /// Gives up all replicas of a partition but the surviving one with the longest log, or all if none survives.
     ///
     /// # Errors
     /// The client may not alter the cluster, the partition has a leader or can elect one, what is left is not what
     /// `options` expect, or the controller has no leader.
     pub async fn recover_partition(
-        &self,
+        self,
         partition: &ResolvedPartition,
         options: RecoveryOptions,
     ) -> Result<RecoveredPartition, Error> {
-        self.count_if_error(self.authorize(Permission::cluster(Alter)))?;
+        self.client.require(Permission::cluster(Alter))?;
         let found = self.survivors(partition).await.and_then(|found| check(found, options));
-        let Survivors { request: recovery, next_offset, given_up } = self.count_if_error(found)?;
+        let Survivors { request: recovery, next_offset, given_up } = self.client.count_if_error(found)?;
         let high_watermark = Offset(recovery.cut_offset);
         let request = Request::RecoverPartition { recovery, validate_only: options.validate_only };
-        let audit = self.inner.audit_metadata_change(self.session(), &request);
-        let reply = audited(audit, self.inner.change_metadata(&self.caller, request)).await;
-        let Reply::Moves(moves) = self.count_if_error(reply)? else { return Err(WRONG_REPLY) };
+        let audit = self.client.inner.audit_metadata_change(self.client.session(), &request);
+        let reply = audited(audit, self.client.inner.change_metadata(&self.client.caller, request)).await;
+        let Reply::Moves(moves) = self.client.count_if_error(reply)? else { return Err(WRONG_REPLY) };
         let broker = *moves.first().and_then(|only| only.to.first()).ok_or(WRONG_REPLY)?;
         let given_up = given_up.into_iter().map(|(id, why)| (id.broker(), reason(why))).collect();
         Ok(RecoveredPartition { broker, high_watermark, next_offset, given_up })
     }
 
-    async fn survivors(&self, partition: &ResolvedPartition) -> Result<Survivors, Error> {
-        let (quorum, image) = (partition.quorum, self.inner.confirmed_image(&self.caller).await?);
+    async fn survivors(self, partition: &ResolvedPartition) -> Result<Survivors, Error> {
+        let (quorum, image) =
+            (partition.quorum, self.client.inner.confirmed_image(&self.client.caller).await?);
         image.require(Recovery::FEATURE)?;
         let (_, info) = image.partition(quorum).ok_or(NO_LEADER)?;
         let request = ReportRequest { quorums: vec![quorum], findings: false };
-        let survey = self.inner.survey(self.session(), Arc::clone(&image), request).await;
+        let survey = self.client.inner.survey(self.client.session(), Arc::clone(&image), request).await;
         survey
             .survivors(info)
             .map_err(|refused| invalid("topic_partition", format!("{refused}; nothing was given up")))

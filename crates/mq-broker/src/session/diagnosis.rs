@@ -1,0 +1,142 @@
+//! The calls that say how the cluster stands, and why something is stuck.
+
+use super::BrokerSession;
+use super::amqp_rules::HIDDEN_NAME;
+use crate::api::Error;
+use crate::broker::ResolvedPartition;
+use crate::health::{Finding, Severity};
+use crate::reports::ReportRequest;
+use crate::stop_check::StopCheck;
+use crate::survey::{BrokerState, Survey};
+use mq_auth::Permission;
+use mq_engine::access::Operation::Describe;
+use mq_engine::controller::Image;
+use mq_types::{BrokerId, ErrorReason, FindingCode, QuorumId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long an explanation waits for the coordinator's leader, before it says that there is none.
+const EXPLAIN_WAIT: Duration = Duration::from_secs(1);
+
+/// The calls of one session that look at the cluster, and change nothing.
+#[derive(Clone, Copy)]
+pub struct DiagnosisCalls<'a> {
+    pub(super) client: &'a BrokerSession,
+}
+
+impl DiagnosisCalls<'_> {
+    /// The brokers of this image as this broker sees them, without asking any.
+    pub fn broker_states(self, image: &Image) -> BTreeMap<BrokerId, BrokerState> {
+        let mut states = self.client.inner.broker_states(image);
+        for broker in self.client.permissions().brokers_of_hidden_queues(image) {
+            states.entry(broker).and_modify(|state| state.replica_count += 1);
+        }
+        states
+    }
+
+    /// Asks all brokers about these quorums. A broker that hangs delays this by a second and a half.
+    pub async fn survey(self, quorums: Vec<QuorumId>) -> Survey {
+        self.client
+            .inner
+            .survey(self.client.session(), self.client.image(), ReportRequest { quorums, findings: false })
+            .await
+    }
+
+    /// A quick survey that is good for leaders and terms only. It asks nobody if they are known here.
+    pub async fn survey_leaders(self, quorums: Vec<QuorumId>) -> Survey {
+        self.client.inner.survey_leaders(self.client.session(), quorums).await
+    }
+
+    /// The problems of the whole cluster, the worst first, and what to do about each.
+    ///
+    /// # Errors
+    /// The client may not describe the cluster. If it may, it sees the names of all topics but exclusive queues.
+    pub async fn cluster_health(self) -> Result<Vec<Finding>, Error> {
+        self.client.require(Permission::cluster(Describe))?;
+        let image = self.client.inner.images.current();
+        let quorums =
+            image.partitions().map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
+        let survey = self
+            .client
+            .inner
+            .survey(self.client.session(), image, ReportRequest { quorums, findings: true })
+            .await;
+        Ok(self.client.permissions().hide_exclusive_in(self.with_held_back(survey.health(), &survey).await))
+    }
+
+    /// The same as [`crate::Broker::health`], for a client that may describe the cluster.
+    pub fn broker_health(self) -> Vec<Finding> {
+        self.client.permissions().hide_exclusive_in(crate::health::check(&self.client.inner))
+    }
+
+    /// Why a partition is stuck or at risk, since when, and what to do. Empty if it is neither.
+    ///
+    /// # Errors
+    /// As for [`DiagnosisCalls::cluster_health`].
+    pub async fn explain(self, partition: &ResolvedPartition) -> Result<Vec<Finding>, Error> {
+        self.client.require(Permission::cluster(Describe))?;
+        let request = ReportRequest { quorums: vec![partition.quorum, QuorumId::CONTROLLER], findings: true };
+        let survey = self
+            .client
+            .inner
+            .survey(self.client.session(), self.client.inner.images.current(), request)
+            .await;
+        let findings =
+            survey.explain(&partition.topic, &partition.topic.partitions[partition.partition as usize]);
+        Ok(self.with_held_back(findings, &survey).await)
+    }
+
+    /// Why a group makes no progress, since when, and what to do. Empty if no problem is found.
+    ///
+    /// # Errors
+    /// There is no such group.
+    pub async fn explain_group(self, group: &str) -> Result<Vec<Finding>, Error> {
+        let error = match self.client.waiting_for_leaders(EXPLAIN_WAIT).groups().describe(group).await {
+            Ok(status) => return Ok(self.group_findings(status).await),
+            Err(error) if matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::CorruptLog) => error,
+            Err(error) => return Err(error),
+        };
+        let image = self.client.inner.images.current();
+        let (topic, info) =
+            image.coordinator_of(group).and_then(|quorum| image.partition(quorum)).ok_or(error)?;
+        let message = format!(
+            "its coordinator {}/{} does not answer, so members cannot join or commit",
+            topic.name, info.id
+        );
+        let mut findings =
+            vec![Finding::new(Severity::Error, FindingCode::CoordinatorUnavailable, "group", message)];
+        let coordinator =
+            ResolvedPartition { topic: Arc::clone(topic), partition: info.id.0, quorum: info.quorum };
+        if self.client.permissions().allows(Permission::cluster(Describe)) {
+            findings.extend(self.explain(&coordinator).await?);
+        }
+        Ok(findings)
+    }
+
+    /// Which quorums would have no majority in sync without this broker. Nothing is reserved: two brokers that ask at the
+    /// same time may both be told that they can stop.
+    ///
+    /// # Errors
+    /// The client may not describe the cluster, or there is no such broker.
+    pub async fn check_stop(self, broker: BrokerId) -> Result<StopCheck, Error> {
+        self.client.require(Permission::cluster(Describe))?;
+        let is_confirmed = self.client.inner.confirmed_image(&self.client.caller).await.is_ok();
+        let image = self.client.inner.images.current();
+        if is_confirmed && !image.brokers.contains_key(&broker) {
+            return self.client.count_if_error(Err(Error::UnknownBroker { broker: broker.0.into() }));
+        }
+        let partitions = image.partitions().filter(|(_, partition)| partition.assignment.involves(broker));
+        let quorums =
+            partitions.map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
+        let request = ReportRequest { quorums, findings: false };
+        let survey = self.client.inner.survey(self.client.session(), Arc::clone(&image), request).await;
+        Ok(survey.check_stop(broker, is_confirmed, |topic| {
+            if self.client.permissions().hides(&image, &topic.name) {
+                HIDDEN_NAME
+            } else {
+                topic.name.as_str()
+            }
+        }))
+    }
+}
