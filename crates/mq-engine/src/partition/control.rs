@@ -4,11 +4,11 @@
 //! The layout is that of a Protobuf message:
 //!
 //! ```text
-//! message Control { oneof kind { SetLogStart set_log_start = 1; Orders queues = 2; } }
+//! message Control { oneof kind { SetLogStart set_log_start = 1; QueueCommands queues = 2; } }
 //! message SetLogStart { uint64 offset = 1; }
 //! ```
 
-use crate::queues::Orders;
+use crate::queues::QueueCommands;
 use bytes::Bytes;
 use mq_types::{Body, Offset};
 use prost::Message;
@@ -22,7 +22,7 @@ pub enum Control {
         offset: Offset,
     },
     /// Changes of the partition's queues.
-    Queues(Orders),
+    Queues(QueueCommands),
 }
 
 /// The bytes of a control entry cannot be decoded by this version.
@@ -47,7 +47,7 @@ enum ControlKindWire {
     #[prost(message, tag = "1")]
     SetLogStart(SetLogStartWire),
     #[prost(message, tag = "2")]
-    Queues(Orders),
+    Queues(QueueCommands),
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -3,7 +3,7 @@
 //! The last run has no end, since records that are yet to be appended are ready too. So a queue whose consumers keep up
 //! is one run, and so is one that has no consumers. Appending a batch changes nothing here.
 
-use super::order::Change;
+use super::command::Change;
 use prost::{Enumeration, Message};
 use rangemap::RangeMap;
 use std::ops::Range;
@@ -20,11 +20,11 @@ const KEY_BYTES: u64 = 32;
 pub(super) struct Status {
     /// The record's priority plus 1. 0: the leader has not looked, or the queue has no priorities.
     #[prost(uint32, tag = "1")]
-    pub(super) level: u32,
+    pub(super) priority_level: u32,
     /// How many deliveries have failed.
     #[prost(uint32, tag = "2")]
     pub(super) attempts: u32,
-    /// Whether a delivery has ended. Those that were going on when a leader failed are covered by the mark.
+    /// Whether a delivery has ended. Those that were going on when a leader failed are covered by the delivery bound.
     #[prost(bool, tag = "3")]
     pub(super) was_delivered: bool,
     /// Until when the record is parked, in ms since the Unix epoch.
@@ -98,12 +98,12 @@ impl Status {
         match change {
             Change::Defer(_) => self.is_ready(),
             Change::Wake(now_ms) => self.due_ms.is_some_and(|due_ms| due_ms <= *now_ms),
-            Change::Bury(_) | Change::Purge(false) => self.death.is_none(),
+            Change::DeadLetter(_) | Change::Purge(false) => self.death.is_none(),
             Change::Redrive(()) | Change::Purge(true) => self.death.is_some(),
-            Change::Sort(_) | Change::Settle(()) => true,
+            Change::SetPriority(_) | Change::Settle(()) => true,
             Change::Open(_)
             | Change::Restart(_)
-            | Change::Mark(_)
+            | Change::RaiseDeliveryBound(_)
             | Change::Close(())
             | Change::Subscribe(())
             | Change::Copy(()) => false,
@@ -119,7 +119,7 @@ impl Status {
             ..ready.clone()
         };
         Some(match change {
-            Change::Sort(level) => Status { level: *level, ..self.clone() },
+            Change::SetPriority(priority_level) => Status { priority_level: *priority_level, ..self.clone() },
             Change::Defer(it) => Status {
                 due_ms: it.due_ms,
                 key: it.key,
@@ -128,7 +128,7 @@ impl Status {
             },
             Change::Wake(_) if mq_types::planted!("attempts_reset") => Status { attempts: 0, ..ready },
             Change::Wake(_) => ready,
-            Change::Bury(death) => {
+            Change::DeadLetter(death) => {
                 let has_failed = death.cause().is_failure();
                 Status { death: Some(Box::new(death.clone())), ..delivered(has_failed, has_failed) }
             }
@@ -151,7 +151,7 @@ pub(super) struct Transition {
 pub(super) struct QueueBacklog {
     runs: RangeMap<u64, Status>,
     /// No record at or above this offset has been delivered.
-    pub(super) mark: u64,
+    pub(super) delivery_bound: u64,
     /// Noted only for a queue that ends with its consumers.
     pub(super) had_subscriber: bool,
     /// How many offsets were deleted from the log before they were settled.
@@ -189,7 +189,7 @@ impl QueueBacklog {
         self.runs.first_range_value().map_or(END, |(run, _)| run.start)
     }
 
-    /// How many offsets below `end` are not settled. No order may have named a later one.
+    /// How many offsets below `end` are not settled. No command may have named a later one.
     pub(super) fn count_below(&self, end: u64) -> u64 {
         let untouched_from = self.runs.last_range_value().map_or(END, |(run, _)| run.start);
         self.count.saturating_sub(END - end.max(untouched_from))

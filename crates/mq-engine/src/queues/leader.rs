@@ -1,6 +1,6 @@
 //! The queues of a partition on its leader: opens and closes them as the image says, and hands each its requests.
 //!
-//! The leader keeps no draft of the state. A record that an order names is *taken* until the order is applied, like one
+//! The leader keeps no draft of the state. A record that a command names is *taken* until the command is applied, like one
 //! that is locked. So nothing is delivered by a status that could still be lost, and the next record of a key waits for
 //! the commit of the ack before it.
 
@@ -20,9 +20,9 @@ mod tally;
 mod waiting_pulls;
 
 use super::backlog::QueueBacklog;
-use super::order::{Change, OrdersBuilder};
+use super::command::{Change, CommandsBuilder};
 use super::state::Transitions;
-use super::{Operation, Orders, QueueState, Reply, Request, Scan, Scanned, Summary};
+use super::{Operation, QueueCommands, QueueState, Reply, Request, Scan, Scanned, Summary};
 use crate::api::{self, Error};
 use crate::controller::QueueOfTopic;
 use crate::partition::TopicState;
@@ -34,7 +34,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// How many records of a partition may be locked, or wait for an order. With that many, nothing is delivered.
+/// How many records of a partition may be locked, or wait for a command. With that many, nothing is delivered.
 pub(super) const LOCKS_MAX_COUNT: usize = 262_144;
 /// The size at which the backlogs of a partition are full, in bytes: about a million runs.
 pub(super) const STATE_BYTES_MAX: u64 = 64 << 20;
@@ -42,24 +42,24 @@ pub(super) const STATE_BYTES_MAX: u64 = 64 << 20;
 const SUMMARY_INTERVAL_MS: u64 = 500;
 
 /// What the queues of a partition see and share in one turn.
-pub(super) struct Surroundings<'a> {
+pub(super) struct TurnContext<'a> {
     pub(super) quorum: QuorumId,
     pub(super) term: Term,
     pub(super) state: &'a QueueState,
     /// From the log start to the last stable offset.
     pub(super) offsets: Range<u64>,
     pub(super) applied: Index,
-    /// The index that the orders of this turn get.
+    /// The index that the commands of this turn get.
     pub(super) entry: Index,
     pub(super) last_lock: &'a mut u64,
-    pub(super) orders: OrdersBuilder,
+    pub(super) commands: CommandsBuilder,
     pub(super) locks_left: usize,
     /// Whether the backlogs have `STATE_BYTES_MAX`.
     pub(super) is_full: bool,
     pub(super) turn: &'a mut Turn,
 }
 
-impl<'a> Surroundings<'a> {
+impl<'a> TurnContext<'a> {
     fn backlog(&self, queue: u64) -> &'a QueueBacklog {
         &self.state.backlogs[&queue]
     }
@@ -73,7 +73,7 @@ impl<'a> Surroundings<'a> {
     }
 }
 
-/// A reply that waits for the orders that were given before it.
+/// A reply that waits for the commands that were given before it.
 struct Answer {
     id: RequestId,
     reply: Reply,
@@ -93,7 +93,7 @@ pub(super) struct Leader {
     opening: Option<Index>,
     postponed: Vec<(RequestId, Request)>,
     scanned: Vec<(Scan, Result<Scanned, String>)>,
-    /// The newest entry with orders.
+    /// The newest entry with commands.
     last_entry: Index,
     answers: VecDeque<(Index, Answer)>,
     /// When the next summaries are due; `None`: nothing has happened since the last ones.
@@ -168,7 +168,7 @@ impl Leader {
     /// Until when the room of a queue may grow, because the consumers of the last leader are yet to tell their credit.
     pub(super) fn room_unknown_until_ms(&self) -> Option<u64> {
         let refusing = self.queues.values().filter(|queue| queue.config.refuses_overflow);
-        refusing.filter_map(|queue| queue.sheds_from_ms).max()
+        refusing.filter_map(|queue| queue.drops_from_ms).max()
     }
 
     /// An entry of this term was applied to the state.
@@ -176,7 +176,7 @@ impl Leader {
         &mut self,
         state: &QueueState,
         index: Index,
-        orders: &Orders,
+        commands: &QueueCommands,
         transitions: &Transitions,
     ) {
         if self.opening.take_if(|opening| *opening <= index).is_some() {
@@ -184,56 +184,57 @@ impl Leader {
         }
         for (id, queue) in &mut self.queues {
             let Some(backlog) = state.backlogs.get(id) else { continue };
-            let restarts = |order: &super::order::Order| matches!(order.change, Some(Change::Restart(_)));
-            if orders.orders.iter().any(|order| order.queue == *id && restarts(order)) {
+            let restarts =
+                |command: &super::command::QueueCommand| matches!(command.change, Some(Change::Restart(_)));
+            if commands.commands.iter().any(|command| command.queue == *id && restarts(command)) {
                 queue.restarted(backlog);
             }
             queue.applied(backlog, index, transitions.get(id).map_or(&[], Vec::as_slice));
         }
     }
 
-    /// Handles all that has come, and returns the orders to propose.
+    /// Handles all that has come, and returns the commands to propose.
     pub(super) fn run(
         &mut self,
         topic: &TopicState,
         requests: Vec<(RequestId, Request)>,
-        around: &mut Surroundings<'_>,
-    ) -> Option<Orders> {
-        self.follow(topic, around);
+        context: &mut TurnContext<'_>,
+    ) -> Option<QueueCommands> {
+        self.follow(topic, context);
         let taken_count: usize = self.queues.values().map(|queue| queue.taken.len()).sum();
-        around.locks_left = LOCKS_MAX_COUNT.saturating_sub(taken_count);
-        around.is_full = around.state.size_bytes() >= STATE_BYTES_MAX;
+        context.locks_left = LOCKS_MAX_COUNT.saturating_sub(taken_count);
+        context.is_full = context.state.size_bytes() >= STATE_BYTES_MAX;
         for (scan, outcome) in std::mem::take(&mut self.scanned) {
             if let Some(queue) = self.queues.get_mut(&scan.queue) {
-                queue.scanned(&scan, outcome, around);
+                queue.scanned(&scan, outcome, context);
             }
         }
         let mut answers = Vec::new();
         for (id, request) in std::mem::take(&mut self.postponed).into_iter().chain(requests) {
             let is_repeatable = request.is_repeatable();
-            match self.handle(id, request, topic, around) {
+            match self.handle(id, request, topic, context) {
                 Ok(Some(reply)) => answers.push(Answer { id, reply, is_repeatable }),
                 Ok(None) => {}
-                Err(error) => around.turn.reply(id, Err(error)),
+                Err(error) => context.turn.reply(id, Err(error)),
             }
         }
-        self.queues.values_mut().for_each(|queue| queue.run(around));
-        let orders = std::mem::take(&mut around.orders).finish();
-        if orders.is_some() {
-            self.last_entry = around.entry;
+        self.queues.values_mut().for_each(|queue| queue.run(context));
+        let commands = std::mem::take(&mut context.commands).finish();
+        if commands.is_some() {
+            self.last_entry = context.entry;
         }
         self.answers.extend(answers.into_iter().map(|answer| (self.last_entry, answer)));
         let applied =
-            if mq_types::planted!("ack_answered_before_commit") { self.last_entry } else { around.applied };
+            if mq_types::planted!("ack_answered_before_commit") { self.last_entry } else { context.applied };
         while let Some((_, answer)) = self.answers.pop_front_if(|oldest| oldest.0 <= applied) {
-            around.reply(answer.id, answer.reply);
+            context.reply(answer.id, answer.reply);
         }
-        self.summarize(around);
-        orders
+        self.summarize(context);
+        commands
     }
 
     /// Opens, closes and configures queues as the topic lists them.
-    fn follow(&mut self, topic: &TopicState, around: &mut Surroundings<'_>) {
+    fn follow(&mut self, topic: &TopicState, context: &mut TurnContext<'_>) {
         if self.has_followed(topic) {
             return;
         }
@@ -241,49 +242,49 @@ impl Leader {
         self.unopened.clear();
         let is_listed = |id: &u64| topic.queues.iter().any(|listed| listed.id == *id);
         for (_, queue) in
-            self.queues.extract_if(.., |id, _| !is_listed(id) || !around.state.backlogs.contains_key(id))
+            self.queues.extract_if(.., |id, _| !is_listed(id) || !context.state.backlogs.contains_key(id))
         {
             let error = Error::UnknownQueue { group: queue.name.clone(), topic: topic.name.clone() };
-            queue.abandon(&error, around.turn);
+            queue.abandon(&error, context.turn);
         }
         // A queue's id is above the revisions of all images that are older than the queue.
-        let ended = around.state.backlogs.keys().filter(|id| !is_listed(id) && **id <= topic.revision.0);
+        let ended = context.state.backlogs.keys().filter(|id| !is_listed(id) && **id <= topic.revision.0);
         let mut changes = Vec::from_iter(ended.map(|id| (*id, Change::Close(()))));
         for listed in topic.queues.iter() {
-            match (self.queues.get_mut(&listed.id), around.state.backlogs.get(&listed.id)) {
+            match (self.queues.get_mut(&listed.id), context.state.backlogs.get(&listed.id)) {
                 (Some(queue), Some(backlog)) => queue.configure(listed.config, backlog),
-                (None, Some(_)) => drop(self.queues.insert(listed.id, Queue::new(listed, around))),
+                (None, Some(_)) => drop(self.queues.insert(listed.id, Queue::new(listed, context))),
                 (_, None) => {
                     // A replica that has missed entries may have missed the queue's opening, and must skip no record.
                     let skips = listed.config.starts_at_latest
-                        && around.quorum < listed.later_quorums_from
-                        && around.state.is_complete();
-                    let from = if skips { around.offsets.end } else { around.offsets.start };
+                        && context.quorum < listed.later_quorums_from
+                        && context.state.is_complete();
+                    let from = if skips { context.offsets.end } else { context.offsets.start };
                     changes.push((listed.id, Change::Open(from)));
                     self.unopened.push((listed.clone(), from));
                 }
             }
         }
         for (id, change) in changes {
-            around.orders.add(id, change, 0..0);
-            self.opening = Some(around.entry);
+            context.commands.add(id, change, 0..0);
+            self.opening = Some(context.entry);
         }
     }
 
-    /// Returns the reply if it is to wait for the orders so far; `None` if the request is answered otherwise.
+    /// Returns the reply if it is to wait for the commands so far; `None` if the request is answered otherwise.
     fn handle(
         &mut self,
         id: RequestId,
         request: Request,
         topic: &TopicState,
-        around: &mut Surroundings<'_>,
+        context: &mut TurnContext<'_>,
     ) -> Result<Option<Reply>, Error> {
         let Some(queue) = self.queues.get_mut(&request.queue) else {
             if topic.queues.iter().any(|listed| listed.id == request.queue) {
                 self.postponed.push((id, request));
                 return Ok(None);
             }
-            return Err(match around.turn.image.revision.0 < request.queue {
+            return Err(match context.turn.image.revision.0 < request.queue {
                 true => Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS },
                 false => Error::UnknownQueue {
                     group: format!("with id {}", request.queue),
@@ -293,20 +294,20 @@ impl Leader {
         };
         let unknown = || Error::Unimplemented { what: "this request about a queue".to_owned() };
         let at_once = match request.operation.ok_or_else(unknown)? {
-            Operation::Pull(pull) => return queue.pull(id, pull, around),
+            Operation::Pull(pull) => return queue.pull(id, pull, context),
             Operation::Acknowledge(acks) => {
-                return Ok(Some(Reply::Acknowledged(queue.acknowledge(&acks, around))));
+                return Ok(Some(Reply::Acknowledged(queue.acknowledge(&acks, context))));
             }
             Operation::Cancel(which) => {
-                return Ok(Some(Reply::Changed(queue.cancel(&which.offsets, around)?)));
+                return Ok(Some(Reply::Changed(queue.cancel(&which.offsets, context)?)));
             }
             Operation::Redrive(which) => {
-                return Ok(Some(Reply::Changed(queue.redrive(which.offsets, around))));
+                return Ok(Some(Reply::Changed(queue.redrive(which.offsets, context))));
             }
-            Operation::Purge(only_dead) => return Ok(Some(Reply::Changed(queue.purge(only_dead, around)))),
+            Operation::Purge(only_dead) => return Ok(Some(Reply::Changed(queue.purge(only_dead, context)))),
             Operation::Restart(from) => {
-                queue.restart(from, around)?;
-                self.opening = Some(around.entry);
+                queue.restart(from, context)?;
+                self.opening = Some(context.entry);
                 return Ok(Some(Reply::Changed(0)));
             }
             Operation::CountDiscards(_) if mq_types::planted!("reported_discards_not_counted") => {
@@ -316,27 +317,29 @@ impl Leader {
                 queue.totals.count_discards(discards.cause(), discards.count);
                 Reply::Changed(0)
             }
-            Operation::Describe(is_use) => Reply::Described(Box::new(queue.describe(is_use, around))),
-            Operation::SetPrefetch(change) => queue.set_prefetch(&change, around),
-            Operation::Peek(peek) => Reply::Peeked(queue.peek(&peek, around)),
+            Operation::Describe(is_use) => Reply::Described(Box::new(queue.describe(is_use, context))),
+            Operation::SetPrefetch(change) => queue.set_prefetch(&change, context),
+            Operation::Peek(peek) => Reply::Peeked(queue.peek(&peek, context)),
         };
-        around.reply(id, at_once);
+        context.reply(id, at_once);
         Ok(None)
     }
 
     /// Tells the shell how the queues stand: now and then, and at once when there are new dead letters to pass on.
-    fn summarize(&mut self, around: &mut Surroundings<'_>) {
-        let now_ms = around.now_ms();
-        let is_urgent =
-            self.queues.values_mut().fold(false, |any, queue| any | std::mem::take(&mut queue.has_buried));
+    fn summarize(&mut self, context: &mut TurnContext<'_>) {
+        let now_ms = context.now_ms();
+        let is_urgent = self
+            .queues
+            .values_mut()
+            .fold(false, |any, queue| any | std::mem::take(&mut queue.has_new_dead_letters));
         if *self.summaries_due_ms.get_or_insert(now_ms + SUMMARY_INTERVAL_MS) > now_ms && !is_urgent {
             return;
         }
         self.summaries_due_ms = None;
-        let summaries = Vec::from_iter(self.queues.values().map(|queue| queue.summary(around)));
+        let summaries = Vec::from_iter(self.queues.values().map(|queue| queue.summary(context)));
         if summaries != self.summaries || is_urgent {
             self.summaries.clone_from(&summaries);
-            around.turn.push_last(Effect::Queues { quorum: around.quorum, summaries });
+            context.turn.push_last(Effect::Queues { quorum: context.quorum, summaries });
         }
     }
 

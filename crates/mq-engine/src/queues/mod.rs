@@ -9,17 +9,17 @@
 //! ```
 //!
 //! The image says which queues a topic has. What has become of each record is part of its partition's state machine,
-//! and changes by *orders* in the partition's log. Locks are only in the leader's memory.
+//! and changes by *commands* in the partition's log. Locks are only in the leader's memory.
 //!
-//! Reading order: `request` and `reply`, `backlog` (what every replica keeps), `order`, `state`, `service` (a replica's
+//! Reading order: `request` and `reply`, `backlog` (what every replica keeps), `command`, `state`, `service` (a replica's
 //! queues), `leader`. Both shells use `scan` and `holder`.
 
 mod backlog;
+mod command;
 mod dead_path;
 mod discards;
 mod holder;
 mod leader;
-mod order;
 mod reply;
 mod request;
 mod scan;
@@ -28,11 +28,11 @@ mod state;
 
 use crate::controller::Feature;
 pub use backlog::{Cause, Death};
+pub use command::QueueCommands;
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use discards::{DiscardCause, Discards};
 pub use holder::Holder;
 use mq_types::Level;
-pub use order::Orders;
 pub use reply::{ACK_AGE_BOUNDS_MS, ConsumerSummary, Delivery, Item, Peeked, Pulled, Reply, Summary, Totals};
 pub use request::{
     Ack, Acknowledge, ConsumerId, LEASE_MS, Offsets, Operation, PEEK_ITEMS_MAX, PULL_WAIT_MS_MAX, Peek,

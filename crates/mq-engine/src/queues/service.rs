@@ -5,10 +5,10 @@
 //! leader would deliver records whose acks its successor has answered.
 
 use super::backlog::END;
-use super::leader::{Leader, Surroundings};
-use super::order::{Change, OrdersBuilder};
+use super::command::{Change, CommandsBuilder};
+use super::leader::{Leader, TurnContext};
 use super::state::Transitions;
-use super::{Operation, Orders, QueueState, Request, Scan, Scanned};
+use super::{Operation, QueueCommands, QueueState, Request, Scan, Scanned};
 use crate::api::Error;
 use crate::partition::{Control, TopicState};
 use crate::replica::{EntryBuilder, ReplicaStatus};
@@ -43,7 +43,7 @@ pub(crate) struct Queues {
     asked_count: u64,
     requests: Vec<(RequestId, Request)>,
     /// Whether the leader may have something to do.
-    is_stirred: bool,
+    needs_run: bool,
 }
 
 impl Queues {
@@ -90,23 +90,23 @@ impl Queues {
     /// Applies a committed entry.
     pub(crate) fn apply(&mut self, meta: &EntryMeta, control: Option<(&Control, usize)>) {
         let Some(mut transitions) = self.state.advance(meta) else { return };
-        let mut orders = &Orders::default();
+        let mut commands = &QueueCommands::default();
         match control {
             Some((Control::SetLogStart { offset }, _)) => self.state.trim(*offset, &mut transitions),
-            Some((Control::Queues(own), _)) => orders = own,
+            Some((Control::Queues(own), _)) => commands = own,
             None => {}
         }
-        self.state.apply(orders, meta.base_offset, &mut transitions);
-        if !orders.orders.is_empty() || transitions.values().any(|changed| !changed.is_empty()) {
+        self.state.apply(commands, meta.base_offset, &mut transitions);
+        if !commands.commands.is_empty() || transitions.values().any(|changed| !changed.is_empty()) {
             self.unsaved_bytes += control.map_or(1, |(_, size_bytes)| size_bytes);
         }
-        self.applied(meta, orders, &transitions);
+        self.applied(meta, commands, &transitions);
     }
 
-    fn applied(&mut self, meta: &EntryMeta, orders: &Orders, transitions: &Transitions) {
+    fn applied(&mut self, meta: &EntryMeta, commands: &QueueCommands, transitions: &Transitions) {
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == meta.term) {
-            leader.applied(&self.state, meta.index, orders, transitions);
-            self.is_stirred = true;
+            leader.applied(&self.state, meta.index, commands, transitions);
+            self.needs_run = true;
         }
     }
 
@@ -117,7 +117,7 @@ impl Queues {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        self.is_stirred || !self.requests.is_empty()
+        self.needs_run || !self.requests.is_empty()
     }
 
     /// Takes a request for a replica that serves.
@@ -151,30 +151,30 @@ impl Queues {
     pub(crate) fn scanned(&mut self, scan: Scan, outcome: Result<Scanned, String>) {
         if let Some(leader) = &mut self.leader {
             leader.scanned(scan, outcome);
-            self.is_stirred = true;
+            self.needs_run = true;
         }
     }
 
     pub(crate) fn peer_down(&mut self, broker: BrokerId) {
         if let Some(leader) = &mut self.leader {
             leader.peer_down(broker);
-            self.is_stirred = true;
+            self.needs_run = true;
         }
     }
 
     /// Makes the leader run if time or a change of the topic has given it something to do.
     pub(crate) fn check(&mut self, topic: Option<&TopicState>, serving: bool, turn: &Turn) {
         let Some(topic) = topic.filter(|_| serving && !turn.admission.stopping) else {
-            self.is_stirred |= self.leader.is_some(); // the leader must end
+            self.needs_run |= self.leader.is_some(); // the leader must end
             return;
         };
-        self.is_stirred |= match &self.leader {
+        self.needs_run |= match &self.leader {
             Some(leader) => leader.is_due(topic, turn),
             None => !topic.queues.is_empty() || !self.state.backlogs.is_empty(),
         };
     }
 
-    /// Lets the leader handle all that has come, and adds its orders to the entries of this turn. `offsets`: the log
+    /// Lets the leader handle all that has come, and adds its commands to the entries of this turn. `offsets`: the log
     /// start and the last stable offset.
     pub(crate) fn run(
         &mut self,
@@ -190,9 +190,9 @@ impl Queues {
             self.check(topic, status.serving, turn);
         }
         let (Some(topic), Some(builder), true) = (topic, builder, self.has_work()) else { return };
-        self.is_stirred = false;
+        self.needs_run = false;
         let leader = self.leader.get_or_insert_with(|| Leader::new(status.leadership.term));
-        let mut around = Surroundings {
+        let mut context = TurnContext {
             quorum: status.quorum,
             term: status.leadership.term,
             state: &self.state,
@@ -200,13 +200,13 @@ impl Queues {
             applied: status.applied,
             entry: builder.next_index(),
             last_lock: &mut self.last_lock,
-            orders: OrdersBuilder::default(),
+            commands: CommandsBuilder::default(),
             locks_left: 0,
             is_full: false,
             turn,
         };
-        if let Some(orders) = leader.run(topic, std::mem::take(&mut self.requests), &mut around) {
-            builder.push(Body::Control(Control::Queues(orders).encode()));
+        if let Some(commands) = leader.run(topic, std::mem::take(&mut self.requests), &mut context) {
+            builder.push(Body::Control(Control::Queues(commands).encode()));
         }
     }
 
@@ -225,7 +225,7 @@ impl Queues {
         for id in waiting.chain(self.requests.drain(..).map(|(id, _)| id)) {
             turn.reply(id, Err(refusal.clone()));
         }
-        self.is_stirred = false;
+        self.needs_run = false;
         if let Some(leader) = self.leader.take() {
             leader.abandon(&refusal, turn);
             turn.push_last(Effect::Queues { quorum, summaries: Vec::new() });
@@ -258,9 +258,9 @@ impl Queues {
 
     /// The control entry that announces a batch with copies of these records, by ascending offset.
     pub(crate) fn announce_copies(originals: &[u64]) -> Control {
-        let mut orders = OrdersBuilder::default();
-        originals.iter().for_each(|offset| orders.add(0, Change::Copy(()), *offset..offset + 1));
-        Control::Queues(orders.finish().unwrap_or_default())
+        let mut commands = CommandsBuilder::default();
+        originals.iter().for_each(|offset| commands.add(0, Change::Copy(()), *offset..offset + 1));
+        Control::Queues(commands.finish().unwrap_or_default())
     }
 
     /// For `cleanup.policy=acked`: the end of the newest segment that no queue needs, like all before it. Also notes which
@@ -289,7 +289,7 @@ impl Queues {
             leader.set_pinning(*queue, if is_worth_it && oldest < copy_below { copy_below } else { 0 });
             needed_from = needed_from.min(oldest);
         }
-        self.is_stirred = true;
+        self.needs_run = true;
         let ends = list.iter().map(|segment| segment.end_offset);
         ends.take_while(|until| until.0 <= needed_from && *until <= end).last()
     }

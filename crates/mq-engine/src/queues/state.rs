@@ -4,7 +4,7 @@
 //! its locks and its status: only its *location*, where it is read, is that of the copy.
 
 use super::backlog::{END, QueueBacklog, Status, Transition};
-use super::order::{Change, Order, Orders};
+use super::command::{Change, QueueCommand, QueueCommands};
 use mq_types::persist::TrimPoint;
 use mq_types::{EntryKind, EntryMeta, Index, Offset, Term};
 use prost::Message;
@@ -24,8 +24,8 @@ pub struct QueueState {
     pub(super) backlogs: BTreeMap<u64, QueueBacklog>,
     /// For records that were appended again: how far behind each its newest copy is.
     copies: RangeMap<u64, u64>,
-    /// The order that announces copies, if it was in the last entry.
-    announced: Option<Order>,
+    /// The command that announces copies, if it was in the last entry.
+    announced: Option<QueueCommand>,
     /// Whether corruption has hidden entries from this replica. Records that they have settled come again.
     pub(super) has_missed_entries: bool,
 }
@@ -80,7 +80,7 @@ impl QueueState {
     }
 
     /// Goes on to an entry. Returns `None` if the state covers it already, and otherwise what the entry has changed so
-    /// far. Its orders or its log start are to be applied next.
+    /// far. Its commands or its log start are to be applied next.
     pub(super) fn advance(&mut self, meta: &EntryMeta) -> Option<Transitions> {
         // The terms do not fit if an operator has given up entries that the state covers and the log had not reached.
         let is_covered = (meta.index < self.index && meta.term <= self.term)
@@ -97,8 +97,8 @@ impl QueueState {
         let announced = self.announced.take().filter(|_| continues && meta.term == self.term);
         (self.index, self.term) = (meta.index, meta.term);
         let mut transitions = Transitions::new();
-        if let Some(order) = announced.filter(|_| meta.kind == EntryKind::Data) {
-            self.apply_copies(&order, meta.base_offset.0..meta.end_offset().0, &mut transitions);
+        if let Some(command) = announced.filter(|_| meta.kind == EntryKind::Data) {
+            self.apply_copies(&command, meta.base_offset.0..meta.end_offset().0, &mut transitions);
         }
         Some(transitions)
     }
@@ -119,7 +119,7 @@ impl QueueState {
         }
     }
 
-    fn apply_copies(&mut self, announced: &Order, batch: Range<u64>, transitions: &mut Transitions) {
+    fn apply_copies(&mut self, announced: &QueueCommand, batch: Range<u64>, transitions: &mut Transitions) {
         let mut location = batch.start;
         for run in announced.runs().filter(|run| !run.is_empty() && run.end <= batch.start) {
             let count = (run.end - run.start).min(batch.end - location);
@@ -133,39 +133,43 @@ impl QueueState {
         }
     }
 
-    /// Applies the orders of an entry. `end`: the offset of the next record, which no order may touch.
-    pub(super) fn apply(&mut self, orders: &Orders, end: Offset, transitions: &mut Transitions) {
-        for order in &orders.orders {
-            let Some(change) = &order.change else { continue };
-            match (change, self.backlogs.get_mut(&order.queue)) {
+    /// Applies the commands of an entry. `end`: the offset of the next record, which no command may touch.
+    pub(super) fn apply(&mut self, commands: &QueueCommands, end: Offset, transitions: &mut Transitions) {
+        for command in &commands.commands {
+            let Some(change) = &command.change else { continue };
+            match (change, self.backlogs.get_mut(&command.queue)) {
                 (Change::Copy(()), _) if mq_types::planted!("original_settled_before_its_copy") => {
                     for (queue, backlog) in &mut self.backlogs {
                         let changed = transitions.entry(*queue).or_default();
-                        order.runs().for_each(|run| backlog.apply(&Change::Settle(()), run, changed));
+                        command.runs().for_each(|run| backlog.apply(&Change::Settle(()), run, changed));
                     }
-                    self.announced = Some(order.clone());
+                    self.announced = Some(command.clone());
                 }
-                (Change::Copy(()), _) => self.announced = Some(order.clone()),
-                (Change::Open(from), None) => self.open(order.queue, *from.min(&end.0), 0),
-                (Change::Restart(from), Some(&mut QueueBacklog { mark, .. })) => {
-                    self.open(order.queue, *from.min(&end.0), mark);
+                (Change::Copy(()), _) => self.announced = Some(command.clone()),
+                (Change::Open(from), None) => self.open(command.queue, *from.min(&end.0), 0),
+                (Change::Restart(from), Some(&mut QueueBacklog { delivery_bound, .. })) => {
+                    self.open(command.queue, *from.min(&end.0), delivery_bound);
                 }
-                (Change::Close(()), _) => drop(self.backlogs.remove(&order.queue)),
+                (Change::Close(()), _) => drop(self.backlogs.remove(&command.queue)),
                 (Change::Subscribe(()), Some(backlog)) => backlog.had_subscriber = true,
-                (Change::Mark(mark), Some(backlog)) => backlog.mark = backlog.mark.max(*mark),
+                (Change::RaiseDeliveryBound(delivery_bound), Some(backlog)) => {
+                    backlog.delivery_bound = backlog.delivery_bound.max(*delivery_bound)
+                }
                 (_, Some(backlog)) => {
-                    let changed = transitions.entry(order.queue).or_default();
+                    let changed = transitions.entry(command.queue).or_default();
                     let end = if mq_types::planted!("purge_takes_later_records") { END } else { end.0 };
-                    order.runs().for_each(|run| backlog.apply(change, run.start..run.end.min(end), changed));
+                    command
+                        .runs()
+                        .for_each(|run| backlog.apply(change, run.start..run.end.min(end), changed));
                 }
                 (_, None) => {}
             }
         }
     }
 
-    fn open(&mut self, queue: u64, from: u64, mark: u64) {
+    fn open(&mut self, queue: u64, from: u64, delivery_bound: u64) {
         let mut backlog = QueueBacklog::starting_at(from);
-        backlog.mark = mark;
+        backlog.delivery_bound = delivery_bound;
         for (run, distance) in self.copies.overlapping(from..END) {
             let copies = run.start.max(from) + distance..run.end + distance;
             backlog.apply(&Change::Settle(()), copies, &mut Vec::new());
@@ -204,7 +208,7 @@ impl QueueState {
             BacklogWire {
                 queue: *queue,
                 runs: runs.collect(),
-                mark: backlog.mark,
+                delivery_bound: backlog.delivery_bound,
                 had_subscriber: backlog.had_subscriber,
                 trimmed_count: backlog.trimmed_count,
             }
@@ -224,9 +228,9 @@ impl QueueState {
     pub(crate) fn decode(bytes: &[u8], index: Index, term: Term) -> Option<QueueState> {
         let StateWire { backlogs, copies, announced, has_missed_entries } = StateWire::decode(bytes).ok()?;
         let mut state = QueueState { announced, has_missed_entries, ..QueueState::empty_at(index, term) };
-        for BacklogWire { queue, runs, mark, trimmed_count, had_subscriber } in backlogs {
+        for BacklogWire { queue, runs, delivery_bound, trimmed_count, had_subscriber } in backlogs {
             let (mut backlog, mut end) = (QueueBacklog::default(), 0);
-            (backlog.mark, backlog.trimmed_count) = (mark, trimmed_count.min(END));
+            (backlog.delivery_bound, backlog.trimmed_count) = (delivery_bound, trimmed_count.min(END));
             backlog.had_subscriber = had_subscriber;
             for run in runs {
                 let offsets = run.offsets().filter(|offsets| offsets.start >= end)?;
@@ -249,7 +253,7 @@ struct StateWire {
     #[prost(message, repeated, tag = "21")]
     copies: Vec<RunWire>,
     #[prost(message, optional, tag = "22")]
-    announced: Option<Order>,
+    announced: Option<QueueCommand>,
     #[prost(bool, tag = "23")]
     has_missed_entries: bool,
 }
@@ -261,7 +265,7 @@ struct BacklogWire {
     #[prost(message, repeated, tag = "2")]
     runs: Vec<RunWire>,
     #[prost(uint64, tag = "3")]
-    mark: u64,
+    delivery_bound: u64,
     #[prost(uint64, tag = "4")]
     trimmed_count: u64,
     #[prost(bool, tag = "5")]

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 pub(super) struct Consumer {
-    /// Stands for the consumer in its locks. Never 0.
-    pub(super) seat: u64,
+    /// A small id that locks store instead of the `ConsumerId`. Never 0, which means no consumer.
+    pub(super) consumer_slot: u64,
     pub(super) label: String,
     role: Role,
     pub(super) priority: i32,
@@ -72,8 +72,8 @@ impl CreditAbove {
 #[derive(Default)]
 pub(super) struct Consumers {
     pub(super) all: BTreeMap<ConsumerId, Consumer>,
-    seats: BTreeMap<u64, ConsumerId>,
-    last_seat: u64,
+    slots: BTreeMap<u64, ConsumerId>,
+    last_slot: u64,
     pub(super) subscribers_count: u32,
     /// The highest priority first, and then the oldest.
     subscribers: BTreeSet<(Reverse<i32>, ConsumerId)>,
@@ -102,12 +102,18 @@ impl Consumers {
     }
 
     /// Adds a consumer, or gives it another role, and begins its lease anew. A consumer keeps its first priority.
-    pub(super) fn hear(&mut self, id: ConsumerId, role: Role, priority: i32, now_ms: u64) -> &mut Consumer {
+    pub(super) fn renew_lease(
+        &mut self,
+        id: ConsumerId,
+        role: Role,
+        priority: i32,
+        now_ms: u64,
+    ) -> &mut Consumer {
         let known = self.all.entry(id).or_insert_with(|| {
-            self.last_seat += 1;
-            self.seats.insert(self.last_seat, id);
+            self.last_slot += 1;
+            self.slots.insert(self.last_slot, id);
             Consumer {
-                seat: self.last_seat,
+                consumer_slot: self.last_slot,
                 label: String::new(),
                 role: Role::Holder,
                 priority,
@@ -146,13 +152,13 @@ impl Consumers {
         self.set_role(id, Role::Gone);
         let consumer = self.all.remove(&id).expect("it has just got a role");
         assert_eq!(consumer.credit(), 0, "a consumer that has gone leaves no credit behind");
-        self.seats.remove(&consumer.seat);
+        self.slots.remove(&consumer.consumer_slot);
         self.finishing.remove(&id);
         consumer.held
     }
 
-    pub(super) fn in_seat(&self, seat: u64) -> Option<&Consumer> {
-        self.all.get(self.seats.get(&seat)?)
+    pub(super) fn in_slot(&self, consumer_slot: u64) -> Option<&Consumer> {
+        self.all.get(self.slots.get(&consumer_slot)?)
     }
 
     /// Changes a consumer, and keeps the sums of credit in step.
@@ -188,8 +194,11 @@ impl Consumers {
         self.change(id, |consumer| consumer.asked_count = count.into());
     }
 
-    pub(super) fn count_held(&mut self, HeldChange { seat, offsets, size_bytes, is_gain }: HeldChange) {
-        let Some(id) = self.seats.get(&seat).copied() else { return };
+    pub(super) fn count_held(
+        &mut self,
+        HeldChange { consumer_slot, offsets, size_bytes, is_gain }: HeldChange,
+    ) {
+        let Some(id) = self.slots.get(&consumer_slot).copied() else { return };
         self.change(id, |consumer| {
             let count = offsets.end - offsets.start;
             if is_gain {

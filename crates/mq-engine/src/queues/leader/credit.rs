@@ -4,7 +4,7 @@
 //! record stays ready until a pull comes. So nothing is dropped while there is credit, and each record is judged when it
 //! is delivered, by the moment at which the credit that it uses has become free.
 
-use super::Surroundings;
+use super::TurnContext;
 use super::consumers::Receivers;
 use super::queue::Queue;
 use crate::queues::{PrefetchChange, Reply};
@@ -31,10 +31,10 @@ pub(super) struct Moment {
 impl Moment {
     const BEFORE_ALL: Moment = Moment { wall_ms: i64::MIN, end: 0, tells_length: false };
 
-    pub(super) fn now(around: &Surroundings<'_>) -> Moment {
+    pub(super) fn now(context: &TurnContext<'_>) -> Moment {
         Moment {
-            wall_ms: around.turn.believed_wall_ms.unwrap_or(i64::MIN),
-            end: around.offsets.end,
+            wall_ms: context.turn.believed_wall_ms.unwrap_or(i64::MIN),
+            end: context.offsets.end,
             tells_length: true,
         }
     }
@@ -118,11 +118,11 @@ impl FreeCredit {
 
 impl Queue {
     /// Takes a consumer's new prefetch. Its waiting pull ends, since that asks for what the old one has allowed.
-    pub(super) fn set_prefetch(&mut self, change: &PrefetchChange, around: &mut Surroundings<'_>) -> Reply {
+    pub(super) fn set_prefetch(&mut self, change: &PrefetchChange, context: &mut TurnContext<'_>) -> Reply {
         let PrefetchChange { consumer, prefetch } = *change;
         let waiting = self.pulls.oldest_of(Some(consumer));
         if waiting.is_some_and(|rank| self.pulls.get(rank).revision < prefetch.revision) {
-            self.end_pull(Some(consumer), around);
+            self.end_pull(Some(consumer), context);
         }
         self.consumers.set_prefetch(consumer, prefetch);
         Reply::Changed(0)
@@ -141,12 +141,13 @@ impl Queue {
     }
 
     /// Brings the free credit up to date. Credit counts only if it can get records.
-    pub(super) fn count_credit(&mut self, around: &Surroundings<'_>) {
-        let (backlog, now, now_ms) = (around.backlog(self.id), Moment::now(around), around.now_ms());
+    pub(super) fn count_credit(&mut self, context: &TurnContext<'_>) {
+        let (backlog, now, now_ms) = (context.backlog(self.id), Moment::now(context), context.now_ms());
         self.count_held();
         while self.credit.expected.pop_front_if(|(until_ms, _)| *until_ms <= now_ms).is_some() {}
-        let is_paused =
-            around.locks_left == 0 || self.has_too_many_dead(backlog) || self.is_choked(backlog, around);
+        let is_paused = context.locks_left == 0
+            || self.has_too_many_dead(backlog)
+            || self.is_backlog_full(backlog, context);
         let count = match self.receivers(now_ms) {
             _ if is_paused => 0,
             _ if mq_types::planted!("credit_forgotten_between_pulls") => {

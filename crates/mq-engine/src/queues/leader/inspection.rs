@@ -1,7 +1,7 @@
 //! What a leader tells about a queue: its counts and consumers, its records, and why it delivers nothing.
 
 use super::queue::Queue;
-use super::{LOCKS_MAX_COUNT, Surroundings};
+use super::{LOCKS_MAX_COUNT, TurnContext};
 use crate::queues::backlog::Status;
 use crate::queues::{ConsumerSummary, Item, LEASE_MS, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Summary};
 
@@ -11,8 +11,8 @@ use std::ops::Range;
 const CONSUMERS_LISTED_MAX_COUNT: usize = 1_000;
 
 impl Queue {
-    pub(super) fn summary(&self, around: &Surroundings<'_>) -> Summary {
-        let (backlog, end) = (around.backlog(self.id), around.offsets.end);
+    pub(super) fn summary(&self, context: &TurnContext<'_>) -> Summary {
+        let (backlog, end) = (context.backlog(self.id), context.offsets.end);
         let oldest_taken = self.taken.iter().find_map(|(_, taken)| taken.known);
         let oldest = self.lookahead.oldest().map(|head| head.known).chain(oldest_taken);
         // The surplus of a queue that is too long is about to die.
@@ -29,7 +29,7 @@ impl Queue {
             consumers: Vec::new(),
             obstacle: String::new(),
             totals: self.totals.clone(),
-            is_abandoned: self.is_abandoned(around.now_ms()),
+            is_abandoned: self.is_abandoned(context.now_ms()),
             is_pinning: self.pinning_below > 0,
             subscribers_count: self.consumers.subscribers_count,
         }
@@ -44,10 +44,10 @@ impl Queue {
         self.consumers.subscribers_count == 0 && (is_left || is_idle)
     }
 
-    pub(super) fn describe(&mut self, is_use: bool, around: &Surroundings<'_>) -> Summary {
+    pub(super) fn describe(&mut self, is_use: bool, context: &TurnContext<'_>) -> Summary {
         if is_use {
-            self.used_at_ms = around.now_ms();
-            return self.summary(around);
+            self.used_at_ms = context.now_ms();
+            return self.summary(context);
         }
         self.count_held();
         let consumers = self.consumers.all.iter().take(CONSUMERS_LISTED_MAX_COUNT).map(|(id, consumer)| {
@@ -57,20 +57,20 @@ impl Queue {
                 is_waiting: self.pulls.oldest_of(Some(*id)).is_some(),
             }
         });
-        let summary = Summary { consumers: consumers.collect(), ..self.summary(around) };
-        let obstacle = (summary.ready_count > 0).then(|| self.obstacle(around)).flatten();
+        let summary = Summary { consumers: consumers.collect(), ..self.summary(context) };
+        let obstacle = (summary.ready_count > 0).then(|| self.obstacle(context)).flatten();
         Summary { obstacle: obstacle.unwrap_or_default(), ..summary }
     }
 
     /// Why ready records are not delivered.
-    fn obstacle(&mut self, around: &Surroundings<'_>) -> Option<String> {
-        let backlog = around.backlog(self.id);
+    fn obstacle(&mut self, context: &TurnContext<'_>) -> Option<String> {
+        let backlog = context.backlog(self.id);
         Some(if self.has_too_many_dead(backlog) {
             "it has as many dead letters as dead.max allows; redrive or purge them".to_owned()
-        } else if self.is_choked(backlog, around) {
+        } else if self.is_backlog_full(backlog, context) {
             "too many records are parked or dead, so no new ones are tried; redrive or purge the dead ones"
                 .to_owned()
-        } else if around.locks_left == 0 {
+        } else if context.locks_left == 0 {
             format!(
                 "consumers hold {LOCKS_MAX_COUNT} records of the partition; they must acknowledge some, and should ask for fewer"
             )
@@ -82,7 +82,7 @@ impl Queue {
         } else if self.pulls.is_empty() {
             "no consumer asks for records".to_owned()
         } else if self.lookahead.known_count > 0
-            && self.lookahead.head(around.offsets.end, |_| true).is_none()
+            && self.lookahead.head(context.offsets.end, |_| true).is_none()
         {
             self.config
                 .has_key_order
@@ -95,27 +95,29 @@ impl Queue {
         })
     }
 
-    pub(super) fn peek(&self, peek: &Peek, around: &Surroundings<'_>) -> Peeked {
+    pub(super) fn peek(&self, peek: &Peek, context: &TurnContext<'_>) -> Peeked {
         let selection = peek.selection();
-        let end = around.offsets.end.min(if selection == Selection::Pinning {
+        let end = context.offsets.end.min(if selection == Selection::Pinning {
             self.pinning_below
         } else {
             u64::MAX
         });
-        let runs = around.backlog(self.id).within(peek.from..end);
-        let label = |seat| self.consumers.in_seat(seat).map(|it| it.label.clone()).unwrap_or_default();
+        let runs = context.backlog(self.id).within(peek.from..end);
+        let label = |consumer_slot| {
+            self.consumers.in_slot(consumer_slot).map(|it| it.label.clone()).unwrap_or_default()
+        };
         let selected = runs.flat_map(|(run, status)| {
-            self.select(run, status, selection, around).map(move |at| (at, status))
+            self.select(run, status, selection, context).map(move |at| (at, status))
         });
         let items = selected.take(peek.items_max.min(PEEK_ITEMS_MAX) as usize).map(|(offset, status)| {
             let lock = self.taken.get(offset).and_then(|taken| taken.lock());
             Item {
                 offset,
-                location: around.state.locate(offset).0,
+                location: context.state.locate(offset).0,
                 attempts: status.attempts,
                 due_ms: status.due_ms,
                 death: status.death.as_deref().cloned(),
-                holder: lock.map(|lock| label(lock.seat)),
+                holder: lock.map(|lock| label(lock.consumer_slot)),
             }
         });
         Peeked { items: items.collect() }
@@ -127,7 +129,7 @@ impl Queue {
         run: Range<u64>,
         status: &Status,
         selection: Selection,
-        around: &'a Surroundings<'_>,
+        context: &'a TurnContext<'_>,
     ) -> Box<dyn Iterator<Item = u64> + 'a> {
         match selection {
             Selection::All => Box::new(run),
@@ -138,7 +140,7 @@ impl Queue {
             }
             Selection::Locked => Box::new(self.taken.locked_within(run)),
             Selection::Pinning => {
-                Box::new(run.filter(|offset| around.state.locate(*offset).0 < self.pinning_below))
+                Box::new(run.filter(|offset| context.state.locate(*offset).0 < self.pinning_below))
             }
             Selection::Parked | Selection::Dead | Selection::Ready => Box::new(0..0),
         }

@@ -1,6 +1,6 @@
 //! Limits on the time that a record waits, and on the length of a queue: which records die, and how many are refused.
 
-use super::Surroundings;
+use super::TurnContext;
 use super::credit::Moment;
 use super::lookahead::{Head, Length};
 use super::queue::Queue;
@@ -33,23 +33,23 @@ impl Queue {
         self.is_too_long(length.less(later)).then_some(Cause::Overflow)
     }
 
-    /// Lets the oldest records die that have expired, or for which the queue has no room, unless there is credit.
-    pub(super) fn shed(&mut self, around: &mut Surroundings<'_>) {
-        self.sheds_from_ms.take_if(|from_ms| *from_ms <= around.now_ms());
-        let wall_ms = Moment::now(around).wall_ms;
-        while around.locks_left > 0
-            && self.sheds_from_ms.is_none()
+    /// Dead-letters expired and surplus records. Waits while a pull could still get them.
+    pub(super) fn expire_and_drop_head(&mut self, context: &mut TurnContext<'_>) {
+        self.drops_from_ms.take_if(|from_ms| *from_ms <= context.now_ms());
+        let wall_ms = Moment::now(context).wall_ms;
+        while context.locks_left > 0
+            && self.drops_from_ms.is_none()
             && (self.credit.count() == 0 || self.lookahead.waits_for_keys())
-            && !(around.is_full && self.config.keeps_dead_letters)
+            && !(context.is_full && self.config.keeps_dead_letters)
         {
             let expired = self.lookahead.oldest().find(|head| head.known.expires_at_ms < wall_ms);
             let surplus = || {
                 let oldest =
                     self.lookahead.oldest().next().filter(|_| self.is_too_long(self.lookahead.length()));
-                oldest.filter(|head| head.offset < self.lookahead.first_unread(Some(head.level)))
+                oldest.filter(|head| head.offset < self.lookahead.first_unread(Some(head.priority_level)))
             };
             match expired.map(|head| (head, Cause::Expired)).or_else(|| Some((surplus()?, Cause::Overflow))) {
-                Some((head, cause)) => self.bury(head.offset, cause, "", around),
+                Some((head, cause)) => self.dead_letter(head.offset, cause, "", context),
                 None => return,
             }
         }
@@ -77,20 +77,20 @@ impl Queue {
     }
 
     /// Whether the queue may be so near its limit that scans must count it.
-    pub(super) fn needs_counting(&self, around: &Surroundings<'_>) -> bool {
-        let is_near = |max: u64| self.ready_count(around.backlog(self.id), around.offsets.end) > max / 2;
-        !around.is_full
+    pub(super) fn needs_counting(&self, context: &TurnContext<'_>) -> bool {
+        let is_near = |max: u64| self.ready_count(context.backlog(self.id), context.offsets.end) > max / 2;
+        !context.is_full
             && (self.config.bytes_max.is_some() || self.config.ready_records_max.is_some_and(is_near))
     }
 
     /// Whether records below `end` are about to be counted that may push the oldest ones out.
-    pub(super) fn awaits_counting(&self, end: u64, around: &Surroundings<'_>) -> bool {
+    pub(super) fn awaits_counting(&self, end: u64, context: &TurnContext<'_>) -> bool {
         let end = self.credit.since().map_or(end, |since| since.end.min(end));
         self.drops_head()
             && (1..=COUNTING_WAIT_OFFSETS_MAX).contains(&end.saturating_sub(self.lookahead.first_uncounted()))
             && self.scan_pause.is_none()
-            && around.locks_left > 0
-            && self.needs_counting(around)
+            && context.locks_left > 0
+            && self.needs_counting(context)
     }
 
     /// How many more records the queue takes; `None`: it refuses none. Records for which there is credit take no room.

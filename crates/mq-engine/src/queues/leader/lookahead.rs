@@ -62,7 +62,7 @@ struct Lane {
 /// The next record of a lane.
 #[derive(Clone, Copy)]
 pub(super) struct Head {
-    pub(super) level: u32,
+    pub(super) priority_level: u32,
     pub(super) offset: u64,
     pub(super) known: Known,
 }
@@ -100,20 +100,20 @@ impl Lookahead {
         Lookahead { keys, tally, ..Lookahead::default() }
     }
 
-    /// Key order has one lane, also for records that got a level while the queue had priorities.
-    fn lane_of(&self, level: u32) -> u32 {
-        if self.keys.is_some() { 0 } else { level }
+    /// Key order has one lane, also for records that got a priority while the queue had priorities.
+    fn lane_of(&self, priority_level: u32) -> u32 {
+        if self.keys.is_some() { 0 } else { priority_level }
     }
 
-    pub(super) fn add_unread(&mut self, level: u32, offsets: Range<u64>) {
-        let level = self.lane_of(level);
+    pub(super) fn add_unread(&mut self, priority_level: u32, offsets: Range<u64>) {
+        let priority_level = self.lane_of(priority_level);
         self.tally.iter_mut().for_each(|tally| tally.add(offsets.clone()));
-        self.lanes.entry(level).or_default().unread.insert(offsets);
+        self.lanes.entry(priority_level).or_default().unread.insert(offsets);
     }
 
-    pub(super) fn remove_unread(&mut self, level: u32, offsets: Range<u64>) {
-        let level = self.lane_of(level);
-        let lane = self.lanes.get_mut(&level).filter(|lane| lane.first_unread() < offsets.end);
+    pub(super) fn remove_unread(&mut self, priority_level: u32, offsets: Range<u64>) {
+        let priority_level = self.lane_of(priority_level);
+        let lane = self.lanes.get_mut(&priority_level).filter(|lane| lane.first_unread() < offsets.end);
         if let Some(lane) = lane.filter(|_| !offsets.is_empty()) {
             self.tally.iter_mut().for_each(|tally| tally.remove(offsets.clone()));
             lane.unread.remove(offsets);
@@ -121,19 +121,20 @@ impl Lookahead {
     }
 
     /// Removes records that are no longer ready at this level.
-    pub(super) fn remove(&mut self, level: u32, offsets: Range<u64>) {
-        let level = self.lane_of(level);
-        self.remove_unread(level, offsets.clone());
-        let known = self.lanes.get(&level).into_iter().flat_map(|lane| lane.window.range(offsets.clone()));
+    pub(super) fn remove(&mut self, priority_level: u32, offsets: Range<u64>) {
+        let priority_level = self.lane_of(priority_level);
+        self.remove_unread(priority_level, offsets.clone());
+        let known =
+            self.lanes.get(&priority_level).into_iter().flat_map(|lane| lane.window.range(offsets.clone()));
         for offset in Vec::from_iter(known.map(|(offset, _)| *offset)) {
-            self.take(level, offset);
+            self.take(priority_level, offset);
         }
     }
 
     /// Takes a record out of its window, if it is there.
-    pub(super) fn take(&mut self, level: u32, offset: u64) -> Option<Known> {
-        let level = self.lane_of(level);
-        let lane = self.lanes.get_mut(&level)?;
+    pub(super) fn take(&mut self, priority_level: u32, offset: u64) -> Option<Known> {
+        let priority_level = self.lane_of(priority_level);
+        let lane = self.lanes.get_mut(&priority_level)?;
         let known = match lane.window.first_entry().filter(|first| *first.key() == offset) {
             Some(first) => first.remove(),
             None => lane.window.remove(&offset)?,
@@ -149,10 +150,10 @@ impl Lookahead {
 
     /// Puts a record into its window, whose newest record may have to make room. Returns false, and does nothing, if
     /// the window is full of older ones.
-    pub(super) fn put(&mut self, level: u32, offset: u64, known: Known) -> bool {
-        let level = self.lane_of(level);
+    pub(super) fn put(&mut self, priority_level: u32, offset: u64, known: Known) -> bool {
+        let priority_level = self.lane_of(priority_level);
         let Depth { records, bytes } = self.depth_of_lane();
-        let lane = self.lanes.entry(level).or_default();
+        let lane = self.lanes.entry(priority_level).or_default();
         let is_full = lane.window.len() >= records || lane.size_bytes >= bytes;
         let newest = is_full.then(|| lane.last_known());
         if newest.is_some_and(|newest| newest < offset) {
@@ -166,8 +167,8 @@ impl Lookahead {
             keys.add(known.key, offset);
         }
         if let Some(newest) = newest {
-            self.take(level, newest);
-            self.add_unread(level, newest..newest + 1);
+            self.take(priority_level, newest);
+            self.add_unread(priority_level, newest..newest + 1);
         }
         true
     }
@@ -178,29 +179,29 @@ impl Lookahead {
         Depth { records: (records / count).max(WINDOW_RECORDS_MIN), bytes: (bytes / count as u64).max(1) }
     }
 
-    pub(super) fn contains(&self, level: u32, offset: u64) -> bool {
-        self.lanes.get(&level).is_some_and(|lane| lane.window.contains_key(&offset))
+    pub(super) fn contains(&self, priority_level: u32, offset: u64) -> bool {
+        self.lanes.get(&priority_level).is_some_and(|lane| lane.window.contains_key(&offset))
     }
 
     /// The oldest record of each window.
     pub(super) fn oldest(&self) -> impl Iterator<Item = Head> + use<'_> {
-        self.lanes.iter().rev().filter_map(|(level, lane)| {
+        self.lanes.iter().rev().filter_map(|(priority_level, lane)| {
             let (offset, known) = lane.window.first_key_value()?;
-            Some(Head { level: *level, offset: *offset, known: *known })
+            Some(Head { priority_level: *priority_level, offset: *offset, known: *known })
         })
     }
 
     /// The record to deliver next: the first one of the highest lane whose first one `is_allowed`. `None` also while an
     /// unread record below `end` comes before it.
     pub(super) fn head(&mut self, end: u64, is_allowed: impl Fn(&Known) -> bool) -> Option<Head> {
-        for (level, lane) in self.lanes.iter().rev() {
+        for (priority_level, lane) in self.lanes.iter().rev() {
             let first = match &mut self.keys {
                 Some(keys) => first_in_key_order(keys, &lane.window),
                 None => lane.window.first_key_value().map(|(offset, known)| (*offset, *known)),
             };
             match first {
                 Some((offset, known)) if offset < lane.first_unread() && is_allowed(&known) => {
-                    return Some(Head { level: *level, offset, known });
+                    return Some(Head { priority_level: *priority_level, offset, known });
                 }
                 _ if lane.first_unread() < first.map_or(end, |first| first.0) => return None,
                 _ => {}
@@ -265,35 +266,41 @@ impl Lookahead {
     }
 
     /// The oldest unread offset of a lane, or of all lanes.
-    pub(super) fn first_unread(&self, level: Option<u32>) -> u64 {
-        let lanes = self.lanes.range(level.map_or(0..=u32::MAX, |level| level..=level));
+    pub(super) fn first_unread(&self, priority_level: Option<u32>) -> u64 {
+        let lanes = self
+            .lanes
+            .range(priority_level.map_or(0..=u32::MAX, |priority_level| priority_level..=priority_level));
         lanes.map(|(_, lane)| lane.first_unread()).min().unwrap_or(u64::MAX)
     }
 
-    /// The unread runs among these offsets, with their levels.
+    /// The unread runs among these offsets, with their priorities.
     pub(super) fn unread_within(&self, offsets: &Range<u64>) -> Vec<(u32, Range<u64>)> {
-        let of_lanes = self
-            .lanes
-            .iter()
-            .flat_map(|(level, lane)| lane.unread.overlapping(offsets).zip(std::iter::repeat(*level)));
-        of_lanes.map(|(run, level)| (level, run.start.max(offsets.start)..run.end.min(offsets.end))).collect()
+        let of_lanes = self.lanes.iter().flat_map(|(priority_level, lane)| {
+            lane.unread.overlapping(offsets).zip(std::iter::repeat(*priority_level))
+        });
+        of_lanes
+            .map(|(run, priority_level)| {
+                (priority_level, run.start.max(offsets.start)..run.end.min(offsets.end))
+            })
+            .collect()
     }
 
     /// The offsets to scan next, all below `end`. With `sorts`, the lane of level 0 is read to its end.
     pub(super) fn wanted(&mut self, end: u64, sorts: bool) -> Option<Range<u64>> {
         self.lanes.retain(|_, lane| !lane.window.is_empty() || !lane.unread.is_empty());
         let Depth { records, bytes } = self.depth_of_lane();
-        let needs =
-            self.lanes.iter().filter(|(_, lane)| lane.first_unread() < end).filter_map(|(level, lane)| {
+        let needs = self.lanes.iter().filter(|(_, lane)| lane.first_unread() < end).filter_map(
+            |(priority_level, lane)| {
                 let is_short = lane.window.len() <= records / 2 && lane.size_bytes <= bytes / 2;
                 let urgency = match lane.first_unread() {
-                    _ if sorts && *level == 0 => 1,
+                    _ if sorts && *priority_level == 0 => 1,
                     first if first < lane.first_known() => 2,
                     first if first < lane.last_known() || is_short => 0,
                     _ => return None,
                 };
-                Some((urgency, *level, lane))
-            });
+                Some((urgency, *priority_level, lane))
+            },
+        );
         let (urgency, _, lane) = needs.max_by_key(|need| (need.0, need.1))?;
         let room = if urgency == 1 { usize::MAX } else { records.saturating_sub(lane.window.len()) };
         let (from, mut left) = (lane.first_unread(), room.max(WINDOW_RECORDS_MIN) as u64);

@@ -1,6 +1,6 @@
 //! Pulls: who waits for records, and who gets which.
 //!
-//! No record is delivered before a *mark* above it is committed. So the next leader knows which records may have been
+//! No record is delivered before a *delivery bound* above it is committed. So the next leader knows which records may have been
 //! delivered, although locks are not logged.
 
 use super::consumers::{CreditAbove, Receivers};
@@ -10,11 +10,11 @@ use super::lookahead::{Head, Known};
 use super::queue::Queue;
 use super::taken::{Hold, Lock};
 use super::waiting_pulls::Rank;
-use super::{STATE_BYTES_MAX, Surroundings};
+use super::{STATE_BYTES_MAX, TurnContext};
 use crate::RequestId;
 use crate::api::Error;
 use crate::queues::backlog::QueueBacklog;
-use crate::queues::order::Change;
+use crate::queues::command::Change;
 use crate::queues::{
     ConsumerId, Delivery, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Reply, Role, Token,
 };
@@ -53,31 +53,32 @@ pub(super) struct WaitingPull {
 }
 
 impl Queue {
-    /// Takes a pull. Returns its reply if that has to wait for orders: the consumer has left.
+    /// Takes a pull. Returns its reply if that has to wait for commands: the consumer has left.
     pub(super) fn pull(
         &mut self,
         id: RequestId,
         pull: Pull,
-        around: &mut Surroundings<'_>,
+        context: &mut TurnContext<'_>,
     ) -> Result<Option<Reply>, Error> {
         let lock_ms = if pull.lock_ms == 0 { self.config.lock_ms } else { pull.lock_ms };
         let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
         let role = pull.presence.as_ref().map(Presence::role);
-        let is_heard = pull.presence.map_or(Ok(true), |it| self.hear(it, pull.prefetch, lock_ms, around))?;
-        self.used_at_ms = around.now_ms();
+        let is_heard =
+            pull.presence.map_or(Ok(true), |it| self.renew_lease(it, pull.prefetch, lock_ms, context))?;
+        self.used_at_ms = context.now_ms();
         if role == Some(Role::Gone) {
-            return Ok(Some(Reply::Pulled(self.nothing(around))));
+            return Ok(Some(Reply::Pulled(self.nothing(context))));
         }
         let known = consumer.and_then(|id| self.consumers.all.get(&id));
         let priority = known.map_or(0, |known| known.priority);
         let is_outdated = known.zip(pull.prefetch).is_some_and(|(known, own)| known.has_replaced(&own));
         if !is_heard || is_outdated || (pull.records_max, pull.wait_ms) == (0, 0) {
-            let pulled = Pulled { is_unknown: !is_heard, ..self.nothing(around) };
-            around.reply(id, Reply::Pulled(pulled));
+            let pulled = Pulled { is_unknown: !is_heard, ..self.nothing(context) };
+            context.reply(id, Reply::Pulled(pulled));
             return Ok(None);
         }
         if self.pulls.len() >= WAITING_PULLS_MAX_COUNT + self.consumers.all.len() {
-            self.end_pull(None, around);
+            self.end_pull(None, context);
         }
         let (records_max, prefetch) =
             (pull.records_max.min(PULL_RECORDS_MAX_COUNT), pull.prefetch.unwrap_or_default());
@@ -99,8 +100,8 @@ impl Queue {
             lock_ms,
             secret: pull.secret,
             broker: pull.broker.filter(|_| consumer.is_none()),
-            deadline_ms: around.now_ms() + u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)),
-            arrival_end: around.offsets.end,
+            deadline_ms: context.now_ms() + u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)),
+            arrival_end: context.offsets.end,
             last_return: if mq_types::planted!("returned_record_overtaken") {
                 Index(0)
             } else {
@@ -111,12 +112,12 @@ impl Queue {
     }
 
     /// Takes a consumer's sign of life. Returns false if it is late, or if the consumer must first name its locks.
-    fn hear(
+    fn renew_lease(
         &mut self,
         presence: Presence,
         prefetch: Option<Prefetch>,
         lock_ms: u32,
-        around: &mut Surroundings<'_>,
+        context: &mut TurnContext<'_>,
     ) -> Result<bool, Error> {
         let (id, role) = (presence.consumer, presence.role());
         let last_sequence = self.consumers.all.get(&id).map(|known| known.sequence);
@@ -126,21 +127,21 @@ impl Queue {
         if self.consumers.excludes(id, role) {
             return Err(Error::QueueInUse { group: self.name.clone() });
         }
-        self.end_pull(Some(id), around);
-        let consumer = self.consumers.hear(id, role, presence.priority, around.now_ms());
+        self.end_pull(Some(id), context);
+        let consumer = self.consumers.renew_lease(id, role, presence.priority, context.now_ms());
         let is_reply_lost = std::mem::replace(&mut consumer.sequence, presence.sequence) > presence.answered;
-        let (seat, last_locks) = (consumer.seat, std::mem::take(&mut consumer.last_locks));
+        let (consumer_slot, last_locks) = (consumer.consumer_slot, std::mem::take(&mut consumer.last_locks));
         if last_sequence.is_none() {
             consumer.label = presence.label;
         }
         for token in last_locks.into_iter().filter(|_| is_reply_lost) {
             if self.lock_of(token).is_some() {
-                self.put_back(token.offset, around.backlog(self.id), true);
+                self.put_back(token.offset, context.backlog(self.id), true);
                 self.credit.restore(1);
             }
         }
         for token in presence.held.into_iter().flat_map(|held| held.tokens) {
-            self.claim(Lock::new(token, seat, around.now_ms() + u64::from(lock_ms)), around);
+            self.claim(Lock::new(token, consumer_slot, context.now_ms() + u64::from(lock_ms)), context);
         }
         self.count_held();
         prefetch.into_iter().for_each(|prefetch| self.consumers.set_prefetch(id, prefetch));
@@ -149,7 +150,7 @@ impl Queue {
         }
         if role == Role::Gone {
             // One that has left before this leader has heard of it may have done so for want of a leader.
-            self.dismiss(&[id], !presence.is_interrupted && last_sequence.is_some(), around);
+            self.remove_consumers(&[id], !presence.is_interrupted && last_sequence.is_some(), context);
         } else if presence.is_finishing {
             self.consumers.finish(id);
         }
@@ -157,16 +158,16 @@ impl Queue {
     }
 
     /// Removes consumers. Their records are ready again before later ones are delivered.
-    pub(super) fn dismiss(
+    pub(super) fn remove_consumers(
         &mut self,
         consumers: &[ConsumerId],
         have_failed: bool,
-        around: &mut Surroundings<'_>,
+        context: &mut TurnContext<'_>,
     ) {
         if consumers.is_empty() {
             return;
         }
-        consumers.iter().for_each(|consumer| self.end_pull(Some(*consumer), around));
+        consumers.iter().for_each(|consumer| self.end_pull(Some(*consumer), context));
         self.count_held();
         let mut held = Vec::from_iter(consumers.iter().flat_map(|id| self.consumers.remove(*id)));
         held.sort_unstable_by_key(|run| run.start);
@@ -174,52 +175,53 @@ impl Queue {
             let lock = self.taken.get(offset).and_then(|taken| taken.lock());
             let token = lock.expect("a consumer's offsets are those of its locks").token;
             match have_failed {
-                true => self.fail(token, Some(0), around),
-                false => self.give_back(token.offset, around),
+                true => self.fail(token, Some(0), context),
+                false => self.give_back(token.offset, context),
             }
-            self.paused_until = around.entry;
+            self.paused_until = context.entry;
         }
     }
 
     /// Answers the oldest pull of this consumer, or of none, without records.
-    pub(super) fn end_pull(&mut self, consumer: Option<ConsumerId>, around: &mut Surroundings<'_>) {
+    pub(super) fn end_pull(&mut self, consumer: Option<ConsumerId>, context: &mut TurnContext<'_>) {
         if let Some(rank) = self.pulls.oldest_of(consumer) {
-            self.answer(rank, self.nothing(around), around);
+            self.answer(rank, self.nothing(context), context);
         }
     }
 
-    fn answer(&mut self, rank: Rank, pulled: Pulled, around: &mut Surroundings<'_>) {
+    fn answer(&mut self, rank: Rank, pulled: Pulled, context: &mut TurnContext<'_>) {
         let pull = self.pulls.remove(rank);
         match pull.consumer {
             Some(consumer) => self.consumers.set_asked(consumer, 0),
             None if pull.records_max == 0 && pulled.has_more => {
-                self.credit.expect_caller(pull.anonymous_credit, around.now_ms());
+                self.credit.expect_caller(pull.anonymous_credit, context.now_ms());
             }
             None => {}
         }
-        around.reply(pull.id, Reply::Pulled(pulled));
+        context.reply(pull.id, Reply::Pulled(pulled));
     }
 
-    fn nothing(&self, around: &Surroundings<'_>) -> Pulled {
-        let ready_count = self.ready_count(around.backlog(self.id), around.offsets.end);
+    fn nothing(&self, context: &TurnContext<'_>) -> Pulled {
+        let ready_count = self.ready_count(context.backlog(self.id), context.offsets.end);
         // A busy consumer of the last leader may come only with its next sign of life.
         let is_count_known =
-            self.grace_ends_ms == 0 || around.now_ms() > self.grace_ends_ms + u64::from(PULL_WAIT_MS_MAX);
+            self.grace_ends_ms == 0 || context.now_ms() > self.grace_ends_ms + u64::from(PULL_WAIT_MS_MAX);
         let subscribers_count = if is_count_known { self.consumers.subscribers_count } else { u32::MAX };
         Pulled { ready_count, subscribers_count, ..Pulled::default() }
     }
 
     /// Deals the records that can be delivered among the pulls, by priority and then the oldest pull first, and answers
     /// those that are over.
-    pub(super) fn serve_pulls(&mut self, around: &mut Surroundings<'_>) {
+    pub(super) fn serve_pulls(&mut self, context: &mut TurnContext<'_>) {
         if self.pulls.is_empty() {
             return;
         }
-        let (backlog, now_ms) = (around.backlog(self.id), around.now_ms());
-        self.raise_mark(backlog.first(), around);
+        let (backlog, now_ms) = (context.backlog(self.id), context.now_ms());
+        self.raise_delivery_bound(backlog.first(), context);
         // The pull of a single consumer's successor has come before the records were given back.
         let last_return = if self.config.has_single_consumer { self.last_return } else { Index(0) };
-        let is_held_back = now_ms < self.grace_ends_ms || around.applied < self.paused_until.max(last_return);
+        let is_held_back =
+            now_ms < self.grace_ends_ms || context.applied < self.paused_until.max(last_return);
         let may_deliver = !is_held_back && !self.has_too_many_dead(backlog);
         // The pulls to look at even if no record is left for everybody. Idle consumers are not among them.
         let mut listed = self.pulls.overdue(now_ms);
@@ -233,7 +235,7 @@ impl Queue {
         let (is_for_all, mut above) = (receivers == Receivers::All, CreditAbove::HIGHEST);
         let mut next = self.pulls.priority_from(Rank::before(i32::MAX));
         while let Some(priority) = next {
-            let mut left = self.count_for(priority, &mut above, receivers, around);
+            let mut left = self.count_for(priority, &mut above, receivers, context);
             let share = left.div_ceil(if is_for_all { self.pulls.count_of(priority) } else { 1 });
             let mut last = Rank::before(priority);
             while let Some(rank) = match is_for_all && left > 0 {
@@ -247,12 +249,12 @@ impl Queue {
                     Receivers::All => true,
                     Receivers::Nobody => false,
                 };
-                let has_turn = left > 0 && is_receiver && pull.last_return <= around.applied;
-                let pulled = has_turn.then(|| self.deliver(&pull, share.min(left), around)).flatten();
-                if let Some(pulled) = pulled.or_else(|| self.nothing_if_over(&pull, is_held_back, around)) {
+                let has_turn = left > 0 && is_receiver && pull.last_return <= context.applied;
+                let pulled = has_turn.then(|| self.deliver(&pull, share.min(left), context)).flatten();
+                if let Some(pulled) = pulled.or_else(|| self.nothing_if_over(&pull, is_held_back, context)) {
                     // A pull that only asks comes back for records, so no more of them are woken than there are.
                     left = left.saturating_sub((pulled.deliveries.len() as u64).max(pulled.has_more.into()));
-                    self.answer(rank, pulled, around);
+                    self.answer(rank, pulled, context);
                 }
             }
             // If this priority had no records and its credit is as it was, the lower ones have none either.
@@ -269,7 +271,7 @@ impl Queue {
         priority: i32,
         above: &mut CreditAbove,
         receivers: Receivers,
-        around: &Surroundings<'_>,
+        context: &TurnContext<'_>,
     ) -> u64 {
         let available_count = self.lookahead.available_count();
         match receivers {
@@ -286,7 +288,7 @@ impl Queue {
                         return available_count;
                     }
                     true => available_count,
-                    false => self.ready_count(around.backlog(self.id), around.offsets.end),
+                    false => self.ready_count(context.backlog(self.id), context.offsets.end),
                 };
                 available_count.min(count.saturating_sub(credit))
             }
@@ -298,61 +300,64 @@ impl Queue {
         &self,
         pull: &WaitingPull,
         is_held_back: bool,
-        around: &Surroundings<'_>,
+        context: &TurnContext<'_>,
     ) -> Option<Pulled> {
-        let overdue_ms = around.now_ms().checked_sub(pull.deadline_ms)?;
-        let is_inconclusive = is_held_back || self.is_preparing(pull, around);
+        let overdue_ms = context.now_ms().checked_sub(pull.deadline_ms)?;
+        let is_inconclusive = is_held_back || self.is_preparing(pull, context);
         (!is_inconclusive || overdue_ms >= PREPARATION_MS_MAX)
-            .then(|| Pulled { is_inconclusive, ..self.nothing(around) })
+            .then(|| Pulled { is_inconclusive, ..self.nothing(context) })
     }
 
     /// Whether a record that was there before the pull may become deliverable by a scan or a commit.
-    fn is_preparing(&self, pull: &WaitingPull, around: &Surroundings<'_>) -> bool {
+    fn is_preparing(&self, pull: &WaitingPull, context: &TurnContext<'_>) -> bool {
         let is_unread = self.lookahead.first_unread(None) < pull.arrival_end && self.scan_pause.is_none();
         (is_unread
             && !(self.is_read_far_enough
                 && self.lookahead.known_count >= self.lookahead.depth.records as u64 / 2))
             || self.taken.returning_count > 0
-            || self.awaits_counting(pull.arrival_end, around)
-            || (around.backlog(self.id).mark < self.ordered_mark && self.lookahead.known_count > 0)
+            || self.awaits_counting(pull.arrival_end, context)
+            || (context.backlog(self.id).delivery_bound < self.proposed_bound
+                && self.lookahead.known_count > 0)
     }
 
     /// Locks up to `share` records for a pull. `None`: there is none for it.
-    fn deliver(&mut self, pull: &WaitingPull, share: u64, around: &mut Surroundings<'_>) -> Option<Pulled> {
+    fn deliver(&mut self, pull: &WaitingPull, share: u64, context: &mut TurnContext<'_>) -> Option<Pulled> {
         let sorting_from = self.sorting.front().map_or(u64::MAX, |oldest| oldest.1);
-        if self.sorts(around) && self.lookahead.first_unread(Some(0)).min(sorting_from) < pull.arrival_end {
+        if self.sorts(context) && self.lookahead.first_unread(Some(0)).min(sorting_from) < pull.arrival_end {
             return None; // a record of higher priority may be among those that have no level yet
         }
-        if self.awaits_counting(pull.arrival_end, around) {
+        if self.awaits_counting(pull.arrival_end, context) {
             return None;
         }
-        let seat =
-            pull.consumer.and_then(|id| self.consumers.all.get(&id)).map_or(0, |consumer| consumer.seat);
-        let expires_ms = around.now_ms() + u64::from(pull.lock_ms);
+        let consumer_slot = pull
+            .consumer
+            .and_then(|id| self.consumers.all.get(&id))
+            .map_or(0, |consumer| consumer.consumer_slot);
+        let expires_ms = context.now_ms() + u64::from(pull.lock_ms);
         let (mut deliveries, mut size_bytes) = (Vec::new(), 0);
         let mut later = None;
-        let mut next = Some(self.next_to_deliver(&mut later, around)?);
+        let mut next = Some(self.next_to_deliver(&mut later, context)?);
         while let Some(Head { offset, known, .. }) = next.filter(|head| {
             let fits =
                 deliveries.is_empty() || size_bytes + u64::from(head.known.size_bytes) <= pull.bytes_max;
             fits && (deliveries.len() as u64) < share.min(pull.records_max.into())
         }) {
-            *around.last_lock += 1;
-            let (term, number) = (around.term.0, *around.last_lock);
+            *context.last_lock += 1;
+            let (term, number) = (context.term.0, *context.last_lock);
             let token = Token { term, number, offset, attempts: known.attempts, secret: pull.secret };
             let lock = Lock {
                 size_bytes: known.size_bytes,
                 broker: pull.broker,
-                ..Lock::new(token, seat, expires_ms)
+                ..Lock::new(token, consumer_slot, expires_ms)
             };
-            self.hold(offset, Hold::Locked(lock), around);
+            self.hold(offset, Hold::Locked(lock), context);
             self.credit.use_one();
-            let is_redelivered = known.was_delivered || offset < self.inherited_mark;
+            let is_redelivered = known.was_delivered || offset < self.inherited_bound;
             self.totals.delivered += 1;
             self.totals.redelivered += u64::from(is_redelivered);
             size_bytes += u64::from(known.size_bytes);
-            let location = around.state.locate(offset).0;
-            let status = known.was_delivered.then(|| around.backlog(self.id).status(offset)).flatten();
+            let location = context.state.locate(offset).0;
+            let status = known.was_delivered.then(|| context.backlog(self.id).status(offset)).flatten();
             let returns_count = status.map_or(0, |status| status.returns_count);
             deliveries.push(Delivery {
                 token,
@@ -361,53 +366,56 @@ impl Queue {
                 is_redelivered,
                 returns_count,
             });
-            next = self.next_to_deliver(&mut later, around);
+            next = self.next_to_deliver(&mut later, context);
         }
         if let Some(consumer) = pull.consumer.and_then(|id| self.consumers.all.get_mut(&id)) {
             consumer.last_locks.extend(deliveries.iter().map(|delivery| delivery.token));
         }
-        Some(Pulled { deliveries, lock_ms: pull.lock_ms, has_more: next.is_some(), ..self.nothing(around) })
+        Some(Pulled { deliveries, lock_ms: pull.lock_ms, has_more: next.is_some(), ..self.nothing(context) })
     }
 
     /// The record to deliver next. Records before it that should have died before there was credit do so now.
-    fn next_to_deliver(&mut self, later: &mut Later, around: &mut Surroundings<'_>) -> Option<Head> {
-        let backlog = around.backlog(self.id);
-        let takes_new = !self.is_choked(backlog, around);
-        while around.locks_left > 0 {
+    fn next_to_deliver(&mut self, later: &mut Later, context: &mut TurnContext<'_>) -> Option<Head> {
+        let backlog = context.backlog(self.id);
+        let takes_new = !self.is_backlog_full(backlog, context);
+        while context.locks_left > 0 {
             let is_allowed = |known: &Known| takes_new || known.was_delivered || known.was_delayed;
-            let head = self.lookahead.head(self.readable_end(around), is_allowed)?;
-            if let Some(cause) = self.missed_death(&head, later, Moment::now(around)) {
-                self.bury(head.offset, cause, "", around);
+            let head = self.lookahead.head(self.readable_end(context), is_allowed)?;
+            if let Some(cause) = self.missed_death(&head, later, Moment::now(context)) {
+                self.dead_letter(head.offset, cause, "", context);
             } else {
-                self.raise_mark(head.offset, around);
-                let mark =
-                    if mq_types::planted!("mark_committed_after_delivery") { u64::MAX } else { backlog.mark };
-                return (head.offset < mark).then_some(head);
+                self.raise_delivery_bound(head.offset, context);
+                let delivery_bound = if mq_types::planted!("mark_committed_after_delivery") {
+                    u64::MAX
+                } else {
+                    backlog.delivery_bound
+                };
+                return (head.offset < delivery_bound).then_some(head);
             }
         }
         None
     }
 
     /// Unread records below this offset hold up the lanes of lower priority.
-    fn readable_end(&self, around: &Surroundings<'_>) -> u64 {
-        if self.scan_pause.is_some() { 0 } else { around.offsets.end }
+    fn readable_end(&self, context: &TurnContext<'_>) -> u64 {
+        if self.scan_pause.is_some() { 0 } else { context.offsets.end }
     }
 
     /// Whether failures have filled the backlog, so that records are not tried for the first time.
-    pub(super) fn is_choked(&self, backlog: &QueueBacklog, around: &Surroundings<'_>) -> bool {
+    pub(super) fn is_backlog_full(&self, backlog: &QueueBacklog, context: &TurnContext<'_>) -> bool {
         let is_large = backlog.parked_count() + backlog.dead_count() >= FAILED_MAX_COUNT;
-        around.is_full && (is_large || around.state.size_bytes() >= STATE_BYTES_MAX * 3 / 2)
+        context.is_full && (is_large || context.state.size_bytes() >= STATE_BYTES_MAX * 3 / 2)
     }
 
     pub(super) fn has_too_many_dead(&self, backlog: &QueueBacklog) -> bool {
         self.config.dead_records_max.is_some_and(|max| backlog.dead_count() >= max)
     }
 
-    fn raise_mark(&mut self, offset: u64, around: &mut Surroundings<'_>) {
-        let ahead = around.turn.options.queue_mark_ahead_count;
-        if offset + ahead.div_ceil(2) > self.ordered_mark {
-            self.ordered_mark = offset + ahead;
-            around.orders.add(self.id, Change::Mark(self.ordered_mark), 0..0);
+    fn raise_delivery_bound(&mut self, offset: u64, context: &mut TurnContext<'_>) {
+        let ahead = context.turn.options.queue_mark_ahead_count;
+        if offset + ahead.div_ceil(2) > self.proposed_bound {
+            self.proposed_bound = offset + ahead;
+            context.commands.add(self.id, Change::RaiseDeliveryBound(self.proposed_bound), 0..0);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! One queue on the leader of a partition: what it keeps beside the backlog, and how that follows the log.
 
-use super::Surroundings;
+use super::TurnContext;
 use super::consumers::Consumers;
 use super::credit::FreeCredit;
 use super::death_times::DeathTimes;
@@ -10,7 +10,7 @@ use super::waiting_pulls::WaitingPulls;
 use crate::api::Error;
 use crate::controller::{QueueConfig, QueueOfTopic};
 use crate::queues::backlog::{END, QueueBacklog, Status, Transition};
-use crate::queues::order::{Change, Deferral};
+use crate::queues::command::{Change, Deferral};
 use crate::queues::{Cause, Death, Totals};
 use crate::turn::Turn;
 use mq_types::Index;
@@ -20,7 +20,7 @@ use std::collections::{BTreeSet, VecDeque};
 const GRACE_MS: u64 = 500;
 /// For how long a new leader drops and refuses nothing if its predecessor had consumers, in ms. They tell their credit
 /// meanwhile.
-const SHEDDING_GRACE_MS: u64 = 1_000;
+const DROP_GRACE_MS: u64 = 1_000;
 /// How many runs of parked records one turn wakes at most.
 const WAKES_PER_TURN_MAX_COUNT: usize = 16_384;
 
@@ -30,7 +30,7 @@ pub(super) struct Queue {
     pub(super) config: QueueConfig,
     pub(super) lookahead: Lookahead,
     pub(super) taken: TakenRecords,
-    /// Taken records that an order changes without settling them, by the entry of the order.
+    /// Taken records that a command changes without settling them, by the entry of the command.
     changing: VecDeque<(Index, u64)>,
     /// Due time, first offset and end of the parked runs. Some may have been settled since.
     parked: BTreeSet<(i64, u64, u64)>,
@@ -38,17 +38,17 @@ pub(super) struct Queue {
     newly_parked: Vec<(u64, u64, i64)>,
     /// Key, offset and due time of parked records that have ended early. Those behind them need not wait any more.
     newly_ended: Vec<(u64, u64, i64)>,
-    /// Entries that give records their levels, each with the lowest of these offsets.
+    /// Entries that give records their priorities, each with the lowest of these offsets.
     pub(super) sorting: VecDeque<(Index, u64)>,
     pub(super) consumers: Consumers,
     pub(super) pulls: WaitingPulls,
     pub(super) credit: FreeCredit,
     /// Records below this offset may have been delivered by an earlier leader, or before a restart.
-    pub(super) inherited_mark: u64,
-    /// The highest mark that was ordered.
-    pub(super) ordered_mark: u64,
+    pub(super) inherited_bound: u64,
+    /// The highest delivery bound that was proposed.
+    pub(super) proposed_bound: u64,
     pub(super) grace_ends_ms: u64,
-    pub(super) sheds_from_ms: Option<u64>,
+    pub(super) drops_from_ms: Option<u64>,
     /// The newest entry that makes delivered records ready again.
     pub(super) last_return: Index,
     /// Nothing is delivered until this entry is applied, which changes what comes next.
@@ -60,7 +60,7 @@ pub(super) struct Queue {
     pub(super) scan_pause: Option<(String, u64)>,
     /// Records that are located below this offset should be appended again.
     pub(super) pinning_below: u64,
-    pub(super) has_buried: bool,
+    pub(super) has_new_dead_letters: bool,
     death_times: DeathTimes,
     pub(super) used_at_ms: u64,
     /// When the queue last had a subscriber; `None`: never.
@@ -69,11 +69,11 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(listed: &QueueOfTopic, around: &Surroundings<'_>) -> Queue {
-        let (backlog, now_ms) = (around.backlog(listed.id), around.now_ms());
-        let mark = if around.state.is_complete() { backlog.mark } else { END };
-        let inherited_mark =
-            if mq_types::planted!("mark_ignored") { 0 } else { mark.min(around.offsets.end) };
+    pub(super) fn new(listed: &QueueOfTopic, context: &TurnContext<'_>) -> Queue {
+        let (backlog, now_ms) = (context.backlog(listed.id), context.now_ms());
+        let delivery_bound = if context.state.is_complete() { backlog.delivery_bound } else { END };
+        let inherited_bound =
+            if mq_types::planted!("mark_ignored") { 0 } else { delivery_bound.min(context.offsets.end) };
         let mut queue = Queue {
             id: listed.id,
             name: listed.name.clone(),
@@ -88,17 +88,17 @@ impl Queue {
             consumers: Consumers::default(),
             pulls: WaitingPulls::default(),
             credit: FreeCredit::default(),
-            inherited_mark,
-            ordered_mark: backlog.mark,
-            grace_ends_ms: if backlog.first() < inherited_mark { now_ms + GRACE_MS } else { 0 },
-            sheds_from_ms: (mark > 0).then_some(now_ms + SHEDDING_GRACE_MS),
+            inherited_bound,
+            proposed_bound: backlog.delivery_bound,
+            grace_ends_ms: if backlog.first() < inherited_bound { now_ms + GRACE_MS } else { 0 },
+            drops_from_ms: (delivery_bound > 0).then_some(now_ms + DROP_GRACE_MS),
             last_return: Index(0),
             paused_until: Index(0),
             is_scanning: false,
             is_read_far_enough: false,
             scan_pause: None,
             pinning_below: 0,
-            has_buried: backlog.dead_count() > 0,
+            has_new_dead_letters: backlog.dead_count() > 0,
             death_times: DeathTimes::default(),
             used_at_ms: now_ms,
             subscribed_at_ms: backlog.had_subscriber.then_some(now_ms),
@@ -134,7 +134,7 @@ impl Queue {
     /// Notes records that have got this status.
     fn index(&mut self, offsets: std::ops::Range<u64>, status: &Status) {
         if status.is_ready() {
-            return self.lookahead.add_unread(status.level, offsets);
+            return self.lookahead.add_unread(status.priority_level, offsets);
         }
         let Some(due_ms) = status.due_ms else { return };
         self.parked.insert((due_ms, offsets.start, offsets.end));
@@ -148,7 +148,7 @@ impl Queue {
     pub(super) fn applied(&mut self, backlog: &QueueBacklog, index: Index, transitions: &[Transition]) {
         for Transition { offsets, from, to } in transitions {
             if from.is_ready() {
-                self.lookahead.remove(from.level, offsets.clone());
+                self.lookahead.remove(from.priority_level, offsets.clone());
             } else if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| from.key != 0) {
                 offsets.clone().for_each(|offset| keys.remove(from.key, offset));
                 let has_ended = to.as_ref().is_none_or(|to| to.death.is_some());
@@ -159,7 +159,7 @@ impl Queue {
                 Some(to) => self.index(offsets.clone(), to),
                 None => self.free(offsets.clone(), |_| {}),
             }
-            self.has_buried |= to.as_ref().is_some_and(|to| to.death.is_some());
+            self.has_new_dead_letters |= to.as_ref().is_some_and(|to| to.death.is_some());
         }
         let comes_back = |Transition { from, to, .. }: &Transition| {
             to.as_ref().is_some_and(|to| to.is_ready() && (to.was_delivered || !from.is_ready()))
@@ -195,12 +195,12 @@ impl Queue {
         let mut known = None;
         self.free(offset..offset + 1, |freed| known = Some(freed).filter(|_| keeps_facts));
         let Some(status) = backlog.status(offset) else { return };
-        let known = known.filter(|_| status.is_ready() && !self.needs_sorting(status));
+        let known = known.filter(|_| status.is_ready() && !self.lacks_priority(status));
         match known.map(|known| known.with(status)) {
-            Some(known) if self.lookahead.put(status.level, offset, known) => {
-                self.lookahead.remove_unread(status.level, offset..offset + 1);
+            Some(known) if self.lookahead.put(status.priority_level, offset, known) => {
+                self.lookahead.remove_unread(status.priority_level, offset..offset + 1);
             }
-            _ if status.is_ready() => self.lookahead.add_unread(status.level, offset..offset + 1),
+            _ if status.is_ready() => self.lookahead.add_unread(status.priority_level, offset..offset + 1),
             _ => self
                 .lookahead
                 .keys
@@ -210,16 +210,17 @@ impl Queue {
         }
     }
 
-    pub(super) fn needs_sorting(&self, status: &Status) -> bool {
-        self.config.highest_priority > 0 && status.level == 0
+    pub(super) fn lacks_priority(&self, status: &Status) -> bool {
+        self.config.highest_priority > 0 && status.priority_level == 0
     }
 
     /// Takes a record that is not settled, out of its window if it is there.
-    pub(super) fn hold(&mut self, offset: u64, hold: Hold, around: &mut Surroundings<'_>) {
+    pub(super) fn hold(&mut self, offset: u64, hold: Hold, context: &mut TurnContext<'_>) {
         let lookahead = &mut self.lookahead;
         self.taken.hold(offset, hold, || {
-            around.locks_left = around.locks_left.saturating_sub(1);
-            let Some(known) = lookahead.take(around.backlog(self.id).status(offset)?.level, offset) else {
+            context.locks_left = context.locks_left.saturating_sub(1);
+            let Some(known) = lookahead.take(context.backlog(self.id).status(offset)?.priority_level, offset)
+            else {
                 lookahead.tally.iter_mut().for_each(|tally| tally.take(offset));
                 return None;
             };
@@ -228,33 +229,39 @@ impl Queue {
         });
     }
 
-    /// Orders a change of a record that is not settled, and takes the record until the order is applied.
-    pub(super) fn change(&mut self, offset: u64, change: Change, around: &mut Surroundings<'_>) {
-        self.hold(offset, Hold::Changing { entry: around.entry, outcome: Outcome::of(&change) }, around);
+    /// Proposes a change of a record that is not settled, and takes the record until the command is applied.
+    pub(super) fn change(&mut self, offset: u64, change: Change, context: &mut TurnContext<'_>) {
+        self.hold(offset, Hold::Changing { entry: context.entry, outcome: Outcome::of(&change) }, context);
         if matches!(change, Change::Defer(Deferral { due_ms: None, .. })) {
-            self.last_return = around.entry;
+            self.last_return = context.entry;
         }
         if change != Change::Settle(()) {
-            self.changing.push_back((around.entry, offset));
+            self.changing.push_back((context.entry, offset));
         } else if mq_types::planted!("key_freed_when_the_ack_arrives")
             && let Some((known, keys)) =
                 self.taken.known_mut(offset).and_then(Option::take).zip(self.lookahead.keys.as_mut())
         {
             keys.remove_taken(known.key, offset);
         }
-        around.orders.add(self.id, change, offset..offset + 1);
+        context.commands.add(self.id, change, offset..offset + 1);
     }
 
     /// Makes a record a dead letter, or settles it if the queue keeps none.
-    pub(super) fn bury(&mut self, offset: u64, cause: Cause, reason: &str, around: &mut Surroundings<'_>) {
+    pub(super) fn dead_letter(
+        &mut self,
+        offset: u64,
+        cause: Cause,
+        reason: &str,
+        context: &mut TurnContext<'_>,
+    ) {
         let change = if self.config.keeps_dead_letters {
-            let at_ms = self.death_times.next(offset, around.turn.now.wall_ms);
-            Change::Bury(Death { cause: cause.into(), reason: reason.to_owned(), at_ms })
+            let at_ms = self.death_times.next(offset, context.turn.now.wall_ms);
+            Change::DeadLetter(Death { cause: cause.into(), reason: reason.to_owned(), at_ms })
         } else {
             self.totals.count_discards(cause.into(), 1);
             Change::Settle(())
         };
-        self.change(offset, change, around);
+        self.change(offset, change, context);
     }
 
     pub(super) fn is_quiet(&self) -> bool {
@@ -267,7 +274,7 @@ impl Queue {
         !self.pulls.is_empty()
             || !self.consumers.all.is_empty()
             || self.credit.expects_callers()
-            || self.sheds_from_ms.is_some_and(|from_ms| from_ms <= now_ms)
+            || self.drops_from_ms.is_some_and(|from_ms| from_ms <= now_ms)
             || self.scan_pause.is_some()
             || self.is_abandoned(now_ms)
             || self.taken.next_expiry_ms.is_some_and(|at_ms| at_ms <= now_ms)
@@ -276,15 +283,15 @@ impl Queue {
     }
 
     /// Does all that is due: ends leases and locks, wakes and expires records, answers pulls, and scans ahead.
-    pub(super) fn run(&mut self, around: &mut Surroundings<'_>) {
-        let (now_ms, wall_ms) = (around.now_ms(), around.turn.now.wall_ms);
+    pub(super) fn run(&mut self, context: &mut TurnContext<'_>) {
+        let (now_ms, wall_ms) = (context.now_ms(), context.turn.now.wall_ms);
         let expired = self.consumers.expired(now_ms);
         // Brokers renew the leases, so it is the broker that has failed.
-        self.dismiss(&expired, mq_types::planted!("broker_failure_counts_an_attempt"), around);
+        self.remove_consumers(&expired, mq_types::planted!("broker_failure_counts_an_attempt"), context);
         for lock in self.taken.expired(now_ms) {
             match lock.is_excused {
-                true => self.give_back(lock.token.offset, around),
-                false => self.fail(lock.token, None, around),
+                true => self.give_back(lock.token.offset, context),
+                false => self.fail(lock.token, None, context),
             }
         }
         let mut woken_count = 0;
@@ -292,44 +299,44 @@ impl Queue {
             && woken_count < WAKES_PER_TURN_MAX_COUNT
         {
             self.parked.pop_first();
-            around.orders.add(self.id, Change::Wake(wall_ms), start..end);
+            context.commands.add(self.id, Change::Wake(wall_ms), start..end);
             woken_count += 1;
         }
-        self.park_followers(around);
-        self.wake_followers(around);
+        self.park_followers(context);
+        self.wake_followers(context);
         if self.consumers.subscribers_count > 0 {
             self.used_at_ms = now_ms;
             if self.subscribed_at_ms.replace(now_ms).is_none() && self.config.ends_with_consumers {
-                around.orders.add(self.id, Change::Subscribe(()), 0..0);
+                context.commands.add(self.id, Change::Subscribe(()), 0..0);
             }
         }
-        self.count_credit(around);
-        self.serve_pulls(around);
-        self.count_credit(around);
-        self.shed(around);
-        self.scan_ahead(around);
+        self.count_credit(context);
+        self.serve_pulls(context);
+        self.count_credit(context);
+        self.expire_and_drop_head(context);
+        self.scan_ahead(context);
     }
 
     /// Parks the records that wait in the window behind a parked one of their key. They would fill the window, and keep
     /// all other keys out.
-    fn park_followers(&mut self, around: &mut Surroundings<'_>) {
+    fn park_followers(&mut self, context: &mut TurnContext<'_>) {
         for (key, from, due_ms) in std::mem::take(&mut self.newly_parked) {
-            let Some(keys) = self.lookahead.keys.as_ref().filter(|_| !around.is_full) else { return };
+            let Some(keys) = self.lookahead.keys.as_ref().filter(|_| !context.is_full) else { return };
             for offset in
                 Vec::from_iter(keys.from(key, from).take_while(|offset| self.lookahead.contains(0, *offset)))
             {
                 self.change(
                     offset,
                     Change::Defer(Deferral { due_ms: Some(due_ms), key, ..Deferral::default() }),
-                    around,
+                    context,
                 );
             }
         }
     }
 
     /// Wakes the records that were parked behind one that has ended. A scan parks those again that are delayed themselves.
-    fn wake_followers(&mut self, around: &mut Surroundings<'_>) {
-        let backlog = around.backlog(self.id);
+    fn wake_followers(&mut self, context: &mut TurnContext<'_>) {
+        let backlog = context.backlog(self.id);
         for (key, from, due_ms) in std::mem::take(&mut self.newly_ended) {
             let is_follower = |offset: &u64| {
                 backlog.status(*offset).is_some_and(|it| it.due_ms == Some(due_ms) && !it.was_delivered)
@@ -337,7 +344,7 @@ impl Queue {
             for offset in
                 self.lookahead.keys.iter().flat_map(|keys| keys.from(key, from)).take_while(is_follower)
             {
-                around.orders.add(self.id, Change::Wake(due_ms), offset..offset + 1);
+                context.commands.add(self.id, Change::Wake(due_ms), offset..offset + 1);
             }
         }
     }

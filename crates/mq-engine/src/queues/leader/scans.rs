@@ -1,11 +1,11 @@
 //! A queue's scans: asks for them, and sorts what they find into lanes, parked records and nothing.
 
-use super::Surroundings;
+use super::TurnContext;
 use super::lookahead::{Depth, Known, WINDOW_RECORDS_MIN};
 use super::queue::Queue;
 use crate::Effect;
 use crate::queues::backlog::Status;
-use crate::queues::order::{Change, Deferral};
+use crate::queues::command::{Change, Deferral};
 use crate::queues::{Facts, Scan, Scanned};
 use std::ops::Range;
 
@@ -19,44 +19,44 @@ const IDLE_DEPTH: Depth = Depth { records: WINDOW_RECORDS_MIN, bytes: 1 << 20 };
 const SCAN_PAUSE_MS: u64 = 500;
 
 impl Queue {
-    pub(super) fn scan_ahead(&mut self, around: &mut Surroundings<'_>) {
+    pub(super) fn scan_ahead(&mut self, context: &mut TurnContext<'_>) {
         let is_busy = !self.pulls.is_empty() || self.taken.len() > 0 || self.consumers.subscribers_count > 0;
         self.lookahead.depth = match is_busy {
             true if self.config.has_key_order => WIDE_DEPTH,
             false if !self.drops_head() => IDLE_DEPTH,
             _ => BUSY_DEPTH,
         };
-        let is_paused = self.scan_pause.as_ref().is_some_and(|pause| around.now_ms() < pause.1);
+        let is_paused = self.scan_pause.as_ref().is_some_and(|pause| context.now_ms() < pause.1);
         self.is_read_far_enough = false;
-        if self.is_scanning || is_paused || around.locks_left == 0 {
+        if self.is_scanning || is_paused || context.locks_left == 0 {
             return;
         }
-        let wanted = self.lookahead.wanted(around.offsets.end, self.sorts(around));
+        let wanted = self.lookahead.wanted(context.offsets.end, self.sorts(context));
         self.is_read_far_enough = wanted.is_none();
-        // Otherwise new records that need their levels could put off the count for ever, and with it the deliveries.
-        let is_count_awaited = self.awaits_counting(around.offsets.end, around);
+        // Otherwise new records that need their priorities could put off the count for ever, and with it the deliveries.
+        let is_count_awaited = self.awaits_counting(context.offsets.end, context);
         let wanted =
             wanted.filter(|wanted| !is_count_awaited || wanted.start <= self.lookahead.first_uncounted());
         let uncounted =
-            || self.lookahead.uncounted(around.offsets.end).filter(|_| self.needs_counting(around));
+            || self.lookahead.uncounted(context.offsets.end).filter(|_| self.needs_counting(context));
         let Some(wanted) = wanted.or_else(uncounted) else {
             self.scan_pause = None;
             return;
         };
-        let (location, same_until) = around.state.locate(wanted.start);
+        let (location, same_until) = context.state.locate(wanted.start);
         let distance = location - wanted.start;
-        if location < around.offsets.start {
+        if location < context.offsets.start {
             // The queue was opened at a log start that an entry on its way has raised.
-            let deleted = wanted.start..same_until.min(around.offsets.start - distance);
-            for (level, run) in self.lookahead.unread_within(&deleted) {
-                self.lookahead.remove_unread(level, run.clone());
-                self.skip(run, around);
+            let deleted = wanted.start..same_until.min(context.offsets.start - distance);
+            for (priority_level, run) in self.lookahead.unread_within(&deleted) {
+                self.lookahead.remove_unread(priority_level, run.clone());
+                self.skip(run, context);
             }
             return;
         }
         let locations = location..wanted.end.min(same_until) + distance;
-        around.turn.push_last(Effect::Scan(Scan {
-            quorum: around.quorum,
+        context.turn.push_last(Effect::Scan(Scan {
+            quorum: context.quorum,
             queue: self.id,
             locations,
             distance,
@@ -64,9 +64,9 @@ impl Queue {
         self.is_scanning = true;
     }
 
-    /// Whether new records get their levels now. With a full backlog they wait behind all that have one.
-    pub(super) fn sorts(&self, around: &Surroundings<'_>) -> bool {
-        self.config.highest_priority > 0 && !around.is_full
+    /// Whether new records get their priorities now. With a full backlog they wait behind all that have one.
+    pub(super) fn sorts(&self, context: &TurnContext<'_>) -> bool {
+        self.config.highest_priority > 0 && !context.is_full
     }
 
     /// Takes the outcome of a scan, which an earlier leader may have asked for: committed records never change.
@@ -74,7 +74,7 @@ impl Queue {
         &mut self,
         scan: &Scan,
         outcome: Result<Scanned, String>,
-        around: &mut Surroundings<'_>,
+        context: &mut TurnContext<'_>,
     ) {
         (self.is_scanning, self.scan_pause) = (false, None);
         let outcome = outcome.and_then(|Scanned { records, until }| {
@@ -84,12 +84,14 @@ impl Queue {
                 return Err("nothing could be read".to_owned());
             }
             let mut unread = self.lookahead.unread_within(&offsets).into_iter();
-            unread.try_for_each(|(level, run)| self.read_run(level, run, &records, scan.distance, around))
+            unread.try_for_each(|(priority_level, run)| {
+                self.read_run(priority_level, run, &records, scan.distance, context)
+            })
         });
         self.scan_pause = outcome.err().map(|problem| {
             (
                 format!("offset {}: {problem}", self.lookahead.first_unread(None)),
-                around.now_ms() + SCAN_PAUSE_MS,
+                context.now_ms() + SCAN_PAUSE_MS,
             )
         });
     }
@@ -97,26 +99,26 @@ impl Queue {
     /// Reads unread records of one lane, as far as its window has room. A limit on the length counts the others.
     fn read_run(
         &mut self,
-        level: u32,
+        priority_level: u32,
         run: Range<u64>,
         records: &[Facts],
         distance: u64,
-        around: &mut Surroundings<'_>,
+        context: &mut TurnContext<'_>,
     ) -> Result<(), String> {
         let position = |offset: u64| records.partition_point(|facts| facts.location < offset + distance);
         // The offsets from `placed.start` to `placed.end` are read, and not yet removed from the unread ones.
         let (mut placed, mut outcome) = (run.start..run.start, Ok(()));
         let mut has_room =
-            self.lookahead.tally.is_none() || self.lookahead.first_unread(Some(level)) >= run.start;
-        'reading: for (offsets, status) in around.backlog(self.id).within(run.clone()) {
+            self.lookahead.tally.is_none() || self.lookahead.first_unread(Some(priority_level)) >= run.start;
+        'reading: for (offsets, status) in context.backlog(self.id).within(run.clone()) {
             let has_taken = self.taken.overlaps(offsets.clone());
             for facts in &records[position(offsets.start)..position(offsets.end)] {
                 let offset = facts.location - distance;
-                self.skip(placed.end..offset, around);
+                self.skip(placed.end..offset, context);
                 placed.end = offset;
-                let is_placed = match self.read_record(offset, status, facts, has_taken, around) {
+                let is_placed = match self.read_record(offset, status, facts, has_taken, context) {
                     Ok(None) => true,
-                    Ok(Some(known)) => has_room && self.lookahead.put(status.level, offset, known),
+                    Ok(Some(known)) => has_room && self.lookahead.put(status.priority_level, offset, known),
                     Err(problem) => {
                         outcome = Err(problem);
                         break 'reading;
@@ -128,27 +130,27 @@ impl Queue {
                     Some(tally) if is_placed => tally.uncount(offset, facts.value_bytes),
                     Some(tally) => {
                         tally.count(offset, facts.value_bytes);
-                        self.lookahead.remove_unread(level, placed.clone());
+                        self.lookahead.remove_unread(priority_level, placed.clone());
                         placed.start = offset + 1;
                         has_room = false;
                     }
                 }
                 placed.end = offset + 1;
             }
-            self.skip(placed.end..offsets.end, around);
+            self.skip(placed.end..offsets.end, context);
             placed.end = offsets.end;
         }
-        self.lookahead.remove_unread(level, placed);
+        self.lookahead.remove_unread(priority_level, placed);
         outcome
     }
 
     /// Settles offsets without a record: markers, aborted records, and those that compaction has removed.
-    fn skip(&mut self, offsets: Range<u64>, around: &mut Surroundings<'_>) {
+    fn skip(&mut self, offsets: Range<u64>, context: &mut TurnContext<'_>) {
         if !offsets.is_empty() {
-            around.orders.add(self.id, Change::Settle(()), offsets);
+            context.commands.add(self.id, Change::Settle(()), offsets);
             // The next leader may not have compacted these records, and would deliver them after newer ones of their keys.
             if self.config.has_key_order {
-                self.paused_until = around.entry;
+                self.paused_until = context.entry;
             }
         }
     }
@@ -160,7 +162,7 @@ impl Queue {
         status: &Status,
         facts: &Facts,
         may_be_taken: bool,
-        around: &mut Surroundings<'_>,
+        context: &mut TurnContext<'_>,
     ) -> Result<Option<Known>, String> {
         if facts.has_invalid_header {
             self.totals.count_invalid_header(offset);
@@ -171,30 +173,30 @@ impl Queue {
             return Ok(None);
         }
         let before = self.lookahead.keys.as_ref().and_then(|keys| keys.before(known.key, offset));
-        let parked_behind = before.and_then(|before| around.backlog(self.id).status(before)?.due_ms);
-        let own_due_ms = facts.due_ms.filter(|due_ms| *due_ms > around.turn.now.wall_ms);
+        let parked_behind = before.and_then(|before| context.backlog(self.id).status(before)?.due_ms);
+        let own_due_ms = facts.due_ms.filter(|due_ms| *due_ms > context.turn.now.wall_ms);
         let own_due_ms = own_due_ms
-            .filter(|_| !mq_types::planted!("delay_ignored_by_new_leader") || offset >= self.inherited_mark);
-        if own_due_ms.is_some() && around.is_full {
+            .filter(|_| !mq_types::planted!("delay_ignored_by_new_leader") || offset >= self.inherited_bound);
+        if own_due_ms.is_some() && context.is_full {
             return Err("a record is not due, and no more can be parked".to_owned());
         }
-        let due_ms = own_due_ms.max(parked_behind.filter(|_| !around.is_full));
-        let is_sorted = self.needs_sorting(status) && self.sorts(around);
+        let due_ms = own_due_ms.max(parked_behind.filter(|_| !context.is_full));
+        let is_sorted = self.lacks_priority(status) && self.sorts(context);
         if is_sorted {
             self.change(
                 offset,
-                Change::Sort(u32::from(facts.priority.min(self.config.highest_priority)) + 1),
-                around,
+                Change::SetPriority(u32::from(facts.priority.min(self.config.highest_priority)) + 1),
+                context,
             );
-            if self.sorting.back().is_none_or(|newest| newest.0 < around.entry) {
-                self.sorting.push_back((around.entry, offset));
+            if self.sorting.back().is_none_or(|newest| newest.0 < context.entry) {
+                self.sorting.push_back((context.entry, offset));
             }
         }
         if due_ms.is_some() {
             self.change(
                 offset,
                 Change::Defer(Deferral { due_ms, key: known.key, ..Deferral::default() }),
-                around,
+                context,
             );
         } else if !is_sorted {
             return Ok(Some(known));

@@ -1,8 +1,8 @@
 //! The records that a leader must not deliver although their status may say ready: those that are locked, and those
-//! that an order on its way will change.
+//! that a command on its way will change.
 
 use super::lookahead::Known;
-use crate::queues::order::{Change, Deferral};
+use crate::queues::command::{Change, Deferral};
 use crate::queues::{LOCKS_SEARCHED_PER_MS_COUNT, Token};
 use mq_types::{BrokerId, Index};
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use std::ops::Range;
 #[derive(Clone, Copy)]
 pub(super) struct Lock {
     pub(super) token: Token,
-    /// The consumer's seat; 0: the lock belongs to nobody.
-    pub(super) seat: u64,
+    /// The consumer's slot; 0: the lock belongs to nobody.
+    pub(super) consumer_slot: u64,
     pub(super) expires_ms: u64,
     /// What the record takes of its consumer's prefetch; 0 for a lock of an earlier leader.
     pub(super) size_bytes: u32,
@@ -25,20 +25,20 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    pub(super) fn new(token: Token, seat: u64, expires_ms: u64) -> Lock {
-        Lock { token, seat, expires_ms, size_bytes: 0, broker: None, is_excused: false }
+    pub(super) fn new(token: Token, consumer_slot: u64, expires_ms: u64) -> Lock {
+        Lock { token, consumer_slot, expires_ms, size_bytes: 0, broker: None, is_excused: false }
     }
 }
 
 /// Consecutive records whose locks a consumer has got or lost.
 pub(super) struct HeldChange {
-    pub(super) seat: u64,
+    pub(super) consumer_slot: u64,
     pub(super) offsets: Range<u64>,
     pub(super) size_bytes: u64,
     pub(super) is_gain: bool,
 }
 
-/// What an order that is not applied yet does to a record.
+/// What a command that is not applied yet does to a record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// The record will be ready, and counts as ready meanwhile.
@@ -55,14 +55,16 @@ impl Outcome {
     pub(super) fn of(change: &Change) -> Outcome {
         match *change {
             Change::Settle(()) => Outcome::Settled,
-            Change::Sort(_) => Outcome::Ready { ends_delivery: false },
+            Change::SetPriority(_) => Outcome::Ready { ends_delivery: false },
             Change::Defer(Deferral { due_ms: None, was_delivered, .. }) => {
                 Outcome::Ready { ends_delivery: was_delivered }
             }
             Change::Defer(Deferral { was_delivered, .. }) => {
                 Outcome::ParkedOrDead { ends_delivery: was_delivered }
             }
-            Change::Bury(ref death) => Outcome::ParkedOrDead { ends_delivery: death.cause().is_failure() },
+            Change::DeadLetter(ref death) => {
+                Outcome::ParkedOrDead { ends_delivery: death.cause().is_failure() }
+            }
             _ => unreachable!("no other change takes its records"),
         }
     }
@@ -138,7 +140,7 @@ impl TakenRecords {
         self.records.values().filter_map(TakenRecord::lock)
     }
 
-    /// Takes a record, or holds one that is taken for another reason. `known` is asked only about a new one.
+    /// Marks a record as not deliverable, or replaces the reason. `known` is asked only about a new one.
     pub(super) fn hold(&mut self, offset: u64, hold: Hold, known: impl FnOnce() -> Option<Known>) {
         let before = match self.records.entry(offset) {
             Entry::Occupied(mut taken) => Some(std::mem::replace(&mut taken.get_mut().hold, hold)),
@@ -185,17 +187,20 @@ impl TakenRecords {
 
     fn count(&mut self, hold: Hold, sign: i64) {
         match hold {
-            Hold::Locked(Lock { seat, size_bytes, token: Token { offset, .. }, .. }) => {
+            Hold::Locked(Lock { consumer_slot, size_bytes, token: Token { offset, .. }, .. }) => {
                 self.locked_count = self.locked_count.strict_add_signed(sign);
                 let (size_bytes, is_gain) = (u64::from(size_bytes), sign > 0);
                 match self.held_changes.last_mut() {
-                    _ if seat == 0 => {}
-                    Some(last) if (last.seat, last.is_gain, last.offsets.end) == (seat, is_gain, offset) => {
+                    _ if consumer_slot == 0 => {}
+                    Some(last)
+                        if (last.consumer_slot, last.is_gain, last.offsets.end)
+                            == (consumer_slot, is_gain, offset) =>
+                    {
                         last.offsets.end += 1;
                         last.size_bytes += size_bytes;
                     }
                     _ => self.held_changes.push(HeldChange {
-                        seat,
+                        consumer_slot,
                         offsets: offset..offset + 1,
                         size_bytes,
                         is_gain,

@@ -1,12 +1,12 @@
-//! Orders: the changes of queues that a leader writes into its partition's log. All those of one turn are one entry.
+//! Commands: the changes of queues that a leader writes into its partition's log. All those of one turn are one entry.
 
 use super::Death;
 use prost::{Message, Oneof};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// What an order does to its queue, or to the records that it names. No change but `Restart` touches a settled record,
-/// and each touches only those in the states that it names. So an order is harmless if another has overtaken it.
+/// What a command does. Each command changes only records in the states that it expects, so a stale one does nothing.
+/// Only `Restart` touches settled records.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Oneof)]
 pub(super) enum Change {
     /// The queue begins at this offset, unless it exists.
@@ -17,10 +17,10 @@ pub(super) enum Change {
     Restart(u64),
     /// Records below this offset may be delivered.
     #[prost(uint64, tag = "5")]
-    Mark(u64),
-    /// The records get this level.
+    RaiseDeliveryBound(u64),
+    /// Stores the priority, plus 1, that a scan has read from the records' headers.
     #[prost(uint32, tag = "6")]
-    Sort(u32),
+    SetPriority(u32),
     /// Ready records are parked, or stay ready, after a delivery or without one.
     #[prost(message, tag = "7")]
     Defer(Deferral),
@@ -29,7 +29,7 @@ pub(super) enum Change {
     Wake(i64),
     /// Records that are ready or parked become dead.
     #[prost(message, tag = "9")]
-    Bury(Death),
+    DeadLetter(Death),
     /// Dead records become ready.
     #[prost(message, tag = "10")]
     Redrive(()),
@@ -70,7 +70,7 @@ pub(super) struct Deferral {
 
 /// One change of one queue.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Order {
+pub(super) struct QueueCommand {
     #[prost(uint64, tag = "1")]
     pub(super) queue: u64,
     /// Ascending runs of offsets, each as its distance from the end of the one before, and its length.
@@ -80,8 +80,8 @@ pub(super) struct Order {
     pub(super) change: Option<Change>,
 }
 
-impl Order {
-    /// The offsets that the order names.
+impl QueueCommand {
+    /// The offsets that the command names.
     pub(super) fn runs(&self) -> impl Iterator<Item = Range<u64>> + '_ {
         self.runs.as_chunks().0.iter().scan(0_u64, |end, [distance, length]| {
             let start = end.saturating_add(*distance);
@@ -91,26 +91,26 @@ impl Order {
     }
 }
 
-/// The orders of one control entry.
+/// The commands of one control entry.
 #[derive(Clone, PartialEq, Message)]
-pub struct Orders {
+pub struct QueueCommands {
     #[prost(message, repeated, tag = "1")]
-    pub(super) orders: Vec<Order>,
+    pub(super) commands: Vec<QueueCommand>,
 }
 
-impl Orders {
-    /// Whether this version knows all the orders.
+impl QueueCommands {
+    /// Whether this version knows all the commands.
     pub(crate) fn are_known(&self) -> bool {
-        self.orders.iter().all(|order| order.change.is_some())
+        self.commands.iter().all(|command| command.change.is_some())
     }
 }
 
-/// Collects the orders of a turn. Those with the same change become one.
+/// Collects the commands of a turn. Those with the same change become one.
 #[derive(Default)]
-pub(super) struct OrdersBuilder(BTreeMap<(u64, Change), Vec<Range<u64>>>);
+pub(super) struct CommandsBuilder(BTreeMap<(u64, Change), Vec<Range<u64>>>);
 
-impl OrdersBuilder {
-    /// Orders a change of records. One that concerns the whole queue takes an empty range.
+impl CommandsBuilder {
+    /// Proposes a change of records. One that concerns the whole queue takes an empty range.
     pub(super) fn add(&mut self, queue: u64, change: Change, offsets: Range<u64>) {
         let runs = self.0.entry((queue, change)).or_default();
         match runs.last_mut() {
@@ -120,9 +120,9 @@ impl OrdersBuilder {
         }
     }
 
-    /// The orders; `None` if there are none.
-    pub(super) fn finish(self) -> Option<Orders> {
-        let orders = Vec::from_iter(self.0.into_iter().map(|((queue, change), mut ranges)| {
+    /// The commands; `None` if there are none.
+    pub(super) fn finish(self) -> Option<QueueCommands> {
+        let commands = Vec::from_iter(self.0.into_iter().map(|((queue, change), mut ranges)| {
             ranges.sort_unstable_by_key(|range| range.start);
             let (mut runs, mut end) = (Vec::new(), 0);
             for range in ranges {
@@ -132,8 +132,8 @@ impl OrdersBuilder {
                 }
                 end = end.max(range.end);
             }
-            Order { queue, runs, change: Some(change) }
+            QueueCommand { queue, runs, change: Some(change) }
         }));
-        (!orders.is_empty()).then_some(Orders { orders })
+        (!commands.is_empty()).then_some(QueueCommands { commands })
     }
 }
