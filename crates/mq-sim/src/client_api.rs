@@ -9,6 +9,8 @@ use mq_types::{Batch, BrokerId, Offset, QuorumId, Term};
 pub(crate) enum ClientRequest {
     /// Append a batch.
     Produce(Produce),
+    /// Append a batch in this term or not at all, as one that a broker forwards.
+    ProduceInTerm(Produce, Term),
     /// Read from an offset on.
     Fetch {
         /// The partition's quorum.

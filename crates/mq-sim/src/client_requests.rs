@@ -34,6 +34,15 @@ impl Broker {
                     context,
                 );
             }
+            ClientRequest::ProduceInTerm(produce @ Produce { quorum, .. }, term) => {
+                let view = self.process.as_ref().and_then(|process| process.views.get(&quorum));
+                if view.is_some_and(|view| view.term == term) {
+                    self.request_engine(quorum, Request::Produce(produce), (call, ReplyTo::Client), context);
+                } else {
+                    let refusal = ClientResponse::Engine(Err(Error::NoLeader { retry_after_ms: 0 }));
+                    context.outgoing.push(Outgoing::ClientResponse(call, Box::new(refusal)));
+                }
+            }
             ClientRequest::Fetch { quorum, from, bytes_max, from_any } => {
                 self.fetch(call, crate::fetch::Fetch { quorum, from, bytes_max, from_any }, context);
             }

@@ -65,6 +65,8 @@ pub(crate) enum Event {
     TransactionsTurn,
     /// The users of queues act.
     JobsTurn,
+    /// The brokers' own publishers act.
+    PublishersTurn,
     /// The administrator refreshes the clients' metadata and may change topics.
     AdminTurn,
     /// A fault of this kind begins.

@@ -65,6 +65,12 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         let until_us = world.context.now_us() + QUEUES_US_MAX;
         wait(world, until_us, "queues do not drain", |world| world.clients.queues_are_drained())?;
     }
+    if world.config.publishers.is_some() {
+        let until_us = world.context.now_us() + QUEUES_US_MAX;
+        let are_drained =
+            |world: &World| world.clients.publishers.as_ref().map_or(Ok(()), |all| all.are_drained());
+        wait(world, until_us, "publishers do not finish", are_drained)?;
+    }
     // While a leader appends, its followers are an entry behind, and only chance would show them equal.
     let until_us = world.context.now_us() + REST_US_MAX;
     wait(world, until_us, "idle partitions keep writing", partitions_are_at_rest)?;
@@ -73,6 +79,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         replicas_are_equal(world).and_then(|()| producer_tables_are_equal(world))
     })?;
     world.judge_queues()?;
+    world.clients.publishers.as_ref().map_or(Ok(()), |all| all.check_logs(&world.brokers))?;
     for quorum in world.clients.partitions() {
         world.compare_queue_states(quorum)?; // a queue may be opened on any topic
         if world.config.compaction.is_some() {

@@ -242,6 +242,7 @@ fn may_run(config: &RunConfig, bug: &str, file: &str) -> bool {
     (config.groups.members > 0 || !file.contains("/groups/"))
         && (config.groups.classic_members > 0 || !file.contains("/classic"))
         && (config.groups.migrating_members > 0 || !(file.contains("/migration") || file.contains("/mixed")))
+        && (config.publishers.is_some() || !(file.contains("/publisher") || file.contains("/dead_letters")))
         && (config.jobs.is_some() || !file.contains("/queues/"))
         && (config.compaction.is_some() || !(file.contains("/compaction") || bug.contains("less_compacted")))
 }

@@ -54,6 +54,11 @@ pub(crate) fn of_records(records: &[Record]) -> ValidatedBatch {
     validate(&builder.finish(Compression::None), &LIMITS).expect("the builder makes valid batches")
 }
 
+/// Validates a batch that a broker has built.
+pub(crate) fn validated(batch: &Batch) -> ValidatedBatch {
+    validate(batch, &LIMITS).expect("a broker builds valid batches")
+}
+
 /// The records of a batch.
 pub(crate) fn decoded(batch: &Batch) -> impl Iterator<Item = Record> + use<> {
     batch.records(LIMITS.decompressed_bytes_max).expect("the batch was validated").flatten()

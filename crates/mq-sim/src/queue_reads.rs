@@ -1,4 +1,4 @@
-//! What a broker reads from its log for queues: scans, and records that it appends again. `mq-broker` has the same.
+//! What a broker reads from its log for queues: scans, and records that it appends again.
 
 use crate::broker::{Broker, ExitReason, Process};
 use crate::client_api::ClientResponse;
@@ -8,11 +8,12 @@ use crate::fetch::ReplyTo;
 use crate::random::Random;
 use crate::{payload, sometimes};
 use mq_engine::Input;
-use mq_engine::api::{Error, Request};
+use mq_engine::api::Error;
+use mq_engine::client::copies::CopyBatch;
 use mq_engine::fetch::Isolation;
 use mq_engine::queues::{Facts, Scan, Scanned};
 use mq_log::{MemDisk, ReadError, Reader};
-use mq_types::batch::{Record, RecordHeader};
+use mq_types::batch::Record;
 use mq_types::{Offset, QuorumId};
 
 /// How many bytes a scan reads. It is little, so that many scans stop early.
@@ -93,21 +94,18 @@ impl Broker {
         context: &mut SimContext,
     ) {
         let replica = self.process.as_ref().and_then(|it| it.views.get(&quorum).zip(it.readers.get(&quorum)));
-        let read = |&(offset, location): &(u64, u64)| {
-            let (_, reader) = replica.filter(|(view, _)| location < view.high_watermark.0)?;
-            let (mut record, appended_at_ms) = read_record(reader, location).ok()??;
-            for (key, value) in Facts::of(&record, appended_at_ms).headers_of_copy(offset) {
-                record.headers.retain(|header| header.key != key);
-                record.headers.push(RecordHeader { key: key.to_owned(), value: Some(value.into()) });
+        let mut copies = CopyBatch::default();
+        for &(offset, location) in records {
+            if let Some((_, reader)) = replica.filter(|(view, _)| location < view.high_watermark.0)
+                && let Ok(Some((record, appended_at_ms))) = read_record(reader, location)
+            {
+                copies.push(offset, &record, appended_at_ms);
             }
-            Some((offset, record))
-        };
-        let (originals, records): (Vec<u64>, Vec<Record>) = records.iter().filter_map(read).unzip();
-        if originals.is_empty() {
+        }
+        let Some((request, _)) = copies.finish(quorum).expect("copies are valid") else {
             let refusal = ClientResponse::Engine(Err(Error::Internal { what: "nothing could be read" }));
             return context.outgoing.push(Outgoing::ClientResponse(call, Box::new(refusal)));
-        }
-        let request = Request::Copy { quorum, originals, batch: payload::of_records(&records) };
+        };
         self.request_engine(quorum, request, (call, ReplyTo::Client), context);
     }
 }

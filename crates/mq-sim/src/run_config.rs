@@ -3,7 +3,7 @@
 //! A fixed mix of faults finds rare bugs about ten times more slowly than a new mix for each seed ("Swarm Testing",
 //! Groce et al., 2012).
 
-use crate::clients::GroupOptions;
+use crate::clients::{GroupOptions, Route};
 use crate::compaction::CompactionOptions;
 use crate::fault_kind::FaultKind;
 use crate::job::JobOptions;
@@ -140,6 +140,8 @@ pub struct RunConfig {
     pub(crate) contest: Option<Contest>,
     /// `None`: the run has no queues. A sixth of the runs have some, and take a quarter longer.
     pub(crate) jobs: Option<JobOptions>,
+    /// `None`: brokers publish nothing themselves. They do in a quarter of the runs without queues and compaction.
+    pub(crate) publishers: Option<Route>,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
 }
@@ -167,6 +169,10 @@ impl RunConfig {
         });
         let is_common = |kind| !is_of_reads(kind) && !is_of_groups(kind);
         let level = draw_level(&mut Random::new(seed, "level"), scenario);
+        let jobs = draw_jobs(&mut Random::new(seed, "queues"), scenario);
+        let compaction = CompactionOptions::draw(&mut Random::new(seed, "compaction"), scenario);
+        let publishers =
+            draw_route(&mut Random::new(seed, "route")).filter(|_| jobs.is_none() && compaction.is_none());
         RunConfig {
             seed,
             brokers,
@@ -197,12 +203,13 @@ impl RunConfig {
             network: draw_network(random, &mut members, scenario),
             disk: draw_disk(random),
             scrub: draw_scrub(&mut Random::new(seed, "scrub")),
-            compaction: CompactionOptions::draw(&mut Random::new(seed, "compaction"), scenario),
-            load: draw_load(random),
+            compaction,
+            load: draw_load(random, publishers.is_some()),
             groups,
             contest: draw_contest(&mut Random::new(seed, "contest"), &groups)
                 .filter(|_| level >= mq_types::Level::SECOND),
-            jobs: draw_jobs(&mut Random::new(seed, "queues"), scenario),
+            jobs,
+            publishers,
             faults: draw_faults(random, scenario, is_common)
                 .into_iter()
                 .chain(rot)
@@ -243,6 +250,10 @@ fn draw_contest(random: &mut Random, groups: &GroupOptions) -> Option<Contest> {
 
 fn draw_jobs(random: &mut Random, scenario: Scenario) -> Option<JobOptions> {
     (random.one_in(6) || scenario == Scenario::Queues).then(|| JobOptions::draw(random))
+}
+
+fn draw_route(random: &mut Random) -> Option<Route> {
+    random.one_in(4).then(|| *random.pick(&[Route::Topic, Route::Fanout, Route::AtLeastOnce]))
 }
 
 fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -> NetworkOptions {
@@ -287,12 +298,13 @@ fn draw_scrub(random: &mut Random) -> Option<ScrubOptions> {
     random.one_in(2).then_some(ScrubOptions { bytes_per_second, interval_ms })
 }
 
-fn draw_load(random: &mut Random) -> LoadOptions {
+/// Producers leave a part of the time that a run may take to the publishers.
+fn draw_load(random: &mut Random, has_publishers: bool) -> LoadOptions {
     let producers = random.between(3..=6);
     LoadOptions {
         producers: producers as usize,
         window: random.scaled(1..=16) as usize,
-        pause_us_max: producers * random.between(11_500..=19_000),
+        pause_us_max: producers * random.between(11_500..=19_000) * if has_publishers { 3 } else { 2 } / 2,
         records_max: random.scaled(1..=8),
         value_bytes_max: random.scaled(40..=2_000),
         attempts_max: random.between(1..=4) as u32,

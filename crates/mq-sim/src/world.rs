@@ -107,6 +107,10 @@ impl World {
                 self.with_clients(Clients::run_jobs);
                 return self.judge_queues();
             }
+            Event::PublishersTurn => {
+                let io = &mut ClientIo { network: &mut self.network, context: &mut self.context };
+                return self.clients.run_publishers(&self.brokers, io);
+            }
             Event::AdminTurn => {
                 let broker = self.random.below(self.brokers.len() as u64) as BrokerIndex;
                 if let Some(process) = &self.brokers[broker].process {

@@ -9,6 +9,7 @@ mod groups;
 mod jobs;
 mod metadata;
 mod producer;
+mod publishers;
 mod transactions;
 
 use crate::broker::broker_index;
@@ -29,12 +30,15 @@ use mq_engine::api::{Error, Reply};
 use mq_engine::controller::Image;
 use mq_types::QuorumId;
 use producer::{ProduceAttempt, Producer};
+pub(crate) use publishers::Route;
+use publishers::{PublisherCall, Publishers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use transactions::{LEDGER, TransactionCall, Transactions};
 
 /// The topics that have clients and judges of their own. All other clients leave them alone.
-pub(crate) const HIDDEN_TOPICS: [&str; 2] = [LEDGER, crate::job::JOBS];
+pub(crate) const HIDDEN_TOPICS: [&str; 4] =
+    [LEDGER, crate::job::JOBS, publishers::TOPICS[0], publishers::TOPICS[1]];
 
 /// A request without a response yet.
 #[derive(Debug)]
@@ -64,6 +68,7 @@ enum Purpose {
     Group(GroupCall),
     Transaction(TransactionCall),
     Job(JobCall),
+    Publisher(PublisherCall),
     Controller(AdminAction),
 }
 
@@ -79,6 +84,7 @@ pub(crate) struct Clients {
     streams: Option<Streams>,
     pub(crate) transactions: Transactions,
     pub(crate) jobs: Option<Jobs>,
+    pub(crate) publishers: Option<Publishers>,
     admin: Admin,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
@@ -114,6 +120,7 @@ impl Clients {
             streams: (config.contest == Some(Contest::Streams)).then(|| Streams::new(config.seed)),
             transactions: Transactions::new(config),
             jobs: config.jobs.map(|options| Jobs::new(config.seed, config.level, options)),
+            publishers: config.publishers.map(|route| Publishers::new(config.seed, config.brokers, route)),
             admin: Admin::default(),
             calls: BTreeMap::new(),
             last_call: 0,
@@ -135,6 +142,9 @@ impl Clients {
         }
         if self.jobs.is_some() {
             context.schedule_after(0, Event::JobsTurn);
+        }
+        if self.publishers.is_some() {
+            context.schedule_after(0, Event::PublishersTurn);
         }
         for number in 0..self.producers.len() {
             context.schedule_after(self.random.below(50_000), Event::ProducerTurn { number });
@@ -252,6 +262,7 @@ impl Clients {
                 self.transaction_answered(call, broker, Some(answer), context.now_us());
             }
             Purpose::Job(call) => self.job_answered(call, broker, Some(answer), context.now_us()),
+            Purpose::Publisher(call) => self.publisher_answered(call, Some(answer), context.now_us()),
             Purpose::Transfer => {
                 if matches!(answer, ClientResponse::Engine(Ok(_))) {
                     crate::sometimes!("an operator chose a leader");
@@ -287,6 +298,7 @@ impl Clients {
             Purpose::Group(pending) => self.redirect_group(&pending, broker, None),
             Purpose::Transaction(call) => self.transaction_answered(call, broker, None, context.now_us()),
             Purpose::Job(call) => self.job_answered(call, broker, None, context.now_us()),
+            Purpose::Publisher(call) => self.publisher_answered(call, None, context.now_us()),
             Purpose::Latest { is_hinted: false, .. } | Purpose::Transfer => {}
             Purpose::Controller(order) => {
                 self.metadata.controller = None;
