@@ -73,7 +73,8 @@ impl Groups {
             GroupFact::Reads { member, partitions, until_us } => {
                 group.members.read(*member, partitions, *until_us, findings);
             }
-            GroupFact::Delivered { partition, offsets } => {
+            GroupFact::Delivered { member, partition, offsets } => {
+                member.inspect(|member| group.members.check_delivery(*member, *partition, findings));
                 group.commits(*partition).deliver(offsets, findings);
             }
             GroupFact::Joined { generation, leader, members } => {

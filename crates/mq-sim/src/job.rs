@@ -63,7 +63,7 @@ pub(crate) struct QueueOptions {
     pub(crate) highest_priority: u64,
     pub(crate) lock_ms: u64,
     pub(crate) attempts_max: u32,
-    backoff_ms: u64,
+    pub(crate) backoff_ms: u64,
     pub(crate) keeps_dead_letters: bool,
     /// A limit excuses the death of any job for which there was no credit.
     pub(crate) ready_records_max: Option<u64>,

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 100] = [
+pub const ALL: [&str; 101] = [
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
     "a broker crashed while it healed a segment",
@@ -53,6 +53,7 @@ pub const ALL: [&str; 100] = [
     "a lock outlived its leader",
     "a log read for a peer was refused",
     "a member came back with a new session",
+    "a member held records back for want of a lease",
     "a member was expelled",
     "a member's commit was accepted",
     "a member's commit was fenced",

@@ -233,13 +233,14 @@ fn scenario_for(bug: &str, planted_in: &[String]) -> Option<Scenario> {
     if needs_corruption.iter().any(|word| bug.contains(word)) {
         Some(Scenario::Corruption)
     } else {
-        is_in("/queues/").then_some(Scenario::Queues)
+        (is_in("/queues/") || is_in("/client/consumer")).then_some(Scenario::Queues)
     }
 }
 
 /// Whether a run can reach this bug in this file. Most runs have no groups, no queues and no compaction.
 fn may_run(config: &RunConfig, bug: &str, file: &str) -> bool {
-    (config.groups.members > 0 || !file.contains("/groups/"))
+    (config.groups.members > 0 || !(file.contains("/groups/") || file.contains("/client/membership")))
+        && (config.groups.has_transactions || !file.contains("/client/finisher"))
         && (config.groups.classic_members > 0 || !file.contains("/classic"))
         && (config.groups.migrating_members > 0 || !(file.contains("/migration") || file.contains("/mixed")))
         && (config.publishers.is_some() || !(file.contains("/publisher") || file.contains("/dead_letters")))

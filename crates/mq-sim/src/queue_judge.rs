@@ -18,6 +18,8 @@
 //! | Q14 | A leader counts each job that it discards, under a cause that the job had, and all that brokers report. |
 //! | Q15 | The jobs that one leader has rejected are in that order by their times of death, and then their offsets. |
 //! | Q16 | No batch is refused while a consumer has credit, or before a new leader can have heard of the consumers. |
+//! | Q17 | A worker is told that its job is accepted only if a leader has said so. |
+//! | Q18 | A worker that has given a job back gets no other while it still has the lock. |
 //!
 //! A replica from which corruption has hidden entries delivers settled jobs again. Once one has led, only Q9 is judged.
 
@@ -27,6 +29,7 @@ mod consumers;
 mod deaths;
 mod deliveries;
 mod refusals;
+mod reports;
 mod states;
 
 use crate::broker::broker_id;
@@ -41,6 +44,7 @@ use mq_engine::queues::{ConsumerId, Operation, Reply, Role};
 use mq_engine::{Effect, Engine, Input, Now, PartitionView, RequestId};
 use mq_log::{MemDisk, Reader};
 use mq_types::QuorumId;
+pub(crate) use reports::Report;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One turn of an engine with the partition of the jobs.
@@ -285,6 +289,7 @@ impl QueueJudge {
                     self.read(delivery, scene)?;
                     self.check_expiry(queue, delivery, moment)?;
                     self.check_receiver(queue, delivery.token, pull, moment)?;
+                    self.check_given_back(queue, delivery.token, pull, moment)?;
                     self.check_returned(queue, delivery.token, pending.at_us)?;
                     let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
                     self.delivered(queue, delivery, (consumer, pending.at_us), moment)

@@ -88,6 +88,17 @@ impl Members {
         }
     }
 
+    /// Checks that a member which delivers records is the one reader of their partition, under its lease.
+    pub(super) fn check_delivery(&self, id: MemberId, partition: GroupPartition, findings: &mut Findings) {
+        let problem = match self.reader(partition, findings.at_us) {
+            Some(reader) if reader == id => return,
+            Some(other) => format!("while member {} reads it", other.0),
+            None => "without a lease".to_owned(),
+        };
+        findings
+            .add(Check::C11, format!("member {} delivers records of {} {problem}", id.0, name(partition)));
+    }
+
     /// One leader alone must have run for the whole timeout, since no member can reach a leader that does not run.
     pub(super) fn expel(
         &self,

@@ -82,6 +82,8 @@ pub enum GroupFact {
     },
     /// A member has processed records.
     Delivered {
+        /// The member; `None`: one without a lease, as in a classic group.
+        member: Option<MemberId>,
         /// The partition.
         partition: GroupPartition,
         /// The offsets of the records.

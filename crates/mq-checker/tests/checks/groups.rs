@@ -43,7 +43,16 @@ impl HistoryBuilder {
     }
 
     fn delivered(&mut self, from: u64, to: u64) -> &mut Self {
-        self.in_group(GroupFact::Delivered { partition: PARTITION, offsets: Offset(from)..Offset(to) })
+        self.in_group(GroupFact::Delivered {
+            member: None,
+            partition: PARTITION,
+            offsets: Offset(from)..Offset(to),
+        })
+    }
+
+    fn delivered_by(&mut self, member: u32) -> &mut Self {
+        let (member, offsets) = (Some(MemberId(member)), Offset(100)..Offset(101));
+        self.in_group(GroupFact::Delivered { member, partition: PARTITION, offsets })
     }
 
     /// Member 1 commits in this epoch; without one, an operator seeks.
@@ -146,6 +155,15 @@ fn a_partition_has_a_new_reader_only_after_the_lease_of_the_old_one() {
     let mut history = held();
     history.leased(1, 5).wait_s(5);
     history.leased(2, 5).is_legal();
+}
+
+#[test]
+fn a_member_delivers_records_only_under_its_own_lease() {
+    held().leased(1, 5).delivered_by(1).is_legal();
+    held().leased(2, 5).delivered_by(1).violates(C11, "while member 2 reads it");
+    let mut history = held();
+    history.leased(1, 5).wait_s(5);
+    history.delivered_by(1).violates(C11, "without a lease");
 }
 
 #[test]

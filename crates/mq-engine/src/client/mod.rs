@@ -3,6 +3,10 @@
 //! Each is a state machine without I/O. It takes the time and the outcomes of its requests, and says what to send and whom
 //! to answer. The shell and the simulator run the same machines, each in a small loop of its own.
 
+pub mod consumer;
 pub mod copies;
+pub mod credit;
 pub mod dead_letters;
+pub mod finisher;
+pub mod membership;
 pub mod publisher;

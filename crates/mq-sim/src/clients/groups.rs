@@ -1,11 +1,10 @@
 //! The clients of consumer groups: members, and an operator who seeks, watches offsets and disturbs the coordinators.
-//!
-//! Members only pretend to read: a coordinator knows nothing of records, and the plain consumers check the fetches.
 
 mod classic;
 mod member;
 mod migrating;
 mod operator;
+mod reading;
 mod streams;
 
 use super::{ClientIo, Clients, Purpose, history_id};
@@ -16,13 +15,14 @@ use crate::random::Random;
 use crate::sometimes;
 use classic::ClassicCall;
 pub(super) use classic::ClassicGroup;
-use member::Member;
+use member::{Member, SentHeartbeat};
 use migrating::{MigratingCall, MigratingGroup};
 use mq_checker::history::{Fact, GroupFact, GroupId, GroupPartition, MemberId};
 use mq_engine::api::{self, Error};
 use mq_engine::controller::{Image, Topic};
 use mq_engine::groups::{FetchOffsets, Options, PartitionOffset, Reply, Request, TopicPartition};
 use mq_types::{Offset, QuorumId};
+pub(super) use reading::MemberFetch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use streams::StreamJoin;
@@ -92,11 +92,7 @@ pub(super) struct GroupCall {
 
 #[derive(Debug)]
 enum CallKind {
-    Heartbeat {
-        member: MemberId,
-        sent_us: u64,
-        is_join: bool,
-    },
+    Heartbeat(SentHeartbeat),
     Classic(ClassicCall),
     Migrating(MigratingCall),
     Stream(StreamJoin),
@@ -229,12 +225,7 @@ impl Clients {
         };
         let call = history_id(call);
         match (kind, outcome) {
-            (CallKind::Heartbeat { member, sent_us, is_join }, outcome) => {
-                if let Some(slot) = self.groups.slot(member) {
-                    self.groups.members[slot].joins_in_flight -= u32::from(is_join);
-                    self.heartbeat_answered(slot, (call, sent_us), outcome, context);
-                }
-            }
+            (CallKind::Heartbeat(sent), outcome) => self.heartbeat_answered(call, sent, outcome, context),
             (CallKind::Classic(asked), outcome) => {
                 self.classic.answered(call, &asked, outcome, self.groups.coordinator(group), context);
             }
@@ -285,6 +276,11 @@ impl Groups {
     /// Where a member is in `members`; `None`: its session has ended.
     fn slot(&self, session: MemberId) -> Option<usize> {
         self.members.iter().position(|member| member.session == session)
+    }
+
+    /// `None`: the topic is purged.
+    fn quorum_of(&self, (topic, partition): GroupPartition) -> Option<QuorumId> {
+        Some(self.image.topics.get(&topic)?.partitions.get(partition.0 as usize)?.quorum)
     }
 
     /// The partitions of some of the live topics.

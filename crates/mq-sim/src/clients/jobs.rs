@@ -8,12 +8,13 @@ use super::{ClientIo, Clients, Purpose, leader_hint};
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::{BrokerIndex, Event};
 use crate::job::{Habit, JOBS, Job, JobOptions, QUEUES, SHARED_KEYS_COUNT};
+use crate::queue_judge::Report;
 use crate::random::Random;
 use crate::time::EPOCH_WALL_MS;
 use bytes::Bytes;
 use mq_engine::api::{self, Acks, Produce};
 use mq_engine::controller::{self, Configure, QueueAction, QueueChange, Topic};
-use mq_engine::queues::{Ack, Delivery, Operation, Selection};
+use mq_engine::queues::{Ack, Operation, Selection};
 use mq_types::{Level, QuorumId, TopicId};
 use operator::Operator;
 use std::sync::Arc;
@@ -45,8 +46,8 @@ pub(crate) struct Jobs {
     workers: Vec<Worker>,
     /// Acks to be sent late, or again, each with its queue.
     stragglers: Vec<(usize, Ack)>,
-    /// Deliveries that have reached a worker and that the judge has not seen yet, each with its queue.
-    pub(crate) received: Vec<(usize, Delivery)>,
+    /// What workers have seen and the judge has not, each with its queue.
+    pub(crate) reports: Vec<(usize, Report)>,
     operator: Operator,
     /// What to send in the next turn.
     outbox: Vec<(JobCall, ClientRequest)>,
@@ -60,7 +61,6 @@ pub(super) enum JobCall {
     },
     Acks {
         worker: u64,
-        acks: Vec<Ack>,
     },
     Describe {
         queue: usize,
@@ -94,7 +94,7 @@ impl Jobs {
             last_worker: 0,
             workers: Vec::new(),
             stragglers: Vec::new(),
-            received: Vec::new(),
+            reports: Vec::new(),
             operator: Operator::default(),
             outbox: Vec::new(),
         }
@@ -168,7 +168,7 @@ impl Jobs {
         }
         match call {
             JobCall::Pull { worker } => self.pull_answered(worker, reply, now_us),
-            JobCall::Acks { worker, acks } => self.acks_answered(worker, acks, reply),
+            JobCall::Acks { worker } => self.acks_answered(worker, reply, now_us),
             call => reply.into_iter().for_each(|reply| self.operator_answered(&call, reply, now_us)),
         }
     }

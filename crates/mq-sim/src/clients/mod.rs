@@ -22,7 +22,7 @@ use crate::run_config::{Contest, RunConfig};
 use admin::{Admin, AdminAction};
 use consumer::{Consumer, PendingFetch};
 pub(crate) use groups::GroupOptions;
-use groups::{ClassicGroup, GroupCall, Groups, Streams};
+use groups::{ClassicGroup, GroupCall, Groups, MemberFetch, Streams};
 use jobs::{JobCall, Jobs};
 use metadata::Metadata;
 use mq_checker::history::{self, Fact};
@@ -66,6 +66,7 @@ enum Purpose {
     },
     Transfer,
     Group(GroupCall),
+    MemberFetch(MemberFetch),
     Transaction(TransactionCall),
     Job(JobCall),
     Publisher(PublisherCall),
@@ -258,6 +259,10 @@ impl Clients {
                 }
                 self.group_answered(call, pending, answer, context);
             }
+            Purpose::MemberFetch(fetch) => {
+                self.metadata.hint(fetch.quorum, hint);
+                self.member_fetch_answered(fetch, &answer, context);
+            }
             Purpose::Transaction(call) => {
                 self.transaction_answered(call, broker, Some(answer), context.now_us());
             }
@@ -296,6 +301,7 @@ impl Clients {
                 self.metadata.hint(quorum, Some(None));
             }
             Purpose::Group(pending) => self.redirect_group(&pending, broker, None),
+            Purpose::MemberFetch(fetch) => self.metadata.hint(fetch.quorum, Some(None)),
             Purpose::Transaction(call) => self.transaction_answered(call, broker, None, context.now_us()),
             Purpose::Job(call) => self.job_answered(call, broker, None, context.now_us()),
             Purpose::Publisher(call) => self.publisher_answered(call, None, context.now_us()),

@@ -3,7 +3,7 @@
 
 mod books;
 mod crowd;
-mod finisher;
+mod endings;
 mod rivals;
 mod writer;
 
@@ -16,10 +16,10 @@ use crate::run_config::{Contest, RunConfig};
 pub(crate) use books::Books;
 use books::TransactionKey;
 use crowd::Crowd;
-use finisher::{Finisher, Participant};
+use endings::{Attempt, EndingCall};
 use mq_engine::api::{self, Error};
 use mq_engine::controller::{self, Topic};
-use mq_engine::groups::{Action, FetchOffsets, Marker, Reply, Request};
+use mq_engine::groups::{Action, FetchOffsets, Reply, Request};
 use mq_types::{QuorumId, TopicId};
 use rivals::Rivals;
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ pub(crate) struct Transactions {
     random: Random,
     turns: u64,
     writers: Vec<Writer>,
-    finisher: Finisher,
+    attempts: Vec<Attempt>,
     rivals: Rivals,
     crowd: Crowd,
     /// Requests of transactions that have ended, to be sent again.
@@ -64,7 +64,7 @@ enum CallKind {
     Writer(usize),
     Rivals(rivals::Step),
     Crowd(crowd::Step),
-    Mark(Marker, Participant),
+    Ending(EndingCall),
     Overdue,
     Offsets { group: usize, floor: u64 },
     Ignored,
@@ -77,7 +77,7 @@ impl Transactions {
             writers: (0..WRITERS_COUNT).map(|slot| Writer::new(slot, random.one_in(2))).collect(),
             random,
             turns: 0,
-            finisher: Finisher::default(),
+            attempts: Vec::new(),
             rivals: Rivals::new(config.seed),
             crowd: Crowd::default(),
             stragglers: Vec::new(),
@@ -116,7 +116,7 @@ impl Clients {
                 self.call_for_transaction(CallKind::Writer(slot), request, io);
             }
         }
-        self.run_finisher(io);
+        self.run_endings(io);
         self.run_contest(&ledger, is_watch_due, io);
         let all = &mut self.transactions;
         if !all.stragglers.is_empty() && all.random.one_in(4) {
@@ -221,7 +221,7 @@ impl Clients {
             Err(_) => {}
         }
         if let Ok(api::Reply::Group(Reply::Endings(page))) = &outcome {
-            page.endings.iter().for_each(|ending| all.take_ending(ending));
+            page.endings.iter().for_each(|ending| all.take_ending(ending, now_us));
         }
         match (call.kind, outcome) {
             (CallKind::Writer(slot), outcome) => self.writer_answered(slot, outcome, now_us),
@@ -231,8 +231,8 @@ impl Clients {
             (CallKind::Crowd(step), outcome) => {
                 all.crowd.answered(step, &outcome).unwrap_or_else(|what| all.books.violate(&what));
             }
-            (CallKind::Mark(marker, participant), outcome) => {
-                all.marked(marker, &participant, outcome.is_ok());
+            (CallKind::Ending(call), outcome) => {
+                all.ending_answered(call, outcome.map(drop), self.healed_at_us.is_some());
             }
             (CallKind::Offsets { group, floor }, Ok(api::Reply::Group(Reply::Offsets(found)))) => {
                 all.books.offsets_read(group, floor, &found);

@@ -91,6 +91,8 @@ pub(super) struct Account {
     pub(super) last_delivery: Option<(ConsumerId, Token)>,
     /// The jobs that were given back and not delivered since.
     pub(super) returned: BTreeMap<u64, Moment>,
+    /// The job that each consumer has last given back, and the sequence of its last pull by then.
+    pub(super) given_back: BTreeMap<ConsumerId, (Token, u64)>,
     /// The rejections that certainly were deaths, in the order of their answers.
     pub(super) rejections: Vec<Rejection>,
     /// The reports of discards that a leader has answered: its term, when each has arrived, and its count.
@@ -110,6 +112,7 @@ impl Account {
             greedy,
             last_delivery: None,
             returned,
+            given_back: BTreeMap::new(),
             rejections: Vec::new(),
             reported_discards: Vec::new(),
         }

@@ -129,7 +129,7 @@ impl QueueJudge {
     }
 
     /// A delivery has reached a worker.
-    pub(crate) fn received(&mut self, queue: usize, delivery: Delivery) {
+    pub(super) fn received(&mut self, queue: usize, delivery: Delivery) {
         let (fate, token) = (self.accounts[queue].fate(delivery.token.offset), delivery.token);
         let oldest =
             *fate.oldest_received.insert(fate.oldest_received.map_or(token, |oldest| oldest.min(token)));

@@ -8,12 +8,12 @@ use mq_types::QuorumId;
 use mq_types::persist::ReplicaHealth;
 
 impl World {
-    /// Gives the judge what has reached the workers, compares the replicas, and returns the first violation.
+    /// Gives the judge what the workers have seen, compares the replicas, and returns the first violation.
     pub(crate) fn judge_queues(&mut self) -> Result<(), String> {
         let Some((judge, jobs)) = self.context.queue_judge.as_mut().zip(self.clients.jobs.as_mut()) else {
             return Ok(());
         };
-        jobs.received.drain(..).for_each(|(queue, delivery)| judge.received(queue, delivery));
+        jobs.reports.drain(..).for_each(|(queue, report)| judge.take_report(queue, report));
         match (judge.violation.clone(), judge.quorum) {
             (Some(violation), _) => Err(violation),
             (None, Some(quorum)) => self.compare_queue_states(quorum),

@@ -319,7 +319,11 @@ impl Clients {
     fn commit_classic(&mut self, slot: usize, generation: i32, io: &mut ClientIo<'_>) {
         let Some(&partition) = self.groups.partitions(|topic| topic.name == MAIN).first() else { return };
         let offset = Offset(self.classic.next_number().into());
-        record(GROUP, GroupFact::Delivered { partition, offsets: Offset(0)..offset }, io.context);
+        record(
+            GROUP,
+            GroupFact::Delivered { member: None, partition, offsets: Offset(0)..offset },
+            io.context,
+        );
         let (member, offsets) = (&self.classic.members[slot], BTreeMap::from([(partition, offset)]));
         let by = Some((MemberId(member.session), generation));
         let request = Request::Commit(Commit {

@@ -1,5 +1,5 @@
-//! Members of groups. They keep to the protocol, but are slow to release partitions, stall, die and come back, and some
-//! of their requests arrive long after they were made.
+//! Members of groups. Each runs a broker's [`Membership`], for a client that is slow to release partitions, stalls, dies
+//! and comes back. Some of their requests arrive long after they were made.
 
 use super::{CallKind, from_engine, group_name, positions, record, to_engine};
 use crate::clients::admin::MAIN;
@@ -9,15 +9,16 @@ use crate::random::Random;
 use crate::sometimes;
 use mq_checker::history::{Assignment, CallId, GroupFact, GroupId, GroupPartition, MemberId};
 use mq_engine::api::Error;
+use mq_engine::client::membership::Membership;
 use mq_engine::controller::Topic;
 use mq_engine::groups::{
-    Commit, Heartbeat, HeldPartition, Leave, Owned, Profile, RemoveMember, Reply, Request, Subscription,
+    Commit, Heartbeat, HeldPartition, Owned, Profile, RemoveMember, Reply, Request, Subscription,
 };
 use mq_types::Offset;
 use std::collections::BTreeMap;
 
-/// The longest time between two heartbeats, in microseconds.
-const HEARTBEAT_US_MAX: u64 = 700_000;
+/// A member fetches in one of so many turns.
+const FETCH_TURNS: u64 = 2;
 /// A member commits in one of so many turns.
 const COMMIT_TURNS: u64 = 6;
 /// In one of so many turns, a heartbeat or a commit of an earlier epoch arrives.
@@ -31,19 +32,34 @@ pub(super) struct Member {
     pub(super) group: GroupId,
     pub(super) session: MemberId,
     /// Joins that may still arrive. They would fence a later session with the same id.
-    pub(super) joins_in_flight: u32,
-    id: String,
-    /// The name of a static member; empty: none.
-    instance: String,
-    timeout_us: u64,
-    subscription: Subscription,
-    epoch: i32,
+    joins_in_flight: u32,
+    /// The member's id and profile, and the subscription that its client has chosen last.
+    join: Heartbeat,
+    membership: Membership,
+    awaited: Option<Awaited>,
     held: BTreeMap<GroupPartition, Held>,
-    lease_until_us: u64,
-    next_heartbeat_us: u64,
+    /// The end of the lease that the coordinator has granted, whatever `membership` takes it to be.
+    granted_until_us: u64,
     stalled_until_us: u64,
-    /// The partitions that the member had at the end of each earlier epoch, and just before each release.
-    past: Vec<(i32, BTreeMap<GroupPartition, Held>)>,
+    /// What the member could have sent at the end of each earlier epoch, and just before each release.
+    past: Vec<(Heartbeat, BTreeMap<GroupPartition, Held>)>,
+}
+
+/// The member's latest heartbeat, which is repeated until it is answered.
+#[derive(Debug)]
+struct Awaited {
+    heartbeat: Heartbeat,
+    made_us: u64,
+    sends_at_us: u64,
+}
+
+/// One copy of a heartbeat.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SentHeartbeat {
+    member: MemberId,
+    made_us: u64,
+    sent_us: u64,
+    is_join: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,17 +72,35 @@ struct Held {
 
 impl Member {
     pub(super) fn wants(&self, topic: &Topic) -> bool {
-        let Subscription { topics, pattern, .. } = &self.subscription;
+        let Subscription { topics, pattern, .. } = self.join.subscription.as_ref().expect("a join has one");
         topics.contains(&topic.name) || (!pattern.is_empty() && topic.name.starts_with(SIDE))
     }
 
     /// Whether this is a static member that cannot join, because `other` has its name.
     pub(super) fn is_kept_out_by(&self, other: &Member) -> bool {
-        self.epoch == 0 && other.epoch > 0 && !self.instance.is_empty() && self.instance == other.instance
+        self.membership.epoch() == 0
+            && other.membership.epoch() > 0
+            && self.membership.is_static()
+            && self.join.profile.instance == other.join.profile.instance
     }
 
     pub(super) fn has_lease(&self, now_us: u64) -> bool {
-        now_us < self.lease_until_us
+        self.membership.has_lease(now_us / 1_000)
+    }
+
+    fn timeout_us(&self) -> u64 {
+        u64::from(self.join.profile.session_timeout_ms) * 1_000
+    }
+
+    /// The next offset in each partition whose committed offset is fetched.
+    pub(super) fn positions(&self) -> impl Iterator<Item = (GroupPartition, Offset)> {
+        positions_in(&self.held)
+    }
+
+    /// Returns false if the member has lost the partition, or is not at `from` any more.
+    pub(super) fn move_position(&mut self, partition: GroupPartition, from: Offset, to: Offset) -> bool {
+        let held = self.held.get_mut(&partition).filter(|held| held.next_offset == Some(from));
+        held.map(|held| held.next_offset = Some(to)).is_some()
     }
 
     pub(super) fn reads(&self, partition: GroupPartition) -> bool {
@@ -82,30 +116,15 @@ impl Member {
         }
     }
 
-    fn heartbeat(&self, epoch: i32, held: &BTreeMap<GroupPartition, Held>) -> Heartbeat {
-        let timeout_ms = (self.timeout_us / 1_000) as u32;
-        Heartbeat {
-            group: group_name(self.group),
-            member: self.id.clone(),
-            epoch,
-            session: self.session.0.into(),
-            profile: Profile {
-                instance: self.instance.clone(),
-                session_timeout_ms: timeout_ms,
-                rebalance_timeout_ms: timeout_ms,
-                ..Profile::default()
-            },
-            subscription: Some(self.subscription.clone()),
-            owned: Some(Owned { partitions: held.keys().map(to_engine).collect() }),
-            ..Heartbeat::default()
-        }
+    fn remember(&mut self) {
+        let owned = Some(Owned { partitions: self.held.keys().map(to_engine).collect() });
+        let heartbeat = Heartbeat { epoch: self.membership.epoch(), owned, ..self.join.clone() };
+        self.past.push((heartbeat, self.held.clone()));
     }
 
-    fn adopt(&mut self, epoch: i32, assignment: &Assignment, release_at_us: u64) {
-        if self.epoch > 0 {
-            self.past.push((self.epoch, self.held.clone()));
-        }
-        (self.epoch, self.next_heartbeat_us) = (epoch, 0);
+    /// Follows a new assignment.
+    fn adopt(&mut self, release_at_us: u64) {
+        let assignment = to_history(self.membership.assignment());
         let before = std::mem::take(&mut self.held);
         for partition in &assignment.partitions {
             let mut held = before.get(partition).copied().unwrap_or_default();
@@ -126,35 +145,51 @@ impl Member {
         let now_us = context.now_us();
         let is_due = |held: &Held| held.release_at_us.is_some_and(|at_us| at_us <= now_us);
         if self.held.values().any(is_due) {
-            self.past.push((self.epoch, self.held.clone()));
+            self.remember();
             self.held.retain(|_, held| !is_due(held));
-            self.next_heartbeat_us = 0;
+            self.awaited = None; // so that the coordinator hears of the release at once
             self.record_reads(context);
         }
     }
 
     fn record_reads(&self, context: &mut SimContext) {
-        let (partitions, until_us) = (self.held.keys().copied().collect(), self.lease_until_us);
+        let (partitions, until_us) = (self.held.keys().copied().collect(), self.granted_until_us);
         record(self.group, GroupFact::Reads { member: self.session, partitions, until_us }, context);
     }
 }
 
 impl Clients {
-    /// The third and the fifth member are static and have the same name, for which they compete.
     pub(super) fn new_member(&mut self, slot: usize) -> Member {
+        self.new_session(slot, None)
+    }
+
+    /// The third and the fifth member are static and have the same name, for which they compete.
+    fn new_session(&mut self, slot: usize, id: Option<String>) -> Member {
         self.groups.sessions_count += 1;
+        let (group, session) = (GroupId(slot as u32 % self.config.groups.groups), self.groups.sessions_count);
+        let timeout_ms = self.random.scaled(1_000..=7_000) as u32;
+        let join = Heartbeat {
+            group: group_name(group),
+            member: id.unwrap_or_else(|| format!("member-{session}")),
+            session: session.into(),
+            profile: Profile {
+                instance: if matches!(slot, 2 | 4) { "static".to_owned() } else { String::new() },
+                session_timeout_ms: timeout_ms,
+                rebalance_timeout_ms: timeout_ms,
+                ..Profile::default()
+            },
+            subscription: Some(draw_subscription(&mut self.random)),
+            ..Heartbeat::default()
+        };
         Member {
-            group: GroupId(slot as u32 % self.config.groups.groups),
-            session: MemberId(self.groups.sessions_count),
+            group,
+            session: MemberId(session),
             joins_in_flight: 0,
-            id: format!("member-{}", self.groups.sessions_count),
-            instance: if matches!(slot, 2 | 4) { "static".to_owned() } else { String::new() },
-            timeout_us: self.random.scaled(1_000..=7_000) * 1_000,
-            subscription: draw_subscription(&mut self.random),
-            epoch: 0,
+            membership: Membership::new(join.clone()),
+            join,
+            awaited: None,
             held: BTreeMap::new(),
-            lease_until_us: 0,
-            next_heartbeat_us: 0,
+            granted_until_us: 0,
             stalled_until_us: 0,
             past: Vec::new(),
         }
@@ -172,17 +207,19 @@ impl Clients {
         member.release_due(io.context);
         let unknown = member.held.iter().filter(|(_, held)| held.next_offset.is_none());
         let unknown = Vec::from_iter(unknown.map(|(partition, _)| *partition));
-        let (group, session, is_heartbeat_due) =
-            (member.group, member.session, now_us >= member.next_heartbeat_us);
+        let (group, session) = (member.group, member.session);
         if !unknown.is_empty() {
             self.fetch_offsets(group, Some(session), unknown, io);
         }
+        if self.random.one_in(FETCH_TURNS) {
+            self.fetch_for_member(slot, io);
+        }
+        // A member whose lease has ended delivers no more, but still commits.
         if self.random.one_in(COMMIT_TURNS) {
-            self.read_and_commit(slot, io);
+            let member = &self.groups.members[slot];
+            self.commit(slot, member.membership.epoch(), member.positions().collect(), io);
         }
-        if is_heartbeat_due {
-            self.send_heartbeat(slot, io);
-        }
+        self.send_heartbeat(slot, io);
         if has_faults && self.random.one_in(LATE_TURNS) {
             self.send_late_requests(slot, io);
         }
@@ -190,10 +227,14 @@ impl Clients {
 
     fn upset(&mut self, slot: usize, io: &mut ClientIo<'_>) {
         let member = &mut self.groups.members[slot];
-        let until_us = io.context.now_us() + self.random.below(member.timeout_us * 3 / 2);
+        let until_us = io.context.now_us() + self.random.below(member.timeout_us() * 3 / 2);
         match self.random.below(8) {
             0..3 => member.stalled_until_us = until_us,
-            3 => member.subscription = draw_subscription(&mut self.random),
+            3 => {
+                let subscription = draw_subscription(&mut self.random);
+                member.membership.subscribe(subscription.clone());
+                member.join.subscription = Some(subscription);
+            }
             4 => {
                 let coming_back = self.random.one_in(2);
                 self.leave(slot, coming_back, until_us, io);
@@ -201,10 +242,11 @@ impl Clients {
             5 if member.joins_in_flight == 0 => {
                 sometimes!("a member came back with a new session");
                 let old = self.replace_member(slot, 0, io.context);
-                self.groups.members[slot].id = old.id;
+                self.groups.members[slot] = self.new_session(slot, Some(old.join.member));
             }
             kind => {
-                let Member { group, id: member, .. } = self.replace_member(slot, until_us, io.context);
+                let Member { group, join: Heartbeat { member, .. }, .. } =
+                    self.replace_member(slot, until_us, io.context);
                 if kind == 6 {
                     let request = RemoveMember { group: group_name(group), member, validate_only: false };
                     self.call_group(group, CallKind::Ignored, Request::RemoveMember(request), io);
@@ -215,8 +257,8 @@ impl Clients {
 
     /// Lets a member leave. Its successor joins at `join_at_us`.
     pub(super) fn leave(&mut self, slot: usize, coming_back: bool, join_at_us: u64, io: &mut ClientIo<'_>) {
-        let old = self.replace_member(slot, join_at_us, io.context);
-        let request = Heartbeat { leave: Some(Leave { coming_back }), ..old.heartbeat(old.epoch, &old.held) };
+        let mut old = self.replace_member(slot, join_at_us, io.context);
+        let request = old.membership.leave(coming_back);
         self.call_group(old.group, CallKind::Ignored, Request::Heartbeat(request), io);
     }
 
@@ -229,59 +271,64 @@ impl Clients {
         old
     }
 
+    /// Sends the heartbeat that is due. A copy follows if there is no reply, as from a broker that looks for the leader.
     fn send_heartbeat(&mut self, slot: usize, io: &mut ClientIo<'_>) {
-        let (member, sent_us) = (&mut self.groups.members[slot], io.context.now_us());
-        let (group, session, is_join) = (member.group, member.session, member.epoch == 0);
-        let interval_us = HEARTBEAT_US_MAX.min(member.timeout_us / 4);
-        member.next_heartbeat_us = sent_us + interval_us;
+        let (member, now_us) = (&mut self.groups.members[slot], io.context.now_us());
+        let (now_ms, repeats_after_us) = (now_us / 1_000, member.timeout_us() / 4);
+        member.awaited.take_if(|_| now_ms >= member.membership.gives_up_at_ms());
+        if member.awaited.is_none() && now_ms >= member.membership.next_heartbeat_ms() {
+            let heartbeat =
+                member.membership.heartbeat(now_ms, || member.held.keys().map(to_engine).collect());
+            member.awaited = Some(Awaited { heartbeat, made_us: now_us, sends_at_us: now_us });
+        }
+        let Some(awaited) = member.awaited.as_mut().filter(|it| it.sends_at_us <= now_us) else { return };
+        awaited.sends_at_us = now_us + repeats_after_us;
+        let is_join = awaited.heartbeat.epoch == 0;
+        let sent =
+            SentHeartbeat { member: member.session, made_us: awaited.made_us, sent_us: now_us, is_join };
         member.joins_in_flight += u32::from(is_join);
-        let max_wait_ms = if self.random.one_in(2) { (interval_us / 2_000) as u32 } else { 0 };
-        let request =
-            Request::Heartbeat(Heartbeat { max_wait_ms, ..member.heartbeat(member.epoch, &member.held) });
-        let call =
-            self.call_group(group, CallKind::Heartbeat { member: session, sent_us, is_join }, request, io);
-        record(group, GroupFact::HeartbeatSent { call: history_id(call), member: session }, io.context);
+        let (group, request) = (member.group, Request::Heartbeat(awaited.heartbeat.clone()));
+        let call = history_id(self.call_group(group, CallKind::Heartbeat(sent), request, io));
+        record(group, GroupFact::HeartbeatSent { call, member: sent.member }, io.context);
     }
 
     pub(super) fn heartbeat_answered(
         &mut self,
-        slot: usize,
-        (call, sent_us): (CallId, u64),
+        call: CallId,
+        sent: SentHeartbeat,
         outcome: Result<Reply, Error>,
         context: &mut SimContext,
     ) {
+        let Some(slot) = self.groups.slot(sent.member) else { return };
         let coordinator = self.groups.coordinator(self.groups.members[slot].group);
         let member = &mut self.groups.members[slot];
+        member.joins_in_flight -= u32::from(sent.is_join);
         match outcome {
             Ok(Reply::Heartbeat(reply)) => {
-                let set =
-                    |held: Vec<HeldPartition>| held.iter().map(|held| from_engine(held.partition)).collect();
-                let assignment = reply.assignment.map(|given| Assignment {
-                    partitions: set(given.partitions),
-                    revoking: set(given.revoking),
-                });
-                if let Some(assignment) = assignment.as_ref().filter(|_| reply.epoch > member.epoch) {
+                let (epoch, assignment) = (reply.epoch, reply.assignment.as_ref().map(to_history));
+                record(member.group, GroupFact::HeartbeatAnswered { call, epoch, assignment }, context);
+                if member.awaited.take_if(|awaited| awaited.made_us == sent.made_us).is_none() {
+                    return;
+                }
+                let is_new = epoch != member.membership.epoch();
+                if is_new && !sent.is_join {
+                    member.remember();
+                }
+                member.granted_until_us = sent.sent_us + u64::from(reply.lease_ms) * 1_000;
+                member.membership.answered(reply);
+                if is_new {
                     let is_slow = self.healed_at_us.is_none() && self.random.one_in(2);
-                    let delay_us = if is_slow { self.random.below(member.timeout_us * 2) } else { 0 };
-                    member.adopt(reply.epoch, assignment, context.now_us() + delay_us);
+                    let delay_us = if is_slow { self.random.below(member.timeout_us() * 2) } else { 0 };
+                    member.adopt(context.now_us() + delay_us);
                 }
-                record(
-                    member.group,
-                    GroupFact::HeartbeatAnswered { call, epoch: reply.epoch, assignment },
-                    context,
-                );
-                if reply.epoch == member.epoch {
-                    member.lease_until_us =
-                        member.lease_until_us.max(sent_us + u64::from(reply.lease_ms) * 1_000);
-                    member.record_reads(context);
-                }
+                member.record_reads(context);
             }
             Err(Error::UnknownMember { .. } | Error::FencedMember { .. }) => {
                 sometimes!("a member was expelled");
                 // A broker's clock may be a tenth too fast. A rival may replace a static member when its lease has
                 // ended.
-                let percent = if member.instance.is_empty() { 90 } else { 66 };
-                let timeout_us = member.timeout_us * percent / 100;
+                let percent = if member.membership.is_static() { 66 } else { 90 };
+                let timeout_us = member.timeout_us() * percent / 100;
                 record(
                     member.group,
                     GroupFact::Expelled { member: member.session, coordinator, timeout_us },
@@ -290,44 +337,25 @@ impl Clients {
                 self.replace_member(slot, 0, context);
             }
             Err(Error::InstanceInUse { .. }) => sometimes!("a static member waited for its predecessor"),
-            Err(Error::NotLeader { .. }) => member.next_heartbeat_us = 0,
+            Err(Error::NotLeader { .. }) => member.awaited.iter_mut().for_each(|it| it.sends_at_us = 0),
             _ => {}
         }
-    }
-
-    /// A member whose lease has ended reads no more, but still commits.
-    fn read_and_commit(&mut self, slot: usize, io: &mut ClientIo<'_>) {
-        let member = &mut self.groups.members[slot];
-        let has_lease = member.has_lease(io.context.now_us());
-        for (&partition, held) in member.held.iter_mut().filter(|_| has_lease) {
-            if let Some(next) = &mut held.next_offset {
-                // Long steps make the offsets of different commits differ.
-                let offsets = *next..Offset(next.0 + self.random.between(1..=1_000));
-                *next = offsets.end;
-                record(member.group, GroupFact::Delivered { partition, offsets }, io.context);
-            }
-        }
-        let (epoch, held) = (member.epoch, member.held.clone());
-        self.commit(slot, epoch, &held, io);
     }
 
     fn commit(
         &mut self,
         slot: usize,
         epoch: i32,
-        held: &BTreeMap<GroupPartition, Held>,
+        offsets: BTreeMap<GroupPartition, Offset>,
         io: &mut ClientIo<'_>,
     ) {
-        let offsets = BTreeMap::from_iter(
-            held.iter().filter_map(|(partition, held)| Some((*partition, held.next_offset?))),
-        );
         if offsets.is_empty() {
             return;
         }
-        let Member { group, session, ref id, .. } = self.groups.members[slot];
+        let Member { group, session, ref join, .. } = self.groups.members[slot];
         let request = Commit {
             group: group_name(group),
-            member: id.clone(),
+            member: join.member.clone(),
             epoch,
             offsets: positions(&offsets),
             ..Commit::default()
@@ -340,12 +368,22 @@ impl Clients {
     fn send_late_requests(&mut self, slot: usize, io: &mut ClientIo<'_>) {
         let member = &self.groups.members[slot];
         if !member.past.is_empty() {
-            let (epoch, held) = self.random.pick(&member.past).clone();
-            let request = Request::Heartbeat(member.heartbeat(epoch, &held));
+            let (heartbeat, held) = self.random.pick(&member.past);
+            let (epoch, offsets) = (heartbeat.epoch, positions_in(held).collect());
+            let request = Request::Heartbeat(heartbeat.clone());
             self.call_group(member.group, CallKind::Ignored, request, io);
-            self.commit(slot, epoch, &held, io);
+            self.commit(slot, epoch, offsets, io);
         }
     }
+}
+
+fn positions_in(held: &BTreeMap<GroupPartition, Held>) -> impl Iterator<Item = (GroupPartition, Offset)> {
+    held.iter().filter_map(|(partition, held)| Some((*partition, held.next_offset?)))
+}
+
+fn to_history(given: &mq_engine::groups::Assignment) -> Assignment {
+    let set = |held: &[HeldPartition]| held.iter().map(|held| from_engine(held.partition)).collect();
+    Assignment { partitions: set(&given.partitions), revoking: set(&given.revoking) }
 }
 
 fn draw_subscription(random: &mut Random) -> Subscription {

@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 
 /// How long the members of a group stay away for a seek, in microseconds.
 const SEEK_PAUSE_US: u64 = 1_000_000;
+/// How far a seek may go beyond what the plain consumers have read, in records.
+const SEEK_BEYOND_COUNT_MAX: u64 = 100;
 /// The topic that is deleted and created again most often.
 const RECREATED: &str = "side-0";
 
@@ -72,7 +74,9 @@ impl Clients {
     }
 
     fn seek(&mut self, group: GroupId, partition: GroupPartition, io: &mut ClientIo<'_>) {
-        let offsets = BTreeMap::from([(partition, Offset(self.random.scaled(1..=100_000)))]);
+        let end = self.groups.quorum_of(partition).map_or(0, |quorum| self.slowest_next_offset(quorum).0);
+        let offsets =
+            BTreeMap::from([(partition, Offset(self.random.between(1..=end + SEEK_BEYOND_COUNT_MAX)))]);
         let request = Seek { group: group_name(group), offsets: positions(&offsets), validate_only: false };
         let call = history_id(self.call_group(group, CallKind::Seek, Request::Seek(request), io));
         record(group, GroupFact::CommitSent { call, by: None, offsets }, io.context);

@@ -1,18 +1,24 @@
-//! Workers pull jobs and acknowledge them. They fail jobs, forget them, stall, leave, die, lose replies, change their
-//! prefetch, guess tokens, and send acks late and twice.
+//! Workers pull jobs and acknowledge them, through a broker's [`Consumer`]. They fail jobs, forget them, stall, leave, die,
+//! lose replies, change their prefetch, guess tokens, and send acks late and twice.
 
 use super::{DELAY_MS_MAX, JobCall, Jobs, WORKERS_COUNT};
 use crate::job::{GREEDY_CREDIT, Habit, QUEUES};
+use crate::queue_judge::Report;
 use crate::sometimes;
+use mq_engine::api::Error;
+use mq_engine::client::consumer::{Consumer, FeedId, STALL_MS};
+use mq_engine::client::credit::Credit;
 use mq_engine::queues::{
-    Ack, Acknowledge, ConsumerId, Holder, LOCK_SECRETS, Operation, PREFETCH_CHANGES, Prefetch,
-    PrefetchChange, Presence, Pull, Reply, Role, Token, Verdict,
+    Ack, Acknowledge, ConsumerId, LOCK_SECRETS, Operation, PREFETCH_CHANGES, PrefetchChange, Pull, Reply,
+    Role, Token, Verdict,
 };
+use std::collections::BTreeSet;
 
 /// In one of so many turns a worker stalls, and in as many it leaves, or dies.
 const UPSET_TURNS: u64 = 400;
 const STALL_US_MAX: u64 = 12_000_000;
 const WAIT_MS_MAX: u64 = 2_500;
+const PULL_BYTES_MAX: u64 = 2_000;
 const STRAGGLERS_COUNT_MAX: usize = 16;
 /// For one in so many deliveries, somebody sends an ack with all of the token but its secret.
 const GUESSES_ONE_IN: u64 = 100;
@@ -27,26 +33,51 @@ const FINISH_US: u64 = 300_000;
 pub(super) struct Worker {
     id: ConsumerId,
     queue: usize,
-    /// `None`: its locks belong to nobody.
-    holder: Option<Holder>,
-    prefetch: Prefetch,
-    priority: i32,
+    /// Each ack waits for its own result.
+    consumer: Consumer<Ack>,
+    feed: FeedId,
+    /// Whether its locks belong to nobody. Then only its acks go through `consumer`.
+    is_anonymous: bool,
+    /// Whether its client never takes a job.
+    is_stalled: bool,
+    /// The [`Presence::sequence`](mq_engine::queues::Presence::sequence) of its last pull.
+    sequence: u64,
     is_pulling: bool,
-    is_finishing: bool,
+    is_acknowledging: bool,
+    renews_at_us: u64,
     wakes_at_us: u64,
     /// The acks that it will send, and when.
     plans: Vec<(u64, Ack)>,
+    /// The tokens of the acks that `consumer` has not answered. A reply could not say which of two acks with the same token
+    /// is lost, so the second one waits.
+    acknowledged: BTreeSet<Token>,
 }
 
 impl Worker {
     pub(super) fn holds_any(&self) -> bool {
-        self.holder.as_ref().is_some_and(|holder| !holder.is_empty())
+        !self.consumer.holder(self.feed).is_empty()
+    }
+
+    /// The pull that is due. `has_heard_news`: of a new leader, for example.
+    fn next_pull(&mut self, has_heard_news: bool, now_us: u64) -> Option<Pull> {
+        let Worker { consumer, feed, .. } = self;
+        if self.is_anonymous {
+            return Some(Pull { broker: Some(self.id.broker), ..consumer.credit().pull(0, 0) });
+        }
+        let (now_ms, can_take) = (now_us / 1_000, !self.is_stalled);
+        let is_due = has_heard_news || consumer.is_finishing || now_us >= self.renews_at_us;
+        let pull = can_take.then(|| consumer.pull_records(*feed, |wanted_count| wanted_count)).flatten();
+        let pull = pull.or_else(|| {
+            (is_due && consumer.needs_lease(*feed, now_ms)).then(|| consumer.pull_nothing(can_take, now_ms))
+        });
+        let pull = consumer.sending(*feed, pull?, false);
+        self.sequence = pull.presence.as_ref()?.sequence;
+        Some(pull)
     }
 }
 
-fn pull(presence: Option<Presence>, records_max: u64, wait_ms: u64) -> Pull {
-    let (records_max, wait_ms) = (records_max as u32, wait_ms as u32);
-    Pull { presence, records_max, bytes_max: 2_000, wait_ms, ..Pull::default() }
+fn credit(records: u64) -> Credit {
+    Credit { records, ..Credit::UNLIMITED }
 }
 
 impl Jobs {
@@ -60,15 +91,16 @@ impl Jobs {
                 let worker = self.hire(slot, brokers);
                 self.workers.push(worker);
             }
+            let worker = &self.workers[slot];
+            let has_ended =
+                worker.consumer.failure.is_some() || (worker.consumer.is_finishing && !worker.holds_any());
             match self.random.below(UPSET_TURNS) {
-                _ if self.workers[slot].is_finishing && !self.workers[slot].holds_any() => {
-                    self.replace(slot, brokers, true);
-                }
+                _ if has_ended => self.replace(slot, brokers, true),
                 _ if is_healed => self.work(slot, now_us),
                 _ if now_us < self.workers[slot].wakes_at_us => {}
                 0 => self.workers[slot].wakes_at_us = now_us + self.random.scaled(500_000..=STALL_US_MAX),
                 upset @ (1 | 2) => self.replace(slot, brokers, upset == 1),
-                3..8 => self.change_prefetch(slot),
+                3..8 => self.change_prefetch(slot, now_us),
                 _ => self.work(slot, now_us),
             }
         }
@@ -79,7 +111,8 @@ impl Jobs {
         }
         if self.former_leader.is_some() && !is_healed && self.random.one_in(4) {
             let queue = self.random.below(2) as usize;
-            self.ask(queue, Operation::Pull(pull(None, 4, 0)), JobCall::Stray { queue });
+            let pull = Credit { records: 4, bytes: PULL_BYTES_MAX }.pull(0, 0);
+            self.ask(queue, Operation::Pull(pull), JobCall::Stray { queue });
         }
     }
 
@@ -91,20 +124,28 @@ impl Jobs {
         let is_greedy = is_consumer && self.options.has_greedy_workers && self.random.one_in(2);
         let is_stalled = slot == WORKERS_COUNT;
         let records = if is_greedy || is_stalled { GREEDY_CREDIT } else { self.draw_credit(queue) };
+        let mut consumer = Consumer::new(Role::Subscriber, credit(records));
+        consumer.priority = match self.options.has_ranked_workers {
+            _ if is_stalled => 2,
+            true => self.random.below(3) as i32 - 1,
+            false => 0,
+        };
+        let has_backoff = self.options.queues[queue].backoff_ms > 0;
         Worker {
             id,
             queue,
-            holder: is_consumer.then(|| Holder::new(id, format!("worker {}", id.number))),
-            prefetch: Prefetch { records, bytes: u64::MAX, is_stalled, ..Prefetch::default() },
-            priority: match self.options.has_ranked_workers {
-                _ if is_stalled => 2,
-                true => self.random.below(3) as i32 - 1,
-                false => 0,
-            },
+            feed: consumer.add_feed(id, format!("worker {}", id.number), has_backoff),
+            consumer,
+            is_anonymous: !is_consumer,
+            is_stalled,
+            sequence: 0,
             is_pulling: false,
-            is_finishing: false,
-            wakes_at_us: 0,
+            is_acknowledging: false,
+            renews_at_us: 0,
+            // The judge knows no worker that has credit first, and stalls later.
+            wakes_at_us: if is_stalled { STALL_MS * 1_000 } else { 0 },
             plans: Vec::new(),
+            acknowledged: BTreeSet::new(),
         }
     }
 
@@ -113,26 +154,29 @@ impl Jobs {
         self.random.scaled(1..=15) + if self.options.queues[queue].has_single_consumer { 8 } else { 0 }
     }
 
-    fn change_prefetch(&mut self, slot: usize) {
-        let Worker { id: consumer, queue, prefetch, ref holder, .. } = self.workers[slot];
-        if holder.is_none() || prefetch.records == GREEDY_CREDIT {
+    fn change_prefetch(&mut self, slot: usize, now_us: u64) {
+        let Worker { id, queue, is_anonymous, ref consumer, .. } = self.workers[slot];
+        if is_anonymous || consumer.credit().records == GREEDY_CREDIT {
             return;
         }
-        let prefetch =
-            Prefetch { records: self.draw_credit(queue), revision: prefetch.revision + 1, ..prefetch };
-        self.workers[slot].prefetch = prefetch;
+        let records = self.draw_credit(queue);
+        let consumer = &mut self.workers[slot].consumer;
+        consumer.revise_credit(credit(records), now_us / 1_000);
+        let change = PrefetchChange { consumer: id, prefetch: consumer.prefetch() };
         if self.level >= PREFETCH_CHANGES.level {
-            self.ask(queue, Operation::SetPrefetch(PrefetchChange { consumer, prefetch }), JobCall::Ignored);
+            self.ask(queue, Operation::SetPrefetch(change), JobCall::Ignored);
         }
     }
 
     fn replace(&mut self, slot: usize, brokers: usize, says_goodbye: bool) {
         let successor = self.hire(slot, brokers);
-        let Worker { queue, holder, plans, .. } = std::mem::replace(&mut self.workers[slot], successor);
+        let Worker { queue, mut consumer, feed, is_anonymous, plans, .. } =
+            std::mem::replace(&mut self.workers[slot], successor);
         plans.into_iter().for_each(|(_, ack)| self.keep_straggler(queue, ack));
-        if let Some(mut holder) = holder.filter(|_| says_goodbye) {
-            let presence = Presence { is_interrupted: self.random.one_in(2), ..holder.presence(Role::Gone) };
-            self.ask(queue, Operation::Pull(pull(Some(presence), 0, 0)), JobCall::Ignored);
+        if says_goodbye && !is_anonymous {
+            consumer.role = Role::Gone;
+            let goodbye = consumer.sending(feed, Pull::default(), self.random.one_in(2));
+            self.ask(queue, Operation::Pull(goodbye), JobCall::Ignored);
         }
     }
 
@@ -142,84 +186,95 @@ impl Jobs {
         }
     }
 
-    /// Sends the acks that are due, and a pull if there is credit.
     fn work(&mut self, slot: usize, now_us: u64) {
+        self.send_acks(slot, now_us);
         let worker = &mut self.workers[slot];
-        let Worker { id: ConsumerId { number, broker }, queue, prefetch, priority, is_finishing, .. } =
-            *worker;
-        let mut acks =
-            Vec::from_iter(worker.plans.extract_if(.., |plan| plan.0 <= now_us).map(|plan| plan.1));
-        // The reply could not say which of two acks with the same token is lost.
-        acks.sort_by_key(|ack| (ack.tokens[0], ack.verdict() == Verdict::Renew));
-        acks.dedup_by_key(|ack| ack.tokens[0]);
-        let mut credit = prefetch.records;
-        if let Some(holder) = &mut worker.holder {
-            holder.expire(now_us / 1_000);
-            acks.iter().for_each(|ack| holder.acknowledging(ack, now_us / 1_000));
-            credit = credit.saturating_sub(holder.credit_used().0);
+        if worker.is_pulling {
+            return;
         }
+        let Some(mut pull) = worker.next_pull(self.random.one_in(10), now_us) else { return };
+        worker.is_pulling = true;
+        let (queue, call) = (worker.queue, JobCall::Pull { worker: worker.id.number });
+        // Smaller pulls and other waits than a broker's meet more of the leader's rules.
         if self.options.has_habit(queue, Habit::GiveBack) {
-            credit = credit.min(1);
+            pull.records_max = pull.records_max.min(1);
         }
-        if is_finishing || prefetch.is_stalled {
-            credit = 0;
+        pull.bytes_max = PULL_BYTES_MAX;
+        pull.wait_ms = if self.random.one_in(8) { 0 } else { self.random.below(WAIT_MS_MAX) as u32 };
+        if self.level >= LOCK_SECRETS.level {
+            pull.secret = self.random.between(1..=1 << 40);
         }
-        let role = if is_finishing { Role::Holder } else { Role::Subscriber };
-        let pulls = !worker.is_pulling && (credit > 0 || is_finishing || self.random.one_in(10));
-        worker.is_pulling |= pulls;
-        let presence = worker.holder.as_mut().filter(|_| pulls).map(|holder| Presence {
-            priority,
-            is_finishing,
-            ..holder.presence(role)
-        });
-        if !acks.is_empty() {
-            let operation = Operation::Acknowledge(Acknowledge { acks: acks.clone() });
-            self.ask(queue, operation, JobCall::Acks { worker: number, acks });
+        self.ask(queue, Operation::Pull(pull), call);
+    }
+
+    /// Hands the acks that are due to the consumer, and sends what it says.
+    fn send_acks(&mut self, slot: usize, now_us: u64) {
+        let worker = &mut self.workers[slot];
+        let Worker { id, queue, feed, sequence, .. } = *worker;
+        let is_due =
+            |(at_us, ack): &mut (u64, Ack)| *at_us <= now_us && worker.acknowledged.insert(ack.tokens[0]);
+        for (_, ack) in worker.plans.extract_if(.., is_due) {
+            if ack.verdict() == Verdict::Return && !worker.is_anonymous {
+                self.reports
+                    .push((queue, Report::GivenBack { consumer: id, sequence, token: ack.tokens[0] }));
+            }
+            worker.consumer.acknowledge(feed, ack.clone(), ack, now_us / 1_000);
         }
-        if pulls {
-            let wait_ms = if self.random.one_in(8) { 0 } else { self.random.below(WAIT_MS_MAX) };
-            let pull = Pull {
-                prefetch: presence.is_some().then_some(prefetch),
-                secret: if self.level >= LOCK_SECRETS.level { self.random.between(1..=1 << 40) } else { 0 },
-                broker: presence.is_none().then_some(broker),
-                ..pull(presence, credit, wait_ms)
-            };
-            self.ask(queue, Operation::Pull(pull), JobCall::Pull { worker: number });
+        if !worker.is_acknowledging
+            && let Some(acks) = worker.consumer.next_acks(feed, now_us / 1_000)
+        {
+            worker.is_acknowledging = true;
+            self.ask(
+                queue,
+                Operation::Acknowledge(Acknowledge { acks }),
+                JobCall::Acks { worker: id.number },
+            );
         }
     }
 
     pub(super) fn pull_answered(&mut self, number: u64, reply: Option<Reply>, now_us: u64) {
         let Some(slot) = self.workers.iter().position(|worker| worker.id.number == number) else { return };
-        let worker = &mut self.workers[slot];
+        let (worker, now_ms) = (&mut self.workers[slot], now_us / 1_000);
         worker.is_pulling = false;
+        worker.renews_at_us = now_us;
+        worker.consumer.free_reserved(worker.feed, now_ms);
         let Some(Reply::Pulled(pulled)) = reply else { return };
         if self.random.below(self.options.fails_one_in.saturating_mul(4)) == 0 {
             return; // the reply is lost
         }
-        if let Some(holder) = &mut worker.holder {
-            if pulled.is_unknown && !holder.is_empty() {
+        if !worker.is_anonymous {
+            if pulled.is_unknown && worker.holds_any() {
                 sometimes!("a consumer named its locks to a new leader");
             }
-            holder.pulled(&pulled, now_us / 1_000);
+            worker.consumer.pulled(worker.feed, &pulled, now_ms);
+        }
+        if !pulled.is_unknown {
+            worker.renews_at_us += worker.consumer.idle_ms_max(worker.feed, now_ms) * 1_000;
         }
         let queue = worker.queue;
-        worker.is_finishing |= self.options.has_habit(queue, Habit::Finish)
-            && worker.holder.is_some()
+        if self.options.has_habit(queue, Habit::Finish)
+            && !worker.is_anonymous
             && !pulled.deliveries.is_empty()
-            && self.random.one_in(FINISHES_ONE_IN);
-        let begins_at_us = now_us + if worker.is_finishing { FINISH_US } else { 0 };
+            && self.random.one_in(FINISHES_ONE_IN)
+        {
+            worker.consumer.role = Role::Holder;
+            worker.consumer.is_finishing = true;
+        }
+        let begins_at_us = now_us + if worker.consumer.is_finishing { FINISH_US } else { 0 };
         if self.options.has_habit(queue, Habit::RejectBackwards)
             && pulled.deliveries.len() > 1
             && self.random.one_in(3)
         {
             let tokens = pulled.deliveries.iter().rev().map(|delivery| delivery.token).collect();
             worker.plans.push((now_us, Ack::new(Verdict::Reject, tokens)));
-            return self.received.extend(pulled.deliveries.into_iter().map(|delivery| (queue, delivery)));
+            return self
+                .reports
+                .extend(pulled.deliveries.into_iter().map(|it| (queue, Report::Received(it))));
         }
         for delivery in pulled.deliveries {
             let plans = self.plan(queue, delivery.token, begins_at_us);
             if plans.first().is_none_or(|first| first.1.verdict() != Verdict::Unsent) {
-                self.received.push((queue, delivery));
+                self.reports.push((queue, Report::Received(delivery)));
             }
             self.workers[slot].plans.extend(plans);
             if delivery.token.secret != 0 && self.random.one_in(GUESSES_ONE_IN) {
@@ -237,7 +292,7 @@ impl Jobs {
     pub(super) fn stray_answered(&mut self, queue: usize, reply: Option<Reply>) {
         let Some(Reply::Pulled(pulled)) = reply else { return };
         for delivery in pulled.deliveries {
-            self.received.push((queue, delivery));
+            self.reports.push((queue, Report::Received(delivery)));
             self.workers[queue].plans.push((0, Ack::new(Verdict::Accept, vec![delivery.token])));
         }
     }
@@ -280,19 +335,21 @@ impl Jobs {
         }
     }
 
-    pub(super) fn acks_answered(&mut self, number: u64, acks: Vec<Ack>, reply: Option<Reply>) {
-        let Some(worker) = self.workers.iter_mut().find(|worker| worker.id.number == number) else { return };
-        let Some(Reply::Acknowledged(lost)) = reply else {
-            return worker.plans.extend(acks.into_iter().map(|ack| (0, ack)));
+    pub(super) fn acks_answered(&mut self, number: u64, reply: Option<Reply>, now_us: u64) {
+        let Some(slot) = self.workers.iter().position(|worker| worker.id.number == number) else { return };
+        let outcome = match reply {
+            Some(Reply::Acknowledged(lost)) => Ok(lost.tokens),
+            _ => Err(Error::NoLeader { retry_after_ms: 0 }),
         };
-        let queue = worker.queue;
-        if let Some(holder) = &mut worker.holder {
-            holder.forget(&lost.tokens);
-            acks.iter()
-                .filter(|ack| ack.verdict() != Verdict::Renew)
-                .for_each(|ack| holder.forget(&ack.tokens));
-        }
-        for ack in acks {
+        let worker = &mut self.workers[slot];
+        worker.is_acknowledging = false;
+        let (queue, results) =
+            (worker.queue, worker.consumer.acks_answered(worker.feed, outcome, true, now_us / 1_000));
+        for (ack, lost) in results.into_iter().flatten() {
+            self.workers[slot].acknowledged.remove(&ack.tokens[0]);
+            if ack.verdict() == Verdict::Accept && lost.is_ok_and(|lost| lost.is_empty()) {
+                self.reports.push((queue, Report::Accepted(ack.tokens[0])));
+            }
             if self.random.one_in(if ack.verdict() == Verdict::Accept { 40 } else { 4 }) {
                 self.keep_straggler(queue, ack);
             }
