@@ -4,7 +4,7 @@ use crate::connection::Client;
 use crate::ledger::{Ledger, Occasion, Source, overhead_bytes};
 use crate::memory::DELIVERY_BYTES;
 use crate::outbox::Charge;
-use crate::stream::Cursor;
+use crate::stream::StreamReader;
 use mq_broker::amqp::ReplyAddress;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
@@ -60,7 +60,7 @@ pub(crate) fn credit(is_flowing: bool, no_ack: bool, prefetch: u16) -> Credit {
 /// Where a consumer's records come from.
 pub(crate) enum Feed {
     Queue(Arc<Source>),
-    Stream(Box<Cursor>),
+    Stream(Box<StreamReader>),
     Replies(ReplyAddress, StatePermit),
 }
 
@@ -139,7 +139,7 @@ impl Task {
     async fn run(self, feed: Feed, stop: CancellationToken) -> Option<Ended> {
         // Boxed, or each consumer would take the memory of the largest kind, twice.
         let error = match feed {
-            Feed::Stream(cursor) => stop.run_until_cancelled(Box::pin(cursor.deliver(&self))).await?,
+            Feed::Stream(reader) => stop.run_until_cancelled(Box::pin(reader.deliver(&self))).await?,
             Feed::Replies(address, _memory) => {
                 stop.run_until_cancelled(Box::pin(self.deliver_replies(&address))).await?
             }

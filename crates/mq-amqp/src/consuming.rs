@@ -7,7 +7,7 @@ use crate::ledger::{Occasion, Source};
 use crate::outbox::Charge;
 use crate::refusal::{NOT_ALLOWED, NOT_IMPLEMENTED, PRECONDITION_FAILED, of_consumer, unexpected};
 use crate::replies::{DIRECT_REPLY_TO, declare_reply_queue};
-use crate::stream::Cursor;
+use crate::stream::StreamReader;
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::SubscribeOptions;
 use mq_broker::amqp::{AmqpQueue, Refusal};
@@ -93,7 +93,7 @@ impl Channel {
         client.host.check_consumer(&queue, is_exclusive, arguments)?;
         let memory = client.memory.for_consumer(queue.queue.topic.partitions.len(), wishes.names_bytes())?;
         if queue.is_stream {
-            return Ok(Feed::Stream(Box::new(Cursor::open(client, &queue, arguments, memory).await?)));
+            return Ok(Feed::Stream(Box::new(StreamReader::open(client, &queue, arguments, memory).await?)));
         }
         let options = SubscribeOptions {
             // Known to the leader before the client has its answer, or a message that cannot wait would be dropped.

@@ -11,33 +11,30 @@ use mq_amqp_wire::{Table, Value};
 use mq_broker::amqp::{AmqpQueue, Message, Refusal, age_ms};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
-use mq_broker::{BrokerSession, Isolation, OffsetSpec, ResolvedPartition};
+use mq_broker::cursor::{Cursor, Start};
+use mq_broker::{BrokerSession, Isolation, ResolvedPartition};
 use mq_port::{COPIES, FollowedPartitions, StatePermit};
+use mq_types::Offset;
 use mq_types::batch::Record;
-use mq_types::{ErrorReason, Offset};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::sleep;
 
 /// How much is read and sent at once, unless one record is larger.
 const READ_BYTES: usize = 1 << 20;
 /// How long one wait for new records lasts.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// The pause after a failure that may pass, such as a change of the leader.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How many records are sent at once to a consumer with acks. Their memory is taken before the read shows how many there are.
 const HELD_PER_READ_MAX_COUNT: usize = 2_048;
 /// What a value of a filter takes besides its bytes.
 const FILTER_VALUE_BYTES: usize = 96;
 const OFFSET_NAME: &str = "x-stream-offset";
 
-/// A consumer's position in a stream.
-pub(crate) struct Cursor {
+/// Reads a stream for one consumer.
+pub(crate) struct StreamReader {
     broker: BrokerSession,
-    partition: ResolvedPartition,
-    next: Offset,
+    cursor: Cursor,
     filter: Option<Filter>,
     stamp: Option<i64>,
     _followed: FollowedPartitions,
@@ -78,16 +75,16 @@ impl Filter {
     }
 }
 
-impl Cursor {
+impl StreamReader {
     /// Finds where the consumer's `x-stream-offset` lets it begin. `memory` is that of the consumer.
     pub(crate) async fn open(
         client: &Client,
         queue: &AmqpQueue,
         arguments: &Table,
         mut memory: StatePermit,
-    ) -> Result<Cursor, Refusal> {
+    ) -> Result<StreamReader, Refusal> {
         let described = client.describe(&queue.name);
-        let start = arguments.get(OFFSET_NAME).map_or(Some(Start::Next), Start::parse);
+        let start = arguments.get(OFFSET_NAME).map_or(Some(Start::Next), parse_start);
         let start = start.ok_or_else(|| {
             let expected = "first, last, next, an offset, a timestamp, or an age such as 7D";
             PRECONDITION_FAILED
@@ -100,18 +97,10 @@ impl Cursor {
                 (client.broker.reading(Isolation::Committed), FollowedPartitions::default());
             client.budget.follow(1, &mut followed)?;
             let partition = ResolvedPartition::of(&queue.queue.topic, 0)?;
-            let spec =
-                if let Start::TimeMs(ms) = start { OffsetSpec::TimeMs(ms) } else { OffsetSpec::Latest };
-            let found = broker.find_offset(&partition, spec).await?;
-            let next = match start {
-                Start::Next | Start::TimeMs(_) => found.offset,
-                Start::Last => Offset(found.offset.0.saturating_sub(1)),
-                Start::At(offset) => offset.min(found.offset),
-            };
-            Ok(Cursor {
+            let cursor = Cursor::near(&broker, partition, start).await?;
+            Ok(StreamReader {
                 broker,
-                partition,
-                next: next.max(found.log_start),
+                cursor,
                 filter,
                 stamp: queue.stamp,
                 _followed: followed,
@@ -125,11 +114,10 @@ impl Cursor {
     pub(crate) async fn deliver(mut self: Box<Self>, task: &Task) -> Error {
         let places = Arc::new(Semaphore::new(task.wishes.held_max().into()));
         loop {
-            let Err(error) = self.deliver_some(task, &places).await else { continue };
-            match log_start(&error) {
-                Some(log_start) if log_start > self.next => self.next = log_start,
-                _ if error.reason().retriable() => sleep(RETRY_PAUSE).await,
-                _ => return error,
+            if let Err(error) = self.deliver_some(task, &places).await
+                && let Err(error) = self.cursor.recover(error).await
+            {
+                return error;
             }
         }
     }
@@ -143,7 +131,8 @@ impl Cursor {
         };
         let (room_count, unacknowledged) = task.wait_for_room(wanted_count).await;
         let mut memory = task.ledger.client.budget.acquire(READ_BYTES * COPIES).await;
-        let mut fetched = self.broker.fetch_records(&self.partition, self.next.0 as i64, READ_BYTES).await?;
+        let Cursor { partition, next } = &mut self.cursor;
+        let mut fetched = self.broker.fetch_records(partition, *next, READ_BYTES).await?;
         let (mut outgoing, mut size_bytes, mut read_bytes) = (Vec::new(), 0, 0);
         while read_bytes < READ_BYTES
             && outgoing.len() < room_count
@@ -160,11 +149,11 @@ impl Cursor {
                 outgoing.push(next);
             }
         }
-        let from = std::mem::replace(&mut self.next, fetched.next_offset);
-        self.broker.keep_records(&self.partition, fetched);
-        if self.next == from {
+        let from = std::mem::replace(next, fetched.next_offset.as_i64());
+        self.broker.keep_records(partition, fetched);
+        if *next == from {
             drop((turn, memory, unacknowledged));
-            return self.broker.readable_after(&self.partition, from, WAIT_MAX).await;
+            return self.broker.readable_after(&self.cursor.partition, self.cursor.offset(), WAIT_MAX).await;
         }
         self.broker.charge(Meter::BytesOut, read_bytes);
         memory.shrink(size_bytes);
@@ -173,12 +162,6 @@ impl Cursor {
         task.ledger.send(occasion, outgoing.into_iter(), size_bytes, unacknowledged, charge);
         Ok(())
     }
-}
-
-/// Where the log begins, if a read has failed outside of it. The error of another broker has only its reason and details.
-fn log_start(error: &Error) -> Option<Offset> {
-    let details = (error.reason() == ErrorReason::OffsetOutOfRange).then(|| error.metadata())?;
-    details.get("log_start_offset")?.parse().ok().map(Offset)
 }
 
 fn size_of_record(record: &Record) -> usize {
@@ -193,29 +176,19 @@ fn outgoing_of(record: &Record, task: &Task, stamp: Option<i64>, place: OwnedSem
     Outgoing { message, is_redelivered: false, held }
 }
 
-#[derive(Clone, Copy)]
-enum Start {
-    At(Offset),
-    Last,
-    Next,
-    TimeMs(i64),
-}
-
-impl Start {
-    fn parse(value: &Value) -> Option<Start> {
-        let text = match value {
-            Value::Timestamp(seconds) => {
-                return Some(Start::TimeMs(seconds.saturating_mul(1_000).try_into().unwrap_or(i64::MAX)));
-            }
-            Value::Text(text) | Value::Bytes(text) => str::from_utf8(text).ok(),
-            _ => None,
-        };
-        match text {
-            None => Some(Start::At(Offset(value.as_i64()?.max(0).cast_unsigned()))),
-            Some("first") => Some(Start::At(Offset(0))),
-            Some("last") => Some(Start::Last),
-            Some("next") => Some(Start::Next),
-            Some(age) => Some(Start::TimeMs(mq_broker::wall_ms().saturating_sub(age_ms(age)?).max(0))),
+fn parse_start(value: &Value) -> Option<Start> {
+    let text = match value {
+        Value::Timestamp(seconds) => {
+            return Some(Start::TimeMs(seconds.saturating_mul(1_000).try_into().unwrap_or(i64::MAX)));
         }
+        Value::Text(text) | Value::Bytes(text) => str::from_utf8(text).ok(),
+        _ => None,
+    };
+    match text {
+        None => Some(Start::At(Offset(value.as_i64()?.max(0).cast_unsigned()))),
+        Some("first") => Some(Start::At(Offset(0))),
+        Some("last") => Some(Start::Last),
+        Some("next") => Some(Start::Next),
+        Some(age) => Some(Start::TimeMs(mq_broker::wall_ms().saturating_sub(age_ms(age)?).max(0))),
     }
 }

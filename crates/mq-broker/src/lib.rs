@@ -16,6 +16,7 @@ mod compaction;
 mod coordinators;
 mod copies;
 mod corrupt_ranges;
+pub mod cursor;
 mod cuts;
 mod data_dir;
 mod deletion;

@@ -435,7 +435,7 @@ impl BrokerSession {
         self.count_if_error(self.inner.call_leader(&self.caller, request).await)
     }
 
-    fn count_if_error<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
+    pub(crate) fn count_if_error<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         result.inspect_err(|error| self.count_rejection(error))
     }
 }

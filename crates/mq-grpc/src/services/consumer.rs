@@ -1,7 +1,7 @@
 //! ConsumerService: the long poll and offsets. The streams are in `read` and `fetch_stream`.
 
 use super::convert::{failed_partition, from_ms, isolation, offset_spec, partition, to_topic_partition};
-use super::cursor::{self, Cursor, RETRY_PAUSE, wait_for_any};
+use super::cursor;
 use super::deadline::time_left;
 use super::record::FRAMING_BYTES;
 use super::{fetch_stream, read};
@@ -11,6 +11,7 @@ use crate::transport::calls::Call;
 use futures::stream::{self, BoxStream, StreamExt};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
+use mq_broker::cursor::{Cursor, RETRY_PAUSE, wait_for_any};
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
@@ -222,7 +223,7 @@ fn lacks_leader(error: &Error) -> bool {
 /// The most memory that a pass may take, in bytes: for a full response, or for a single batch that is larger.
 fn held_bytes_max(broker: &BrokerSession, opened: &[OpenedPartition], limits: &FetchLimits) -> usize {
     let cursors = opened.iter().filter_map(|OpenedPartition { cursor, .. }| cursor.as_ref().ok());
-    let largest = cursors.map(|cursor| cursor.held_bytes_max(broker, limits.bytes_max)).max();
+    let largest = cursors.map(|cursor| cursor::held_bytes_max(cursor, broker, limits.bytes_max)).max();
     largest.unwrap_or(0) + opened.len() * PARTITION_BYTES
 }
 
@@ -244,7 +245,7 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
             Ok(cursor) => {
                 let mut cursor = cursor.clone();
                 from = cursor.next;
-                let read = cursor.read(broker, limits.format, asked.bytes_max.min(left)).await;
+                let read = cursor::read(&mut cursor, broker, limits.format, asked.bytes_max.min(left)).await;
                 read.map(|read| (read.fetched, cursor))
             }
             Err(error) => Err(error.clone()),

@@ -1,7 +1,7 @@
 //! The services: one file each, which converts requests, calls the broker, and converts the results back.
 //!
 //! `read`, `fetch_stream` and `produce_stream` are the streams of their services. Several services use `convert`
-//! (partitions, offsets, timestamps), `describe`, `record`, and `cursor` (reads a partition from an offset on).
+//! (partitions, offsets, timestamps), `describe`, `record`, and `cursor` (builds responses from records).
 
 pub(crate) mod access;
 pub(crate) mod admin;

@@ -5,13 +5,14 @@
 
 use super::consumer::Consumer;
 use super::convert::{isolation, offset_spec, topic_name};
-use super::cursor::{Cursor, RETRY_PAUSE, Stall, is_transient, wait_for_any};
+use super::cursor::read_with_permit;
 use super::response_stream::{self, until_stopped};
 use crate::status::{rejected, status};
 use crate::transport::calls::Call;
 use futures::stream::BoxStream;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
+use mq_broker::cursor::{Cursor, RETRY_PAUSE, Stall, is_transient, wait_for_any};
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
@@ -244,7 +245,7 @@ impl PartitionReader {
             return Ok(None);
         }
         let from = range.cursor.next;
-        let read = range.cursor.read_with_permit(call, v1::BatchFormat::Records, bytes_max);
+        let read = read_with_permit(&mut range.cursor, call, v1::BatchFormat::Records, bytes_max);
         let (fetched, permit) = read.await?;
         let mut records = fetched.records;
         let mut next_offset = fetched.next_offset;

@@ -5,10 +5,11 @@
 //! partition is not read until the client seeks it, except as [`ChosenBy::Group`] says. The other partitions continue.
 
 use super::consumer::{Consumer, PartitionRequest, format};
-use super::cursor::{self, Cursor, RETRY_PAUSE, Stall, wait_for_any};
+use super::cursor;
 use crate::transport::calls::Call;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
+use mq_broker::cursor::{Cursor, RETRY_PAUSE, Stall, is_transient, wait_for_any};
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
@@ -158,7 +159,7 @@ impl Readers {
                         continue;
                     }
                     Err(error) => {
-                        reader.is_failed = !is_assigned || would_skip || !cursor::is_transient(&error);
+                        reader.is_failed = !is_assigned || would_skip || !is_transient(&error);
                         reader.stall = Stall::default();
                         (
                             reader.failure(&self.call.broker, &error),
@@ -217,7 +218,7 @@ impl PartitionReader {
             return Ok(None);
         }
         let from = cursor.next;
-        let read = cursor.read_with_permit(call, format, self.asked.bytes_max);
+        let read = cursor::read_with_permit(cursor, call, format, self.asked.bytes_max);
         let (response, permit) = read.await?;
         Ok((response.next_offset > from).then_some((response, permit)))
     }

@@ -3,12 +3,12 @@
 //! One heartbeat is always on its way. The coordinator holds it until the member's partitions change, so a rebalance
 //! waits for no interval. Each answer renews the *lease*: the time for which no other member can get the partitions.
 
-use crate::services::cursor::RETRY_PAUSE;
 use crate::services::group::messages::not_negative;
 use crate::status::rejected;
 use futures::future::BoxFuture;
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
+use mq_broker::cursor::RETRY_PAUSE;
 use mq_broker::groups::{
     Assignment, Heartbeat, HeartbeatReply, Leave, Owned, Profile, Reply, Request, Subscription,
     TopicPartition,

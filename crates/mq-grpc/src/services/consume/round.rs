@@ -6,10 +6,10 @@
 use super::membership::{Member, WRONG_REPLY};
 use super::outbox::CommitResult;
 use super::partitions::by_id;
-use crate::services::cursor::is_transient;
 use crate::services::readers::is_missing;
 use futures::stream::{self, StreamExt};
 use mq_broker::api::Error;
+use mq_broker::cursor::is_transient;
 use mq_broker::groups::{Commit, FetchOffsets, PartitionOffset, Reply, Request, TopicPartition};
 use mq_broker::{BrokerSession, OffsetSpec};
 use mq_types::ErrorReason;

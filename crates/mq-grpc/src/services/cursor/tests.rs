@@ -1,6 +1,6 @@
 //! How much a cursor reads at once, and the memory that it takes for that.
 
-use super::Cursor;
+use super::{Cursor, read, read_with_permit};
 use crate::tests::{Local, orders, with_value};
 use mq_broker::OffsetSpec;
 use mq_proto::v1::{self, BatchFormat};
@@ -17,8 +17,7 @@ async fn at(local: &Local, offset: i64) -> Cursor {
 }
 
 async fn read_count(local: &Local, cursor: &mut Cursor, bytes_max: usize) -> usize {
-    cursor
-        .read(&local.session, BatchFormat::Records, bytes_max)
+    read(cursor, &local.session, BatchFormat::Records, bytes_max)
         .await
         .expect("it is read")
         .fetched
@@ -69,17 +68,8 @@ async fn a_response_keeps_memory_for_the_buffers_that_it_was_read_into_and_for_i
         (BatchFormat::Records, 4, 1, 0),
     ] {
         let mut cursor = at(&local, offset).await;
-        let _response = cursor.read_with_permit(&call, format, bytes_max).await.expect("it is read");
+        let _response = read_with_permit(&mut cursor, &call, format, bytes_max).await.expect("it is read");
         assert_eq!(1_000_000 - connection.response_share.available_permits(), expected, "from {offset}");
     }
     local.stop().await;
-}
-
-#[test]
-fn transient_errors_are_hidden_until_they_have_lasted_five_seconds() {
-    let (mut stall, start) = (super::Stall::default(), super::Instant::now());
-    let failed = Err(super::Error::NoLeader { retry_after_ms: 1 });
-    let hidden = [(0, &failed), (4, &Ok(())), (6, &failed), (10, &failed), (11, &failed)]
-        .map(|(seconds, read)| stall.hides(read, start + super::Duration::from_secs(seconds)));
-    assert_eq!(hidden, [true, false, true, true, false]);
 }

@@ -1,10 +1,10 @@
 //! What a connection to a single broker cannot show: errors of elections, and requests that have surely arrived.
 
 use super::{Action, Consumer, serve};
-use crate::services::cursor::is_transient;
 use crate::tests::{LONG, Local, body_of, framed, from, with_value};
 use futures::StreamExt;
 use mq_broker::api::Error;
+use mq_broker::cursor::is_transient;
 use mq_proto::v1;
 use mq_types::{BrokerId, Compression, Term};
 use prost::Message;
