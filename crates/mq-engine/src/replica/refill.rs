@@ -377,8 +377,9 @@ impl Replica {
         }
         if self.applied < index_min {
             // A leader that has trimmed what this replica lacks can only replace this state by its own.
-            let needs_install =
-                self.applied < start.0 && member.term_history().term(start.0) != Some(start.1);
+            let has_start =
+                start.0 <= member.last_index() && member.term_history().term(start.0) == Some(start.1);
+            let needs_install = self.applied < start.0 && !has_start;
             return (needs_install && member.leader() == Some(asker)).then_some(StateContent::Refusal);
         }
         Some(StateContent::Offer(StateOffer {
