@@ -116,7 +116,7 @@ async fn in_time<T>(
 ) -> Result<T, Ending> {
     tokio::select! {
         done = step => done,
-        () = sleep(Duration::from_millis(server.options.handshake_ms_max)) => Err(Ending::Lost),
+        () = sleep(server.pool.limits.handshake_max()) => Err(Ending::Lost),
         () = server.stopping.cancelled() => Err(Ending::Lost),
         () = connection.close.cancelled() => Err(Ending::Lost),
     }

@@ -87,7 +87,7 @@ pub(crate) async fn shake_hands(
     let Method::ConnectionOpen { virtual_host } = open else {
         return Err(COMMAND_INVALID.ends("expected 'connection.open'"));
     };
-    if !server.options.virtual_hosts.contains(&virtual_host) {
+    if !server.virtual_hosts.contains(&virtual_host) {
         return Err(Ending::Refused(NOT_ALLOWED.because(format_args!("vhost {virtual_host} not found")), id));
     }
     outbox.send(0, &Method::ConnectionOpenOk);

@@ -38,4 +38,4 @@ mod server;
 mod stream;
 mod transaction;
 
-pub use server::{Options, Server};
+pub use server::Amqp;

@@ -60,7 +60,7 @@ pub(crate) struct Memory {
 }
 
 impl Budgets {
-    /// See [`Options::state_bytes_max`](crate::Options::state_bytes_max).
+    /// See [`Amqp::state_bytes_max`](crate::Amqp::state_bytes_max).
     pub(crate) fn new(bytes_max: usize) -> Budgets {
         let budget = |reserved_bytes: usize| {
             let share_bytes = reserved_bytes.max(bytes_max / SHARES);

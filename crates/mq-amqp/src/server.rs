@@ -1,64 +1,56 @@
-//! The listeners for AMQP's clients, and their options.
+//! Starts the server for AMQP's clients.
 
 use crate::connection;
 use crate::memory::Budgets;
 use futures::future::BoxFuture;
-use mq_port::Pool;
+use mq_port::{FrontEnd, Pool};
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-/// The options of the front end. The limits on connections, requests and responses are those of its [`Pool`].
+/// The AMQP front end. The limits on connections, requests and responses are those of its [`Pool`].
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct Amqp {
     /// The virtual hosts that clients may open.
     pub virtual_hosts: Vec<String>,
-    /// How long a new connection may take for TLS, and then to log in and open a virtual host, in ms.
-    pub handshake_ms_max: u64,
     /// The memory for the channels and consumers of all connections, beyond a small reserve of each. Their unconfirmed
     /// and unacknowledged messages have as much again. One connection gets a quarter.
     pub state_bytes_max: usize,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options { virtual_hosts: vec!["/".to_owned()], handshake_ms_max: 10_000, state_bytes_max: 256 << 20 }
+impl Default for Amqp {
+    fn default() -> Amqp {
+        Amqp { virtual_hosts: vec!["/".to_owned()], state_bytes_max: 256 << 20 }
     }
 }
 
-/// The AMQP front end of one broker.
-pub struct Server {
+/// What the connections share.
+pub(crate) struct Server {
     pub(crate) pool: Arc<Pool>,
-    pub(crate) options: Options,
+    pub(crate) virtual_hosts: Vec<String>,
     /// Cancelled when no more frames are to be read.
     pub(crate) stopping: CancellationToken,
     pub(crate) budgets: Budgets,
 }
 
-impl Server {
-    /// A front end for the broker of this pool.
-    pub fn new(pool: Arc<Pool>, options: Options) -> Server {
-        let budgets = Budgets::new(options.state_bytes_max);
+impl FrontEnd for Amqp {
+    fn serve(
+        self: Box<Self>,
+        pool: Arc<Pool>,
+        listeners: Vec<TcpListener>,
+        stopping: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        let budgets = Budgets::new(self.state_bytes_max);
         budgets.show_in_health(&pool.broker);
-        Server { pool, options, stopping: CancellationToken::new(), budgets }
+        let server = Arc::new(Server { pool, virtual_hosts: self.virtual_hosts, stopping, budgets });
+        Box::pin(async move {
+            let serve = |_, place, socket| connection::serve(Arc::clone(&server), place, socket);
+            server.pool.listen("amqp", listeners, &server.stopping, serve).await;
+        })
     }
 
-    /// Serves until `stopped` is ready, confirms the messages that were read, tells the clients, and returns. Dropping
-    /// the future closes all connections.
-    ///
-    /// The future is boxed so that the server is compiled in this crate, and not again in each caller.
-    pub fn serve(
-        self,
-        listeners: Vec<TcpListener>,
-        stopped: BoxFuture<'static, ()>,
-    ) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let server = &Arc::new(self);
-            let serve = |_, place, socket| connection::serve(Arc::clone(server), place, socket);
-            tokio::join!(server.pool.listen("amqp", listeners, &server.stopping, serve), async {
-                stopped.await;
-                server.stopping.cancel();
-            });
-        })
+    /// Clients do not repeat their acks.
+    fn stops_before_broker(&self) -> bool {
+        true
     }
 }

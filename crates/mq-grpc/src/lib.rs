@@ -11,7 +11,7 @@ mod starting;
 mod status;
 mod transport;
 
-pub use server::{Options, Server};
+pub use server::Grpc;
 pub use starting::serve_while_starting;
 
 #[cfg(test)]

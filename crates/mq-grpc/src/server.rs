@@ -1,4 +1,4 @@
-//! The gRPC server: all services on one port, within the limits of [`Options`].
+//! The gRPC server: all services on one port.
 
 use crate::services::access::Access;
 use crate::services::admin::Admin;
@@ -15,11 +15,10 @@ use crate::transport::connections::{Connections, connection_of};
 use crate::transport::guard::Guarded;
 use crate::transport::listeners::Listeners;
 use crate::transport::logins::{HEALTH_CHECK, Logins};
-use crate::transport::request_body::{self, ENVELOPE_BYTES};
+use crate::transport::request_body;
 use futures::future::BoxFuture;
 use http::{HeaderName, Method};
-use mq_broker::Broker;
-use mq_port::{HttpGuard, HttpOptions, Limits, Pool, RequestBudget};
+use mq_port::{FrontEnd, HttpGuard, HttpOptions, Pool, RequestBudget};
 use mq_proto::v1::access_service_server::AccessServiceServer;
 use mq_proto::v1::admin_service_server::AdminServiceServer;
 use mq_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -39,134 +38,42 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tower::ServiceBuilder;
 
-/// Limits of the front end.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// The largest request that is decoded, in bytes; 64 KiB on top are allowed for its envelope.
-    pub request_bytes_max: usize,
-    /// The largest response to a fetch, in bytes, unless one record or batch is larger.
-    pub response_bytes_max: usize,
-    /// How long a produce request may wait for its acknowledgement, in ms.
-    pub produce_timeout_ms_max: u64,
-    /// How long a fetch may wait for records, in ms.
-    pub fetch_wait_ms_max: u64,
-    /// Bytes in flight on one produce stream.
-    pub produce_stream_window_bytes: usize,
-    /// How long responses may wait for a client that does not receive, in ms.
-    pub responses_unread_ms_max: u64,
-    /// Partitions that one request may name.
-    pub request_partitions_max_count: usize,
-    /// Calls open at once on one connection; further ones wait in the client.
-    pub connection_streams_max_count: u32,
-    /// Connections open at once; further ones are closed as soon as they are accepted.
-    pub connections_max_count: usize,
-    /// Threads that connections are served on, each connection on one; 0: on the caller's runtime. Default: the cores.
-    pub threads_count: usize,
-    /// Calls open at once on all connections, beyond the first four of each; further ones are refused.
-    pub calls_max_count: usize,
-    /// How long a new connection may take to send the first bytes of its protocol, in ms.
-    pub handshake_ms_max: u64,
-    /// The sum of all connections' flow-control windows, beyond 64 KiB for each connection, in bytes. Clients may send
-    /// so much before the broker reads it.
-    pub windows_bytes_max: usize,
-    /// Partitions that all open reads together follow, beyond the first sixteen of each connection; further ones are
-    /// refused.
-    pub followed_partitions_max_count: usize,
-    /// Bytes of responses that were read from the log and not yet sent.
-    pub responses_bytes_max: usize,
+/// The gRPC front end. When it stops, health becomes NOT_SERVING, long polls are answered, and streams end with
+/// UNAVAILABLE.
+#[derive(Debug, Default)]
+pub struct Grpc {
     /// Whether `grpc.health.v1.Health/Check` is answered without a login.
     pub public_health_checks: bool,
     /// The web pages that may call, and the host names under which the broker is called.
     pub http: HttpOptions,
+    /// A socket that is served too, where root and the user of this process are administrators without a login.
+    pub socket: Option<UnixListener>,
+    /// Connections that were accepted on the port while the broker started, and not read from.
+    pub held: Vec<(TcpStream, SocketAddr)>,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
-            request_bytes_max: 16 << 20,
-            response_bytes_max: 3 << 20,
-            produce_timeout_ms_max: 30_000,
-            fetch_wait_ms_max: 60_000,
-            produce_stream_window_bytes: 8 << 20,
-            responses_unread_ms_max: 30_000,
-            request_partitions_max_count: 10_000,
-            connection_streams_max_count: 256,
-            connections_max_count: 1_000,
-            threads_count: std::thread::available_parallelism().map_or(1, usize::from),
-            calls_max_count: 4_096,
-            handshake_ms_max: 10_000,
-            windows_bytes_max: 256 << 20,
-            followed_partitions_max_count: 50_000,
-            responses_bytes_max: 256 << 20,
-            public_health_checks: false,
-            http: HttpOptions::default(),
-        }
+impl FrontEnd for Grpc {
+    fn serve(
+        self: Box<Self>,
+        pool: Arc<Pool>,
+        listeners: Vec<TcpListener>,
+        stopping: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(self.run(pool, listeners, stopping))
     }
 }
 
-impl Options {
-    /// The limits that this port shares with those of other protocols.
-    pub fn shared_limits(&self) -> Limits {
-        Limits {
-            request_bytes_max: self.request_bytes_max + ENVELOPE_BYTES,
-            responses_bytes_max: self.responses_bytes_max,
-            followed_partitions_max_count: self.followed_partitions_max_count,
-            connections_max_count: self.connections_max_count,
-            threads_count: self.threads_count,
-        }
-    }
-}
-
-/// The gRPC front end of one broker.
-pub struct Server {
-    pool: Arc<Pool>,
-    options: Arc<Options>,
-    socket: Option<UnixListener>,
-    held: Vec<(TcpStream, SocketAddr)>,
-}
-
-impl Server {
-    /// The only front end of this broker. Must be called on a runtime.
-    pub fn new(broker: Broker, options: Options) -> Server {
-        Server::in_pool(Pool::new(broker, options.shared_limits()), options)
-    }
-
-    /// A front end that shares a pool with others. The pool was made with [`Options::shared_limits`].
-    pub fn in_pool(pool: Arc<Pool>, options: Options) -> Server {
-        Server { pool, options: Arc::new(options), socket: None, held: Vec::new() }
-    }
-
-    /// Also serves on this socket, where root and the user of this process are administrators without a login.
-    #[must_use]
-    pub fn with_socket(self, socket: Option<UnixListener>) -> Server {
-        Server { socket, ..self }
-    }
-
-    /// Also serves these connections, which were accepted on the port and not read from.
-    #[must_use]
-    pub fn with_held(self, held: Vec<(TcpStream, SocketAddr)>) -> Server {
-        Server { held, ..self }
-    }
-
-    /// Serves on this listener until `stopped` is ready. Then no new connections are accepted, health becomes
-    /// NOT_SERVING, long polls are answered, and streams end with UNAVAILABLE. Returns when the last connection has
-    /// ended. A client that does not receive can delay that, so callers should not wait for ever. Dropping the future
-    /// ends all streams.
-    ///
-    /// The future is boxed so that the server is compiled in this crate, and not again in each caller.
-    pub fn serve(self, listener: TcpListener, stopped: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
-        Box::pin(self.run(listener, stopped))
-    }
-
-    async fn run(self, listener: TcpListener, stopped: BoxFuture<'static, ()>) {
-        let Server { pool, options, socket, held } = self;
+impl Grpc {
+    async fn run(self, pool: Arc<Pool>, ports: Vec<TcpListener>, stopped: CancellationToken) {
+        let Grpc { public_health_checks, http, socket, held } = self;
+        let limits = Arc::new(pool.limits);
         let broker = pool.broker.clone();
         let stopping = CancellationToken::new();
         let _end_streams = stopping.clone().drop_guard();
-        let decode_bytes_max = options.request_bytes_max + ENVELOPE_BYTES;
-        let producer = Producer::new(options.clone(), stopping.clone());
+        let decode_bytes_max = pool.request_budget.message_bytes_max();
+        let producer = Producer::new(limits.clone(), stopping.clone());
         let producer = ProducerServiceServer::new(producer).max_decoding_message_size(decode_bytes_max);
-        let consumer = || Consumer { options: options.clone(), stopping: stopping.clone() };
+        let consumer = || Consumer { limits: limits.clone(), stopping: stopping.clone() };
         let waiting = WaitingRequests::default();
         let (reporter, health_service) = tonic_health::server::health_reporter();
         report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
@@ -179,17 +86,16 @@ impl Server {
             .add_service(AccessServiceServer::new(Access))
             .add_service(ExchangeServiceServer::new(Exchange))
             .add_service(ConsumerServiceServer::new(consumer()))
-            .add_service(AdminServiceServer::new(Admin { options: options.clone() }))
-            .add_service(ClusterServiceServer::new(Cluster { options: options.clone() }))
+            .add_service(AdminServiceServer::new(Admin { limits: limits.clone() }))
+            .add_service(ClusterServiceServer::new(Cluster { limits: limits.clone() }))
             .add_service(GroupServiceServer::new(Group { consumer: consumer(), waiting: waiting.clone() }))
             .add_service(QueueServiceServer::new(Queue { consumer: consumer(), waiting }))
             .add_service(TransactionServiceServer::new(Transactions))
             .prepare();
         let request_budget = pool.request_budget.clone();
-        let (calls_max, budget_of_calls) = (options.calls_max_count, Arc::clone(&pool.response_budget));
-        let connections = Connections::new(pool, &options);
-        let public_health_checks = options.public_health_checks;
-        let guard = Arc::new(HttpGuard::new("grpc", options.http.clone()));
+        let (calls_max, budget_of_calls) = (limits.calls_max_count, Arc::clone(&pool.response_budget));
+        let connections = Connections::new(pool);
+        let guard = Arc::new(HttpGuard::new("grpc", http));
         let cors = guard.cors([Method::POST]).expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
         let calls = ServiceBuilder::new()
             .layer_fn(|inner| Guarded { inner, guard: Arc::clone(&guard), broker: broker.clone() })
@@ -208,13 +114,13 @@ impl Server {
                 std::future::pending::<()>().await;
             };
             tokio::select! {
-                () = stopped => {}
+                () = stopped.cancelled() => {}
                 () = becomes_ready => {}
             }
             stop_serving(reporter).await;
             stopping.cancel();
         };
-        connections.serve(Listeners { port: listener, socket, held }, calls, stopped).await;
+        connections.serve(Listeners { ports, socket, held }, calls, stopped).await;
     }
 }
 

@@ -36,7 +36,7 @@ const CLOSE_WAIT: Duration = Duration::from_secs(5);
 const RETRY_MS: u32 = 500;
 
 /// Answers on the socket until `started` is cancelled. The clients are then told to connect again, which brings them to
-/// the [`crate::Server`] that takes the socket over.
+/// the [`crate::Grpc`] that takes the socket over.
 pub async fn serve_while_starting(
     socket: &UnixListener,
     progress: &StartProgress,

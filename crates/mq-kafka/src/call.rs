@@ -5,7 +5,7 @@ use crate::connection::Fault;
 use crate::frames::Reply;
 use crate::refusal::Refusal;
 use crate::refused_batches::RefusedBatches;
-use crate::server::{Options, Server, WAITING_RESPONSES_BYTES_MAX};
+use crate::server::{Server, WAITING_RESPONSES_BYTES_MAX};
 use bytes::{Buf, Bytes};
 use mq_broker::access::Operation;
 use mq_broker::api::{Error, GroupCall};
@@ -13,7 +13,7 @@ use mq_broker::auth::Permission;
 use mq_broker::controller::Topic;
 use mq_broker::{BrokerSession, Isolation, ResolvedPartition, TopicPartition, groups};
 use mq_kafka_wire::{DecodeError, ErrorCode, Request, RequestHeader, Uuid, read_request, write_response};
-use mq_port::{CallBudget, Connection, ResponsePermit};
+use mq_port::{CallBudget, Connection, Limits, ResponsePermit};
 use mq_types::TopicId;
 use mq_types::name::check_topic_name;
 use std::sync::atomic::AtomicBool;
@@ -104,8 +104,8 @@ impl Call {
         Call { client, broker, header, budget, gathered: Mutex::default() }
     }
 
-    pub(crate) fn options(&self) -> &Options {
-        &self.client.server.options
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.client.server.pool.limits
     }
 
     /// Decodes the request, with the memory that it takes. An element can be one byte on the wire, so the size of the

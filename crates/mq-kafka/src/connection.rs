@@ -75,9 +75,9 @@ pub(crate) enum Fault {
 /// Serves a connection of the listener with this number until it ends.
 pub(crate) async fn serve(server: Arc<Server>, listener: usize, place: Place, socket: std::net::TcpStream) {
     let (pool, connection) = (&server.pool, &place.connection);
-    let handshake_max = Duration::from_millis(server.options.handshake_ms_max);
     let served = async {
-        let opened = timeout(handshake_max, pool.open(Port::Kafka, socket, &connection.session));
+        let opened =
+            timeout(pool.limits.handshake_max(), pool.open(Port::Kafka, socket, &connection.session));
         let Some(Ok(Ok(accepted))) = server.stopping.run_until_cancelled(opened).await else { return };
         let (mut stream, ended) = match accepted {
             Accepted::NeedsTls(socket) => (Stream::Left(socket), Err(Fault::NeedsTls)),
@@ -107,7 +107,7 @@ pub(crate) async fn serve(server: Arc<Server>, listener: usize, place: Place, so
         biased;
         () = served => {}
         () = connection.close.cancelled() => {}
-        () = pool.until_overstayed(connection, handshake_max) => {}
+        () = pool.until_overstayed(connection) => {}
     }
 }
 

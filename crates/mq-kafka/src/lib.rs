@@ -1,6 +1,6 @@
 //! The Kafka front end: translates Kafka's requests into calls of the broker, so that Kafka's clients work unmodified.
 //!
-//! Reading order: `server` (listeners), `connection` (requests in, responses out, in order), `frames`, `login` (SASL),
+//! Reading order: `front_end`, `connection` (requests in, responses out, in order), `frames`, `login` (SASL),
 //! `apis` (which function answers which request), `call` (what such a function gets), `refusal` (Kafka's error codes).
 //!
 //! Stored batches have Kafka's format, so records pass through as they are, except to share groups. Nothing is kept here
@@ -11,10 +11,11 @@ mod brokers;
 mod call;
 mod connection;
 mod frames;
+mod front_end;
 mod login;
 mod refusal;
 mod refused_batches;
 mod server;
 
 pub use apis::{broker_config_table, served_apis};
-pub use server::{Options, Server};
+pub use front_end::Kafka;

@@ -3,8 +3,11 @@
 //! While rules are enforced, a connection on which nobody has logged in is a *stranger*. It is closed after a while, and
 //! at once if a new connection needs its place. So strangers cannot keep users out by taking all connections.
 
+use crate::connection::Connection;
+use crate::limits::{ENVELOPE_BYTES, Limits};
+use crate::request_budget::RequestBudget;
+use crate::response_budget::ResponseBudget;
 use crate::workers::{WorkerSlot, Workers};
-use crate::{Connection, RequestBudget, ResponseBudget};
 use mq_broker::access::Mode;
 use mq_broker::tls::{self, Accepted, Port, Stream};
 use mq_broker::{Broker, Session};
@@ -29,30 +32,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often the log says that connections are refused.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The limits of all ports together.
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// The largest request, with its envelope.
-    pub request_bytes_max: usize,
-    /// Bytes of responses that were read from the log and not yet sent.
-    pub responses_bytes_max: usize,
-    /// Partitions that all open reads together follow, beyond the first sixteen of each connection.
-    pub followed_partitions_max_count: usize,
-    /// Connections open at once; further ones are closed as soon as they are accepted.
-    pub connections_max_count: usize,
-    /// Threads that connections are served on, each connection on one; 0: on the caller's runtime.
-    pub threads_count: usize,
-}
-
 /// The connections of all ports of one broker. Dropping this ends their threads.
 pub struct Pool {
     /// The broker that the clients call.
     pub broker: Broker,
+    /// The limits of all ports.
+    pub limits: Limits,
     /// The memory for requests.
     pub request_budget: RequestBudget,
     /// The memory for responses.
     pub response_budget: Arc<ResponseBudget>,
-    open_max_count: usize,
     permits: Arc<Semaphore>,
     local_permits: Arc<Semaphore>,
     /// Connections that may be strangers, the oldest first.
@@ -89,14 +78,14 @@ impl Place {
 impl Pool {
     /// Starts the threads. Must be called on a runtime.
     pub fn new(broker: Broker, limits: Limits) -> Arc<Pool> {
+        let message_bytes_max = limits.request_bytes_max + ENVELOPE_BYTES;
         Arc::new(Pool {
-            request_budget: RequestBudget::new(limits.request_bytes_max, LARGEST_REQUESTS_ARRIVING_MAX_COUNT),
+            request_budget: RequestBudget::new(message_bytes_max, LARGEST_REQUESTS_ARRIVING_MAX_COUNT),
             response_budget: Arc::new(ResponseBudget::new(
                 limits.responses_bytes_max,
-                limits.request_bytes_max,
+                message_bytes_max,
                 limits.followed_partitions_max_count,
             )),
-            open_max_count: limits.connections_max_count,
             permits: Arc::new(Semaphore::new(limits.connections_max_count)),
             local_permits: Arc::new(Semaphore::new(LOCAL_CONNECTIONS_MAX_COUNT)),
             newcomers: Mutex::default(),
@@ -108,6 +97,7 @@ impl Pool {
                 mq_broker::auth::yield_to_clients,
             ),
             broker,
+            limits,
         })
     }
 
@@ -121,14 +111,15 @@ impl Pool {
             (self.response_budget.share_bytes(), self.request_budget.share_bytes());
         let mut connection = Connection::new(session, response_share_bytes, request_share_bytes);
         if !connection.session.is_local() {
-            connection.counted = Some(Mutex::new(self.broker.connections().open(self.open_max_count)));
+            connection.counted =
+                Some(Mutex::new(self.broker.connections().open(self.limits.connections_max_count)));
         }
         connection.listed =
             Some(self.broker.list_connection(connection.session.clone(), connection.close.clone()));
         let connection = Arc::new(connection);
         self.response_budget.add(&connection);
         let mut newcomers = self.newcomers.lock().unwrap_or_else(PoisonError::into_inner);
-        if newcomers.len() >= 2 * (self.open_max_count + LOCAL_CONNECTIONS_MAX_COUNT) {
+        if newcomers.len() >= 2 * (self.limits.connections_max_count + LOCAL_CONNECTIONS_MAX_COUNT) {
             newcomers.retain(|weak| weak.upgrade().is_some_and(|it| !it.is_admitted()));
         }
         newcomers.push(Arc::downgrade(&connection));
@@ -174,10 +165,10 @@ impl Pool {
         }
     }
 
-    /// Completes when the connection has been open for `patience`, and is a stranger.
-    pub async fn until_overstayed(&self, connection: &Connection, patience: Duration) {
+    /// Completes when the connection has been open for the time of a handshake, and is a stranger.
+    pub async fn until_overstayed(&self, connection: &Connection) {
         while !connection.is_admitted() {
-            sleep(patience).await;
+            sleep(self.limits.handshake_max()).await;
             if self.is_stranger(connection) {
                 return;
             }
@@ -210,7 +201,7 @@ impl Pool {
         self.warn(&format!(
             "connections are refused: as many are open as may be ({}); raise limits.connections_max, and the limit on \
              open files if that is lower",
-            self.open_max_count
+            self.limits.connections_max_count
         ));
         None
     }

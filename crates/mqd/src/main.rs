@@ -6,6 +6,7 @@ mod admin;
 mod cli;
 mod config;
 mod demo;
+mod front_ends;
 mod generate;
 mod open_files;
 mod printable_log;

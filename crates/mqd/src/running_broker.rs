@@ -3,36 +3,31 @@
 
 use crate::admin::{self, Admin};
 use crate::config::Config;
+use crate::front_ends::{Bound, FrontEnds, bind, bind_all};
 use crate::open_files::OpenFileLimits;
 use crate::security::{Security, SocketFile, path};
 use crate::slow_start::{self, Opened};
 use crate::telemetry::LogLevelHandle;
 use anyhow::{Context, anyhow};
 use mq_broker::Broker;
+use mq_grpc::Grpc;
+use mq_port::Pool;
 use mq_types::BrokerId;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, UnixListener};
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-/// How long connections may take to close once the broker has answered everything.
-const CONNECTIONS_WAIT: Duration = Duration::from_secs(1);
 
 /// A broker that is serving.
 pub(crate) struct RunningBroker {
     broker: Broker,
     grpc_address: SocketAddr,
-    kafka_addresses: Vec<SocketAddr>,
-    amqp_addresses: Vec<SocketAddr>,
+    ports: Vec<(&'static str, Vec<SocketAddr>)>,
     admin_address: SocketAddr,
     partition_count: usize,
     start_duration: Duration,
-    /// The front ends, which end when the broker stops.
-    front_ends: JoinHandle<()>,
-    /// Stops the admin port.
-    amqp_stop: AmqpStop,
+    front_ends: FrontEnds,
     admin_stop: CancellationToken,
     socket_file: Option<SocketFile>,
 }
@@ -47,25 +42,21 @@ impl RunningBroker {
         level_handle: LogLevelHandle,
     ) -> anyhow::Result<RunningBroker> {
         let security = Security::open(config)?;
-        let grpc_options = grpc_options(config);
-        let threads = grpc_options.threads_count + usize::from(shards(config));
+        let mut limits = port_limits(config);
+        let threads = limits.threads_count + usize::from(shards(config));
         let files = OpenFileLimits::raise_and_divide(
-            grpc_options.connections_max_count,
+            limits.connections_max_count,
             threads,
             !config.seeds.is_empty(),
         )?;
-        let grpc_options =
-            mq_grpc::Options { connections_max_count: files.connections_max_count, ..grpc_options };
+        limits.connections_max_count = files.connections_max_count;
         // Bind the ports before recovery, which can take long: a port in use is the most frequent reason why a start
         // fails.
-        let grpc_listener = bind("grpc.listen", config.grpc_listen).await?;
-        let (kafka_listeners, kafka_addresses) = bind_all("kafka.listen", &config.kafka.listen).await?;
-        let (amqp_listeners, amqp_addresses) = bind_all("amqp.listen", &config.amqp.listen).await?;
-        let peer_listener = bind_peer(config, Config::default().peer_listen).await?;
-        let admin_listener = bind("admin.listen", config.admin_listen).await?;
-        let grpc_address = grpc_listener.local_addr().context("the gRPC listener has no address")?;
-        let peer_address = peer_listener.local_addr().context("the peer listener has no address")?;
-        let admin_address = admin_listener.local_addr().context("the admin listener has no address")?;
+        let (grpc_listener, grpc_address) = bind("grpc.listen", config.grpc_listen).await?;
+        let mut bound = bind_all(config).await?;
+        let ports = Vec::from_iter(bound.iter().map(|it| (it.name, it.addresses.clone())));
+        let (peer_listener, peer_address) = bind_peer(config, Config::default().peer_listen).await?;
+        let (admin_listener, admin_address) = bind("admin.listen", config.admin_listen).await?;
         // The admin port already answers during recovery: alive, but not ready.
         let admin_stop = CancellationToken::new();
         let stopping_admin = admin_stop.clone().drop_guard();
@@ -75,7 +66,8 @@ impl RunningBroker {
         tokio::spawn(admin::serve(admin_listener, Arc::clone(&admin), admin_stop.clone()));
 
         let begun = Instant::now();
-        let options = broker_options(config, grpc_address, &kafka_addresses, peer_address, files, security);
+        let kafka = bound.iter().find(|it| it.name == "Kafka").expect("it is in the list");
+        let options = broker_options(config, grpc_address, &kafka.addresses, peer_address, files, security);
         crate::security::warn_of_missing_host(&options);
         let start = Broker::start_reporting(options, peer_listener, admin.progress.clone());
         let (broker, Opened { socket, held }) =
@@ -84,29 +76,23 @@ impl RunningBroker {
         let start_duration = begun.elapsed();
         admin.started(broker.clone());
         let (socket_file, socket) = socket.or_else(|| bind_socket(config)).unzip();
-        let pool = mq_port::Pool::new(broker.clone(), grpc_options.shared_limits());
-        let kafka = mq_kafka::Server::new(Arc::clone(&pool), kafka_options(config))
-            .serve(kafka_listeners, broker.stopping());
-        let (amqp, amqp_stop) =
-            serve_amqp(mq_amqp::Server::new(Arc::clone(&pool), amqp_options(config)), amqp_listeners);
-        let grpc = mq_grpc::Server::in_pool(pool, grpc_options)
-            .with_socket(socket)
-            .with_held(held)
-            .serve(grpc_listener, broker.stopping());
-        let front_ends = tokio::spawn(async {
-            tokio::join!(grpc, kafka, amqp);
+        let front_end = Box::new(Grpc { socket, held, ..grpc(config) });
+        bound.push(Bound {
+            name: "gRPC",
+            front_end,
+            listeners: vec![grpc_listener],
+            addresses: vec![grpc_address],
         });
+        let front_ends = FrontEnds::start(&Pool::new(broker.clone(), limits), bound);
         stopping_admin.disarm();
         Ok(RunningBroker {
             partition_count: broker.partition_count(),
             broker,
             grpc_address,
-            kafka_addresses,
-            amqp_addresses,
+            ports,
             admin_address,
             start_duration,
             front_ends,
-            amqp_stop,
             admin_stop,
             socket_file,
         })
@@ -117,14 +103,9 @@ impl RunningBroker {
         self.grpc_address
     }
 
-    /// The addresses for Kafka's clients.
-    pub(crate) fn kafka_addresses(&self) -> &[SocketAddr] {
-        &self.kafka_addresses
-    }
-
-    /// The addresses for AMQP's clients.
-    pub(crate) fn amqp_addresses(&self) -> &[SocketAddr] {
-        &self.amqp_addresses
+    /// The other protocols for clients, each with its addresses.
+    pub(crate) fn ports(&self) -> &[(&'static str, Vec<SocketAddr>)] {
+        &self.ports
     }
 
     /// The address of the admin port.
@@ -149,13 +130,9 @@ impl RunningBroker {
 
     /// Waits until the cluster expels this broker, or the front ends end without having been stopped. Returns the reason.
     pub(crate) async fn failed(&mut self) -> anyhow::Error {
-        let ended = tokio::select! {
-            why = self.broker.expelled() => return anyhow!(why),
-            ended = &mut self.front_ends => ended,
-        };
-        match ended {
-            Ok(()) => anyhow!("the front ends ended by themselves"),
-            Err(error) => anyhow!(error).context("the front ends were ended"),
+        tokio::select! {
+            why = self.broker.expelled() => anyhow!(why),
+            error = self.front_ends.failed() => error,
         }
     }
 
@@ -168,18 +145,10 @@ impl RunningBroker {
         let deadline = tokio::time::Instant::now() + within;
         drop(self.socket_file); // while the directory is locked, or it could be the file of the next broker
         self.broker.expect_stop();
-        // AMQP's clients do not repeat acks, so theirs must be carried out while the broker still takes requests.
-        self.amqp_stop.ordered.cancel();
-        let _ = tokio::time::timeout(within / 8, self.amqp_stop.done.cancelled()).await;
+        self.front_ends.stop_before_broker(within / 8).await;
         // Half of the time is for requests in flight, the rest for closing the logs and the connections.
         let stopped = tokio::time::timeout_at(deadline, self.broker.stop(within / 2)).await;
-        // The broker has answered all waiting calls. Connections that are still open belong to clients that do not
-        // read.
-        let mut front_ends = self.front_ends;
-        if !front_ends.is_finished() && tokio::time::timeout(CONNECTIONS_WAIT, &mut front_ends).await.is_err()
-        {
-            front_ends.abort();
-        }
+        self.front_ends.close().await;
         self.admin_stop.cancel();
         match stopped {
             Ok(result) => result.context("the broker did not stop cleanly"),
@@ -190,23 +159,6 @@ impl RunningBroker {
     }
 }
 
-/// The stop of the AMQP port, which comes before that of the broker.
-#[derive(Default)]
-struct AmqpStop {
-    ordered: CancellationToken,
-    done: CancellationToken,
-}
-
-fn serve_amqp(server: mq_amqp::Server, listeners: Vec<TcpListener>) -> (impl Future<Output = ()>, AmqpStop) {
-    let stop = AmqpStop::default();
-    let (ordered, done) = (stop.ordered.clone().cancelled_owned(), stop.done.clone());
-    let serving = async move {
-        server.serve(listeners, Box::pin(ordered)).await;
-        done.cancel();
-    };
-    (serving, stop)
-}
-
 fn bind_socket(config: &Config) -> Option<(SocketFile, UnixListener)> {
     let bound = SocketFile::bind(&config.data_dir).inspect_err(|error| {
         tracing::warn!(%error, "there is no socket in the data directory, so mqctl --local does not work");
@@ -214,22 +166,9 @@ fn bind_socket(config: &Config) -> Option<(SocketFile, UnixListener)> {
     bound.ok()
 }
 
-async fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address).await.map_err(|error| match error.kind() {
-        std::io::ErrorKind::AddrInUse => anyhow!(
-            "could not listen on {address} ({key}): the port is in use, perhaps by another mqd; stop that, or set {key} \
-             to another port (0: one that is free)"
-        ),
-        _ => anyhow!(
-            "could not listen on {address} ({key}): {error}; set {key} to an address of this machine and a port that \
-             this user may open"
-        ),
-    })
-}
-
 /// A single broker takes a free port if the default one is in use, since no other broker looks for it there. Format 1
 /// did not listen for peers, so configurations of that time give all brokers of a machine the same address.
-async fn bind_peer(config: &Config, default: SocketAddr) -> anyhow::Result<TcpListener> {
+async fn bind_peer(config: &Config, default: SocketAddr) -> anyhow::Result<(TcpListener, SocketAddr)> {
     let may_move =
         config.peer_listen == default && config.seeds.is_empty() && config.peer_advertise.is_empty();
     match bind("peer.listen", config.peer_listen).await {
@@ -239,20 +178,6 @@ async fn bind_peer(config: &Config, default: SocketAddr) -> anyhow::Result<TcpLi
         }
         bound => bound,
     }
-}
-
-/// The listeners, and the addresses that they have got.
-async fn bind_all(
-    key: &str,
-    addresses: &[SocketAddr],
-) -> anyhow::Result<(Vec<TcpListener>, Vec<SocketAddr>)> {
-    let (mut listeners, mut bound) = (Vec::new(), Vec::new());
-    for address in addresses {
-        let listener = bind(key, *address).await?;
-        bound.push(listener.local_addr().with_context(|| format!("a listener of {key} has no address"))?);
-        listeners.push(listener);
-    }
-    Ok((listeners, bound))
 }
 
 fn shards(config: &Config) -> u16 {
@@ -340,9 +265,9 @@ fn broker_limits(config: &Config, files: OpenFileLimits) -> mq_broker::Limits {
     }
 }
 
-fn grpc_options(config: &Config) -> mq_grpc::Options {
-    mq_grpc::Options {
-        threads_count: mq_grpc::Options::default().threads_count,
+fn port_limits(config: &Config) -> mq_port::Limits {
+    mq_port::Limits {
+        threads_count: mq_port::Limits::default().threads_count,
         request_bytes_max: to_usize(config.request_bytes_max),
         response_bytes_max: to_usize(config.response_bytes_max),
         produce_timeout_ms_max: whole_ms(config.produce_timeout_max),
@@ -357,9 +282,11 @@ fn grpc_options(config: &Config) -> mq_grpc::Options {
         windows_bytes_max: to_usize(config.windows_bytes_max),
         followed_partitions_max_count: config.followed_partitions_max_count as usize,
         responses_bytes_max: to_usize(config.responses_bytes_max),
-        public_health_checks: config.public_health_checks,
-        http: http_options(config),
     }
+}
+
+fn grpc(config: &Config) -> Grpc {
+    Grpc { public_health_checks: config.public_health_checks, http: http_options(config), ..Grpc::default() }
 }
 
 /// The advertised hosts are names of this broker too.
@@ -371,24 +298,6 @@ fn http_options(config: &Config) -> mq_port::HttpOptions {
     mq_port::HttpOptions {
         allowed_origins: config.http.allowed_origins.clone(),
         hosts: config.http.hosts.iter().cloned().chain(advertised).collect(),
-    }
-}
-
-fn kafka_options(config: &Config) -> mq_kafka::Options {
-    mq_kafka::Options {
-        auto_create_topics: config.kafka.auto_create_topics,
-        response_bytes_max: to_usize(config.response_bytes_max),
-        produce_timeout_ms_max: whole_ms(config.produce_timeout_max),
-        fetch_wait_ms_max: whole_ms(config.fetch_wait_max),
-        handshake_ms_max: whole_ms(config.handshake_timeout),
-    }
-}
-
-fn amqp_options(config: &Config) -> mq_amqp::Options {
-    mq_amqp::Options {
-        virtual_hosts: config.amqp.vhosts.clone(),
-        handshake_ms_max: whole_ms(config.handshake_timeout),
-        ..mq_amqp::Options::default()
     }
 }
 

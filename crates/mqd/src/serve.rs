@@ -116,12 +116,14 @@ fn announce(config: &Config, running: &RunningBroker) {
     let (version, broker) = (env!("CARGO_PKG_VERSION"), config.broker_id);
     let (grpc, admin, data) = (running.grpc_address(), running.admin_address(), config.data_dir.display());
     let (partitions, ms) = (running.partition_count(), running.start_duration().as_millis());
-    let [kafka, amqp] = [running.kafka_addresses(), running.amqp_addresses()].map(|addresses| {
-        Some(Vec::from_iter(addresses.iter().map(ToString::to_string)).join(" "))
-            .filter(|all| !all.is_empty())
-    });
+    let ports = running.ports().iter().filter(|(_, addresses)| !addresses.is_empty());
+    let ports = Vec::from_iter(ports.map(|(name, addresses)| {
+        (*name, Vec::from_iter(addresses.iter().map(ToString::to_string)).join(" "))
+    }));
     match config.log_format {
         LogFormat::Json => {
+            let [kafka, amqp] =
+                ["Kafka", "AMQP"].map(|name| ports.iter().find(|it| it.0 == name).map(|it| it.1.as_str()));
             tracing::info!(version, broker, %grpc, kafka, amqp, %admin, %data, partitions, start_ms = ms, "ready");
         }
         LogFormat::Text => {
@@ -132,10 +134,10 @@ fn announce(config: &Config, running: &RunningBroker) {
             };
             let (with_tls, scheme) =
                 if config.tls_dir.is_empty() { ("", "http") } else { (" (TLS)", "https") };
-            let kafka = kafka.map_or(String::new(), |kafka| format!(", Kafka {kafka}{with_tls}"));
-            let amqp = amqp.map_or(String::new(), |amqp| format!(", AMQP {amqp}{with_tls}"));
+            let ports =
+                String::from_iter(ports.iter().map(|(name, all)| format!(", {name} {all}{with_tls}")));
             let line = format!(
-                "mqd {version} is ready: gRPC {grpc}{with_tls}{kafka}{amqp}, admin {scheme}://{admin}, broker {broker}, data {data}, {recovered}"
+                "mqd {version} is ready: gRPC {grpc}{with_tls}{ports}, admin {scheme}://{admin}, broker {broker}, data {data}, {recovered}"
             );
             let _ = writeln!(std::io::stdout(), "{line}");
         }

@@ -8,7 +8,7 @@ use mq_amqp_wire::{Method, Properties, Table, Value};
 const RESERVED_DELIVERIES_COUNT: u64 = 85;
 
 async fn start_with_reserves_only() -> Running {
-    start_with(mq_amqp::Options { state_bytes_max: 0, ..mq_amqp::Options::default() }).await
+    start_with(mq_amqp::Amqp { state_bytes_max: 0, ..mq_amqp::Amqp::default() }).await
 }
 
 async fn expect_refusal(client: Client, reason: &str) {

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use mq_broker::tls::Tls;
 use mq_broker::{Broker, BrokerSession, Options, Session};
-use mq_port::{Limits, Pool};
+use mq_port::{ENVELOPE_BYTES, Limits, Pool};
 use mq_testkit::{Started, listen};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,15 +21,15 @@ pub(crate) async fn start() -> Running {
     start_cluster(1, None).await.remove(0)
 }
 
-pub(crate) async fn start_with(amqp: mq_amqp::Options) -> Running {
+pub(crate) async fn start_with(amqp: mq_amqp::Amqp) -> Running {
     start_brokers(1, None, amqp).await.remove(0)
 }
 
 pub(crate) async fn start_cluster(count: usize, tls: Option<Arc<Tls>>) -> Vec<Running> {
-    start_brokers(count, tls, mq_amqp::Options::default()).await
+    start_brokers(count, tls, mq_amqp::Amqp::default()).await
 }
 
-async fn start_brokers(count: usize, tls: Option<Arc<Tls>>, amqp: mq_amqp::Options) -> Vec<Running> {
+async fn start_brokers(count: usize, tls: Option<Arc<Tls>>, amqp: mq_amqp::Amqp) -> Vec<Running> {
     let mut cluster = Vec::new();
     let adjust = |options: &mut Options| {
         options.tls = tls.clone();
@@ -37,15 +37,16 @@ async fn start_brokers(count: usize, tls: Option<Arc<Tls>>, amqp: mq_amqp::Optio
     };
     for Started { broker, directory } in mq_testkit::start_cluster(count, &adjust).await {
         let limits = Limits {
-            request_bytes_max: REQUEST_BYTES_MAX,
+            request_bytes_max: REQUEST_BYTES_MAX - ENVELOPE_BYTES,
             responses_bytes_max: 64 << 20,
             followed_partitions_max_count: 0,
             connections_max_count: 100,
             threads_count: 0,
+            ..Limits::default()
         };
         let (listener, address) = listen().await;
-        let server = mq_amqp::Server::new(Pool::new(broker.clone(), limits), amqp.clone());
-        tokio::spawn(server.serve(vec![listener], broker.stopping()));
+        let pool = Pool::new(broker.clone(), limits);
+        tokio::spawn(mq_port::serve(Box::new(amqp.clone()), pool, vec![listener], broker.stopping()));
         cluster.push(Running { broker, address, _directory: directory });
     }
     cluster

@@ -27,8 +27,8 @@ pub(crate) async fn start() -> Running {
     let mq_testkit::Started { broker, directory } =
         mq_testkit::start(|options| options.limits = mq_testkit::patient(options.limits)).await;
     let (listener, address) = mq_testkit::listen().await;
-    let server = mq_grpc::Server::new(broker.clone(), mq_grpc::Options::default());
-    tokio::spawn(server.serve(listener, broker.stopping()));
+    let pool = mq_port::Pool::new(broker.clone(), mq_port::Limits::default());
+    tokio::spawn(mq_port::serve(Box::<mq_grpc::Grpc>::default(), pool, vec![listener], broker.stopping()));
     let options = Options { metadata_refresh_interval: REFRESH_INTERVAL, ..Options::default() };
     let client = Client::connect([address.to_string()], options).await.expect("it listens");
     Running { client, broker, _directory: directory }

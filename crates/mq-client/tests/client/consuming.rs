@@ -93,8 +93,8 @@ async fn a_consumer_continues_on_another_endpoint_without_getting_uncommitted_re
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoints = [listener.local_addr().unwrap().to_string(), running.client.endpoint()];
     let (stop, stopped) = oneshot::channel::<()>();
-    let server = mq_grpc::Server::new(running.broker.clone(), mq_grpc::Options::default());
-    let served = tokio::spawn(server.serve(listener, Box::pin(async { stopped.await.unwrap_or(()) })));
+    let pool = mq_port::Pool::new(running.broker.clone(), mq_port::Limits::default());
+    let served = tokio::spawn(mq_port::serve(Box::<mq_grpc::Grpc>::default(), pool, vec![listener], stopped));
     let mut consumer = join(&Client::connect(endpoints, Options::default()).await.unwrap(), None).await;
     assert_eq!(pass(&running, &mut consumer, 0).await, [0]);
     drop(stop);

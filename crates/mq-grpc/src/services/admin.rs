@@ -2,7 +2,6 @@
 
 use super::convert::{failed_partition, offset_spec, partition, topic_id};
 use super::describe::{surveyed_topic, topic_without_partitions};
-use crate::server::Options;
 use crate::status::{invalid, item_error, rejection_status, status};
 use crate::transport::calls::Call;
 use mq_broker::access::Operation;
@@ -10,6 +9,7 @@ use mq_broker::api::Error;
 use mq_broker::auth::Permission;
 use mq_broker::controller::{ConfigEntry, Reply, Request as MetadataRequest, Topic};
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
+use mq_port::Limits;
 use mq_proto::v1;
 use mq_proto::v1::admin_service_server::AdminService;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const PATTERN_BYTES_MAX: usize = 1_024;
 
 /// Serves AdminService.
 pub(crate) struct Admin {
-    pub(crate) options: Arc<Options>,
+    pub(crate) limits: Arc<Limits>,
 }
 
 #[tonic::async_trait]
@@ -134,7 +134,7 @@ impl AdminService for Admin {
     ) -> Result<Response<v1::DeleteRecordsResponse>, Status> {
         let broker = Call::of(request.extensions()).broker;
         let request = request.into_inner();
-        let most = self.options.request_partitions_max_count;
+        let most = self.limits.request_partitions_max_count;
         if request.partitions.is_empty() || request.partitions.len() > most {
             return Err(invalid(
                 &broker,

@@ -3,7 +3,6 @@
 use super::admin::{count, page_size};
 use super::convert::{partition, topic_id_bytes};
 use super::{connections, describe, disks};
-use crate::server::Options;
 use crate::status::{invalid, rejection_status, status};
 use crate::transport::calls::Call;
 use mq_broker::api::Error;
@@ -11,6 +10,7 @@ use mq_broker::controller::{Drain, Image, Move, Reply, Request as MetadataReques
 use mq_broker::{
     AffectedQuorum, BROKERS_MAX, BrokerSession, BrokerState, MoveProgress, ResolvedPartition, Severity,
 };
+use mq_port::Limits;
 use mq_proto::v1;
 use mq_proto::v1::cluster_service_server::ClusterService;
 use mq_proto::v1::explain_request::Subject;
@@ -24,7 +24,7 @@ const FEATURES: [&str; 0] = [];
 
 /// Serves ClusterService.
 pub(crate) struct Cluster {
-    pub(crate) options: Arc<Options>,
+    pub(crate) limits: Arc<Limits>,
 }
 
 #[tonic::async_trait]
@@ -292,7 +292,7 @@ impl Cluster {
         broker: &BrokerSession,
         topics: &'request [String],
     ) -> Result<BTreeSet<&'request str>, Status> {
-        let most = self.options.request_partitions_max_count;
+        let most = self.limits.request_partitions_max_count;
         if topics.len() > most {
             return Err(invalid(
                 broker,

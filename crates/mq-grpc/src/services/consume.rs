@@ -117,7 +117,7 @@ impl Stream {
         let broker = broker.reading(isolation.map_err(|error| rejection_status(&broker, &error))?);
         let rejected = |error| rejection_status(&broker, &error);
         let call = Call { broker: broker.clone(), ..call };
-        let outbox = Outbox::new(responses, call.budget.clone(), consumer.options.responses_unread_ms_max);
+        let outbox = Outbox::new(responses, call.budget.clone(), consumer.limits.responses_unread_ms_max);
         let readers =
             Readers::new(consumer.clone(), call, ChosenBy::Group, subscribe.format, subscribe.credit_bytes)
                 .map_err(rejected)?;

@@ -5,7 +5,6 @@ use super::cursor;
 use super::deadline::time_left;
 use super::record::FRAMING_BYTES;
 use super::{fetch_stream, read};
-use crate::server::Options;
 use crate::status::{item_error, rejection_status, status};
 use crate::transport::calls::Call;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -13,7 +12,7 @@ use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::cursor::{Cursor, RETRY_PAUSE, wait_for_any};
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
-use mq_port::{FollowedPartitions, ResponsePermit};
+use mq_port::{FollowedPartitions, Limits, ResponsePermit};
 use mq_proto::v1;
 use mq_proto::v1::consumer_service_server::ConsumerService;
 use mq_types::ErrorReason;
@@ -39,7 +38,7 @@ const OFFSETS_CONCURRENT_MAX_COUNT: usize = 32;
 /// Serves ConsumerService.
 #[derive(Clone)]
 pub(crate) struct Consumer {
-    pub(crate) options: Arc<Options>,
+    pub(crate) limits: Arc<Limits>,
     /// Cancelled when the broker stops: long polls are answered, and streams end.
     pub(crate) stopping: CancellationToken,
 }
@@ -138,7 +137,7 @@ impl ConsumerService for Consumer {
 impl Consumer {
     /// Rejects a request that names no partition, or too many.
     pub(crate) fn check_count(&self, count: usize) -> Result<(), Error> {
-        let most = self.options.request_partitions_max_count;
+        let most = self.limits.request_partitions_max_count;
         if (1..=most).contains(&count) {
             return Ok(());
         }
@@ -149,13 +148,13 @@ impl Consumer {
     }
 
     fn limits(&self, request: &v1::FetchRequest, time_left: Option<Duration>) -> Result<FetchLimits, Error> {
-        let most = self.options.response_bytes_max;
+        let most = self.limits.response_bytes_max;
         let wait_ms = request.max_wait_ms.map_or(Ok(FETCH_WAIT_DEFAULT_MS), u64::try_from);
         let wait_ms = wait_ms.map_err(|_| Error::InvalidRequest {
             field: "max_wait_ms",
             problem: "it is negative; give 0 not to wait".to_owned(),
         })?;
-        let wait = Duration::from_millis(wait_ms.min(self.options.fetch_wait_ms_max));
+        let wait = Duration::from_millis(wait_ms.min(self.limits.fetch_wait_ms_max));
         let bytes_max = bytes("max_bytes", request.max_bytes, FETCH_BYTES_DEFAULT)?.min(most);
         Ok(FetchLimits {
             bytes_max,
@@ -168,7 +167,7 @@ impl Consumer {
 
     /// The largest response on a stream, in bytes.
     pub(crate) fn stream_bytes_max(&self) -> usize {
-        FETCH_BYTES_DEFAULT.min(self.options.response_bytes_max)
+        FETCH_BYTES_DEFAULT.min(self.limits.response_bytes_max)
     }
 
     /// Reads all partitions of a fetch. While they have less than the client's minimum, waits for records and reads

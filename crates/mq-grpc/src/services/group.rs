@@ -290,7 +290,7 @@ impl Group {
         items: Vec<Given>,
         parse: impl Fn(Given) -> Result<Parsed, Error>,
     ) -> Result<Vec<Parsed>, Status> {
-        let (count, most) = (items.len(), self.consumer.options.request_partitions_max_count);
+        let (count, most) = (items.len(), self.consumer.limits.request_partitions_max_count);
         if count > most {
             let problem =
                 format!("{count} are named; expected {most} at most (limits.request_partitions_max)");

@@ -53,7 +53,7 @@ async fn run(
     call: Call,
     responses: mpsc::Sender<v1::ProduceStreamResponse>,
 ) -> Result<(), Status> {
-    let window_bytes = producer.options.produce_stream_window_bytes;
+    let window_bytes = producer.limits.produce_stream_window_bytes;
     let mut in_flight: FuturesOrdered<InFlight> = FuturesOrdered::new();
     let mut held_bytes = 0;
     let mut permits = Vec::new();
@@ -155,7 +155,7 @@ async fn deliver(
     responses: &mpsc::Sender<v1::ProduceStreamResponse>,
     response: v1::ProduceStreamResponse,
 ) -> Result<(), Status> {
-    let patience = Duration::from_millis(producer.options.responses_unread_ms_max);
+    let patience = Duration::from_millis(producer.limits.responses_unread_ms_max);
     let stopping = async {
         producer.stopping.cancelled().await;
         tokio::time::sleep(STOPPING_PATIENCE).await;
@@ -167,7 +167,7 @@ async fn deliver(
         }
         () = tokio::time::sleep(patience) => Error::ResponsesNotRead {
             waiting: responses.max_capacity(),
-            waited_ms: producer.options.responses_unread_ms_max,
+            waited_ms: producer.limits.responses_unread_ms_max,
         },
         () = stopping => Error::OutcomeUnknown { why: "the broker stopped before its responses were read" },
     };

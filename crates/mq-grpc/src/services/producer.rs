@@ -5,7 +5,6 @@ use super::deadline::time_left;
 use super::produce_stream;
 use super::record;
 use super::unimplemented;
-use crate::server::Options;
 use crate::status::{item_error, partly_appended, rejection_status, status};
 use crate::transport::calls::Call;
 use futures::future::join_all;
@@ -14,6 +13,7 @@ use mq_broker::api::{Acks, Durability, Error, Produced};
 use mq_broker::auth::Meter;
 use mq_broker::controller::TopicConfig;
 use mq_broker::{BrokerSession, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
+use mq_port::Limits;
 use mq_proto::v1;
 use mq_proto::v1::producer_service_server::ProducerService;
 use mq_types::batch::ProducerIdentity;
@@ -31,7 +31,7 @@ const KEYLESS_TOPICS_MAX: usize = 100_000;
 /// Serves ProducerService.
 #[derive(Clone)]
 pub(crate) struct Producer {
-    pub(crate) options: Arc<Options>,
+    pub(crate) limits: Arc<Limits>,
     /// Cancelled when the broker stops: streams accept nothing more.
     pub(crate) stopping: CancellationToken,
     /// For each topic, how many requests had records without keys. With one count for all topics, a client that
@@ -53,8 +53,8 @@ struct SubmittedBatch {
 }
 
 impl Producer {
-    pub(crate) fn new(options: Arc<Options>, stopping: CancellationToken) -> Producer {
-        Producer { options, stopping, keyless_counts: Arc::default() }
+    pub(crate) fn new(limits: Arc<Limits>, stopping: CancellationToken) -> Producer {
+        Producer { limits, stopping, keyless_counts: Arc::default() }
     }
 
     /// Checks a request and hands its batches to the broker. After an error, no batch was handed over. `time_left` is
@@ -110,7 +110,7 @@ impl Producer {
             field: "timeout_ms",
             problem: format!("{timeout_ms} is negative; give 0 for the broker's limit, or milliseconds"),
         })?;
-        let most = self.options.produce_timeout_ms_max;
+        let most = self.limits.produce_timeout_ms_max;
         Ok(Duration::from_millis(if asked == 0 { most } else { asked.min(most) }))
     }
 

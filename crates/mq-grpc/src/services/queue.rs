@@ -45,7 +45,7 @@ impl QueueService for Queue {
         let _admitted = self.waiting.admit(&request, request.get_ref().topics.len())?;
         let call = Call::of(request.extensions());
         call.broker.wait_for_quota(Meter::BytesOut).await;
-        let wait_max = Duration::from_millis(self.consumer.options.fetch_wait_ms_max);
+        let wait_max = Duration::from_millis(self.consumer.limits.fetch_wait_ms_max);
         let wait_max = time_left(request.metadata().as_ref()).map_or(wait_max, |left| left.min(wait_max));
         let pulling = pull::pull(&call, request.into_inner(), self.consumer.stream_bytes_max(), wait_max);
         let pulled = self.consumer.stopping.run_until_cancelled(pulling).await.ok_or_else(stopping)?;

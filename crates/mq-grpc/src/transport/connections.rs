@@ -7,7 +7,6 @@
 use super::guard::HasTls;
 use super::handshake_stream::HandshakeStream;
 use super::listeners::{Incoming, Listeners};
-use crate::server::Options;
 use http::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -70,12 +69,13 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    pub(crate) fn new(pool: Arc<Pool>, options: &Options) -> Connections {
+    pub(crate) fn new(pool: Arc<Pool>) -> Connections {
+        let limits = pool.limits;
         Connections {
             pool,
-            windows: Arc::new(Semaphore::new(options.windows_bytes_max.min(Semaphore::MAX_PERMITS))),
-            streams_max_count: options.connection_streams_max_count,
-            handshake_max: Duration::from_millis(options.handshake_ms_max),
+            windows: Arc::new(Semaphore::new(limits.windows_bytes_max.min(Semaphore::MAX_PERMITS))),
+            streams_max_count: limits.connection_streams_max_count,
+            handshake_max: limits.handshake_max(),
         }
     }
 
@@ -211,7 +211,7 @@ impl Serving {
             }
             () = handshake_is_late => return,
             () = self.stopping.cancelled() => {}
-            () = self.pool.until_overstayed(&self.connection, self.handshake_max) => {}
+            () = self.pool.until_overstayed(&self.connection) => {}
         }
         served.as_mut().graceful_shutdown();
         if timeout(STRANGER_PATIENCE, &mut served).await.is_err() && !self.pool.is_stranger(&self.connection)

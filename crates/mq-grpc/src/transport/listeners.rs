@@ -1,6 +1,7 @@
 //! The gRPC port and the socket in the data directory: from a new connection to a stream that HTTP can be spoken on.
 
 use super::logins::Client;
+use futures::future::select_all;
 use mq_broker::Session;
 use mq_broker::auth::ConnectionLogins;
 use mq_broker::tls::{self, Accepted, Port};
@@ -17,7 +18,7 @@ pub(crate) type Stream = Either<tls::Stream, UnixStream>;
 
 /// Where clients connect.
 pub(crate) struct Listeners {
-    pub(crate) port: TcpListener,
+    pub(crate) ports: Vec<TcpListener>,
     pub(crate) socket: Option<UnixListener>,
     /// Connections to the port that were accepted while the broker started. Nothing was read from them.
     pub(crate) held: Vec<(TcpStream, SocketAddr)>,
@@ -40,7 +41,7 @@ impl Listeners {
             socket.accept().await
         };
         tokio::select! {
-            accepted = self.port.accept() => {
+            (accepted, ..) = select_all(self.ports.iter().map(|port| Box::pin(port.accept()))) => {
                 let (stream, address) = accepted?;
                 on_port(stream, address)
             }

@@ -18,7 +18,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
 
-/// The call that `Options::public_health_checks` opens to everybody.
+/// The call that `Grpc::public_health_checks` opens to everybody.
 pub(crate) const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 /// How long a stranger may keep such a call open.
 const PUBLIC_CALL_TIME_MAX: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
 use mq_broker::BrokerSession;
 use mq_broker::api::{Error, SizeLimit};
-use mq_port::{Connection, RequestBudget, RequestPermit};
+use mq_port::{Connection, ENVELOPE_BYTES, RequestBudget, RequestPermit};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -18,8 +18,6 @@ use std::time::Duration;
 use tokio::time::Sleep;
 use tonic::Status;
 
-/// Bytes of a request that are allowed beyond its payload.
-pub(crate) const ENVELOPE_BYTES: usize = 64 << 10;
 /// Flag and length in front of each message, in bytes.
 const PREFIX_BYTES: usize = 5;
 /// A client whose message got a permit must send the rest of the message within this time.

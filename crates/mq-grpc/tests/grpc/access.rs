@@ -316,8 +316,8 @@ async fn a_stream_of_records_waits_for_its_quota() {
 #[tokio::test]
 async fn strangers_who_take_all_connections_keep_no_user_out_and_throw_none_out() {
     // A new connection waits only briefly for the place of a stranger, so no other thread must be needed to free it.
-    let options = mq_grpc::Options { connections_max_count: 4, threads_count: 0, ..Default::default() };
-    let running = start_with(options).await;
+    let limits = mq_port::Limits { connections_max_count: 4, threads_count: 0, ..Default::default() };
+    let running = start_with(limits).await;
     with_user(&running, &["read topic:t"]).await;
     let mut fetch: Streaming<v1::FetchStreamResponse> =
         open(&running, "ConsumerService/FetchStream", fetch_start("t")).await;
@@ -343,7 +343,8 @@ async fn strangers_who_take_all_connections_keep_no_user_out_and_throw_none_out(
 
 #[tokio::test]
 async fn public_health_checks_open_nothing_else() {
-    let running = start_with(mq_grpc::Options { public_health_checks: true, ..Default::default() }).await;
+    let running =
+        crate::running::start_as(mq_grpc::Grpc { public_health_checks: true, ..Default::default() }).await;
     running.enforce().await;
     assert_eq!(running.ask("", "/grpc.health.v1.Health/Check", ()).await, Ok(()));
     for call in ["/grpc.health.v1.Health/Watch", "ClusterService/CheckHealth"] {

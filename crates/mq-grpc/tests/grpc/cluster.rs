@@ -106,7 +106,7 @@ async fn partitions_are_listed_by_topic_and_health() {
 #[tokio::test]
 async fn a_broker_with_only_a_warning_is_healthy() {
     let limits = mq_broker::Limits { log_files_open_max: 8, ..mq_broker::Limits::default() };
-    let running = start_on(mq_grpc::Options::default(), 1, limits).await;
+    let running = start_on(mq_port::Limits::default(), 1, limits).await;
     running.create("orders", 5).await;
     let health = running.cluster().check_health(v1::CheckHealthRequest {}).await.expect("good").into_inner();
     let findings: Vec<_> =

@@ -222,13 +222,13 @@ async fn a_client_that_does_not_receive_still_commits_and_holds_up_no_rebalance(
 
 #[tokio::test]
 async fn a_client_that_only_sends_commits_is_ended() {
-    let options = mq_grpc::Options {
+    let limits = mq_port::Limits {
         responses_unread_ms_max: 100,
         request_bytes_max: 16 << 10,
         responses_bytes_max: 0,
         ..Default::default()
     };
-    let running = start_with(options).await;
+    let running = start_with(limits).await;
     let member = join_with_small_window(&running).await;
     within(async {
         while !running.errors().contains_key("RESPONSES_NOT_READ") {

@@ -4,7 +4,7 @@ use crate::running::{
     Running, assert_refused, at_offset, call, from, partition_of, reason, start_with, to_partition, within,
 };
 use futures::future::BoxFuture;
-use mq_grpc::Options;
+use mq_port::Limits;
 use mq_proto::v1;
 use mq_proto::v1::fetch_stream_request::Action;
 use std::collections::BTreeMap;
@@ -44,11 +44,11 @@ fn offset_of(topic: &str, offset: i64) -> Vec<v1::PartitionOffsetSpec> {
 
 /// A broker with small limits, and one record in "orders".
 async fn prepared() -> Running {
-    let running = start_with(Options {
+    let running = start_with(Limits {
         request_bytes_max: 1_000,
         request_partitions_max_count: 20,
         followed_partitions_max_count: 0,
-        ..Options::default()
+        ..Limits::default()
     })
     .await;
     running.create("orders", 1).await;
@@ -241,7 +241,7 @@ async fn a_refused_item_of_a_call_that_succeeds_is_counted_once() {
 
 #[tokio::test]
 async fn a_message_above_the_4_mib_of_the_grpc_library_is_counted_once_and_has_a_reason() {
-    let running = start_with(Options::default()).await;
+    let running = start_with(Limits::default()).await;
     for method in ["AdminService/DescribeTopic", "ConsumerService/FetchStream"] {
         let outcome = counted_once(&running, "INVALID_REQUEST", case(method, "x".repeat(4 << 20))).await;
         let refused = outcome.expect_err("it is too large");

@@ -184,8 +184,8 @@ async fn both_versions_of_reflection_list_every_service() {
 
 #[tokio::test]
 async fn a_request_above_the_size_limit_is_refused_and_the_connection_stays_open() {
-    let options = mq_grpc::Options { request_bytes_max: 100_000, ..mq_grpc::Options::default() };
-    let running = start_with(options).await;
+    let limits = mq_port::Limits { request_bytes_max: 100_000, ..mq_port::Limits::default() };
+    let running = start_with(limits).await;
     running.create("orders", 1).await;
     let sized = |bytes: usize| crate::running::to_partition("orders", 0, &["x".repeat(bytes).as_str()]);
     let refused = running.producer().produce(sized(200_000)).await.expect_err("it is too large");
@@ -209,9 +209,9 @@ async fn a_request_above_the_size_limit_is_refused_and_the_connection_stays_open
 /// The headers of a failed call that a browser can read.
 #[tokio::test]
 async fn a_browser_may_read_the_reason() {
-    let mut options = mq_grpc::Options::default();
-    options.http.allowed_origins.push("http://page.example".to_owned());
-    let running = start_with(options).await;
+    let mut grpc = mq_grpc::Grpc::default();
+    grpc.http.allowed_origins.push("http://page.example".to_owned());
+    let running = crate::running::start_as(grpc).await;
     let address = running.address.trim_start_matches("http://").to_owned();
     let mut socket = tokio::net::TcpStream::connect(&address).await.expect("the server accepts");
     let body = [0, 0, 0, 0, 0]; // an empty message

@@ -84,9 +84,9 @@ async fn a_long_poll_waits_for_min_bytes() {
 
 #[tokio::test]
 async fn a_fetch_gets_no_more_and_waits_no_longer_than_the_broker_allows() {
-    let options =
-        mq_grpc::Options { response_bytes_max: 2_000, fetch_wait_ms_max: 1, ..mq_grpc::Options::default() };
-    let running = start_with(options).await;
+    let limits =
+        mq_port::Limits { response_bytes_max: 2_000, fetch_wait_ms_max: 1, ..mq_port::Limits::default() };
+    let running = start_with(limits).await;
     running.create("orders", 2).await;
     let value = "x".repeat(100);
     running.append("orders", 0, &vec![value.as_str(); 100]).await;
@@ -316,7 +316,7 @@ async fn a_fetch_without_records_waits_for_all_of_its_time() {
 
 #[tokio::test]
 async fn records_or_an_error_end_the_wait_and_say_the_bounds_of_the_log() {
-    let running = start_with(mq_grpc::Options { fetch_wait_ms_max: u64::MAX, ..Default::default() }).await;
+    let running = start_with(mq_port::Limits { fetch_wait_ms_max: u64::MAX, ..Default::default() }).await;
     running.create("orders", 2).await;
     running.append("orders", 0, &["a", "b", "c"]).await;
     running.delete_records("orders", 1).await;

@@ -255,9 +255,9 @@ async fn unread(
 #[tokio::test]
 async fn large_requests_and_responses_take_memory_and_small_heartbeats_wait_for_none() {
     // A list needs all of this budget, so it waits while any response is charged.
-    let options =
-        mq_grpc::Options { request_bytes_max: 256 << 10, responses_bytes_max: 0, ..Default::default() };
-    let (running, topic) = (start_with(options).await, "t".repeat(240));
+    let limits =
+        mq_port::Limits { request_bytes_max: 256 << 10, responses_bytes_max: 0, ..Default::default() };
+    let (running, topic) = (start_with(limits).await, "t".repeat(240));
     running.create(&topic, 40).await;
     let subscription = Some(v1::Subscription { topics: vec![topic], ..Default::default() });
     let join = v1::GroupHeartbeatRequest { subscription, max_wait_ms: 0, ..member("a") };

@@ -3,7 +3,7 @@
 use crate::running::{
     LONG, Running, assert_refused, at_offset, from, partition_of, start_with, to_partition, within,
 };
-use mq_grpc::Options;
+use mq_port::Limits;
 use mq_proto::v1;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,10 +24,10 @@ async fn wait_at_the_end(running: &Running, count: usize) -> Result<v1::FetchRes
 
 #[tokio::test]
 async fn the_size_of_responses_and_the_partitions_of_a_request_are_limited() {
-    let running = start_with(Options {
+    let running = start_with(Limits {
         response_bytes_max: 2_000,
         request_partitions_max_count: 2,
-        ..Options::default()
+        ..Limits::default()
     })
     .await;
     running.create("orders", 1).await;
@@ -52,7 +52,7 @@ async fn the_size_of_responses_and_the_partitions_of_a_request_are_limited() {
 
 #[tokio::test]
 async fn a_fetch_waits_no_longer_than_the_broker_allows() {
-    let running = start_with(Options { fetch_wait_ms_max: 10, ..Options::default() }).await;
+    let running = start_with(Limits { fetch_wait_ms_max: 10, ..Limits::default() }).await;
     running.create("orders", 1).await;
     let response = tokio::time::timeout(LONG / 2, wait_at_the_end(&running, 1)).await;
     assert_eq!(response.expect("it asked for weeks").expect("the call is good").partitions, []);
@@ -61,7 +61,7 @@ async fn a_fetch_waits_no_longer_than_the_broker_allows() {
 
 #[tokio::test]
 async fn a_produce_waits_no_longer_than_the_broker_allows() {
-    let running = start_with(Options { produce_timeout_ms_max: 0, ..Options::default() }).await;
+    let running = start_with(Limits { produce_timeout_ms_max: 0, ..Limits::default() }).await;
     running.create("orders", 1).await;
     let request = v1::ProduceRequest { timeout_ms: i32::MAX, ..to_partition("orders", 0, &["a"]) };
     // A response that is ready at once counts as in time, but no disk is always that fast.
@@ -77,7 +77,7 @@ async fn a_produce_waits_no_longer_than_the_broker_allows() {
 #[tokio::test]
 async fn calls_and_followed_partitions_beyond_the_limit_are_refused() {
     let running =
-        start_with(Options { calls_max_count: 1, followed_partitions_max_count: 1, ..Options::default() })
+        start_with(Limits { calls_max_count: 1, followed_partitions_max_count: 1, ..Limits::default() })
             .await;
     running.create("orders", 1).await;
     let refused = within(wait_at_the_end(&running, 17)).await.expect_err("sixteen are its own, and one more");
@@ -123,9 +123,8 @@ async fn connect(running: &Running) -> TcpStream {
 async fn a_connection_learns_its_limits_for_streams_and_windows() {
     const MAX_CONCURRENT_STREAMS: u16 = 3;
     const INITIAL_WINDOW_SIZE: u16 = 4;
-    let options =
-        Options { connection_streams_max_count: 7, windows_bytes_max: 1 << 20, ..Options::default() };
-    let running = start_with(options).await;
+    let limits = Limits { connection_streams_max_count: 7, windows_bytes_max: 1 << 20, ..Limits::default() };
+    let running = start_with(limits).await;
     let told = within(settings(&running)).await;
     assert_eq!(told[&MAX_CONCURRENT_STREAMS], 7, "{told:?}");
     // The first connection has taken an eighth of the budget, and this one gets an eighth of the rest.
@@ -135,7 +134,7 @@ async fn a_connection_learns_its_limits_for_streams_and_windows() {
 
 #[tokio::test]
 async fn a_connection_that_says_nothing_is_closed() {
-    let running = start_with(Options { handshake_ms_max: 10, ..Options::default() }).await;
+    let running = start_with(Limits { handshake_ms_max: 10, ..Limits::default() }).await;
     let mut silent = connect(&running).await;
     let read = tokio::time::timeout(SOON, silent.read(&mut [0])).await.expect("it is closed soon");
     assert!(matches!(read, Ok(0) | Err(_)), "nothing is said to it: {read:?}");
@@ -144,7 +143,7 @@ async fn a_connection_that_says_nothing_is_closed() {
 
 #[tokio::test]
 async fn a_request_may_name_as_many_partitions_or_topics_as_the_limit_and_no_more() {
-    let running = start_with(Options { request_partitions_max_count: 2, ..Options::default() }).await;
+    let running = start_with(Limits { request_partitions_max_count: 2, ..Limits::default() }).await;
     let item = v1::PartitionOffsetSpec {
         topic_partition: Some(partition_of("orders", 0)),
         spec: Some(at_offset(0)),
@@ -182,7 +181,7 @@ async fn calls_whose_deadlines_pass_in_a_stall_leave_their_connection_open() {
         frames.extend(frame(RST_STREAM, 0, id, &CANCEL));
     }
     frames.extend(frame(HEADERS, END_STREAM_AND_HEADERS, last_id, &REQUEST));
-    let running = start_with(Options::default()).await;
+    let running = start_with(Limits::default()).await;
     let mut stream = connect(&running).await;
     stream.write_all(&frames).await.expect("it is open");
     loop {

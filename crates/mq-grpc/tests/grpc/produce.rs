@@ -96,8 +96,8 @@ async fn requests_with_keyless_records_take_turns_among_the_partitions() {
 
 #[tokio::test]
 async fn a_produce_waits_no_longer_than_the_broker_allows() {
-    let options = mq_grpc::Options { produce_timeout_ms_max: 0, ..mq_grpc::Options::default() };
-    let running = start_with(options).await;
+    let limits = mq_port::Limits { produce_timeout_ms_max: 0, ..mq_port::Limits::default() };
+    let running = start_with(limits).await;
     running.create("orders", 1).await;
     let request = v1::ProduceRequest { timeout_ms: i32::MAX, ..to_partition("orders", 0, &["a"]) };
     // The disk may be faster than the first check of the timeout, but not every time.

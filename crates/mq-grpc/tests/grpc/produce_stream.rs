@@ -79,8 +79,8 @@ async fn a_failed_request_is_answered_and_the_stream_stays_open() {
 
 #[tokio::test]
 async fn a_full_window_delays_requests_and_refuses_none() {
-    let options = mq_grpc::Options { produce_stream_window_bytes: 1, ..mq_grpc::Options::default() };
-    let running = start_with(options).await;
+    let limits = mq_port::Limits { produce_stream_window_bytes: 1, ..mq_port::Limits::default() };
+    let running = start_with(limits).await;
     running.create("orders", 1).await;
     let (requests, mut responses) = open(&running).await;
     let sender = tokio::spawn(async move {
@@ -101,8 +101,8 @@ async fn a_full_window_delays_requests_and_refuses_none() {
 
 #[tokio::test]
 async fn a_produce_stream_whose_client_does_not_receive_ends_with_a_reason() {
-    let options = mq_grpc::Options { responses_unread_ms_max: 1, ..mq_grpc::Options::default() };
-    let running = start_with(options).await;
+    let limits = mq_port::Limits { responses_unread_ms_max: 1, ..mq_port::Limits::default() };
+    let running = start_with(limits).await;
     let (requests, mut responses) = open(&running).await;
     let sender = tokio::spawn(async move {
         for correlation_id in 0.. {
@@ -143,7 +143,7 @@ async fn a_produce_stream_whose_client_does_not_receive_ends_with_a_reason() {
 async fn a_request_that_fills_the_window_is_answered_before_the_next_one_is_appended() {
     // A value of 1,000 bytes takes three more in its record, and the record six more in the request.
     let running =
-        start_with(mq_grpc::Options { produce_stream_window_bytes: 1_009, ..Default::default() }).await;
+        start_with(mq_port::Limits { produce_stream_window_bytes: 1_009, ..Default::default() }).await;
     running.create("orders", 1).await;
     let request = Some(to_partition("orders", 0, &[&"x".repeat(1_000)]));
     let requests = tokio_stream::iter(vec![v1::ProduceStreamRequest { correlation_id: 0, request }; 20]);

@@ -187,7 +187,7 @@ async fn an_invalid_read_fails_at_once() {
 #[tokio::test]
 async fn a_cancelled_read_leaves_no_task_behind() {
     // Served on this test's own runtime, whose tasks can be counted.
-    let running = start_with(mq_grpc::Options { threads_count: 0, ..mq_grpc::Options::default() }).await;
+    let running = start_with(mq_port::Limits { threads_count: 0, ..mq_port::Limits::default() }).await;
     running.create("orders", 1).await;
     running.append("orders", 0, &["a"]).await;
     let metrics = tokio::runtime::Handle::current().metrics();

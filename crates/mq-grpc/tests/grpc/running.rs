@@ -2,7 +2,8 @@
 
 use futures::future::join_all;
 use mq_broker::{Broker, BrokerSession, Session};
-use mq_grpc::Server;
+use mq_grpc::Grpc;
+use mq_port::Pool;
 use mq_proto::v1;
 use mq_proto::v1::admin_service_client::AdminServiceClient;
 use mq_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -28,22 +29,31 @@ pub(crate) struct Running {
 }
 
 pub(crate) async fn start() -> Running {
-    start_with(mq_grpc::Options::default()).await
+    start_with(mq_port::Limits::default()).await
 }
 
-pub(crate) async fn start_with(options: mq_grpc::Options) -> Running {
-    start_on(options, 2, mq_broker::Limits::default()).await
+pub(crate) async fn start_with(port: mq_port::Limits) -> Running {
+    start_on(port, 2, mq_broker::Limits::default()).await
 }
 
-pub(crate) async fn start_on(options: mq_grpc::Options, shards: u16, limits: mq_broker::Limits) -> Running {
-    let started = mq_testkit::start(|broker| {
+pub(crate) async fn start_on(port: mq_port::Limits, shards: u16, limits: mq_broker::Limits) -> Running {
+    let started = start_broker(shards, limits).await;
+    serve(started.broker, port, started.directory).await
+}
+
+pub(crate) async fn start_as(grpc: Grpc) -> Running {
+    let started = start_broker(2, mq_broker::Limits::default()).await;
+    serve_as(grpc, started.broker, mq_port::Limits::default(), started.directory).await
+}
+
+async fn start_broker(shards: u16, limits: mq_broker::Limits) -> mq_testkit::Started {
+    mq_testkit::start(|broker| {
         broker.shards = shards;
         broker.limits = mq_testkit::patient(limits);
         broker.grpc_endpoint = "advertised.example:9650".to_owned();
         broker.rack = "here".to_owned();
     })
-    .await;
-    serve(started.broker, options, started.directory).await
+    .await
 }
 
 /// A cluster of the brokers 1 to 3, all of which vote in quorum 0.
@@ -58,12 +68,16 @@ pub(crate) async fn start_three() -> Vec<Running> {
         .await
 }
 
-pub(crate) async fn serve(broker: Broker, options: mq_grpc::Options, directory: TempDir) -> Running {
+pub(crate) async fn serve(broker: Broker, port: mq_port::Limits, directory: TempDir) -> Running {
+    serve_as(Grpc::default(), broker, port, directory).await
+}
+
+async fn serve_as(grpc: Grpc, broker: Broker, port: mq_port::Limits, directory: TempDir) -> Running {
     let (listener, address) = mq_testkit::listen().await;
     let address = format!("http://{address}");
     let (stop, stopped) = oneshot::channel();
-    let server = Server::new(broker.clone(), options);
-    let served = tokio::spawn(server.serve(listener, Box::pin(async { stopped.await.unwrap_or(()) })));
+    let pool = Pool::new(broker.clone(), port);
+    let served = tokio::spawn(mq_port::serve(Box::new(grpc), pool, vec![listener], stopped));
     let channel = connect(&address).await;
     Running { broker, address, stop: Some(stop), served, channel, _directory: directory }
 }

@@ -154,7 +154,7 @@ const COORDINATORS: &str = "the number of coordinators";
 pub const SHOWN: &[Shown] = &[
     show("advertised.listeners", LIST, "kafka.advertise", listeners),
     show("auto.create.topics.enable", BOOLEAN, "kafka.auto_create_topics", |of| {
-        of.call.options().auto_create_topics.to_string()
+        of.call.client.server.auto_create_topics.to_string()
     }),
     show("broker.id", INT, "broker.id", |of| node_id(of.broker).to_string()),
     show("broker.rack", STRING, "broker.rack", |of| {
@@ -168,7 +168,7 @@ pub const SHOWN: &[Shown] = &[
     ),
     show("delete.topic.enable", BOOLEAN, "always true", |_| true.to_string()),
     show("fetch.max.bytes", INT, "limits.response_bytes_max", |of| {
-        of.call.options().response_bytes_max.to_string()
+        of.call.limits().response_bytes_max.to_string()
     }),
     show("group.consumer.session.timeout.ms", INT, "groups.session_timeout", |of| {
         of.settings().groups.session_timeout_ms.to_string()

@@ -52,7 +52,7 @@ struct Read {
 }
 
 pub(super) async fn fetch(call: &Call, request: Request) -> Response {
-    let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(call.options().fetch_wait_ms_max);
+    let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(call.limits().fetch_wait_ms_max);
     let deadline = Instant::now() + Duration::from_millis(wait_ms);
     let [bytes_min, bytes_max] =
         [request.min_bytes, request.max_bytes].map(|it| usize::try_from(it).unwrap_or(0));
@@ -109,7 +109,7 @@ impl<'call> Fetch<'call> {
             broker: call.broker.reading(isolation),
             reads,
             bytes: 0,
-            bytes_max: bytes_max.min(call.options().response_bytes_max),
+            bytes_max: bytes_max.min(call.limits().response_bytes_max),
             is_full: false,
         }
     }

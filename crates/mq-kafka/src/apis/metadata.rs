@@ -38,7 +38,7 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
         }
         _ => listed_topics(&image).map(|name| (Some(name), Uuid::ZERO)).collect(),
     };
-    let may_create = request.allow_auto_topic_creation && call.options().auto_create_topics;
+    let may_create = request.allow_auto_topic_creation && call.client.server.auto_create_topics;
     let (mut found, mut seen, mut created_count) = (Vec::new(), BTreeSet::new(), 0);
     for (name, id) in asked {
         let mut topic = call.topic_by(name.as_deref().unwrap_or_default(), id);

@@ -141,7 +141,7 @@ fn terms(call: &Call, request: &Request, request_bytes: usize) -> Result<Terms, 
         ));
     }
     let timeout_ms = u64::try_from(request.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
-    let timeout = Duration::from_millis(timeout_ms.min(call.options().produce_timeout_ms_max));
+    let timeout = Duration::from_millis(timeout_ms.min(call.limits().produce_timeout_ms_max));
     Ok(Terms { acks, timeout, request_bytes, image: OnceLock::new(), transaction: None })
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn fetch(call: &Call, request: Request) -> Response {
 }
 
 async fn try_fetch(call: &Call, mut request: Request) -> Result<Response, Refusal> {
-    let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(call.options().fetch_wait_ms_max);
+    let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(call.limits().fetch_wait_ms_max);
     let (deadline, epoch) = (Instant::now() + Duration::from_millis(wait_ms), request.share_session_epoch);
     let mut named = request.topics.iter().flat_map(|topic| &topic.partitions);
     if epoch == FIRST_EPOCH && named.any(|partition| !partition.acknowledgement_batches.is_empty()) {
@@ -78,7 +78,7 @@ async fn try_fetch(call: &Call, mut request: Request) -> Result<Response, Refusa
     let pause = if is_fetching { wait_for_quota(call, deadline).await } else { Duration::ZERO };
     if is_fetching && pause.is_zero() {
         fetch
-            .collect(&partitions, records_max, bytes_max.min(call.options().response_bytes_max), deadline)
+            .collect(&partitions, records_max, bytes_max.min(call.limits().response_bytes_max), deadline)
             .await;
     }
     let mut size_bytes = 0;

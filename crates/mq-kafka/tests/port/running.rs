@@ -5,7 +5,7 @@ use futures::future::join_all;
 use mq_broker::controller::Request;
 use mq_broker::{Broker, BrokerSession, Session, TopicPartition};
 use mq_kafka_wire::Uuid;
-use mq_port::{Limits, Pool};
+use mq_port::{ENVELOPE_BYTES, Limits, Pool};
 use mq_testkit::{Started, listen};
 use std::net::SocketAddr;
 use tempfile::TempDir;
@@ -38,14 +38,15 @@ pub(crate) async fn start_cluster(listener_counts: &[usize]) -> Vec<Running> {
     let serve = |(Started { broker, directory }, ports): (Started, Vec<_>)| {
         let (listeners, addresses) = ports.into_iter().unzip();
         let limits = Limits {
-            request_bytes_max: REQUEST_BYTES_MAX,
+            request_bytes_max: REQUEST_BYTES_MAX - ENVELOPE_BYTES,
             responses_bytes_max: 64 << 20,
             followed_partitions_max_count: 0,
             connections_max_count: 100,
             threads_count: 0,
+            ..Limits::default()
         };
-        let server = mq_kafka::Server::new(Pool::new(broker.clone(), limits), mq_kafka::Options::default());
-        tokio::spawn(server.serve(listeners, broker.stopping()));
+        let pool = Pool::new(broker.clone(), limits);
+        tokio::spawn(mq_port::serve(Box::<mq_kafka::Kafka>::default(), pool, listeners, broker.stopping()));
         Running { broker, addresses, _directory: directory }
     };
     brokers.into_iter().zip(ports).map(serve).collect()

@@ -26,8 +26,13 @@ impl Broker {
     pub(crate) async fn serve(broker: mq_broker::Broker, endpoint: &str) -> (Broker, Mqctl) {
         let listener = TcpListener::bind(endpoint).await.expect("the port is free");
         let endpoint = listener.local_addr().expect("it is bound").to_string();
-        let server = mq_grpc::Server::new(broker.clone(), mq_grpc::Options::default());
-        let server = tokio::spawn(server.serve(listener, broker.stopping()));
+        let pool = mq_port::Pool::new(broker.clone(), mq_port::Limits::default());
+        let server = tokio::spawn(mq_port::serve(
+            Box::<mq_grpc::Grpc>::default(),
+            pool,
+            vec![listener],
+            broker.stopping(),
+        ));
         (Broker { broker, server }, Mqctl { endpoint })
     }
 

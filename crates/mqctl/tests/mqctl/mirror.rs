@@ -52,9 +52,8 @@ async fn another_mq_is_mirrored_through_its_kafka_port() {
     let address = listener.local_addr().unwrap().to_string();
     let options = mq_broker::Options { kafka_endpoints: vec![address.clone()], ..options(directory.path()) };
     let broker = mq_broker::Broker::start(options).await.unwrap();
-    let pool = mq_port::Pool::new(broker.clone(), mq_grpc::Options::default().shared_limits());
-    let server = mq_kafka::Server::new(pool, mq_kafka::Options::default());
-    tokio::spawn(server.serve(vec![listener], broker.stopping()));
+    let pool = mq_port::Pool::new(broker.clone(), mq_port::Limits::default());
+    tokio::spawn(mq_port::serve(Box::<mq_kafka::Kafka>::default(), pool, vec![listener], broker.stopping()));
     let (_broker, source) = Broker::serve(broker, "127.0.0.1:0").await;
     for line in [
         "topic create t -p 2 --config retention.ms=86400000",

@@ -1,12 +1,12 @@
 //! Every key of the configuration has an effect.
 
-use super::{Security, amqp_options, bind_peer, broker_options, grpc_options, kafka_options};
+use super::{Security, bind_all, bind_peer, broker_options, grpc, port_limits};
 use crate::config::{self, Config};
 use crate::open_files::OpenFileLimits;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// Keys that are passed to the broker or its gRPC API, each with a value other than the default. The effect of each
+/// Keys that are passed to the broker or its front ends, each with a value other than the default. The effect of each
 /// option is tested in the crate that implements it.
 const PASSED_ON: &[(&str, &str)] = &[
     ("broker.id", "7"),
@@ -92,8 +92,8 @@ const USED_BY_MQD: [&str; 14] = [
     "audit.file",
 ];
 
-/// All options passed to the broker and its gRPC API, as text.
-fn handed_over(config: &Config) -> String {
+/// All options passed to the broker and its front ends, as text.
+async fn handed_over(config: &Config) -> String {
     let files = OpenFileLimits { connections_max_count: 1, logs_max_count: 1 };
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     // Destructured in full, so that a new option cannot be forgotten here.
@@ -137,6 +137,10 @@ fn handed_over(config: &Config) -> String {
     let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms);
     let access = (auth, admin_password_file);
+    let mut without_ports = config.clone();
+    without_ports.kafka.listen.clear();
+    without_ports.amqp.listen.clear();
+    let front_ends = bind_all(&without_ports).await.expect("nothing is bound");
     format!(
         "{:?}",
         (
@@ -150,14 +154,14 @@ fn handed_over(config: &Config) -> String {
             scrub,
             limits,
             access,
-            grpc_options(config),
-            (kafka_options(config), amqp_options(config))
+            port_limits(config),
+            (grpc(config), front_ends)
         )
     )
 }
 
-#[test]
-fn every_key_has_an_effect() {
+#[tokio::test]
+async fn every_key_has_an_effect() {
     let [issuer, audience, kafka] =
         [("oidc.issuer", "https://id.example"), ("oidc.audience", "mq"), ("kafka.listen", "127.0.0.1:1")]
             .map(|(key, value)| ("--test", key, Some(value)));
@@ -165,7 +169,11 @@ fn every_key_has_an_effect() {
     for &(key, value) in PASSED_ON {
         let changed = config::load(None, [], &[issuer, audience, kafka, ("--test", key, Some(value))])
             .expect("it is legal");
-        assert_ne!(handed_over(&changed.config), handed_over(&default.config), "{key} does nothing");
+        assert_ne!(
+            handed_over(&changed.config).await,
+            handed_over(&default.config).await,
+            "{key} does nothing"
+        );
     }
     let (mut section, mut keys) = ("", BTreeSet::new());
     let printed = config::print(&default);
@@ -184,7 +192,7 @@ async fn only_a_single_broker_leaves_a_peer_port_in_use_and_only_the_default_one
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap();
     let single = Config { peer_listen: taken, ..Config::default() };
-    let moved = bind_peer(&single, taken).await.unwrap().local_addr().unwrap();
+    let moved = bind_peer(&single, taken).await.unwrap().1;
     assert!(moved.ip() == taken.ip() && moved != taken, "{moved}");
 
     let with_seeds = Config { seeds: vec!["a:1".to_owned(), "b:1".to_owned()], ..single.clone() };

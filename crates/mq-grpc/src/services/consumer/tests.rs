@@ -1,8 +1,8 @@
 //! The memory and the time that a long poll takes.
 
 use super::Consumer;
-use crate::Options;
 use crate::tests::{LONG, Local, from, with_value};
+use mq_port::Limits;
 use mq_proto::v1;
 use mq_proto::v1::consumer_service_server::ConsumerService;
 use mq_types::Compression;
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 async fn a_fetch_takes_memory_for_its_largest_possible_response_only_if_there_are_records() {
     let local = Local::start().await;
     local.append(&with_value(b"a"), 1, Compression::None).await;
-    let consumer = Consumer { options: Arc::default(), stopping: CancellationToken::new() };
+    let consumer = Consumer { limits: Arc::default(), stopping: CancellationToken::new() };
     let (call, connection) = local.call();
     // Three times the larger of the response and the topic's largest batch, and 256 bytes for each partition.
     for (offsets, max_bytes, expected) in
@@ -32,8 +32,8 @@ async fn a_fetch_takes_memory_for_its_largest_possible_response_only_if_there_ar
 #[tokio::test]
 async fn a_fetch_waits_no_longer_than_the_calls_deadline() {
     let local = Local::start().await;
-    let options = Arc::new(Options { fetch_wait_ms_max: u64::MAX, ..Options::default() });
-    let consumer = Consumer { options, stopping: CancellationToken::new() };
+    let limits = Arc::new(Limits { fetch_wait_ms_max: u64::MAX, ..Limits::default() });
+    let consumer = Consumer { limits, stopping: CancellationToken::new() };
     let fetch =
         v1::FetchRequest { partitions: vec![from(0)], max_wait_ms: Some(i32::MAX), ..Default::default() };
     let mut request = tonic::Request::new(fetch);

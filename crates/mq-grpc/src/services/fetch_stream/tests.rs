@@ -39,7 +39,7 @@ async fn a_seek_does_not_wait_until_all_records_from_the_old_offset_are_sent() {
         .concat();
     let decoder = tonic_prost::ProstCodec::<(), v1::FetchStreamRequest>::default().decoder();
     let requests = Streaming::new_request(decoder, body_of(&sent, sent.len()), None, None);
-    let consumer = Consumer { options: Arc::default(), stopping: CancellationToken::new() };
+    let consumer = Consumer { limits: Arc::default(), stopping: CancellationToken::new() };
     let responses = serve(consumer, requests, local.call().0).take(3);
     let offsets =
         responses.map(|response| response.expect("no failure").fetched.expect("records").records[0].offset);

@@ -150,7 +150,7 @@ impl Stream {
             phase: Phase::Delivering,
             credit_max,
             is_paused,
-            unread_ms_max: service.consumer.options.responses_unread_ms_max,
+            unread_ms_max: service.consumer.limits.responses_unread_ms_max,
             _followed: followed,
             call,
         })

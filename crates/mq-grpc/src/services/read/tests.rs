@@ -1,10 +1,10 @@
 //! A read that has fallen behind. Without a connection and its buffers, a few records are enough for that.
 
 use super::{Consumer, serve};
-use crate::Options;
 use crate::tests::{LONG, Local, orders, with_value};
 use futures::TryStreamExt;
 use mq_broker::OffsetSpec;
+use mq_port::Limits;
 use mq_proto::v1;
 use mq_types::Compression;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 async fn a_read_that_a_trim_overtakes_fails_and_does_not_skip_records() {
     let local = Local::start().await;
     local.append(&with_value(b"a"), 10, Compression::None).await;
-    let options = Arc::new(Options { response_bytes_max: 1, ..Options::default() });
-    let consumer = Consumer { options, stopping: CancellationToken::new() };
+    let limits = Arc::new(Limits { response_bytes_max: 1, ..Limits::default() });
+    let consumer = Consumer { limits, stopping: CancellationToken::new() };
     let request = v1::ReadRequest { topic: orders().topic, ..Default::default() };
     let responses = serve(consumer, request, local.call().0).await.expect("the read begins");
     let partition = local.session.resolve(&orders()).expect("it exists");

@@ -1,0 +1,120 @@
+//! The protocols for clients: which there are, and how they are started and stopped together.
+
+use crate::config::Config;
+use anyhow::{Context, anyhow};
+use futures::future::join_all;
+use mq_amqp::Amqp;
+use mq_kafka::Kafka;
+use mq_port::{FrontEnd, Pool};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+/// How long connections may take to close once the broker has answered everything.
+const CONNECTIONS_WAIT: Duration = Duration::from_secs(1);
+
+/// The front ends with their ports bound. gRPC's is not among them: its port is in use while the broker starts.
+pub(crate) async fn bind_all(Config { kafka, amqp, .. }: &Config) -> anyhow::Result<Vec<Bound>> {
+    let (auto_create_topics, virtual_hosts) = (kafka.auto_create_topics, amqp.vhosts.clone());
+    Ok(vec![
+        Bound::to("kafka.listen", &kafka.listen, "Kafka", Kafka { auto_create_topics }).await?,
+        Bound::to("amqp.listen", &amqp.listen, "AMQP", Amqp { virtual_hosts, ..Amqp::default() }).await?,
+    ])
+}
+
+/// A front end that has its ports, and does not serve them yet.
+#[derive(Debug)]
+pub(crate) struct Bound {
+    /// The protocol's name, for people.
+    pub(crate) name: &'static str,
+    pub(crate) front_end: Box<dyn FrontEnd>,
+    pub(crate) listeners: Vec<TcpListener>,
+    /// The addresses that the listeners have got.
+    pub(crate) addresses: Vec<SocketAddr>,
+}
+
+impl Bound {
+    async fn to(
+        key: &str,
+        wanted: &[SocketAddr],
+        name: &'static str,
+        front_end: impl FrontEnd + 'static,
+    ) -> anyhow::Result<Bound> {
+        let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
+        for address in wanted {
+            let (listener, address) = bind(key, *address).await?;
+            listeners.push(listener);
+            addresses.push(address);
+        }
+        Ok(Bound { name, front_end: Box::new(front_end), listeners, addresses })
+    }
+}
+
+/// A listener for the address of a config key, and the address that it has got.
+pub(crate) async fn bind(key: &str, address: SocketAddr) -> anyhow::Result<(TcpListener, SocketAddr)> {
+    let listener = TcpListener::bind(address).await.map_err(|error| match error.kind() {
+        std::io::ErrorKind::AddrInUse => anyhow!(
+            "could not listen on {address} ({key}): the port is in use, perhaps by another mqd; stop that, or set {key} \
+             to another port (0: one that is free)"
+        ),
+        _ => anyhow!(
+            "could not listen on {address} ({key}): {error}; set {key} to an address of this machine and a port that \
+             this user may open"
+        ),
+    })?;
+    let address = listener.local_addr().with_context(|| format!("a listener of {key} has no address"))?;
+    Ok((listener, address))
+}
+
+/// The front ends that are serving.
+pub(crate) struct FrontEnds {
+    task: JoinHandle<()>,
+    /// Stops those that stop before the broker. Each holds a receiver until it has ended.
+    early_stop: watch::Sender<()>,
+}
+
+impl FrontEnds {
+    /// Starts to serve. A front end that does not stop before the broker stops with it.
+    pub(crate) fn start(pool: &Arc<Pool>, all: Vec<Bound>) -> FrontEnds {
+        let early_stop = watch::Sender::new(());
+        let serve = |Bound { front_end, listeners, .. }| {
+            let (pool, ordered) =
+                (Arc::clone(pool), front_end.stops_before_broker().then(|| early_stop.subscribe()));
+            let broker_stops = pool.broker.stopping();
+            async move {
+                match ordered {
+                    Some(mut ordered) => mq_port::serve(front_end, pool, listeners, ordered.changed()).await,
+                    None => mq_port::serve(front_end, pool, listeners, broker_stops).await,
+                }
+            }
+        };
+        let serving = join_all(all.into_iter().map(serve));
+        FrontEnds { task: tokio::spawn(async { drop(serving.await) }), early_stop }
+    }
+
+    /// Waits until the front ends end without having been stopped. Returns the reason.
+    pub(crate) async fn failed(&mut self) -> anyhow::Error {
+        match (&mut self.task).await {
+            Ok(()) => anyhow!("the front ends ended by themselves"),
+            Err(error) => anyhow!(error).context("the front ends were ended"),
+        }
+    }
+
+    /// Stops the front ends that need the broker to close their connections, and waits for them at most so long.
+    pub(crate) async fn stop_before_broker(&self, within: Duration) {
+        self.early_stop.send_replace(());
+        let _ = timeout(within, self.early_stop.closed()).await;
+    }
+
+    /// Call after the broker has answered all waiting calls. Connections that stay open then belong to clients that do
+    /// not read, and are closed.
+    pub(crate) async fn close(mut self) {
+        if !self.task.is_finished() && timeout(CONNECTIONS_WAIT, &mut self.task).await.is_err() {
+            self.task.abort();
+        }
+    }
+}
