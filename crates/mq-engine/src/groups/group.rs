@@ -16,6 +16,8 @@ pub(super) const HOLDING_BYTES: usize = 320;
 pub(super) const NAME_BYTES: usize = 64;
 /// The memory that a member is charged with, besides its texts.
 const MEMBER_BYTES: usize = 1_024;
+/// Debug builds recount a group after each command if it has at most so many members and held partitions.
+const RECOUNTED_MAX_COUNT: usize = 64;
 
 #[derive(Clone, Default)]
 pub(super) struct Group {
@@ -175,6 +177,32 @@ impl Group {
                 }
             }
         }
+    }
+
+    /// Asserts that the counts and indexes fit the members and the holdings. True after any facts.
+    pub(super) fn assert_counts(&self) {
+        let counted = self.classic_counts.members.max(self.instances.len()).max(self.subscriptions.len());
+        assert!(counted <= self.members.len(), "only members are counted");
+        assert!(self.holdings.is_empty() || !self.members.is_empty(), "only members hold partitions");
+        if !cfg!(debug_assertions) || self.members.len() + self.holdings.len() > RECOUNTED_MAX_COUNT {
+            return;
+        }
+        assert_eq!(
+            self.classic_counts.members,
+            self.classic_members().count(),
+            "the count of classic members"
+        );
+        assert_eq!(self.subscriptions.values().sum::<usize>(), self.members.len(), "one subscription each");
+        let held_count: usize = self.members.values().map(|it| it.assigned.len() + it.revoking.len()).sum();
+        assert_eq!(held_count, self.holdings.len(), "each held partition is listed by one member");
+        let members = self.members.values().map(|state| state.member.size_bytes());
+        let holdings = self.holdings.values().map(|holding| HOLDING_BYTES + holding.topic_name.len());
+        let keys = self.first_subscribed.keys().map(|key| NAME_BYTES + key.len());
+        assert_eq!(
+            self.membership_bytes,
+            members.chain(holdings).chain(keys).sum(),
+            "the memory of the members"
+        );
     }
 
     /// The facts that build this group from nothing.

@@ -35,6 +35,7 @@ impl State {
         self.metadata_seen = command.metadata_seen;
         for group in &command.groups {
             group.facts().for_each(|fact| self.apply(&group.group, fact));
+            self.groups.get(&group.group).into_iter().for_each(|group| group.assert_counts());
         }
     }
 

@@ -238,6 +238,17 @@ impl QueueBacklog {
         }
     }
 
+    /// Asserts that the counts fit the runs.
+    pub(super) fn assert_counts(&self) {
+        assert!(self.parked_count + self.dead_count <= self.count, "parked and dead records are not settled");
+        if cfg!(debug_assertions) && self.runs.len() <= super::RECOUNTED_MAX_COUNT {
+            let mut recounted = QueueBacklog::default();
+            self.runs.iter().for_each(|(run, status)| recounted.count_in(run, status, u64::wrapping_add));
+            let counts = |it: &QueueBacklog| [it.count, it.parked_count, it.dead_count, it.extra_bytes];
+            assert_eq!(counts(self), counts(&recounted), "the counts of a backlog are those of its runs");
+        }
+    }
+
     fn count_in(&mut self, offsets: &Range<u64>, status: &Status, add: fn(u64, u64) -> u64) {
         let count = offsets.end - offsets.start;
         self.count = add(self.count, count);

@@ -1,7 +1,7 @@
 //! The consumers of a queue that its leader has heard of within their leases, and how many records each could take.
 
-use super::taken::HeldChange;
-use crate::queues::{ConsumerId, LEASE_MS, Prefetch, Role, Token};
+use super::taken::{HeldChange, TakenRecords};
+use crate::queues::{ConsumerId, LEASE_MS, Prefetch, RECOUNTED_MAX_COUNT, Role, Token};
 use mq_types::BrokerId;
 use rangemap::RangeSet;
 use std::cmp::Reverse;
@@ -211,6 +211,24 @@ impl Consumers {
                 consumer.held.remove(offsets);
             }
         });
+    }
+
+    /// Asserts that the consumers' counts fit each other, and the locks.
+    pub(super) fn assert_counts(&self, taken: &TakenRecords) {
+        assert_eq!(self.slots.len(), self.all.len(), "each consumer has one slot");
+        assert!(self.subscribers.len() <= self.all.len(), "each subscriber is a consumer");
+        if !cfg!(debug_assertions) || self.all.len().max(taken.len()) > RECOUNTED_MAX_COUNT {
+            return;
+        }
+        assert_eq!(
+            self.total_credit,
+            self.all.values().map(Consumer::credit).sum::<u64>(),
+            "the sum of credit"
+        );
+        for consumer in self.all.values().filter(|_| taken.held_changes.is_empty()) {
+            let locks = taken.locks().filter(|lock| lock.consumer_slot == consumer.consumer_slot);
+            assert_eq!(consumer.held_count, locks.count() as u64, "a consumer holds the locks with its slot");
+        }
     }
 
     /// How many more records all consumers together could take.

@@ -315,6 +315,9 @@ impl Queue {
         self.count_credit(context);
         self.expire_and_drop_head(context);
         self.scan_ahead(context);
+        context.backlog(self.id).assert_counts();
+        self.taken.assert_counts();
+        self.consumers.assert_counts(&self.taken);
     }
 
     /// Parks the records that wait in the window behind a parked one of their key. They would fill the window, and keep

@@ -3,7 +3,7 @@
 
 use super::lookahead::Known;
 use crate::queues::command::{Change, Deferral};
-use crate::queues::{LOCKS_SEARCHED_PER_MS_COUNT, Token};
+use crate::queues::{LOCKS_SEARCHED_PER_MS_COUNT, RECOUNTED_MAX_COUNT, Token};
 use mq_types::{BrokerId, Index};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -136,7 +136,7 @@ impl TakenRecords {
         self.records.range(offsets).filter(|(_, record)| record.lock().is_some()).map(|(offset, _)| *offset)
     }
 
-    fn locks(&self) -> impl Iterator<Item = &Lock> {
+    pub(super) fn locks(&self) -> impl Iterator<Item = &Lock> {
         self.records.values().filter_map(TakenRecord::lock)
     }
 
@@ -185,6 +185,21 @@ impl TakenRecords {
         self.locks().filter(|lock| lock.expires_ms <= now_ms).copied().collect()
     }
 
+    /// Asserts that the counts fit the records.
+    pub(super) fn assert_counts(&self) {
+        assert!(
+            self.locked_count + self.returning_count <= self.len() as u64,
+            "each counted record is taken"
+        );
+        if cfg!(debug_assertions) && self.len() <= RECOUNTED_MAX_COUNT {
+            let is_returning =
+                |record: &&TakenRecord| matches!(record.outcome(), Some(Outcome::Ready { .. }));
+            assert_eq!(self.locked_count, self.locks().count() as u64, "the count of locks");
+            let returning_count = self.records.values().filter(is_returning).count() as u64;
+            assert_eq!(self.returning_count, returning_count, "the count of records that become ready");
+        }
+    }
+
     fn count(&mut self, hold: Hold, sign: i64) {
         match hold {
             Hold::Locked(Lock { consumer_slot, size_bytes, token: Token { offset, .. }, .. }) => {
@@ -228,6 +243,16 @@ impl TakenRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[should_panic(expected = "each counted record is taken")]
+    fn a_lock_that_is_counted_twice_fails_the_assert() {
+        let mut taken = TakenRecords::default();
+        taken.hold(0, Hold::Locked(Lock::new(Token::default(), 0, 0)), || None);
+        taken.assert_counts();
+        taken.locked_count += 1;
+        taken.assert_counts();
+    }
 
     #[test]
     fn locks_that_expire_one_by_one_are_not_searched_for_each() {
