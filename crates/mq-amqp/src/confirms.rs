@@ -5,8 +5,8 @@
 use crate::connection::Client;
 use crate::memory::CONFIRMER_BYTES;
 use mq_amqp_wire::Method;
-use mq_broker::amqp::Published;
 use mq_broker::api::Error;
+use mq_exchanges::Published;
 use mq_port::{RequestPermit, StatePermit};
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;

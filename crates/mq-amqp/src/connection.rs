@@ -8,8 +8,8 @@ use crate::outbox::Outbox;
 use crate::refusal::{CONNECTION_FORCED, Ending};
 use crate::server::Server;
 use mq_broker::BrokerSession;
-use mq_broker::amqp::VirtualHost;
 use mq_broker::tls::{self, Accepted, Port, Stream};
+use mq_exchanges::VirtualHost;
 use mq_port::{CallBudget, Connection, Place, Pool};
 use std::io;
 use std::sync::Arc;
@@ -75,7 +75,7 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
         Box::pin(shake_hands(&server, connection, certificate, &mut socket.input, &socket.outbox));
     let ending = match in_time(&server, connection, handshake).await {
         Ok((broker, terms)) => {
-            let host = broker.virtual_host(&terms.virtual_host);
+            let host = VirtualHost::open(&server.exchanges, &broker, &terms.virtual_host);
             let client = Client {
                 pool: Arc::clone(pool),
                 connection: Arc::clone(connection),

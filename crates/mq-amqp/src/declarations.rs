@@ -5,8 +5,9 @@ use crate::connection::Client;
 use crate::refusal::unexpected;
 use crate::replies::DIRECT_REPLY_TO;
 use mq_amqp_wire::Method;
-use mq_broker::amqp::{
-    Counts, Destination, ExchangeDeclaration, QueueDeclaration, REPLY_ADDRESS_PREFIX, Refusal, VirtualHost,
+use mq_exchanges::refusal::Refusal;
+use mq_exchanges::{
+    Counts, Destination, ExchangeDeclaration, QueueDeclaration, REPLY_ADDRESS_PREFIX, VirtualHost,
 };
 
 const CLASS_EXCHANGE: u16 = 40;

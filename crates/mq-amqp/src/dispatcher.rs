@@ -16,9 +16,9 @@ use crate::refusal::{BASIC_PUBLISH, CHANNEL_ERROR, Ending, INTERNAL_ERROR, Metho
 use crate::refusal::{NO_METHOD, NOT_ALLOWED, NOT_IMPLEMENTED, is_deleted, is_soft, of_consumer, unexpected};
 use futures::future::{OptionFuture, join_all};
 use mq_amqp_wire::{Frame, Method, Payload};
-use mq_broker::amqp::Refusal;
 use mq_broker::auth::Meter;
 use mq_broker::queues::Verdict;
+use mq_exchanges::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;

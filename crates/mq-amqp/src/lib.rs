@@ -1,6 +1,6 @@
 //! The AMQP 0-9-1 front end: translates frames into calls of the broker, so that RabbitMQ's clients work unmodified.
 //!
-//! Exchanges, bindings and queues are in `mq_broker::amqp`. Here is only what a connection remembers. Each has these
+//! Exchanges, bindings and queues are in `mq-exchanges`. Here is only what a connection remembers. Each has these
 //! tasks, all on one thread:
 //!
 //! ```text

@@ -13,7 +13,7 @@
 use crate::refusal::{PRECONDITION_FAILED, RESOURCE_ERROR};
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::Broker;
-use mq_broker::amqp::Refusal;
+use mq_exchanges::refusal::Refusal;
 use mq_port::{Account, Pool, Shortage, StateBudget, StateLimits, StatePermit};
 use std::time::Duration;
 use tokio::sync::Mutex;

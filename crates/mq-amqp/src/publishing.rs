@@ -9,7 +9,8 @@ use crate::outbox::Charge;
 use crate::refusal::{Ending, PRECONDITION_FAILED};
 use crate::replies::DIRECT_REPLY_TO;
 use mq_amqp_wire::{Method, write_content, write_method};
-use mq_broker::amqp::{Message, Refusal};
+use mq_exchanges::Message;
+use mq_exchanges::refusal::Refusal;
 use mq_port::RequestPermit;
 
 /// About what a message takes besides its properties and its body, until it is stored.

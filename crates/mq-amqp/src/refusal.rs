@@ -2,8 +2,8 @@
 //! some programs compare them.
 
 use mq_amqp_wire::{DecodeError, Method};
-use mq_broker::amqp::Refusal;
 use mq_broker::api::Error;
+use mq_exchanges::refusal::Refusal;
 use mq_types::ErrorReason;
 use std::fmt::Display;
 

@@ -6,9 +6,10 @@ use crate::consumer::Task;
 use crate::ledger::{Occasion, Outgoing};
 use crate::outbox::Charge;
 use crate::refusal::PRECONDITION_FAILED;
-use mq_broker::amqp::{QueueDeclaration, Refusal, ReplyAddress};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
+use mq_exchanges::refusal::Refusal;
+use mq_exchanges::{QueueDeclaration, ReplyAddress};
 use mq_port::COPIES;
 
 /// The name under which a client consumes replies. Its address replaces this name in the `reply_to` of its messages.

@@ -3,8 +3,9 @@
 use crate::connection;
 use crate::memory::Budgets;
 use futures::future::BoxFuture;
+use mq_exchanges::Exchanges;
 use mq_port::{FrontEnd, Pool};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -16,17 +17,20 @@ pub struct Amqp {
     /// The memory for the channels and consumers of all connections, beyond a small reserve of each. Their unconfirmed
     /// and unacknowledged messages have as much again. One connection gets a quarter.
     pub state_bytes_max: usize,
+    /// The broker's exchanges, which must be set before the port is served. Ports are bound before the broker starts.
+    pub exchanges: Arc<OnceLock<Arc<Exchanges>>>,
 }
 
 impl Default for Amqp {
     fn default() -> Amqp {
-        Amqp { virtual_hosts: vec!["/".to_owned()], state_bytes_max: 256 << 20 }
+        Amqp { virtual_hosts: vec!["/".to_owned()], state_bytes_max: 256 << 20, exchanges: Arc::default() }
     }
 }
 
 /// What the connections share.
 pub(crate) struct Server {
     pub(crate) pool: Arc<Pool>,
+    pub(crate) exchanges: Arc<Exchanges>,
     pub(crate) virtual_hosts: Vec<String>,
     /// Cancelled when no more frames are to be read.
     pub(crate) stopping: CancellationToken,
@@ -42,7 +46,9 @@ impl FrontEnd for Amqp {
     ) -> BoxFuture<'static, ()> {
         let budgets = Budgets::new(self.state_bytes_max);
         budgets.show_in_health(&pool.broker);
-        let server = Arc::new(Server { pool, virtual_hosts: self.virtual_hosts, stopping, budgets });
+        let exchanges = Arc::clone(self.exchanges.get().expect("the exchanges start before the front ends"));
+        let server =
+            Arc::new(Server { pool, exchanges, virtual_hosts: self.virtual_hosts, stopping, budgets });
         Box::pin(async move {
             let serve = |_, place, socket| connection::serve(Arc::clone(&server), place, socket);
             server.pool.listen("amqp", listeners, &server.stopping, serve).await;

@@ -233,9 +233,7 @@ pub(crate) struct Inner {
     pub(crate) connections: crate::Connections,
     pub(crate) open_connections: crate::open_connections::OpenConnections,
     pub(crate) watched_limits: crate::shared_limits::WatchedLimits,
-    pub(crate) owners: crate::amqp::Owners,
-    pub(crate) argument_cache: crate::amqp::ArgumentCache,
-    pub(crate) mailboxes: crate::amqp::Mailboxes,
+    pub(crate) exchanges: crate::amqp::AttachedExchanges,
     pub(crate) queues: crate::queueing::Queues,
     pub(crate) append_times: Arc<AppendTimeCache>,
     /// Decompressed records that a response had no room for.

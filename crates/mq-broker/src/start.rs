@@ -274,9 +274,7 @@ async fn assemble(
         open_connections: Default::default(),
         watched_limits: Default::default(),
         queues: Default::default(),
-        owners: Default::default(),
-        argument_cache: Default::default(),
-        mailboxes: Default::default(),
+        exchanges: Default::default(),
         append_times: Arc::default(),
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
         caught_up: CancellationToken::new(),
@@ -349,9 +347,6 @@ fn start_tasks(options: &Options, broker: &Arc<Inner>) {
     let report_cuts = Arc::clone(broker).report_cuts(options.data_dir.clone());
     tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(report_cuts));
     tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).do_chores()));
-    tokio::spawn(
-        broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).sweep_exclusive_queues()),
-    );
     broker.peers.start(broker);
 }
 

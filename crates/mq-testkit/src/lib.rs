@@ -5,6 +5,7 @@ pub mod permissions;
 
 use futures::future::{LocalBoxFuture, join_all};
 use mq_broker::{Broker, Limits, Options, PartitionView, Session};
+use mq_exchanges::Exchanges;
 use mq_types::{BrokerId, QuorumId};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -20,6 +21,8 @@ pub const LONG: Duration = Duration::from_secs(60);
 pub struct Started {
     /// The broker.
     pub broker: Broker,
+    /// Its exchanges.
+    pub exchanges: Arc<Exchanges>,
     /// The data directory, which is deleted when this is dropped.
     pub directory: TempDir,
 }
@@ -74,7 +77,8 @@ pub async fn start(adjust: impl FnOnce(&mut Options)) -> Started {
     let directory = directory();
     let mut options = options(directory.path());
     adjust(&mut options);
-    Started { broker: Broker::start(options).await.expect("the broker starts"), directory }
+    let broker = Broker::start(options).await.expect("the broker starts");
+    Started { exchanges: Exchanges::start(&broker), broker, directory }
 }
 
 /// Starts the brokers 1 to `count`, after `adjust` has changed the [`options`] of each. Returns when all are connected
@@ -97,7 +101,7 @@ pub fn start_cluster(count: usize, adjust: &dyn Fn(&mut Options)) -> LocalBoxFut
             while !is_in_cluster_of(&broker, count) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            Started { broker, directory }
+            Started { exchanges: Exchanges::start(&broker), broker, directory }
         });
         join_all(started).await
     }))

@@ -4,10 +4,11 @@ use crate::config::Config;
 use anyhow::{Context, anyhow};
 use futures::future::join_all;
 use mq_amqp::Amqp;
+use mq_exchanges::Exchanges;
 use mq_kafka::Kafka;
 use mq_port::{FrontEnd, Pool};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -18,11 +19,15 @@ use tokio::time::timeout;
 const CONNECTIONS_WAIT: Duration = Duration::from_secs(1);
 
 /// The front ends with their ports bound. gRPC's is not among them: its port is in use while the broker starts.
-pub(crate) async fn bind_all(Config { kafka, amqp, .. }: &Config) -> anyhow::Result<Vec<Bound>> {
+pub(crate) async fn bind_all(
+    Config { kafka, amqp, .. }: &Config,
+    exchanges: Arc<OnceLock<Arc<Exchanges>>>,
+) -> anyhow::Result<Vec<Bound>> {
     let (auto_create_topics, virtual_hosts) = (kafka.auto_create_topics, amqp.vhosts.clone());
     Ok(vec![
         Bound::to("kafka.listen", &kafka.listen, "Kafka", Kafka { auto_create_topics }).await?,
-        Bound::to("amqp.listen", &amqp.listen, "AMQP", Amqp { virtual_hosts, ..Amqp::default() }).await?,
+        Bound::to("amqp.listen", &amqp.listen, "AMQP", Amqp { virtual_hosts, exchanges, ..Amqp::default() })
+            .await?,
     ])
 }
 

@@ -53,7 +53,8 @@ impl RunningBroker {
         // Bind the ports before recovery, which can take long: a port in use is the most frequent reason why a start
         // fails.
         let (grpc_listener, grpc_address) = bind("grpc.listen", config.grpc_listen).await?;
-        let mut bound = bind_all(config).await?;
+        let exchanges = Arc::default();
+        let mut bound = bind_all(config, Arc::clone(&exchanges)).await?;
         let ports = Vec::from_iter(bound.iter().map(|it| (it.name, it.addresses.clone())));
         let (peer_listener, peer_address) = bind_peer(config, Config::default().peer_listen).await?;
         let (admin_listener, admin_address) = bind("admin.listen", config.admin_listen).await?;
@@ -73,6 +74,7 @@ impl RunningBroker {
         let (broker, Opened { socket, held }) =
             slow_start::answer_during(start, &grpc_listener, &admin, &config.data_dir).await;
         let broker = broker?;
+        exchanges.get_or_init(|| mq_exchanges::Exchanges::start(&broker));
         let start_duration = begun.elapsed();
         admin.started(broker.clone());
         let (socket_file, socket) = socket.or_else(|| bind_socket(config)).unzip();

@@ -11,6 +11,7 @@ use mq_broker::access::{
 };
 use mq_broker::auth::{Credentials, Meter};
 use mq_broker::{BrokerSession, ResolvedQueue, Session};
+use mq_exchanges::VirtualHost;
 use mq_types::batch::NewRecord;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -203,7 +204,7 @@ async fn a_queue_that_ends_with_its_consumer_waits_for_its_paused_dead_letters()
     admin.flush().await;
     paused(&running).await;
 
-    let host = running.local().virtual_host("/");
+    let host = VirtualHost::open(&running.exchanges, &running.local(), "/");
     host.consumer_ended(&host.queue("brief").await.unwrap(), 0).await;
     change(&running, Change::RemoveRules(deny)).await;
     assert_eq!(next(&mut connect(&running, "admin").await, "dead").await.body, "job");

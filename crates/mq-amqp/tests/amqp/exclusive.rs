@@ -8,10 +8,10 @@ use crate::user_ids::produce;
 use crate::within;
 use futures::future::join_all;
 use mq_amqp_wire::{Method, Table, Value};
-use mq_broker::amqp::QueueDeclaration;
 use mq_broker::groups::{Heartbeat, Reply, Request};
 use mq_broker::queues::{Operation, Peek};
 use mq_broker::{OffsetSpec, QueueDefaults, controller};
+use mq_exchanges::{QueueDeclaration, VirtualHost};
 use mq_types::batch::NewRecord;
 use std::time::Duration;
 
@@ -61,7 +61,10 @@ async fn others_can_only_write_to_it_whatever_their_rules() {
             assert_eq!(outcomes, [is_allowed; 8], "{name}");
         }
         assert!(other.delete_queue(&of.queue).await.is_err());
-        assert_eq!(other.virtual_host("/").purge_queue(name).await.unwrap_err().code, 405);
+        assert_eq!(
+            VirtualHost::open(&running.exchanges, &other, "/").purge_queue(name).await.unwrap_err().code,
+            405
+        );
         assert!(!running.broker.metrics().encode().contains(&format!("\"{name}\"")));
         assert_eq!(owner.get(name, true).await.body, "secret");
     }
@@ -154,7 +157,7 @@ async fn without_a_rule_a_user_has_a_quota_for_all_its_connections() {
     assert_eq!(second.channel_error().await.0, 406);
 
     // Declarations that are under way at the same time count too.
-    let (first, mut names) = (ada.virtual_host("/"), Vec::new());
+    let (first, mut names) = (VirtualHost::open(&running.exchanges, &ada, "/"), Vec::new());
     let declared = QueueDeclaration { is_exclusive: true, ..QueueDeclaration::default() };
     for _ in 0..5 {
         for outcome in join_all((0..21).map(|_| first.declare_queue("", Some(declared.clone())))).await {

@@ -6,11 +6,11 @@ use crate::running::Running;
 use crate::user_ids::create_topic;
 use mq_amqp_wire::Method;
 use mq_broker::access::{Change, Operation, Resource, ResourceType, Rule, Rules};
-use mq_broker::amqp::{ExchangeDeclaration, QueueDeclaration};
 use mq_broker::api::Error;
 use mq_broker::auth::Credentials;
 use mq_broker::groups::{self, Heartbeat, Subscription};
 use mq_broker::{BrokerSession, ResolvedPartition, Session, queues};
+use mq_exchanges::{ExchangeDeclaration, QueueDeclaration, VirtualHost};
 use mq_types::ErrorReason;
 
 /// The broker as a client of another port calls it.
@@ -62,7 +62,7 @@ pub(crate) fn join(pattern: &str) -> Heartbeat {
 
 /// Declares a queue, and returns its partition.
 async fn declare_in(running: &Running, host: &str, name: &str) -> ResolvedPartition {
-    let host = running.local().virtual_host(host);
+    let host = VirtualHost::open(&running.exchanges, &running.local(), host);
     host.declare_queue(name, Some(QueueDeclaration::default())).await.unwrap();
     host.queue(name).await.unwrap().queue.partition(0).unwrap().resolved()
 }
@@ -111,7 +111,7 @@ async fn a_rule_matches_only_in_its_virtual_host_on_every_port() {
         set_rules(&running, rules).await;
         let listed = ada.image();
         for (((host, name), partition), mark) in QUEUES.iter().zip(&partitions).zip(expected.chars()) {
-            let consumes = ada.virtual_host(host).queue(name).await.is_ok();
+            let consumes = VirtualHost::open(&running.exchanges, &ada, host).queue(name).await.is_ok();
             let fetches = ada.fetch(partition, 0, 1).await.is_ok();
             let resource = Resource::in_host(host, name);
             let rule =
@@ -135,7 +135,9 @@ async fn no_topic_exchange_or_pattern_leads_into_another_virtual_host() {
     set_rules(&running, "allow all topic:prod.*, allow all topic:team_a.*, allow read group:g").await;
     let fanout = ExchangeDeclaration { kind: "fanout".to_owned(), ..ExchangeDeclaration::default() };
     for (host, code) in [("prod", None), ("prod.eu", Some(403))] {
-        let declared = ada.virtual_host(host).declare_exchange("x", Some(fanout.clone())).await;
+        let declared = VirtualHost::open(&running.exchanges, &ada, host)
+            .declare_exchange("x", Some(fanout.clone()))
+            .await;
         assert_eq!(declared.err().map(|refusal| refusal.code), code, "{host}");
     }
     let joined = ada.groups().call(groups::Request::Heartbeat(join(r"prod\..*"))).await;
@@ -186,7 +188,14 @@ async fn changing_a_queue_takes_the_same_right_on_every_port() {
     set_rules(&running, "allow all topic:q, deny all group:amqp").await;
     assert!(ada.queues().list().is_empty());
     assert!(!is_allowed(ada.queues().delete(&of.queue).await.map(|()| 0)));
-    assert_eq!(ada.virtual_host("/").delete_queue("q", false, false).await.unwrap_err().code, 403);
+    assert_eq!(
+        VirtualHost::open(&running.exchanges, &ada, "/")
+            .delete_queue("q", false, false)
+            .await
+            .unwrap_err()
+            .code,
+        403
+    );
     client.send(&Method::BasicGet { queue: "q".to_owned(), no_ack: true });
     assert_eq!(client.channel_error().await.0, 403);
 }

@@ -3,6 +3,7 @@
 use crate::client::Client;
 use mq_broker::tls::Tls;
 use mq_broker::{Broker, BrokerSession, Options, Session};
+use mq_exchanges::Exchanges;
 use mq_port::{ENVELOPE_BYTES, Limits, Pool};
 use mq_testkit::{Started, listen};
 use std::net::SocketAddr;
@@ -13,6 +14,7 @@ pub(crate) const REQUEST_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Running {
     pub(crate) broker: Broker,
+    pub(crate) exchanges: Arc<Exchanges>,
     pub(crate) address: SocketAddr,
     _directory: TempDir,
 }
@@ -35,7 +37,7 @@ async fn start_brokers(count: usize, tls: Option<Arc<Tls>>, amqp: mq_amqp::Amqp)
         options.tls = tls.clone();
         options.limits = mq_testkit::patient(options.limits);
     };
-    for Started { broker, directory } in mq_testkit::start_cluster(count, &adjust).await {
+    for Started { broker, exchanges, directory } in mq_testkit::start_cluster(count, &adjust).await {
         let limits = Limits {
             request_bytes_max: REQUEST_BYTES_MAX - ENVELOPE_BYTES,
             responses_bytes_max: 64 << 20,
@@ -46,8 +48,9 @@ async fn start_brokers(count: usize, tls: Option<Arc<Tls>>, amqp: mq_amqp::Amqp)
         };
         let (listener, address) = listen().await;
         let pool = Pool::new(broker.clone(), limits);
-        tokio::spawn(mq_port::serve(Box::new(amqp.clone()), pool, vec![listener], broker.stopping()));
-        cluster.push(Running { broker, address, _directory: directory });
+        let amqp = mq_amqp::Amqp { exchanges: Arc::new(Arc::clone(&exchanges).into()), ..amqp.clone() };
+        tokio::spawn(mq_port::serve(Box::new(amqp), pool, vec![listener], broker.stopping()));
+        cluster.push(Running { broker, exchanges, address, _directory: directory });
     }
     cluster
 }

@@ -1,15 +1,29 @@
 //! From the name of a queue in its virtual host to the name of its topic, and back.
 
-use crate::broker::Inner;
-use mq_auth::{AmqpName, after_host, in_topic_name};
-use mq_engine::access::DEFAULT_HOST;
+use mq_auth::{AmqpName, Authority, Need, Permission, after_host, in_topic_name};
+use mq_engine::access::{DEFAULT_HOST, Operation};
 use mq_engine::controller::{DeclaredQueue, Image};
 use mq_types::name::check_topic_name;
 use std::borrow::Cow;
 
+/// What the name of an exclusive queue begins with if the broker has chosen it. No client can choose such a name, so the
+/// name alone says that no rule is needed, also on a broker that has not heard of the queue yet, and after its end.
+pub const EXCLUSIVE_PREFIX: &str = "amq.gen-x";
+
+/// Whether this is the name of a queue that is server-named and exclusive.
+pub fn needs_no_rule(name: &str) -> bool {
+    name.starts_with(EXCLUSIVE_PREFIX)
+}
+
+/// The permission for a queue by its AMQP name. Whether the caller owns the queue is checked when it is looked up.
+pub fn queue_permission<'a>(right: Operation, queue: &'a AmqpName<'a>) -> Permission<'a> {
+    let need = if needs_no_rule(queue.name()) { Need::NoDenial } else { Need::Rule };
+    Permission::amqp(right, queue).needing(need)
+}
+
 /// The name of a queue's topic. It is the name itself if a topic can have that and the virtual host is `/`. Otherwise
 /// it is `HOST.NAME-CHECKSUM`.
-pub(super) fn topic_name<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
+pub fn topic_name<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
     if host == DEFAULT_HOST && check_topic_name(name).is_ok() {
         return name.into();
     }
@@ -19,43 +33,46 @@ pub(super) fn topic_name<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
     format!("{prefix}{}-{checksum:08x}", legal(name)).into()
 }
 
-impl Inner {
+/// Translates names by the virtual hosts and the queues of one moment.
+#[derive(Clone, Copy)]
+pub struct Names<'a> {
+    configured_hosts: &'a [String],
+    image: &'a Image,
+}
+
+impl<'a> Names<'a> {
+    /// The names in this image.
+    pub fn new(authority: &'a Authority, image: &'a Image) -> Names<'a> {
+        Names { configured_hosts: authority.virtual_hosts(), image }
+    }
+
     /// The virtual hosts of the configuration, and those in which something is declared. Some come twice.
-    pub(crate) fn virtual_hosts<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a str> {
-        let listed = self.security.authority.virtual_hosts().iter();
-        listed.chain(image.topology.hosts.keys()).map(String::as_str)
+    pub fn virtual_hosts(self) -> impl Iterator<Item = &'a str> {
+        self.configured_hosts.iter().chain(self.image.topology.hosts.keys()).map(String::as_str)
     }
 
     /// A queue or an exchange as rules know it.
-    pub(crate) fn amqp_name<'a>(&self, image: &Image, host: &'a str, name: &'a str) -> AmqpName<'a> {
-        AmqpName::new(host, name, topic_name(host, name), self.virtual_hosts(image))
+    pub fn for_rules<'n>(self, host: &'n str, name: &'n str) -> AmqpName<'n> {
+        AmqpName::new(host, name, topic_name(host, name), self.virtual_hosts())
     }
 
     /// The queue whose rules are those of this topic, and its declaration if it has one. `None`: it is a plain topic, as
     /// is one that a queue of the same name has adopted, since that has clients on other ports.
-    pub(crate) fn queue_of_topic<'a>(
-        &'a self,
-        image: &'a Image,
-        topic: &'a str,
-    ) -> Option<(AmqpName<'a>, Option<&'a DeclaredQueue>)> {
-        let found = if image.topology.hosts.is_empty() { None } else { image.topic(topic) };
+    pub(crate) fn queue_of_topic(self, topic: &'a str) -> Option<(AmqpName<'a>, Option<&'a DeclaredQueue>)> {
+        let found = if self.image.topology.hosts.is_empty() { None } else { self.image.topic(topic) };
         let Some(info) = found.and_then(|topic| topic.queues.get(DeclaredQueue::GROUP)) else {
-            let (host, name) = self.named_by_checksum(image, topic)?;
-            return Some((self.amqp_name(image, host, name), None));
+            let (host, name) = self.named_by_checksum(topic)?;
+            return Some((self.for_rules(host, name), None));
         };
         let (host, name) = (info.amqp_host.as_deref()?, info.amqp_name.as_str());
-        let declared = image.topology.queue(host, name)?;
+        let declared = self.image.topology.queue(host, name)?;
         let is_plain = declared.has_adopted_topic && name == topic;
-        (!is_plain).then(|| (self.amqp_name(image, host, name), Some(declared)))
+        (!is_plain).then(|| (self.for_rules(host, name), Some(declared)))
     }
 
     /// The host and the queue that a topic is named for. Such a topic may be created before its queue, and outlive it.
-    pub(super) fn named_by_checksum<'a>(
-        &'a self,
-        image: &'a Image,
-        topic: &'a str,
-    ) -> Option<(&'a str, &'a str)> {
-        self.virtual_hosts(image).find_map(|host| {
+    pub fn named_by_checksum(self, topic: &'a str) -> Option<(&'a str, &'a str)> {
+        self.virtual_hosts().find_map(|host| {
             let (name, checksum) = after_host(topic, host)?.rsplit_once('-')?;
             (checksum.len() == 8 && topic_name(host, name) == topic).then_some((host, name))
         })

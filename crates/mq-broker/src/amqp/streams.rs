@@ -1,7 +1,6 @@
 //! What is special about the topic of a stream. Its consumers read the log of partition 0, so it gets no other.
 
-use super::arguments::QueueType;
-use super::stored;
+use super::declaration::{QueueType, stored};
 use crate::api::Error;
 use mq_engine::controller::{DeclaredQueue, Image, Request, Topic};
 use mq_engine::queues::Summary;

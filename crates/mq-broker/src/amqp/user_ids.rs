@@ -4,10 +4,10 @@
 //! Nobody checks a topic before it has an AMQP queue. A queue that adopts one therefore gets a random *stamp*, which no
 //! earlier record can have, and only records with that stamp keep their `user_id`.
 
-use super::message::{AMQP_HEADER, decode, has_stamp};
 use crate::api::Error;
 use crate::broker::Inner;
 use bytes::Bytes;
+use mq_amqp_wire::Properties;
 use mq_auth::{Permission, Session};
 use mq_engine::access::Operation::Alter;
 use mq_engine::controller::{DeclaredQueue, Feature, Image, Topic, TopicConfig};
@@ -15,6 +15,14 @@ use mq_types::batch::{Batch, Record};
 use mq_types::{Compression, Level};
 use std::borrow::Cow;
 
+/// The header with the name of the exchange, after one byte for its length, and then the properties as on the wire.
+pub const AMQP_HEADER: &str = "mq-amqp";
+/// The header with the stamp of the queue, as decimal text. Only messages with a `user_id` need it.
+pub const STAMP_HEADER: &str = "mq-amqp-stamp";
+/// Larger properties do not fit into a frame, and would end the connection of every consumer that gets them.
+pub const PROPERTIES_BYTES_MAX: usize = 131_072 - 20;
+/// The largest header that is decoded, in bytes: the properties of a dead letter have its history besides.
+pub const DECODED_BYTES_MAX: usize = 3 * PROPERTIES_BYTES_MAX;
 /// Up to this size, an uncompressed batch is decoded before it is validated. Its headers then take at most 16 MiB.
 const UNCHECKED_BYTES_MAX: usize = 256 << 10;
 /// [`DeclaredQueue::stamp`]. An older broker would neither store nor write it.
@@ -22,8 +30,25 @@ const STAMPS: Feature =
     Feature { name: "checking the user_id of a topic's earlier records", level: Level::SECOND };
 
 /// The stamp of a queue that adopts a topic. Where clients need not log in, anybody can claim any `user_id` anyway.
-pub(super) fn new_stamp(image: &Image, session: &Session) -> Option<i64> {
+pub fn new_stamp(image: &Image, session: &Session) -> Option<i64> {
     (image.has(STAMPS) && session.logged_in_user().is_some()).then(rand::random)
+}
+
+/// The value of a record's first header with this key.
+pub fn header<'a>(record: &'a Record, key: &str) -> Option<&'a Bytes> {
+    record.headers.iter().find(|header| header.key == key)?.value.as_ref()
+}
+
+/// Whether a record has this stamp, or needs none.
+pub fn has_stamp(record: &Record, stamp: Option<i64>) -> bool {
+    stamp.is_none_or(|stamp| header(record, STAMP_HEADER).is_some_and(|own| *own == stamp.to_string()))
+}
+
+/// The exchange and the properties in an [`AMQP_HEADER`]. Any client can write that header, so it may be anything.
+pub fn decode(header: &Bytes) -> Option<(String, Properties)> {
+    let end = 1 + usize::from(*header.first().filter(|_| header.len() <= DECODED_BYTES_MAX)?);
+    let exchange = str::from_utf8(header.get(1..end)?).ok()?.to_owned();
+    Some((exchange, Properties::read(header.slice(end..)).ok()?))
 }
 
 fn has_amqp_queue(topic: &Topic) -> bool {
@@ -31,8 +56,7 @@ fn has_amqp_queue(topic: &Topic) -> bool {
 }
 
 fn user_id(record: &Record) -> Option<Bytes> {
-    let header = record.headers.iter().find(|header| header.key == AMQP_HEADER)?;
-    decode(header.value.as_ref()?)?.1.user_id
+    decode(header(record, AMQP_HEADER)?)?.1.user_id
 }
 
 impl Inner {

@@ -37,8 +37,8 @@ pub(super) fn set_and_unset(set: &BTreeMap<String, String>, unset: &[String]) ->
     format!("set {}, unset {}", configs(set), list(unset.iter().map(|name| quoted(name))))
 }
 
-/// The arguments of an AMQP queue, exchange or binding, from the bytes that the image holds.
-pub(crate) fn amqp_arguments(stored: &bytes::Bytes) -> String {
+/// The stored arguments of an AMQP queue, exchange or binding as text for people, bounded and without secrets.
+pub fn amqp_arguments(stored: &bytes::Bytes) -> String {
     let mut arguments = Table::from_bytes(stored.clone()).unwrap_or_default();
     let first = FORWARDING_ARGUMENTS.map(|name| Some((name.to_owned(), arguments.get(name)?.clone())));
     arguments.0.retain(|(name, _)| !FORWARDING_ARGUMENTS.contains(&name.as_str()));

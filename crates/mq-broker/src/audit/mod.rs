@@ -10,7 +10,7 @@ mod metadata;
 mod partitions;
 mod queues;
 
-pub(crate) use arguments::amqp_arguments;
+pub use arguments::amqp_arguments;
 pub(crate) use connections::close_connections;
 pub(crate) use groups::group_change;
 pub(crate) use partitions::{abort, abort_transaction, leader_transfer, trim};

@@ -217,7 +217,9 @@ impl Inner {
             Request::Queue { partition, request } => {
                 self.call_queue_here(&partition, request).await.map(Reply::Queue)
             }
-            Request::DirectReply(call) => Ok(Reply::HasAddress(self.mailboxes.deliver(call))),
+            Request::DirectReply(call) => {
+                Ok(Reply::HasAddress(self.exchanges.connections().is_some_and(|it| it.deliver_reply(call))))
+            }
             Request::Tails(positions) => Ok(Reply::Tails(self.tails(positions).await)),
             Request::Connections(call) => Ok(Reply::Connections(self.open_connections.select(&call, None))),
             Request::DiskUse => self.disk_use().await.map(Reply::DiskUse),

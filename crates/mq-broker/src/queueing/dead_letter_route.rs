@@ -4,7 +4,7 @@
 
 use super::chores::find_queue;
 use super::{QueuePartition, ResolvedQueue, lock};
-use crate::amqp::DeadLetterExchange;
+use crate::amqp::{DeadLetterExchange, Names};
 use crate::broker::Inner;
 use crate::health::{Finding, Severity};
 use mq_auth::{Meter, Permission, Session};
@@ -70,7 +70,8 @@ impl fmt::Display for DeadLetterTarget {
 }
 
 impl ResolvedQueue {
-    pub(crate) fn acting_user(&self) -> Option<&ActingUser> {
+    /// The user for whom the queue's dead letters are moved.
+    pub fn acting_user(&self) -> Option<&ActingUser> {
         self.topic.queues.get(&self.group)?.acting_user.as_ref()
     }
 
@@ -83,7 +84,9 @@ impl ResolvedQueue {
     pub(crate) fn dead_letter_target(&self, image: &Image) -> Option<DeadLetterTarget> {
         match QueueConfig::dead_letter_topic(self.configs()) {
             Some(name) => Some(DeadLetterTarget::Topic(name.to_owned())),
-            None => self.dead_letter_exchange(image).map(|exchange| exchange.target()),
+            None => self
+                .dead_letter_exchange(image)
+                .map(|it| DeadLetterTarget::Exchange { name: it.exchange, routing_key: it.key }),
         }
     }
 
@@ -101,7 +104,8 @@ impl ResolvedQueue {
                 inner.judge(session, None, Permission::topic(Write, target), &check)
             }
             None => {
-                self.dead_letter_exchange(image).map_or(Ok(()), |it| it.check_rights(inner, image, check))
+                let names = Names::new(&inner.security.authority, image);
+                self.dead_letter_exchange(image).map_or(Ok(()), |it| it.check_rights(names, check))
             }
         }
     }

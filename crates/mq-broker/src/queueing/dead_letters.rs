@@ -5,9 +5,9 @@
 use super::chores::{DEAD_LETTERS_WAIT, find_queue, with_new_record};
 use super::publisher::Shortfall;
 use super::{Oversize, QueuePartition, Receipt, ResolvedQueue, is_passing, lock};
-use crate::amqp::{DeadLetterExchange, without_unchecked_user_id};
+use crate::amqp::{DeadLetter, DeadLetterExchange, DeadLetterSink, Names, without_unchecked_user_id};
 use crate::api::Error;
-use crate::broker::Inner;
+use crate::broker::{Inner, WhenFull};
 use crate::clock;
 use crate::forward::Caller;
 use mq_auth::{Permission, Session};
@@ -46,7 +46,7 @@ enum Destination<'a> {
         /// Whether one of its queues passes dead letters on too, so that it may be part of a cycle.
         leads_on: bool,
     },
-    Exchange(DeadLetterExchange),
+    Exchange(DeadLetterExchange, Arc<dyn DeadLetterSink>),
 }
 
 /// What becomes of a dead letter in its queue.
@@ -66,7 +66,11 @@ impl PartlyPassed {
 
 impl Destination<'_> {
     /// `None`: dead letters stay in this queue.
-    fn of<'a>(image: &'a Image, queue: &ResolvedQueue) -> Option<Result<Destination<'a>, Error>> {
+    async fn of<'a>(
+        inner: &Inner,
+        image: &'a Image,
+        queue: &ResolvedQueue,
+    ) -> Option<Result<Destination<'a>, Error>> {
         if let Some(name) = QueueConfig::dead_letter_topic(queue.configs()) {
             let Some(topic) = image.topic(name) else {
                 return Some(Err(Error::UnknownTopic { topic: name.to_owned() }));
@@ -75,11 +79,12 @@ impl Destination<'_> {
             let leads_on = queues.any(|queue| queue.dead_letter_target(image).is_some());
             return Some(Ok(Destination::Topic { topic, leads_on }));
         }
-        queue.dead_letter_exchange(image).map(|exchange| Ok(Destination::Exchange(exchange)))
+        let exchange = queue.dead_letter_exchange(image)?;
+        Some(Ok(Destination::Exchange(exchange, inner.exchanges.sink(&inner.stopping).await?)))
     }
 
     fn is_at_least_once(&self) -> bool {
-        matches!(self, Destination::Exchange(exchange) if exchange.is_at_least_once)
+        matches!(self, Destination::Exchange(exchange, _) if exchange.is_at_least_once)
     }
 }
 
@@ -111,7 +116,9 @@ impl Inner {
                 Some(_) => self.images.current(),
                 None => self.confirmed_image(caller).await?,
             };
-            let Some(destination) = Destination::of(&image, &of.queue).transpose()? else { return Ok(()) };
+            let Some(destination) = Destination::of(self, &image, &of.queue).await.transpose()? else {
+                return Ok(());
+            };
             // The right may have ended during the read, and a record that was written after that must not move.
             if !self.authorize_move(&image, &of.queue) {
                 return Ok(());
@@ -155,11 +162,11 @@ impl Inner {
                         }
                     }
                 }
-                (Some(record), Destination::Exchange(exchange)) => {
-                    match self.route_dead_letter(image, exchange, &death, record).await {
-                        Ok(letter) => Ok(self.publish_dead_letter(&letter, &copies.stored_in).await),
-                        Err(cause) => Err(cause),
-                    }
+                (Some(record), Destination::Exchange(from, sink)) => {
+                    let letter =
+                        DeadLetter { image, from, death: &death, record, stored_in: &copies.stored_in };
+                    let queued = sink.pass_on(letter, WhenFull::Wait).await;
+                    queued.map(|all| all.into_iter().map(|it| it.expect("the sink waits for room")).collect())
                 }
             };
             let size_bytes = record.as_ref().map_or(0, |record| Facts::of(record, 0).size_bytes as usize);
@@ -263,18 +270,21 @@ impl Inner {
         let may_move = user.as_ref().map(Session::acting_for).is_none_or(|session| {
             let authorize =
                 |permission: Permission<'_>| self.security.authority.authorize(&session, permission);
-            exchange.check_rights(self, &image, authorize).is_ok()
+            exchange.check_rights(Names::new(&self.security.authority, &image), authorize).is_ok()
         });
         let records =
             batch.records(usize::MAX).ok().filter(|all| may_move && all.clone().all(|it| it.is_ok()));
         let Some(records) = records else { return answer(shortfall) };
+        let Some(sink) = self.exchanges.sink(&self.stopping).await else { return answer(shortfall) };
         let image = self.confirmed_image(caller).await.unwrap_or(image);
         let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: clock::wall_ms() };
         let (mut receipts, mut moved_bytes) = (Vec::new(), 0);
         for record in records.flatten().skip(shortfall.stored_count as usize) {
             moved_bytes += Facts::of(&record, 0).size_bytes as usize;
-            let copies = match self.route_dead_letter(&image, &exchange, &death, &record).await {
-                Ok(letter) => self.publish_dead_letter_at_once(&letter),
+            let letter =
+                DeadLetter { image: &image, from: &exchange, death: &death, record: &record, stored_in: &[] };
+            let copies = match sink.pass_on(letter, WhenFull::Refuse).await {
+                Ok(copies) => copies,
                 Err(cause) => {
                     self.queues.discards.add(quorum, queue, cause);
                     continue;

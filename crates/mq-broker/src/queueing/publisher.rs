@@ -350,7 +350,7 @@ impl Inner {
     fn has_lost_owner(&self, topic: TopicId) -> bool {
         let image = self.images.current();
         let owner = image.topics.get(&topic).and_then(|topic| image.declared_queue(topic)?.owner);
-        owner.is_some_and(|owner| self.has_ended(owner))
+        owner.zip(self.exchanges.connections()).is_some_and(|(owner, known)| known.has_ended(owner))
     }
 }
 

@@ -68,7 +68,9 @@ impl AccessCalls<'_> {
             }),
             _ => Ok(match resource.host_and_name() {
                 Some((host, name)) => {
-                    let name = self.client.inner.amqp_name(&self.client.inner.images.current(), &host, &name);
+                    let image = self.client.inner.images.current();
+                    let name =
+                        crate::amqp::Names::new(self.client.authority(), &image).for_rules(&host, &name);
                     explain(Permission::amqp(operation, &name))
                 }
                 None => self.client.permissions().judge(Permission::on(operation, resource), explain),

@@ -3,7 +3,7 @@
 //! Rules know such a topic by its queue's name and virtual host. That of an exclusive queue belongs to one connection.
 
 use super::Permissions;
-use crate::amqp::needs_no_rule;
+use crate::amqp::{Names, needs_no_rule};
 use crate::api::Error;
 use crate::broker::Inner;
 use crate::health::Finding;
@@ -34,7 +34,8 @@ impl Inner {
             return judge(permission);
         }
         let image = self.images.current();
-        let Some((name, declared)) = self.queue_of_topic(&image, topic) else {
+        let Some((name, declared)) = Names::new(&self.security.authority, &image).queue_of_topic(topic)
+        else {
             return judge(permission);
         };
         let may_write = || self.security.authority.grants(session, Permission::amqp(Write, &name));
@@ -58,14 +59,14 @@ impl Permissions<'_> {
     }
 
     /// Whether lists show this topic to the client.
-    pub(crate) fn lists(self, image: &Image, topic: &Topic) -> bool {
+    pub fn lists(self, image: &Image, topic: &Topic) -> bool {
         let operation = if image.is_exclusive(topic) { Read } else { Describe };
         self.allows(Permission::topic(operation, &topic.name))
     }
 
     /// Checks a right on the group of a queue. AMQP's clients know no groups, so for their queues the topic's rules do
     /// instead: whoever may delete the topic may also change the queue. A rule that denies wins all the same.
-    pub(crate) fn authorize_group_on(self, topic: &str, right: Operation, group: &str) -> Result<(), Error> {
+    pub fn authorize_group_on(self, topic: &str, right: Operation, group: &str) -> Result<(), Error> {
         let may_delete = || {
             let grants = |delete: Permission<'_>| self.inner.security.authority.grants(self.session, delete);
             self.judge(Permission::topic(Delete, topic), grants)
@@ -79,7 +80,11 @@ impl Permissions<'_> {
     /// may be for another virtual host than theirs.
     pub(super) fn authorize_queues_under(self, prefix: &str) -> Result<(), Error> {
         let image = self.inner.images.current();
-        if prefix.is_empty() || self.inner.virtual_hosts(&image).all(|host| host == DEFAULT_HOST) {
+        if prefix.is_empty()
+            || Names::new(&self.inner.security.authority, &image)
+                .virtual_hosts()
+                .all(|host| host == DEFAULT_HOST)
+        {
             return Ok(());
         }
         let names = image.names.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));

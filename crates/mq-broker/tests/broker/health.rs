@@ -2,9 +2,9 @@
 
 use crate::cluster::Cluster;
 use crate::running::*;
-use mq_broker::amqp::QueueDeclaration;
 use mq_broker::api::Error;
 use mq_broker::{Broker, Limits, Options, Severity, WhenFull};
+use mq_exchanges::{Exchanges, QueueDeclaration, VirtualHost};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_refused_while_there_is_no_room_and_writing_resumes_by_itself() {
@@ -66,7 +66,7 @@ async fn a_stopped_broker_leads_nothing() {
 async fn the_exclusive_queue_of_a_broker_that_is_down_needs_no_recovery() {
     let mut cluster = Cluster::of_three().await;
     let owner = cluster.lasting_leader(mq_types::QuorumId::CONTROLLER, 3).await % 3 + 1;
-    let host = client(&cluster[owner]).virtual_host("/");
+    let host = VirtualHost::open(&Exchanges::start(&cluster[owner]), &client(&cluster[owner]), "/");
     let declared = QueueDeclaration { is_exclusive: true, ..QueueDeclaration::default() };
     host.declare_queue("replies", Some(declared)).await.expect("it is declared");
     let other = client(&cluster[owner % 3 + 1]);
@@ -80,5 +80,6 @@ async fn the_exclusive_queue_of_a_broker_that_is_down_needs_no_recovery() {
     assert!(found.message.ends_with("it is deleted by itself"), "{}", found.message);
 
     cluster.start(&[owner]).await;
+    Exchanges::start(&cluster[owner]);
     wait_until("the queue is deleted", || other.image().names.is_empty()).await;
 }

@@ -24,7 +24,7 @@ pub(crate) struct Running {
 }
 
 pub(crate) async fn start() -> Running {
-    let mq_testkit::Started { broker, directory } =
+    let mq_testkit::Started { broker, directory, .. } =
         mq_testkit::start(|options| options.limits = mq_testkit::patient(options.limits)).await;
     let (listener, address) = mq_testkit::listen().await;
     let pool = mq_port::Pool::new(broker.clone(), mq_port::Limits::default());

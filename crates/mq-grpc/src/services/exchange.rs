@@ -5,8 +5,8 @@ use crate::status::{invalid, status};
 use crate::transport::calls::Call;
 use mq_broker::BrokerSession;
 use mq_broker::access::DEFAULT_HOST;
-use mq_broker::amqp::{Hop, TracedMessage, Value, arguments_text};
 use mq_broker::controller;
+use mq_exchanges::{Hop, Inspector, TracedMessage, Value, arguments_text};
 use mq_proto::v1;
 use mq_proto::v1::exchange_service_server::ExchangeService;
 use mq_proto::v1::route_header::Value as Given;
@@ -28,7 +28,7 @@ impl ExchangeService for Exchange {
         let request = request.into_inner();
         let page = Page::parse(&broker, request.page_size, &request.page_token)?;
         let only_host = Some(request.virtual_host.as_str()).filter(|host| !host.is_empty());
-        let known = broker.exchanges();
+        let known = Inspector::new(&broker);
         let listed = known.list(only_host, page.from).map(|(host, name, it)| describe(host, name, it));
         let (exchanges, next_page_token) =
             page.take(listed, |it| (it.virtual_host.as_str(), it.name.as_str()));
@@ -43,7 +43,7 @@ impl ExchangeService for Exchange {
         let request = request.into_inner();
         let page = Page::parse(&broker, request.page_size, &request.page_token)?;
         let (host, name) = (host_or_default(&request.virtual_host), request.exchange.as_str());
-        let known = broker.exchanges();
+        let known = Inspector::new(&broker);
         let hops = known.bindings(host, name, page.from).map_err(|error| status(&error))?;
         let (bindings, next_page_token) =
             page.take(hops.map(|hop| binding(&hop)), |it| (it.routing_key.as_str(), it.destination.as_str()));
@@ -60,7 +60,7 @@ impl ExchangeService for Exchange {
             request.into_inner();
         let page = Page::parse(&broker, page_size, &page_token)?;
         let traced = TracedMessage { routing_key, cc, headers: headers.into_iter().map(header).collect() };
-        let known = broker.exchanges();
+        let known = Inspector::new(&broker);
         let hops = known.trace(host_or_default(&virtual_host), &exchange, traced).await;
         let hops = hops.map_err(|error| status(&error))?;
         // A route is not sorted, so its pages go by position alone.

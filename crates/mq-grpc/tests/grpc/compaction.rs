@@ -64,8 +64,10 @@ async fn a_pass_ends_when_the_cleanup_policy_is_taken_back() {
     options.fatal = std::sync::Arc::new(|error| panic!("{error}"));
     // The pass rests 99 times as long as it works, so it is slow on a slow machine too.
     (options.retention_interval_ms, options.compaction.busy_percent_max) = (100, 1);
-    let running =
-        serve(mq_broker::Broker::start(options).await.unwrap(), Default::default(), directory).await;
+    let broker = mq_broker::Broker::start(options).await.unwrap();
+    let started =
+        mq_testkit::Started { exchanges: mq_exchanges::Exchanges::start(&broker), broker, directory };
+    let running = serve(started, Default::default()).await;
     running.create_with("users", 1, &[("max.compaction.lag.ms", "1")]).await;
     for _ in 0..16 {
         let records = vec![record(Some("key"), &"v".repeat(600)); 1_000];

@@ -2,7 +2,7 @@
 
 use crate::forward::create;
 use crate::running::{Running, assert_refused, start, start_three, within};
-use mq_broker::amqp::QueueDeclaration;
+use mq_exchanges::{QueueDeclaration, VirtualHost};
 use mq_proto::v1;
 use std::time::Duration;
 use tonic::Code;
@@ -56,7 +56,7 @@ async fn an_exclusive_queue_is_counted_without_its_name() {
     running.enforce().await;
     running.create_user("watcher", &[]).await;
     running.allow("watcher", &["describe cluster"]).await;
-    let host = running.administrator().virtual_host("/");
+    let host = VirtualHost::open(&running.exchanges, &running.administrator(), "/");
     let exclusive = QueueDeclaration { is_exclusive: true, ..Default::default() };
     host.declare_queue("private", Some(exclusive)).await.expect("it is valid");
     let request = v1::DescribeDisksRequest::default();

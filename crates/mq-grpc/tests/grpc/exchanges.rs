@@ -1,7 +1,7 @@
 //! ExchangeService: lists, pages and traced routes, and what each user may see of them.
 
 use crate::running::{Running, start};
-use mq_broker::amqp::{Destination, ExchangeDeclaration, Message, QueueDeclaration, Value, VirtualHost};
+use mq_exchanges::{Destination, ExchangeDeclaration, Message, QueueDeclaration, Value, VirtualHost};
 use mq_proto::v1;
 use std::time::Instant;
 
@@ -18,7 +18,7 @@ async fn bind(host: &VirtualHost, source: &str, key: &str, to: Destination<'_>, 
 /// `events` leads to the queues `eu` and `private`, which is exclusive, and to the exchange `inner`. That one leads to
 /// `eu` by a header, and otherwise through `strays` to the queue `rest`.
 async fn declare(running: &Running) -> VirtualHost {
-    let host = running.administrator().virtual_host("/");
+    let host = VirtualHost::open(&running.exchanges, &running.administrator(), "/");
     declare_exchange(&host, "events", "topic", &[("api-token", "hunter2".into())]).await;
     declare_exchange(&host, "inner", "headers", &[("alternate-exchange", "strays".into())]).await;
     declare_exchange(&host, "strays", "fanout", &[]).await;
@@ -120,7 +120,7 @@ async fn a_traced_route_names_each_hop() {
 #[tokio::test]
 async fn pages_have_each_binding_once_although_some_differ_only_in_their_arguments() {
     let running = start().await;
-    let host = running.administrator().virtual_host("/");
+    let host = VirtualHost::open(&running.exchanges, &running.administrator(), "/");
     for key in ["", "a", "a:é"] {
         for number in 0..3 {
             let to = Destination::Exchange("amq.fanout");
@@ -139,7 +139,13 @@ async fn pages_have_each_binding_once_although_some_differ_only_in_their_argumen
 async fn a_user_sees_only_what_it_may_describe_and_no_exclusive_queue() {
     let running = start().await;
     let _connection = declare(&running).await;
-    declare_exchange(&running.administrator().virtual_host("prod"), "events", "direct", &[]).await;
+    declare_exchange(
+        &VirtualHost::open(&running.exchanges, &running.administrator(), "prod"),
+        "events",
+        "direct",
+        &[],
+    )
+    .await;
     running.enforce().await;
     running.create_user("operator", &["operator"]).await;
     running.create_user("u", &[]).await;

@@ -1,7 +1,7 @@
 //! The unary calls of QueueService.
 
 use crate::running::{Running, assert_refused, item_reason, record, start, to_partition, within};
-use mq_broker::amqp::QueueDeclaration;
+use mq_exchanges::{QueueDeclaration, VirtualHost};
 use mq_proto::v1::queue_service_client::QueueServiceClient;
 use mq_proto::v1::{self, AckAction, ErrorReason, RecordState};
 use prost::bytes::Bytes;
@@ -255,7 +255,7 @@ async fn a_token_that_is_garbage_or_of_another_queue_settles_nothing() {
 #[tokio::test]
 async fn exclusive_amqp_queues_are_in_no_list() {
     let running = start().await;
-    let host = running.local().virtual_host("/");
+    let host = VirtualHost::open(&running.exchanges, &running.local(), "/");
     for (name, is_exclusive) in [("shared", false), ("private", true)] {
         let declared = QueueDeclaration { is_exclusive, ..Default::default() };
         host.declare_queue(name, Some(declared)).await.unwrap();

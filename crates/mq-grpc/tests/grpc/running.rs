@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use mq_broker::{Broker, BrokerSession, Session};
+use mq_exchanges::Exchanges;
 use mq_grpc::Grpc;
 use mq_port::Pool;
 use mq_proto::v1;
@@ -9,7 +10,9 @@ use mq_proto::v1::admin_service_client::AdminServiceClient;
 use mq_proto::v1::cluster_service_client::ClusterServiceClient;
 use mq_proto::v1::consumer_service_client::ConsumerServiceClient;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
+use mq_testkit::Started;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -21,6 +24,7 @@ pub(crate) use mq_testkit::{LONG, within};
 /// A broker that serves on a loopback port.
 pub(crate) struct Running {
     pub(crate) broker: Broker,
+    pub(crate) exchanges: Arc<Exchanges>,
     pub(crate) address: String,
     stop: Option<oneshot::Sender<()>>,
     served: JoinHandle<()>,
@@ -38,15 +42,15 @@ pub(crate) async fn start_with(port: mq_port::Limits) -> Running {
 
 pub(crate) async fn start_on(port: mq_port::Limits, shards: u16, limits: mq_broker::Limits) -> Running {
     let started = start_broker(shards, limits).await;
-    serve(started.broker, port, started.directory).await
+    serve(started, port).await
 }
 
 pub(crate) async fn start_as(grpc: Grpc) -> Running {
     let started = start_broker(2, mq_broker::Limits::default()).await;
-    serve_as(grpc, started.broker, mq_port::Limits::default(), started.directory).await
+    serve_as(grpc, started, mq_port::Limits::default()).await
 }
 
-async fn start_broker(shards: u16, limits: mq_broker::Limits) -> mq_testkit::Started {
+async fn start_broker(shards: u16, limits: mq_broker::Limits) -> Started {
     mq_testkit::start(|broker| {
         broker.shards = shards;
         broker.limits = mq_testkit::patient(limits);
@@ -64,22 +68,22 @@ pub(crate) async fn start_three() -> Vec<Running> {
         options.retention_interval_ms = 100;
     })
     .await;
-    join_all(brokers.into_iter().map(|started| serve(started.broker, Default::default(), started.directory)))
-        .await
+    join_all(brokers.into_iter().map(|started| serve(started, Default::default()))).await
 }
 
-pub(crate) async fn serve(broker: Broker, port: mq_port::Limits, directory: TempDir) -> Running {
-    serve_as(Grpc::default(), broker, port, directory).await
+pub(crate) async fn serve(started: Started, port: mq_port::Limits) -> Running {
+    serve_as(Grpc::default(), started, port).await
 }
 
-async fn serve_as(grpc: Grpc, broker: Broker, port: mq_port::Limits, directory: TempDir) -> Running {
+async fn serve_as(grpc: Grpc, started: Started, port: mq_port::Limits) -> Running {
+    let Started { broker, exchanges, directory } = started;
     let (listener, address) = mq_testkit::listen().await;
     let address = format!("http://{address}");
     let (stop, stopped) = oneshot::channel();
     let pool = Pool::new(broker.clone(), port);
     let served = tokio::spawn(mq_port::serve(Box::new(grpc), pool, vec![listener], stopped));
     let channel = connect(&address).await;
-    Running { broker, address, stop: Some(stop), served, channel, _directory: directory }
+    Running { broker, exchanges, address, stop: Some(stop), served, channel, _directory: directory }
 }
 
 pub(crate) async fn connect(address: &str) -> Channel {

@@ -1,7 +1,7 @@
 //! Creating, listing and deleting topics.
 
 use crate::running::start;
-use mq_broker::amqp::QueueDeclaration;
+use mq_exchanges::{QueueDeclaration, VirtualHost};
 use mq_kafka_wire::create_topics::{CreatableTopic, CreatableTopicConfig};
 use mq_kafka_wire::metadata::MetadataRequestTopic;
 use mq_kafka_wire::{ErrorCode, Uuid, create_partitions, create_topics, delete_topics};
@@ -117,7 +117,8 @@ async fn pages_of_any_size_have_each_partition_once() {
 #[tokio::test]
 async fn the_topic_of_an_exclusive_queue_is_not_listed() {
     let running = start().await;
-    let (mut client, host) = (running.connect().await, running.local().virtual_host("/"));
+    let (mut client, host) =
+        (running.connect().await, VirtualHost::open(&running.exchanges, &running.local(), "/"));
     for (name, is_exclusive) in [("private", true), ("public", false)] {
         let declared = QueueDeclaration {
             is_durable: false,

@@ -4,16 +4,19 @@ use crate::client::Client;
 use futures::future::join_all;
 use mq_broker::controller::Request;
 use mq_broker::{Broker, BrokerSession, Session, TopicPartition};
+use mq_exchanges::Exchanges;
 use mq_kafka_wire::Uuid;
 use mq_port::{ENVELOPE_BYTES, Limits, Pool};
 use mq_testkit::{Started, listen};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tempfile::TempDir;
 
 pub(crate) const REQUEST_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) struct Running {
     pub(crate) broker: Broker,
+    pub(crate) exchanges: Arc<Exchanges>,
     /// One for each listener.
     pub(crate) addresses: Vec<SocketAddr>,
     _directory: TempDir,
@@ -35,7 +38,7 @@ pub(crate) async fn start_cluster(listener_counts: &[usize]) -> Vec<Running> {
         options.limits = mq_testkit::patient(options.limits);
     })
     .await;
-    let serve = |(Started { broker, directory }, ports): (Started, Vec<_>)| {
+    let serve = |(Started { broker, exchanges, directory }, ports): (Started, Vec<_>)| {
         let (listeners, addresses) = ports.into_iter().unzip();
         let limits = Limits {
             request_bytes_max: REQUEST_BYTES_MAX - ENVELOPE_BYTES,
@@ -47,7 +50,7 @@ pub(crate) async fn start_cluster(listener_counts: &[usize]) -> Vec<Running> {
         };
         let pool = Pool::new(broker.clone(), limits);
         tokio::spawn(mq_port::serve(Box::<mq_kafka::Kafka>::default(), pool, listeners, broker.stopping()));
-        Running { broker, addresses, _directory: directory }
+        Running { broker, exchanges, addresses, _directory: directory }
     };
     brokers.into_iter().zip(ports).map(serve).collect()
 }

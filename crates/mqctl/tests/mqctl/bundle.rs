@@ -6,12 +6,12 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_broker::{
     BrokerSession, Session,
     access::{Change, CreateUser},
-    amqp::{Destination, QueueDeclaration, Value as Argument},
 };
 use mq_client::{
     Client, QueueOptions,
     v1::{Ack, AckAction},
 };
+use mq_exchanges::{Destination, Exchanges, QueueDeclaration, Value as Argument, VirtualHost};
 use serde_json::{Value, json};
 
 use crate::{
@@ -69,7 +69,8 @@ async fn plant_records(mqctl: &Mqctl) {
 async fn a_bundle_has_the_whole_cluster_and_no_secret_or_record() {
     let (directory, files) = (scratch(), scratch());
     let broker = mq_broker::Broker::start(options(directory.path())).await.expect("the broker starts");
-    let host = broker.with_session(Session::local("test")).virtual_host("/");
+    let host =
+        VirtualHost::open(&Exchanges::start(&broker), &broker.with_session(Session::local("test")), "/");
     host.declare_queue("inbox", Some(QueueDeclaration::default())).await.expect("it is valid");
     let arguments = [("api-token", Argument::from(PLANTED))].into_iter().collect();
     host.set_binding("amq.match", Destination::Queue("inbox"), "", &arguments, true)

@@ -1,9 +1,7 @@
 //! `mqctl exchange` against a real broker.
 
-use mq_broker::{
-    Session,
-    amqp::{Destination, QueueDeclaration, Value},
-};
+use mq_broker::Session;
+use mq_exchanges::{Destination, Exchanges, QueueDeclaration, Value, VirtualHost};
 use serde_json::json;
 
 use crate::{
@@ -15,7 +13,8 @@ use crate::{
 async fn exchanges_are_listed_and_described_with_the_route_of_a_message() {
     let directory = scratch();
     let broker = mq_broker::Broker::start(options(directory.path())).await.expect("the broker starts");
-    let host = broker.with_session(Session::local("test")).virtual_host("/");
+    let host =
+        VirtualHost::open(&Exchanges::start(&broker), &broker.with_session(Session::local("test")), "/");
     host.declare_queue("print", Some(QueueDeclaration::default())).await.expect("it is valid");
     let arguments = [("format", Value::from("pdf")), ("pages", Value::I32(3))].into_iter().collect();
     host.set_binding("amq.match", Destination::Queue("print"), "", &arguments, true)

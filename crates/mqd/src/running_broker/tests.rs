@@ -140,7 +140,7 @@ async fn handed_over(config: &Config) -> String {
     let mut without_ports = config.clone();
     without_ports.kafka.listen.clear();
     without_ports.amqp.listen.clear();
-    let front_ends = bind_all(&without_ports).await.expect("nothing is bound");
+    let front_ends = bind_all(&without_ports, Default::default()).await.expect("nothing is bound");
     format!(
         "{:?}",
         (

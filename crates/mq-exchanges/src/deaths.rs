@@ -1,17 +1,17 @@
 //! The history of a dead letter: the header `x-death`, and those that repeat its first and its last death.
 
-use super::Message;
-use super::message::PROPERTIES_BYTES_MAX;
+use crate::message::Message;
 use mq_amqp_wire::{Table, Value};
-use mq_engine::queues::{Cause, Death};
+use mq_broker::amqp::PROPERTIES_BYTES_MAX;
+use mq_broker::queues::{Cause, Death};
 use std::collections::BTreeSet;
 
-pub(super) const HISTORY: &str = "x-death";
+pub(crate) const HISTORY: &str = "x-death";
 /// How many deaths are left of a history that is larger than a frame. Without their routing keys, so many fit into one.
 const SHORTENED_DEATHS_COUNT: usize = 128;
 
 /// Whether a header repeats a part of the first or the last death.
-pub(super) fn is_summary(name: &str) -> bool {
+pub(crate) fn is_summary(name: &str) -> bool {
     name.starts_with("x-first-death-") || name.starts_with("x-last-death-")
 }
 
@@ -19,7 +19,7 @@ pub(super) fn is_summary(name: &str) -> bool {
 ///
 /// Returns the queues in which it has died since it was last rejected. It must not go to those again: without a
 /// consumer's doing, it would go round for ever.
-pub(super) fn add(message: &mut Message, queue: &str, keys: Vec<Value>, death: &Death) -> BTreeSet<String> {
+pub(crate) fn add(message: &mut Message, queue: &str, keys: Vec<Value>, death: &Death) -> BTreeSet<String> {
     let (reason, headers) = (death.cause().name(), message.properties.headers.get_or_insert_default());
     let earlier =
         if let Some(Value::Array(earlier)) = headers.remove(HISTORY) { earlier } else { Vec::new() };

@@ -2,17 +2,16 @@
 //!
 //! A queue or an exchange that the client may not describe is left out, and so are the bindings that lead to it.
 
-use super::Message;
-use super::publishing::KEYS_MAX_COUNT;
-use super::routing::{self, Hop, KEY_STEPS_MAX_COUNT, OverBudget};
-use crate::BrokerSession;
-use crate::api::Error;
-use crate::audit;
+use crate::message::Message;
+use crate::routing::{self, Hop, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget};
 use mq_amqp_wire::{Table, Value};
-use mq_auth::Permission;
-use mq_engine::access::DEFAULT_HOST;
-use mq_engine::access::Operation::Describe;
-use mq_engine::controller::{Exchange, Host, Image};
+use mq_broker::BrokerSession;
+use mq_broker::access::DEFAULT_HOST;
+use mq_broker::access::Operation::Describe;
+use mq_broker::amqp::{self, Names};
+use mq_broker::api::Error;
+use mq_broker::auth::Permission;
+use mq_broker::controller::{Exchange, Host, Image};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use std::sync::Arc;
 const NAME_BYTES_MAX: usize = 255;
 
 /// The exchanges at one moment, as one client may see them.
-pub struct Exchanges {
+pub struct Inspector {
     session: BrokerSession,
     image: Arc<Image>,
 }
@@ -38,17 +37,15 @@ pub struct TracedMessage {
 
 /// Stored arguments as text for people, bounded and without secrets. Empty if there are none.
 pub fn arguments_text(stored: &bytes::Bytes) -> String {
-    if stored.is_empty() { String::new() } else { audit::amqp_arguments(stored) }
+    if stored.is_empty() { String::new() } else { amqp::arguments_text(stored) }
 }
 
-impl BrokerSession {
-    /// The exchanges that this broker routes by now.
-    pub fn exchanges(&self) -> Exchanges {
-        Exchanges { session: self.clone(), image: self.inner().images.current() }
+impl Inspector {
+    /// The exchanges that this client's broker routes by now.
+    pub fn new(session: &BrokerSession) -> Inspector {
+        Inspector { session: session.clone(), image: session.image() }
     }
-}
 
-impl Exchanges {
     /// The exchanges of one virtual host or of all, by host and name, beginning at the host and the name in `from`.
     pub fn list<'a>(
         &'a self,
@@ -73,7 +70,7 @@ impl Exchanges {
     pub fn find(&self, host: &str, name: &str) -> Result<&Exchange, Error> {
         self.check_length("virtual_host", host)?;
         self.check_length("exchange", name)?;
-        let known_as = self.session.inner().amqp_name(&self.image, host, name);
+        let known_as = self.names().for_rules(host, name);
         let authorized = self.session.permissions().authorize(Permission::amqp(Describe, &known_as));
         authorized.inspect_err(|error| self.session.count_rejection(error))?;
         let found = routing::exchange(self.host(host), name).filter(|_| self.hosts().contains(host));
@@ -83,7 +80,7 @@ impl Exchanges {
     /// The bindings whose source is this exchange, by key and destination, beginning at those in `from`.
     ///
     /// # Errors
-    /// As for [`Exchanges::find`].
+    /// As for [`Inspector::find`].
     pub fn bindings<'a>(
         &'a self,
         host: &'a str,
@@ -99,7 +96,7 @@ impl Exchanges {
     /// The hops of a message that is published to this exchange, the nearest first.
     ///
     /// # Errors
-    /// As for [`Exchanges::find`], or a publisher could not send such a message.
+    /// As for [`Inspector::find`], or a publisher could not send such a message.
     pub async fn trace(&self, host: &str, name: &str, traced: TracedMessage) -> Result<Vec<Hop<'_>>, Error> {
         self.find(host, name)?;
         let message = self.message(name, traced)?;
@@ -144,8 +141,12 @@ impl Exchanges {
         Ok(message)
     }
 
+    fn names(&self) -> Names<'_> {
+        Names::new(self.session.authority(), &self.image)
+    }
+
     fn hosts(&self) -> BTreeSet<&str> {
-        self.session.inner().virtual_hosts(&self.image).chain([DEFAULT_HOST]).collect()
+        self.names().virtual_hosts().chain([DEFAULT_HOST]).collect()
     }
 
     fn host(&self, name: &str) -> Option<&Host> {
@@ -153,9 +154,7 @@ impl Exchanges {
     }
 
     fn shows_exchange(&self, host: &str, name: &str) -> bool {
-        self.session
-            .permissions()
-            .allows(Permission::amqp(Describe, &self.session.inner().amqp_name(&self.image, host, name)))
+        self.session.permissions().allows(Permission::amqp(Describe, &self.names().for_rules(host, name)))
     }
 
     fn shows_destination(&self, host: &str, hop: &Hop<'_>) -> bool {

@@ -3,21 +3,26 @@
 //! A broker's image may be a moment behind. So before it says that something does not exist, it catches up with the
 //! controller.
 
-use super::arguments::{self, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, QueueType};
-use super::names::topic_name;
-use super::{AmqpQueue, Counts, QueueDeclaration, Refusal, server_named, stored, user_ids};
-use crate::api::Error;
-use crate::forward::{Caller, WRONG_REPLY};
-use crate::{BrokerSession, ResolvedQueue};
+use crate::arguments::{self, QueueDeclaration};
+use crate::refusal::{
+    ACCESS_REFUSED, NOT_FOUND, NOT_IMPLEMENTED, PRECONDITION_FAILED, RESOURCE_LOCKED, Refusal,
+};
+use crate::server_named::{self, CountedQueue};
+use crate::start::Exchanges;
 use mq_amqp_wire::{Table, Value};
-use mq_auth::Permission;
-use mq_engine::access::Mode;
-use mq_engine::access::Operation::{self as Right, AlterConfigs, Create, Delete, Describe, Read, Write};
-use mq_engine::controller::{Declare, DeclaredQueue, Image, QueueAction, QueueConfig};
-use mq_engine::queues::{ConsumerId, Operation, Reply};
+use mq_broker::access::Mode;
+use mq_broker::access::Operation::{self as Right, AlterConfigs, Create, Delete, Describe, Read, Write};
+use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, Names, QueueType};
+use mq_broker::amqp::{needs_no_rule, new_stamp, queue_permission, stored, topic_name};
+use mq_broker::api::Error;
+use mq_broker::auth::Permission;
+use mq_broker::controller::{Declare, DeclaredQueue, Image, QueueAction, QueueConfig};
+use mq_broker::queues::{ConsumerId, Operation};
+use mq_broker::{BrokerSession, ResolvedQueue};
 use mq_types::ErrorReason;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 /// How often a declaration is tried while others create and delete the same queue or topic.
@@ -25,12 +30,39 @@ const DECLARE_ATTEMPTS_MAX_COUNT: usize = 4;
 
 /// A virtual host, for one connection. That connection's exclusive queues end with it.
 pub struct VirtualHost {
-    pub(super) session: BrokerSession,
-    pub(super) name: String,
+    pub(crate) exchanges: Arc<Exchanges>,
+    pub(crate) session: BrokerSession,
+    pub(crate) name: String,
     owner: ConsumerId,
     has_exclusive_queues: AtomicBool,
     /// This broker has all that the controller had committed at this time.
-    pub(super) caught_up_at: Mutex<Option<Instant>>,
+    pub(crate) caught_up_at: Mutex<Option<Instant>>,
+}
+
+/// A queue that a client may consume.
+#[derive(Clone, Debug)]
+pub struct AmqpQueue {
+    /// Its name in its virtual host.
+    pub name: String,
+    /// The queue on its topic.
+    pub queue: ResolvedQueue,
+    /// Whether its consumers read the topic as a log.
+    pub is_stream: bool,
+    /// Whether it was declared as a quorum queue.
+    pub is_quorum: bool,
+    /// Whether it ends with its last consumer.
+    pub is_auto_delete: bool,
+    /// For [`Message::of_record`](crate::Message::of_record).
+    pub stamp: Option<i64>,
+}
+
+/// What `queue.declare-ok` tells.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Messages that are ready.
+    pub messages: u32,
+    /// Consumers.
+    pub consumers: u32,
 }
 
 /// A queue that exists, and how it was declared.
@@ -39,23 +71,21 @@ struct Found {
     queue: ResolvedQueue,
 }
 
-impl BrokerSession {
-    /// The virtual host with this name, for a connection that has opened it.
-    pub fn virtual_host(&self, name: &str) -> VirtualHost {
-        let owner = self.inner().new_consumer_id();
-        self.inner().owners.add(owner);
-        let (has_exclusive_queues, caught_up_at) = Default::default();
+impl VirtualHost {
+    /// Opens the virtual host with this name for a client's connection.
+    pub fn open(exchanges: &Arc<Exchanges>, client: &BrokerSession, name: &str) -> VirtualHost {
+        let (owner, session) = exchanges.broker.new_owner(client);
+        exchanges.owners.add(owner);
         VirtualHost {
-            session: self.owning(owner),
+            exchanges: Arc::clone(exchanges),
+            session,
             name: name.to_owned(),
             owner,
-            has_exclusive_queues,
-            caught_up_at,
+            has_exclusive_queues: AtomicBool::new(false),
+            caught_up_at: Mutex::new(None),
         }
     }
-}
 
-impl VirtualHost {
     /// The handle for the connection's other calls. No other may read its exclusive queues.
     pub fn session(&self) -> &BrokerSession {
         &self.session
@@ -78,30 +108,29 @@ impl VirtualHost {
         let name =
             if name.is_empty() { server_named::new_name(declared.is_exclusive) } else { name.to_owned() };
         self.authorize(Describe, "queue", &name)?;
-        let mut refusal = Refusal::precondition_failed(format_args!(
-            "{} is being created and deleted",
-            self.named("queue", &name)
-        ));
+        let mut refusal = PRECONDITION_FAILED
+            .because(format_args!("{} is being created and deleted", self.named("queue", &name)));
         for _ in 0..DECLARE_ATTEMPTS_MAX_COUNT {
             match self.find(&self.image(), &name) {
                 Some(found) if self.is_orphan(&found) => self.remove(&found.queue).await?,
                 Some(found) => {
                     self.check_same(&name, &found.declared, &declared)?;
                     match self.counts(&found.queue).await {
-                        Err(error) if is_gone(&error) => self.catch_up().await?,
+                        Err(error) if error.reason().is_gone() => self.catch_up().await?,
                         counts => return Ok((name, counts?)),
                     }
                 }
                 None if is_reserved => {
-                    return Err(Refusal::access_refused(format_args!(
-                        "queue name '{name}' contains reserved prefix 'amq.*'"
-                    )));
+                    return Err(ACCESS_REFUSED
+                        .because(format_args!("queue name '{name}' contains reserved prefix 'amq.*'")));
                 }
                 None => {
                     let mut declare = self.plan(&name, &declared)?;
                     let _counted = self.apply_quota(&name, &mut declare)?;
                     match self.create(&name, declare).await {
-                        Err(error) if is_gone(&error) || error.reason() == ErrorReason::TopicExists => {
+                        Err(error)
+                            if error.reason().is_gone() || error.reason() == ErrorReason::TopicExists =>
+                        {
                             refusal = error.into();
                             self.catch_up().await?;
                         }
@@ -127,12 +156,12 @@ impl VirtualHost {
         let (namesake, new_id) = (image.topic(&topic), self.session.new_topic_id());
         let adopted =
             namesake.filter(|it| !declared.is_exclusive && !it.queues.contains_key(DeclaredQueue::GROUP));
-        let named_for = self.session.inner().named_by_checksum(&image, &topic);
+        let named_for = self.names(&image).named_by_checksum(&topic);
         let adopted = adopted.filter(|_| named_for.is_none_or(|(host, _)| host == self.name));
         if let Some(adopted) = adopted {
             let count = adopted.partitions.len();
             if count > 1 && QueueType::of(&declared.arguments) == QueueType::Stream {
-                return Err(Refusal::precondition_failed(format_args!(
+                return Err(PRECONDITION_FAILED.because(format_args!(
                     "{} is a topic with {count} partitions, and a stream has one; use another name or type",
                     self.named("queue", name)
                 )));
@@ -153,20 +182,29 @@ impl VirtualHost {
             owner: declared.is_exclusive.then_some(self.owner),
             arguments: declared.arguments.to_bytes(),
             has_adopted_topic: adopted.is_some(),
-            stamp: adopted.and_then(|_| user_ids::new_stamp(&image, self.session.session())),
+            stamp: adopted.and_then(|_| new_stamp(&image, self.session.session())),
         };
-        let acting_user = text(DEAD_LETTER_EXCHANGE).map(|_| self.session.acting_user());
+        let acting_user =
+            text(DEAD_LETTER_EXCHANGE).map(|_| self.session.authority().acting_user(self.session.session()));
         Ok(Declare { queue, topic, acting_user, ..planned })
+    }
+
+    /// Counts and bounds a new queue, unless a rule allows it.
+    fn apply_quota(&self, name: &str, declare: &mut Declare) -> Result<Option<Arc<CountedQueue>>, Refusal> {
+        let known_as = self.names(&self.image()).for_rules(&self.name, name);
+        if !needs_no_rule(name) || self.session.permissions().allows(Permission::amqp(Create, &known_as)) {
+            return Ok(None);
+        }
+        let user = self.session.session().user().to_owned();
+        let queue = CountedQueue { user, host: self.name.clone(), name: name.to_owned() };
+        self.exchanges.without_rule.admit(&self.exchanges.broker, queue, declare).map(Some)
     }
 
     async fn create(&self, name: &str, declare: Declare) -> Result<(), Error> {
         self.has_exclusive_queues.fetch_or(declare.queue.owner.is_some(), Ordering::Relaxed);
-        self.session
-            .queues()
-            .change_queues(&self.name, name, QueueAction::Declare(Box::new(declare)))
-            .await?;
+        self.change(name, QueueAction::Declare(Box::new(declare))).await?;
         let topic = self.find(&self.image(), name).map(|found| found.queue.topic);
-        self.session.inner().wait_for_leaders(topic.as_slice()).await;
+        self.exchanges.broker.wait_for_leaders(topic.as_slice()).await;
         Ok(())
     }
 
@@ -218,7 +256,7 @@ impl VirtualHost {
         let named = self.named("queue", &queue.name);
         arguments::check_consumer(arguments, kind, &named)?;
         if is_exclusive && kind == QueueType::Classic && queue.queue.config().has_single_consumer {
-            return Err(Refusal::access_refused(format_args!("{named} in exclusive use")));
+            return Err(ACCESS_REFUSED.because(format_args!("{named} in exclusive use")));
         }
         Ok(())
     }
@@ -248,18 +286,18 @@ impl VirtualHost {
     pub async fn delete_queue(&self, name: &str, if_unused: bool, if_empty: bool) -> Result<u32, Refusal> {
         self.authorize(Delete, "queue", name)?;
         let queue = match self.existing(name).await {
-            Err(refusal) if refusal.code == 404 => return Ok(0),
+            Err(refusal) if refusal.is(NOT_FOUND) => return Ok(0),
             found => found?.queue,
         };
         self.session.permissions().authorize_group_on(&queue.topic.name, Delete, &queue.group)?;
         let counts = match self.counts(&queue).await {
-            Err(error) if is_gone(&error) || !(if_unused || if_empty) => Counts::default(),
+            Err(error) if error.reason().is_gone() || !(if_unused || if_empty) => Counts::default(),
             counts => counts?,
         };
         let unmet =
             [("in use", if_unused && counts.consumers > 0), ("not empty", if_empty && counts.messages > 0)];
         if let Some((why, _)) = unmet.iter().find(|condition| condition.1) {
-            return Err(Refusal::precondition_failed(format_args!("{} {why}", self.named("queue", name))));
+            return Err(PRECONDITION_FAILED.because(format_args!("{} {why}", self.named("queue", name))));
         }
         self.remove(&queue).await?;
         Ok(counts.messages)
@@ -272,7 +310,7 @@ impl VirtualHost {
     pub async fn purge_queue(&self, name: &str) -> Result<u32, Refusal> {
         let (queue, mut count) = (self.queue(name).await?, 0);
         if queue.is_stream {
-            return Err(Refusal::new(540, "NOT_IMPLEMENTED", "queue.purge not supported by stream queues"));
+            return Err(NOT_IMPLEMENTED.because("queue.purge not supported by stream queues"));
         }
         for of in queue.queue.partitions() {
             count += self.session.queues().change(&of, Operation::Purge(false)).await?;
@@ -283,8 +321,8 @@ impl VirtualHost {
     /// Deletes a queue that ends with its last consumer, if that has just ended. Otherwise its leader would, much later.
     pub async fn consumer_ended(&self, queue: &AmqpQueue, subscribers_left: u32) {
         if queue.is_auto_delete && subscribers_left == 0 {
-            let caller = Caller::new(self.session.session().clone());
-            let are_passed_on = self.session.inner().wait_for_dead_letters(&caller, &queue.queue).await;
+            let are_passed_on =
+                self.exchanges.broker.wait_for_dead_letters(self.session.session(), &queue.queue).await;
             // Dead letters may wait for their user's rights or quota. The leader deletes the queue when they have moved.
             if are_passed_on || queue.queue.acting_user().is_none() {
                 let _ = self.remove(&queue.queue).await;
@@ -294,26 +332,22 @@ impl VirtualHost {
 
     /// Deletes the connection's exclusive queues. If that fails or is left out, the broker does it a second later.
     pub async fn close(&self) {
-        let inner = self.session.inner();
         if self.has_exclusive_queues.swap(false, Ordering::Relaxed) {
-            inner.delete_exclusive_queues(|owner| owner == self.owner).await;
+            self.exchanges.owners.delete_exclusive_queues(|owner| owner == self.owner).await;
         }
     }
 
     async fn remove(&self, queue: &ResolvedQueue) -> Result<(), Error> {
-        self.session.queues().change_queues(&self.name, &queue.group, QueueAction::Delete(queue.id)).await
+        self.change(&queue.group, QueueAction::Delete(queue.id)).await
     }
 
     async fn counts(&self, queue: &ResolvedQueue) -> Result<Counts, Error> {
         let (mut messages, mut consumers) = (0, 0);
         for of in queue.partitions() {
-            let Reply::Described(summary) =
-                self.session.queues().call(&of, Operation::Describe(true)).await?
-            else {
-                return Err(WRONG_REPLY);
-            };
-            (messages, consumers) =
-                (messages + summary.ready_count, summary.subscribers_count.max(consumers));
+            let summary = self.exchanges.broker.summary(self.session.session(), &of).await;
+            let summary = summary.inspect_err(|error| self.session.count_rejection(error))?;
+            messages += summary.ready_count;
+            consumers = summary.subscribers_count.max(consumers);
         }
         Ok(Counts { messages: messages.try_into().unwrap_or(u32::MAX), consumers })
     }
@@ -325,7 +359,7 @@ impl VirtualHost {
     }
 
     fn is_orphan(&self, found: &Found) -> bool {
-        found.declared.owner.is_some_and(|owner| self.session.inner().has_ended(owner))
+        found.declared.owner.is_some_and(|owner| self.exchanges.owners.has_ended(owner))
     }
 
     async fn existing(&self, name: &str) -> Result<Found, Refusal> {
@@ -343,41 +377,51 @@ impl VirtualHost {
     }
 
     /// Checks that a queue exists, and that this connection may bind it.
-    pub(super) async fn check_bindable(&self, name: &str) -> Result<(), Refusal> {
+    pub(crate) async fn check_bindable(&self, name: &str) -> Result<(), Refusal> {
         self.existing(name).await.map(drop)
     }
 
-    pub(super) fn image(&self) -> Arc<Image> {
-        self.session.inner().images.current()
+    pub(crate) fn image(&self) -> Arc<Image> {
+        self.exchanges.broker.image()
     }
 
-    pub(super) async fn catch_up(&self) -> Result<(), Error> {
-        self.session.inner().confirmed_image(&Caller::new(self.session.session().clone())).await.map(drop)
+    fn names<'a>(&'a self, image: &'a Image) -> Names<'a> {
+        Names::new(self.session.authority(), image)
+    }
+
+    /// Makes a change whose permission is checked.
+    pub(crate) async fn change(&self, name: &str, action: QueueAction) -> Result<(), Error> {
+        let changed = self.exchanges.broker.change(self.session.session(), &self.name, name, action).await;
+        changed.inspect_err(|error| self.session.count_rejection(error))
+    }
+
+    pub(crate) async fn catch_up(&self) -> Result<(), Error> {
+        self.exchanges.broker.catch_up(self.session.session()).await
     }
 
     /// A queue or an exchange as RabbitMQ's errors name it.
-    pub(super) fn named(&self, kind: &str, name: &str) -> String {
+    pub(crate) fn named(&self, kind: &str, name: &str) -> String {
         format!("{kind} '{name}' in vhost '{}'", self.name)
     }
 
-    pub(super) fn authorize(&self, right: Right, kind: &str, name: &str) -> Result<(), Refusal> {
+    pub(crate) fn authorize(&self, right: Right, kind: &str, name: &str) -> Result<(), Refusal> {
         // Each message comes here, and an open cluster need not work out the names by which rules know it.
         if self.session.authority().mode() == Mode::Open {
             return Ok(());
         }
-        let known_as = self.session.inner().amqp_name(&self.image(), &self.name, name);
+        let known_as = self.names(&self.image()).for_rules(&self.name, name);
         let permission = match kind {
-            "queue" => server_named::queue_permission(right, &known_as),
+            "queue" => queue_permission(right, &known_as),
             _ => Permission::amqp(right, &known_as),
         };
         self.session.permissions().authorize(permission).map_err(|error| {
             self.session.count_rejection(&error);
-            Refusal::access_refused(format_args!("access to {} refused: {error}", self.named(kind, name)))
+            ACCESS_REFUSED.because(format_args!("access to {} refused: {error}", self.named(kind, name)))
         })
     }
 
     /// The default exchange leads to every queue, so there the queue decides. Without a key that may be any.
-    pub(super) fn authorize_publishing(&self, exchange: &str, key: Option<&str>) -> Result<(), Refusal> {
+    pub(crate) fn authorize_publishing(&self, exchange: &str, key: Option<&str>) -> Result<(), Refusal> {
         match (exchange, key) {
             ("", Some(queue)) => self.authorize(Write, "queue", queue),
             ("", None) => Ok(self.session.permissions().authorize(Permission::all_topics(Write))?),
@@ -388,12 +432,8 @@ impl VirtualHost {
 
 impl Drop for VirtualHost {
     fn drop(&mut self) {
-        self.session.inner().owners.remove(self.owner);
+        self.exchanges.owners.remove(self.owner);
     }
-}
-
-fn is_gone(error: &Error) -> bool {
-    matches!(error.reason(), ErrorReason::UnknownTopic | ErrorReason::UnknownQueue)
 }
 
 fn locked(named: &str) -> Refusal {
@@ -401,5 +441,5 @@ fn locked(named: &str) -> Refusal {
         "cannot obtain exclusive access to locked {named}. It could be originally declared on another connection or the \
          exclusive property value does not match that of the original declaration."
     );
-    Refusal::new(405, "RESOURCE_LOCKED", why)
+    RESOURCE_LOCKED.because(why)
 }

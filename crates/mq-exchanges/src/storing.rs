@@ -1,21 +1,20 @@
 //! Stores a message in one queue of its route.
 
-use super::arguments::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, MAX_PRIORITY, QueueType};
-use super::message::{Notes, Storing};
-use super::routing::Route;
-use super::{Message, deaths, stored};
-use crate::api::{Error, SizeLimit};
-use crate::broker::Inner;
-use crate::clock;
-use crate::forward::Caller;
-use crate::queueing::{Oversize, Receipt, lock};
-use mq_auth::Session;
-use mq_engine::controller::{Configure, DeclaredQueue, Image, QueueAction, QueueChange, Topic, TopicConfig};
+use crate::arguments::MAX_PRIORITY;
+use crate::deaths;
+use crate::message::{Message, Notes, Storing};
+use crate::owners::Owners;
+use crate::routing::Route;
+use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, QueueType, TrustedBroker, stored};
+use mq_broker::api::{Error, SizeLimit};
+use mq_broker::controller::{Configure, DeclaredQueue, Image, QueueAction, Topic, TopicConfig};
+use mq_broker::{Oversize, Receipt, Session, wall_ms};
 use mq_types::TopicId;
 use mq_types::batch::{BatchBuilder, NewRecord, Record};
 use mq_types::partitioner::partition_for_key;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// In a quorum queue, a message without a priority has this one, and so have those with a lower one.
@@ -38,7 +37,7 @@ struct Arguments {
 
 /// The decoded arguments of queues, by the ids of the topic and the queue. They never change, and may be far larger than a message.
 #[derive(Default)]
-pub(crate) struct ArgumentCache(Mutex<HashMap<(TopicId, u64), Arguments>>);
+struct ArgumentCache(Mutex<HashMap<(TopicId, u64), Arguments>>);
 
 impl Arguments {
     fn of(queue: &DeclaredQueue) -> Arguments {
@@ -56,7 +55,7 @@ impl ArgumentCache {
     fn of(&self, topic: &Topic, queue: &DeclaredQueue) -> Arguments {
         let info = topic.queues.get(DeclaredQueue::GROUP).filter(|_| !queue.arguments.is_empty());
         let Some(key) = info.map(|info| (topic.id, info.id)) else { return Arguments::of(queue) };
-        let mut known = lock(&self.0);
+        let mut known = self.0.lock();
         if known.len() >= CACHED_MAX_COUNT {
             known.clear();
         }
@@ -65,19 +64,19 @@ impl ArgumentCache {
 }
 
 /// A queue that takes messages.
-pub(super) struct Target<'a> {
-    pub(super) topic: &'a Arc<Topic>,
+pub(crate) struct Target<'a> {
+    pub(crate) topic: &'a Arc<Topic>,
     queue: &'a DeclaredQueue,
     cache: &'a ArgumentCache,
 }
 
 /// Where a message comes from. This is the same for all its queues.
-pub(super) struct Source<'a> {
+pub(crate) struct Source<'a> {
     /// Whether it has passed an exchange that delays.
-    pub(super) is_delayed: bool,
-    pub(super) notes: Notes,
+    pub(crate) is_delayed: bool,
+    pub(crate) notes: Notes,
     /// The record whose dead letter it is.
-    pub(super) dead: Option<&'a Record>,
+    pub(crate) dead: Option<&'a Record>,
 }
 
 impl Source<'_> {
@@ -106,7 +105,7 @@ impl Target<'_> {
         let blind_copies =
             source.notes.blind_copies.as_ref().filter(|_| self.arguments().routes_dead_letters_by_their_keys);
         let how = Storing {
-            now_ms: clock::wall_ms(),
+            now_ms: wall_ms(),
             is_delayed: source.is_delayed,
             priority: message.properties.priority.filter(counts),
             notes: Notes { blind_copies: blind_copies.cloned(), ..source.notes },
@@ -121,10 +120,21 @@ impl Target<'_> {
     }
 }
 
-impl Inner {
+/// Turns messages into records, and hands those to the broker's publisher.
+pub(crate) struct Store {
+    broker: TrustedBroker,
+    owners: Arc<Owners>,
+    arguments: ArgumentCache,
+}
+
+impl Store {
+    pub(crate) fn new(broker: TrustedBroker, owners: Arc<Owners>) -> Store {
+        Store { broker, owners, arguments: ArgumentCache::default() }
+    }
+
     /// Queues a copy of a client's message for each queue of its route.
-    pub(super) async fn publish_message(
-        self: &Arc<Self>,
+    pub(crate) async fn queue_copies(
+        &self,
         image: &Image,
         host: &str,
         route: &Route<'_>,
@@ -133,15 +143,15 @@ impl Inner {
         let (source, mut receipts) = (Source::client(message, route), Vec::new());
         for name in &route.queues {
             if let Some(target) = self.target(image, host, name) {
-                self.prepare_to_store(&target, message).await;
-                receipts.push(self.store(&target, message, &source));
+                self.prepare(&target, message).await;
+                receipts.push(self.queue_copy(&target, message, &source));
             }
         }
         receipts
     }
 
     /// Checks that a client's message is not too large for any queue of its route.
-    pub(super) fn check_size(
+    pub(crate) fn check_size(
         &self,
         image: &Image,
         host: &str,
@@ -166,28 +176,33 @@ impl Inner {
     }
 
     /// The queue with this name, unless it has ended with its connection.
-    pub(super) fn target<'a>(&'a self, image: &'a Image, host: &str, name: &str) -> Option<Target<'a>> {
+    pub(crate) fn target<'a>(&'a self, image: &'a Image, host: &str, name: &str) -> Option<Target<'a>> {
         let queue = image.topology.queue(host, name)?;
         let topic = image.topics.get(&queue.topic())?;
-        queue.owner.is_none_or(|owner| !self.has_ended(owner)).then_some(Target {
+        queue.owner.is_none_or(|owner| !self.owners.has_ended(owner)).then_some(Target {
             topic,
             queue,
-            cache: &self.argument_cache,
+            cache: &self.arguments,
         })
     }
 
     /// Waits until the queue can do justice to the message, and until there is memory for it.
-    pub(super) async fn prepare_to_store(&self, target: &Target<'_>, message: &Message) {
+    pub(crate) async fn prepare(&self, target: &Target<'_>, message: &Message) {
         if message.properties.priority > Some(QUORUM_PRIORITY_NORMAL) {
             Box::pin(self.enable_priorities(target)).await;
         }
-        self.queues.publisher.wait_for_room().await;
+        self.broker.wait_for_room().await;
+    }
+
+    /// Whether there is memory for a copy whose caller cannot wait.
+    pub(crate) fn has_reserve(&self) -> bool {
+        self.broker.has_reserve()
     }
 
     /// Priorities cost a second sync before each delivery. So a quorum queue gets them with the first message that needs
     /// them, unless an operator has chosen its order.
     async fn enable_priorities(&self, target: &Target<'_>) {
-        let image = self.images.current();
+        let image = self.broker.image();
         let info =
             image.topics.get(&target.topic.id).and_then(|topic| topic.queues.get(DeclaredQueue::GROUP));
         let is_chosen = info.is_none_or(|info| {
@@ -202,25 +217,22 @@ impl Inner {
             set: [("priority.max".to_owned(), QUORUM_PRIORITY_HIGHEST.to_string())].into(),
             ..Configure::default()
         };
-        let action = Some(QueueAction::Configure(configure));
-        let change = QueueChange { name: DeclaredQueue::GROUP.to_owned(), host: String::new(), action };
-        let caller = Caller::new(Session::local("queues"));
-        let _ = tokio::time::timeout(PRIORITIES_WAIT, self.change_queues(&caller, change)).await;
+        let session = Session::local("queues");
+        let change =
+            self.broker.change(&session, "", DeclaredQueue::GROUP, QueueAction::Configure(configure));
+        let _ = tokio::time::timeout(PRIORITIES_WAIT, change).await;
     }
 
     /// Queues a copy of a message, behind all earlier ones for this queue.
-    pub(super) fn store(
-        self: &Arc<Self>,
-        target: &Target<'_>,
-        message: &Message,
-        source: &Source<'_>,
-    ) -> Receipt {
+    pub(crate) fn queue_copy(&self, target: &Target<'_>, message: &Message, source: &Source<'_>) -> Receipt {
         let partition = match target.topic.partitions.len() as u32 {
             1 => 0,
             _ if target.arguments().is_stream => 0,
             count => partition_for_key(message.routing_key.as_bytes(), count).0,
         };
         let oversize = if source.dead.is_some() { Oversize::Compress } else { Oversize::Refuse };
-        target.with_record(message, source, |record| self.publish(target.topic, partition, record, oversize))
+        target.with_record(message, source, |record| {
+            self.broker.publish(target.topic, partition, record, oversize)
+        })
     }
 }

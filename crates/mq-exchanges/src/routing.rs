@@ -6,25 +6,28 @@ mod hop;
 mod tests;
 mod topic;
 
-pub(super) use budget::{KEY_STEPS_MAX_COUNT, OverBudget};
+pub(crate) use budget::{KEY_STEPS_MAX_COUNT, OverBudget};
 pub use hop::Hop;
 
-use super::arguments::is_same;
-use super::{Message, stored};
+use crate::arguments::is_same;
+use crate::message::Message;
 use budget::Budget;
 use mq_amqp_wire::{Table, Value};
-use mq_engine::controller::{Binding, Exchange, Host};
+use mq_broker::amqp::stored;
+use mq_broker::controller::{Binding, Exchange, Host};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use topic::KEY_BYTES_MAX;
 
-pub(super) const KINDS: [&str; 4] = ["direct", "fanout", "topic", "headers"];
-pub(super) const MATCH_MODES: [&str; 4] = ["all", "any", "all-with-x", "any-with-x"];
+/// How many routing keys a message may have. Each is looked up in each exchange that the message passes.
+pub(crate) const KEYS_MAX_COUNT: usize = 256;
+pub(crate) const KINDS: [&str; 4] = ["direct", "fanout", "topic", "headers"];
+pub(crate) const MATCH_MODES: [&str; 4] = ["all", "any", "all-with-x", "any-with-x"];
 /// The type of exchange whose messages wait for as long as their header `x-delay` says, and the argument that says how it
 /// routes them.
-pub(super) const DELAYED: &str = "x-delayed-message";
-pub(super) const DELAYED_TYPE: &str = "x-delayed-type";
-pub(super) const ALTERNATE_EXCHANGE: &str = "alternate-exchange";
+pub(crate) const DELAYED: &str = "x-delayed-message";
+pub(crate) const DELAYED_TYPE: &str = "x-delayed-type";
+pub(crate) const ALTERNATE_EXCHANGE: &str = "alternate-exchange";
 
 static PREDECLARED: LazyLock<BTreeMap<&str, Exchange>> = LazyLock::new(|| {
     KINDS
@@ -33,21 +36,21 @@ static PREDECLARED: LazyLock<BTreeMap<&str, Exchange>> = LazyLock::new(|| {
 });
 
 /// The exchange with this name. `host` is `None` if nothing is declared in it.
-pub(super) fn exchange<'a>(host: Option<&'a Host>, name: &str) -> Option<&'a Exchange> {
+pub(crate) fn exchange<'a>(host: Option<&'a Host>, name: &str) -> Option<&'a Exchange> {
     Host::predeclared_kind(name).map_or_else(|| host?.exchanges.get(name), |kind| PREDECLARED.get(kind))
 }
 
 /// Where a message goes.
 #[derive(Default)]
-pub(super) struct Route<'a> {
+pub(crate) struct Route<'a> {
     /// The names of the queues, each once.
-    pub(super) queues: Vec<&'a str>,
+    pub(crate) queues: Vec<&'a str>,
     /// Whether it has passed an exchange that delays.
-    pub(super) is_delayed: bool,
+    pub(crate) is_delayed: bool,
 }
 
 /// The routing keys of a message: its own, and those in its headers `CC` and `BCC`.
-pub(super) fn keys(message: &Message) -> impl Iterator<Item = &str> {
+pub(crate) fn keys(message: &Message) -> impl Iterator<Item = &str> {
     let lists = ["CC", "BCC"].into_iter().filter_map(|name| {
         match message.properties.headers.as_ref()?.get(name)? {
             Value::Array(keys) => Some(keys),
@@ -59,13 +62,13 @@ pub(super) fn keys(message: &Message) -> impl Iterator<Item = &str> {
 }
 
 /// Follows the bindings from the message's exchange, through each exchange once.
-pub(super) async fn route<'a>(host: &'a Host, message: &Message) -> Result<Route<'a>, OverBudget> {
+pub(crate) async fn route<'a>(host: &'a Host, message: &Message) -> Result<Route<'a>, OverBudget> {
     let keys = distinct(keys(message));
     Search::new(host, message, &keys, key_steps_max(&keys)).run().await
 }
 
 /// The same search as [`route`], which returns each step that it has taken.
-pub(super) async fn trace<'a>(host: &'a Host, message: &Message) -> Result<Vec<Hop<'a>>, OverBudget> {
+pub(crate) async fn trace<'a>(host: &'a Host, message: &Message) -> Result<Vec<Hop<'a>>, OverBudget> {
     let keys = distinct(keys(message));
     let mut search = Search::new(host, message, &keys, key_steps_max(&keys));
     search.hops = Some(Vec::new());
@@ -79,7 +82,7 @@ fn key_steps_max(keys: &[&str]) -> usize {
 
 /// The same as [`route`] for a dead letter, which has other routing keys than its message. It takes as many steps as it
 /// needs, because there is no publisher to refuse it to.
-pub(super) async fn route_by<'a>(host: &'a Host, message: &Message, keys: &[Value]) -> Route<'a> {
+pub(crate) async fn route_by<'a>(host: &'a Host, message: &Message, keys: &[Value]) -> Route<'a> {
     let keys = distinct(keys.iter().filter_map(Value::as_str).filter(|key| key.len() <= KEY_BYTES_MAX));
     Search::new(host, message, &keys, usize::MAX).run().await.expect("the budget has no end")
 }

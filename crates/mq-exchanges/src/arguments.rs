@@ -1,11 +1,12 @@
 //! The arguments of queues and consumers: which are valid, which configs they stand for, and when two declarations mean
 //! the same.
 
-use super::message::TTL_MS_MAX;
-use super::{QueueDeclaration, Refusal};
-use QueueType::{Classic, Quorum, Stream};
+use crate::message::TTL_MS_MAX;
+use crate::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_amqp_wire::{Table, Value};
-use mq_engine::controller::Declare;
+use mq_broker::amqp::QueueType::{self, Classic, Quorum, Stream};
+use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QUEUE_TYPE};
+use mq_broker::controller::Declare;
 use std::collections::BTreeMap;
 
 /// RabbitMQ's defaults: how long a consumer may hold a message, in ms, and how often a quorum queue delivers one again.
@@ -15,22 +16,22 @@ const QUORUM_REDELIVERIES_MAX_COUNT: i64 = 20;
 const SEGMENT_BYTES_MIN: i64 = 64 << 10;
 const SEGMENT_BYTES_MAX: i64 = i32::MAX as i64;
 
-pub(super) const DEAD_LETTER_EXCHANGE: &str = "x-dead-letter-exchange";
-pub(super) const DEAD_LETTER_KEY: &str = "x-dead-letter-routing-key";
-pub(super) const DEAD_LETTER_STRATEGY: &str = "x-dead-letter-strategy";
-pub(super) const MAX_PRIORITY: &str = "x-max-priority";
-pub(super) const OVERFLOW: &str = "x-overflow";
+pub(crate) const MAX_PRIORITY: &str = "x-max-priority";
 const DELIVERY_LIMIT: &str = "x-delivery-limit";
-const QUEUE_TYPE: &str = "x-queue-type";
 
 type Configs = BTreeMap<String, String>;
 
-/// What `x-queue-type` says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum QueueType {
-    Classic,
-    Quorum,
-    Stream,
+/// What a client declares a queue to be.
+#[derive(Clone, Debug, Default)]
+pub struct QueueDeclaration {
+    /// Only compared: everything is durable.
+    pub is_durable: bool,
+    /// Whether it belongs to this connection, and ends with it.
+    pub is_exclusive: bool,
+    /// Whether it ends with its last consumer.
+    pub is_auto_delete: bool,
+    /// Its arguments.
+    pub arguments: Table,
 }
 
 /// The values that an argument may have.
@@ -100,21 +101,11 @@ const OF_CONSUMERS: [Definition; 4] = [
     ("x-stream-match-unfiltered", &[Stream], Values::All),
 ];
 
-impl QueueType {
-    pub(super) fn of(arguments: &Table) -> QueueType {
-        match arguments.get(QUEUE_TYPE).and_then(Value::as_str) {
-            Some("quorum") => Quorum,
-            Some("stream") => Stream,
-            _ => Classic,
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Classic => "classic",
-            Quorum => "quorum",
-            Stream => "stream",
-        }
+fn type_name(kind: QueueType) -> &'static str {
+    match kind {
+        Classic => "classic",
+        Quorum => "quorum",
+        Stream => "stream",
     }
 }
 
@@ -150,22 +141,22 @@ fn check<'a>(
         let Some(value) = arguments.get(name) else { continue };
         let is_taken = types.contains(&kind) || (kind != Stream && SHARED.contains(name));
         let why = match values.expected_instead_of(value) {
-            _ if !is_taken => format!(" of queue type rabbit_{}_queue", kind.name()),
+            _ if !is_taken => format!(" of queue type rabbit_{}_queue", type_name(kind)),
             Some(expected) => format!(": expected {expected}, got {}", shown(Some(value))),
             None => continue,
         };
-        return Err(Refusal::precondition_failed(format_args!("invalid arg '{name}' for {named}{why}")));
+        return Err(PRECONDITION_FAILED.because(format_args!("invalid arg '{name}' for {named}{why}")));
     }
     Ok(())
 }
 
 /// Checks the arguments of a consumer of this type of queue.
-pub(super) fn check_consumer(arguments: &Table, kind: QueueType, named: &str) -> Result<(), Refusal> {
+pub(crate) fn check_consumer(arguments: &Table, kind: QueueType, named: &str) -> Result<(), Refusal> {
     check(&OF_CONSUMERS, arguments, kind, named)
 }
 
 /// Checks the declaration of a new queue. Returns its configs, those of its topic, and its number of replicas.
-pub(super) fn plan(declared: &QueueDeclaration, named: &str) -> Result<Declare, Refusal> {
+pub(crate) fn plan(declared: &QueueDeclaration, named: &str) -> Result<Declare, Refusal> {
     let (arguments, kind) = (&declared.arguments, QueueType::of(&declared.arguments));
     check(
         OF_QUEUES.iter().chain(UNCOMPARED.iter().filter(|it| it.1.contains(&kind))),
@@ -179,10 +170,10 @@ pub(super) fn plan(declared: &QueueDeclaration, named: &str) -> Result<Declare, 
         ("non-durable", !declared.is_durable),
     ];
     if let Some((flag, _)) = flags.iter().find(|(_, is_set)| *is_set && kind != Classic) {
-        return Err(Refusal::precondition_failed(format_args!("invalid property '{flag}' for {named}")));
+        return Err(PRECONDITION_FAILED.because(format_args!("invalid property '{flag}' for {named}")));
     }
     if arguments.get(DEAD_LETTER_KEY).is_some() && arguments.get(DEAD_LETTER_EXCHANGE).is_none() {
-        return Err(Refusal::precondition_failed(format_args!(
+        return Err(PRECONDITION_FAILED.because(format_args!(
             "invalid arg '{DEAD_LETTER_KEY}' for {named}: routing_key_but_no_dlx_defined"
         )));
     }
@@ -252,7 +243,7 @@ pub fn age_ms(text: &str) -> Option<i64> {
 }
 
 /// Whether two values are the same. Clients choose freely among the widths of numbers, and between texts and bytes.
-pub(super) fn is_same(one: &Value, other: &Value) -> bool {
+pub(crate) fn is_same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Text(one), Value::Bytes(other)) | (Value::Bytes(one), Value::Text(other)) => one == other,
         (Value::F32(one), Value::F64(other)) | (Value::F64(other), Value::F32(one)) => {
@@ -263,10 +254,10 @@ pub(super) fn is_same(one: &Value, other: &Value) -> bool {
 }
 
 /// Checks that a second declaration of a queue has the same arguments, as far as RabbitMQ compares them.
-pub(super) fn check_same_queue(received: &Table, current: &Table, named: &str) -> Result<(), Refusal> {
+pub(crate) fn check_same_queue(received: &Table, current: &Table, named: &str) -> Result<(), Refusal> {
     let kind = QueueType::of(current);
     if QueueType::of(received) != kind || check(&OF_QUEUES[..1], received, kind, named).is_err() {
-        let current = format!("'{}'", kind.name());
+        let current = format!("'{}'", type_name(kind));
         return Err(Refusal::inequivalent(QUEUE_TYPE, named, shown(received.get(QUEUE_TYPE)), current));
     }
     let mut compared = OF_QUEUES[1..].iter().filter(|(_, types, _)| types.contains(&kind));
@@ -274,7 +265,7 @@ pub(super) fn check_same_queue(received: &Table, current: &Table, named: &str) -
 }
 
 /// Checks that two declarations have the same value for an argument, or both have none.
-pub(super) fn check_same_argument(
+pub(crate) fn check_same_argument(
     name: &str,
     received: &Table,
     current: &Table,
@@ -300,7 +291,7 @@ fn shown(value: Option<&Value>) -> String {
 }
 
 /// The arguments of a binding in one form for all clients, so that an equal binding has equal bytes.
-pub(super) fn canonical(arguments: &Table) -> bytes::Bytes {
+pub(crate) fn canonical(arguments: &Table) -> bytes::Bytes {
     let widened = |value: &Value| value.as_i64().map_or_else(|| value.clone(), Value::I64);
     let sorted = BTreeMap::from_iter(arguments.0.iter().map(|(name, value)| (name.clone(), widened(value))));
     if sorted.is_empty() { bytes::Bytes::new() } else { Table(sorted.into_iter().collect()).to_bytes() }

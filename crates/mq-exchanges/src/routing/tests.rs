@@ -1,10 +1,10 @@
 //! Routing is compared with a plain router, which matches each binding against each key and each header.
 
 use super::*;
-use crate::amqp::arguments::canonical;
+use crate::arguments::canonical;
 use futures::FutureExt;
 use mq_amqp_wire::Properties;
-use mq_engine::controller::DeclaredQueue;
+use mq_broker::controller::DeclaredQueue;
 use prost::Message as _;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

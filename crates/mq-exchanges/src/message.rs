@@ -1,17 +1,15 @@
 //! An AMQP message as a record: its body is the value, its routing key the key, and one header has the rest.
 
-use super::deaths;
+use crate::deaths;
 use bytes::{BufMut, Bytes};
 use mq_amqp_wire::{Properties, Table, Value};
-use mq_engine::queues::{APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
+use mq_broker::amqp::{AMQP_HEADER, DECODED_BYTES_MAX, PROPERTIES_BYTES_MAX, STAMP_HEADER};
+use mq_broker::amqp::{decode, has_stamp, header, stored};
+use mq_broker::queues::{APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 use mq_types::batch::{NewRecord, Record};
 
-/// The header with the name of the exchange, after one byte for its length, and then the properties as on the wire.
-pub(super) const AMQP_HEADER: &str = "mq-amqp";
 /// The header with a message's [`Notes`], as a table. Most messages have none.
 const NOTES_HEADER: &str = "mq-amqp-notes";
-/// The header with the stamp of the queue, as decimal text: see `user_ids`. Only messages with a `user_id` need it.
-const STAMP_HEADER: &str = "mq-amqp-stamp";
 /// The header in which a dead letter keeps a key that cannot be a routing key.
 const DEAD_KEY_HEADER: &str = "mq-dead-key";
 /// The headers of a record that say nothing about its dead letter.
@@ -24,14 +22,10 @@ const OUTDATED_HEADERS: [&str; 7] = [
     COPY_OF_HEADER,
     APPENDED_AT_HEADER,
 ];
-/// Larger properties do not fit into a frame, and would end the connection of every consumer that gets them.
-pub(super) const PROPERTIES_BYTES_MAX: usize = 131_072 - 20;
-/// The largest header that is decoded, in bytes: the properties of a dead letter have its history besides.
-const DECODED_BYTES_MAX: usize = 3 * PROPERTIES_BYTES_MAX;
 /// The header that says for how many ms an exchange that delays holds a message back.
-pub(super) const DELAY: &str = "x-delay";
+pub(crate) const DELAY: &str = "x-delay";
 /// The longest time to live that RabbitMQ takes, in ms: ten years.
-pub(super) const TTL_MS_MAX: i64 = 315_360_000_000;
+pub(crate) const TTL_MS_MAX: i64 = 315_360_000_000;
 /// How many bytes of other records' headers become properties. These must fit into one frame.
 const FOREIGN_HEADERS_BYTES_MAX: usize = 64 << 10;
 
@@ -50,27 +44,27 @@ pub struct Message {
 
 /// What consumers do not see of a message, and what its dead letter needs.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Notes {
+pub(crate) struct Notes {
     /// The header `BCC`.
-    pub(super) blind_copies: Option<Value>,
+    pub(crate) blind_copies: Option<Value>,
     /// Whether a queue has replaced its routing keys, so that the header `CC` routes no more.
-    pub(super) ignores_cc: bool,
+    pub(crate) ignores_cc: bool,
     /// Whether a client has written the header `x-death`. It is no history then.
-    pub(super) has_published_deaths: bool,
+    pub(crate) has_published_deaths: bool,
 }
 
 /// How a message is stored in one queue.
-pub(super) struct Storing<'a> {
-    pub(super) now_ms: i64,
+pub(crate) struct Storing<'a> {
+    pub(crate) now_ms: i64,
     /// Whether the header `x-delay` counts.
-    pub(super) is_delayed: bool,
+    pub(crate) is_delayed: bool,
     /// The priority that it has in this queue.
-    pub(super) priority: Option<u8>,
-    pub(super) notes: Notes,
+    pub(crate) priority: Option<u8>,
+    pub(crate) notes: Notes,
     /// That of the queue.
-    pub(super) stamp: Option<i64>,
+    pub(crate) stamp: Option<i64>,
     /// The record whose dead letter the message is.
-    pub(super) dead: Option<&'a Record>,
+    pub(crate) dead: Option<&'a Record>,
 }
 
 impl Message {
@@ -94,7 +88,7 @@ impl Message {
     }
 
     /// The same as [`Message::of_record`], but the properties may not fit into a frame.
-    pub(super) fn whole(record: &Record, queue: &str, stamp: Option<i64>) -> Message {
+    pub(crate) fn whole(record: &Record, queue: &str, stamp: Option<i64>) -> Message {
         let key = routing_key(record);
         let (exchange, routing_key, mut properties) = match header(record, AMQP_HEADER).and_then(decode) {
             Some((exchange, properties)) => (exchange, key.unwrap_or_default(), properties),
@@ -121,13 +115,13 @@ impl Message {
     }
 
     /// The time to live in ms, if `expiration` is one.
-    pub(super) fn ttl_ms(&self) -> Option<i64> {
+    pub(crate) fn ttl_ms(&self) -> Option<i64> {
         let text = str::from_utf8(self.properties.expiration.as_ref()?).ok()?;
         text.parse().ok().filter(|ms| (0..=TTL_MS_MAX).contains(ms))
     }
 
     /// What the header `x-delay` says, in ms, if it is a number of any type, or one as text.
-    pub(super) fn delay_ms(&self) -> Option<i64> {
+    pub(crate) fn delay_ms(&self) -> Option<i64> {
         let number = match self.header(DELAY)? {
             Value::F32(number) => f64::from(*number),
             Value::F64(number) => *number,
@@ -139,7 +133,7 @@ impl Message {
     }
 
     /// Calls `take` with the record to append.
-    pub(super) fn with_record<T>(&self, how: &Storing<'_>, take: impl FnOnce(&NewRecord<'_>) -> T) -> T {
+    pub(crate) fn with_record<T>(&self, how: &Storing<'_>, take: impl FnOnce(&NewRecord<'_>) -> T) -> T {
         let mut own = Vec::with_capacity(128);
         own.put_u8(self.exchange.len() as u8);
         own.put_slice(self.exchange.as_bytes());
@@ -187,9 +181,9 @@ impl Message {
 }
 
 impl Notes {
-    pub(super) fn of_record(record: &Record) -> Notes {
+    pub(crate) fn of_record(record: &Record) -> Notes {
         let bytes = header(record, NOTES_HEADER).filter(|bytes| bytes.len() <= DECODED_BYTES_MAX);
-        let mut table = bytes.map(super::stored).unwrap_or_default();
+        let mut table = bytes.map(stored).unwrap_or_default();
         Notes {
             blind_copies: table.remove("BCC"),
             ignores_cc: table.get("ignores-CC").is_some(),
@@ -210,24 +204,8 @@ impl Notes {
     }
 }
 
-fn header<'a>(record: &'a Record, key: &str) -> Option<&'a Bytes> {
-    record.headers.iter().find(|header| header.key == key)?.value.as_ref()
-}
-
-/// Whether a record has this stamp, or needs none.
-pub(super) fn has_stamp(record: &Record, stamp: Option<i64>) -> bool {
-    stamp.is_none_or(|stamp| header(record, STAMP_HEADER).is_some_and(|own| *own == stamp.to_string()))
-}
-
 fn routing_key(record: &Record) -> Option<&str> {
     str::from_utf8(record.key.as_deref()?).ok().filter(|key| key.len() <= 255)
-}
-
-/// Any client can write this header, so it may be anything.
-pub(super) fn decode(header: &Bytes) -> Option<(String, Properties)> {
-    let end = 1 + usize::from(*header.first().filter(|_| header.len() <= DECODED_BYTES_MAX)?);
-    let exchange = str::from_utf8(header.get(1..end)?).ok()?.to_owned();
-    Some((exchange, Properties::read(header.slice(end..)).ok()?))
 }
 
 fn foreign_properties(record: &Record) -> Properties {

@@ -7,7 +7,7 @@
 //! backtracks, and at worst looks at each word of each pattern once.
 
 use super::budget::{Budget, OverBudget};
-use mq_engine::controller::Binding;
+use mq_broker::controller::Binding;
 use std::collections::BTreeMap;
 
 /// The longest routing key. It has at most one word more than bytes.

@@ -1,18 +1,16 @@
 //! Publishes a client's message: checks it, routes it, and queues a copy for each of its queues.
 
-use super::message::DELAY;
-use super::replies::{self, REPLY_ADDRESS_PREFIX};
-use super::routing::{self, KEY_STEPS_MAX_COUNT, OverBudget, Route};
-use super::{Message, Refusal, VirtualHost};
-use crate::api::Error;
-use crate::queueing::{Receipt, lock};
+use crate::host::VirtualHost;
+use crate::message::{DELAY, Message};
+use crate::refusal::{ACCESS_REFUSED, PRECONDITION_FAILED, Refusal};
+use crate::replies::{self, REPLY_ADDRESS_PREFIX};
+use crate::routing::{self, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget, Route};
 use mq_amqp_wire::Value;
-use mq_engine::controller::{Exchange, Image};
+use mq_broker::Receipt;
+use mq_broker::api::Error;
+use mq_broker::controller::{Exchange, Image};
 use mq_types::ErrorReason;
 use std::time::Instant;
-
-/// How many routing keys a message may have. Each is looked up in each exchange that the message passes.
-pub(super) const KEYS_MAX_COUNT: usize = 256;
 
 /// A message on its way into its queues.
 #[derive(Default)]
@@ -77,7 +75,7 @@ impl Routed {
 
 impl From<OverBudget> for Refusal {
     fn from(_: OverBudget) -> Refusal {
-        Refusal::precondition_failed(format_args!(
+        PRECONDITION_FAILED.because(format_args!(
             "matching the routing keys of a message against the bindings may take {KEY_STEPS_MAX_COUNT} steps; \
              use fewer keys in CC and BCC"
         ))
@@ -117,7 +115,7 @@ impl VirtualHost {
                 self.catch_up_since(received_at).await?;
                 continue;
             };
-            self.session.inner().check_size(&image, &self.name, &route, message)?;
+            self.exchanges.store.check_size(&image, &self.name, &route, message)?;
             let queues = route.queues.into_iter().map(str::to_owned).collect();
             return Ok(Routed { queues, is_delayed: route.is_delayed });
         }
@@ -149,7 +147,7 @@ impl VirtualHost {
         // The queue may have been declared a moment ago, through another broker, and wait for this very reply.
         if route.queues.is_empty()
             && replies::addresses(image, message).is_empty()
-            && lock(&self.caught_up_at).is_none_or(|at| at < received_at)
+            && self.caught_up_at.lock().is_none_or(|at| at < received_at)
         {
             return Ok(None);
         }
@@ -160,9 +158,9 @@ impl VirtualHost {
             && matches!(message.header(DELAY), Some(Value::Text(_)))
             && message.delay_ms().is_none()
         {
-            return Err(Refusal::precondition_failed(
-                "invalid message: x-delay must be a number of milliseconds",
-            ));
+            return Err(
+                PRECONDITION_FAILED.because("invalid message: x-delay must be a number of milliseconds")
+            );
         }
         Ok(Some(route))
     }
@@ -170,7 +168,7 @@ impl VirtualHost {
     fn check_not_internal(&self, name: &str, exchange: &Exchange) -> Result<(), Refusal> {
         if exchange.is_internal {
             let named = self.named("exchange", name);
-            return Err(Refusal::access_refused(format_args!("cannot publish to internal {named}")));
+            return Err(ACCESS_REFUSED.because(format_args!("cannot publish to internal {named}")));
         }
         Ok(())
     }
@@ -178,7 +176,7 @@ impl VirtualHost {
     /// What to tell the publisher of a message that is refused. RabbitMQ checks the permission, then the exchange, then the
     /// properties. A client without the permission must not learn whether the exchange exists.
     async fn first_refusal(&self, message: &Message, refusal: Refusal) -> Refusal {
-        if refusal.code != 406 || message.exchange.is_empty() {
+        if !refusal.is(PRECONDITION_FAILED) || message.exchange.is_empty() {
             return refusal;
         }
         let checks = async {
@@ -191,7 +189,7 @@ impl VirtualHost {
     async fn catch_up_since(&self, received_at: Instant) -> Result<(), Error> {
         let asked_at = Instant::now();
         self.catch_up().await?;
-        *lock(&self.caught_up_at) = Some(asked_at.max(received_at));
+        *self.caught_up_at.lock() = Some(asked_at.max(received_at));
         Ok(())
     }
 
@@ -201,7 +199,7 @@ impl VirtualHost {
         route: &Route<'_>,
         message: &Message,
     ) -> Result<Published, Refusal> {
-        let receipts = self.session.inner().publish_message(image, &self.name, route, message).await;
+        let receipts = self.exchanges.store.queue_copies(image, &self.name, route, message).await;
         if let Some(error) = receipts.iter().find_map(Receipt::size_error) {
             return Err(error.clone().into());
         }
@@ -214,17 +212,17 @@ impl VirtualHost {
 
     /// Counts a message as discarded by the full queues that have refused it. Its publisher does not learn of that.
     pub fn count_refused(&self, published: &Published) {
-        published.receipts.iter().for_each(|receipt| self.session.inner().count_if_refused(receipt));
+        published.receipts.iter().for_each(|receipt| self.exchanges.broker.count_if_refused(receipt));
     }
 
     /// Counts a message as discarded that has no queue, and is not returned.
     pub fn count_unroutable(&self) {
-        self.session.inner().metrics.unroutable.inc();
+        self.exchanges.broker.count_unroutable();
     }
 
     /// Whether messages of any connection wait for room on a full disk.
     pub fn is_blocked(&self) -> bool {
-        self.session.inner().queues.publisher.is_blocked()
+        self.exchanges.broker.is_blocked()
     }
 
     fn check(&self, message: &Message) -> Result<(), Refusal> {
@@ -237,14 +235,13 @@ impl VirtualHost {
                 .is_some_and(|it| !matches!(it, Value::Array(_)))
         };
         if let Some(name) = ["CC", "BCC"].into_iter().find(is_no_list) {
-            return Err(Refusal::precondition_failed(format_args!(
-                "invalid message: {{unacceptable_type_in_header,\"{name}\"}}"
-            )));
+            return Err(PRECONDITION_FAILED
+                .because(format_args!("invalid message: {{unacceptable_type_in_header,\"{name}\"}}")));
         }
         if routing::keys(message).nth(KEYS_MAX_COUNT).is_some() {
-            return Err(Refusal::precondition_failed(format_args!(
-                "a message may have {KEYS_MAX_COUNT} routing keys"
-            )));
+            return Err(
+                PRECONDITION_FAILED.because(format_args!("a message may have {KEYS_MAX_COUNT} routing keys"))
+            );
         }
         match message.exchange.as_str() {
             "" => routing::keys(message)
@@ -255,13 +252,13 @@ impl VirtualHost {
         if let Some(expiration) = properties.expiration.as_ref().filter(|_| message.ttl_ms().is_none()) {
             let why =
                 format_args!("invalid expiration '{}': no_integer", String::from_utf8_lossy(expiration));
-            return Err(Refusal::precondition_failed(why));
+            return Err(PRECONDITION_FAILED.because(why));
         }
         if let (Some(claimed), Some(user)) = (&properties.user_id, self.session.session().logged_in_user())
             && claimed != user.as_bytes()
         {
             let claimed = String::from_utf8_lossy(claimed);
-            return Err(Refusal::precondition_failed(format_args!(
+            return Err(PRECONDITION_FAILED.because(format_args!(
                 "user_id property set to '{claimed}' but authenticated user was '{user}'"
             )));
         }

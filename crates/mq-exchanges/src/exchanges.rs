@@ -1,12 +1,14 @@
 //! Declares and deletes exchanges and bindings.
 
-use super::arguments::{canonical, check_same_argument};
-use super::routing::{self, ALTERNATE_EXCHANGE, DELAYED, DELAYED_TYPE, KINDS, MATCH_MODES};
-use super::{Destination, ExchangeDeclaration, Refusal, VirtualHost, stored};
+use crate::arguments::{canonical, check_same_argument};
+use crate::host::VirtualHost;
+use crate::refusal::{ACCESS_REFUSED, NOT_FOUND, PRECONDITION_FAILED, Refusal};
+use crate::routing::{self, ALTERNATE_EXCHANGE, DELAYED, DELAYED_TYPE, KINDS, MATCH_MODES};
 use mq_amqp_wire::{Table, Value};
-use mq_auth::Hash;
-use mq_engine::access::Operation::{Create, Delete, Describe, Read, Write};
-use mq_engine::controller::{Binding, Exchange, Feature, QueueAction};
+use mq_broker::access::Operation::{Create, Delete, Describe, Read, Write};
+use mq_broker::amqp::stored;
+use mq_broker::auth::Hash;
+use mq_broker::controller::{Binding, Exchange, Feature, QueueAction};
 use mq_types::Level;
 
 /// Arguments of a binding that its exchange never reads only tell it from other bindings. Beyond this size, in bytes,
@@ -14,6 +16,30 @@ use mq_types::Level;
 const UNREAD_ARGUMENTS_BYTES_MAX: usize = 256;
 /// An older broker would look for the arguments themselves when it removes the binding.
 const HASHED_ARGUMENTS: Feature = Feature { name: "hashed arguments of bindings", level: Level::THIRD };
+
+/// What a client declares an exchange to be.
+#[derive(Clone, Debug, Default)]
+pub struct ExchangeDeclaration {
+    /// Its type.
+    pub kind: String,
+    /// Only compared: everything is durable.
+    pub is_durable: bool,
+    /// Whether it ends with its last binding.
+    pub is_auto_delete: bool,
+    /// Whether only other exchanges may publish to it.
+    pub is_internal: bool,
+    /// Its arguments.
+    pub arguments: Table,
+}
+
+/// Where a binding leads.
+#[derive(Clone, Copy, Debug)]
+pub enum Destination<'a> {
+    /// To the queue with this name.
+    Queue(&'a str),
+    /// To the exchange with this name.
+    Exchange(&'a str),
+}
 
 impl VirtualHost {
     /// Declares an exchange, or with `None` only checks that it exists.
@@ -32,16 +58,14 @@ impl VirtualHost {
         check_kind(&declared)?;
         if self.exchange(name).is_none() {
             if name.starts_with("amq.") {
-                return Err(Refusal::access_refused(format_args!(
-                    "exchange name '{name}' contains reserved prefix 'amq.*'"
-                )));
+                return Err(ACCESS_REFUSED
+                    .because(format_args!("exchange name '{name}' contains reserved prefix 'amq.*'")));
             }
             self.authorize(Create, "exchange", name)?;
             if let Some(alternate) = declared.arguments.get(ALTERNATE_EXCHANGE) {
                 let invalid = || {
-                    Refusal::precondition_failed(format_args!(
-                        "invalid arg '{ALTERNATE_EXCHANGE}' for {named}"
-                    ))
+                    PRECONDITION_FAILED
+                        .because(format_args!("invalid arg '{ALTERNATE_EXCHANGE}' for {named}"))
                 };
                 self.authorize(Read, "exchange", name)?;
                 self.authorize_publishing(alternate.as_str().ok_or_else(invalid)?, None)?;
@@ -56,10 +80,7 @@ impl VirtualHost {
                 arguments: arguments.to_bytes(),
                 charged_to: String::new(),
             };
-            self.session
-                .queues()
-                .change_queues(&self.name, name, QueueAction::DeclareExchange(exchange))
-                .await?;
+            self.change(name, QueueAction::DeclareExchange(exchange)).await?;
         }
         // An exchange that another client has deleted at once was as declared.
         let Some(current) = self.exchange(name) else { return Ok(()) };
@@ -90,7 +111,7 @@ impl VirtualHost {
         refuse_default(name)?;
         let named = self.named("exchange", name);
         if name.starts_with("amq.") {
-            return Err(Refusal::access_refused(format_args!("deletion of system {named} not allowed")));
+            return Err(ACCESS_REFUSED.because(format_args!("deletion of system {named} not allowed")));
         }
         self.authorize(Delete, "exchange", name)?;
         if if_unused {
@@ -102,10 +123,10 @@ impl VirtualHost {
                 .get(&self.name)
                 .is_some_and(|host| !host.bindings(name, None).is_empty())
             {
-                return Err(Refusal::precondition_failed(format_args!("{named} in use")));
+                return Err(PRECONDITION_FAILED.because(format_args!("{named} in use")));
             }
         }
-        Ok(self.session.queues().change_queues(&self.name, name, QueueAction::DeleteExchange(())).await?)
+        Ok(self.change(name, QueueAction::DeleteExchange(())).await?)
     }
 
     /// Adds or removes a binding. When this returns, all brokers that answer route by it.
@@ -128,7 +149,7 @@ impl VirtualHost {
         self.authorize(Write, kind, destination)?;
         self.authorize(Read, "exchange", source)?;
         let reads_arguments = match self.check_ends(source, to, is_bound.then_some(arguments)).await {
-            Err(refusal) if refusal.code == 404 && !is_bound => return Ok(()),
+            Err(refusal) if refusal.is(NOT_FOUND) && !is_bound => return Ok(()),
             checked => checked?,
         };
         let (source, key, destination) = (source.to_owned(), key.to_owned(), destination.to_owned());
@@ -157,7 +178,7 @@ impl VirtualHost {
             return Ok(());
         }
         let action = if is_bound { QueueAction::Bind(binding) } else { QueueAction::Unbind(binding) };
-        Ok(self.session.queues().change_queues(&self.name, "", action).await?)
+        Ok(self.change("", action).await?)
     }
 
     /// Returns whether the source routes by the arguments of its bindings. `arguments`: those of a new binding.
@@ -177,10 +198,8 @@ impl VirtualHost {
             || (source.kind == DELAYED
                 && stored(&source.arguments).get(DELAYED_TYPE) == Some(&"headers".into()));
         if routes_by_headers && !arguments.and_then(|it| it.get("x-match")).is_none_or(is_known) {
-            return Err(Refusal::precondition_failed(format_args!(
-                "Invalid x-match field value; expected {}",
-                MATCH_MODES.join(", ")
-            )));
+            return Err(PRECONDITION_FAILED
+                .because(format_args!("Invalid x-match field value; expected {}", MATCH_MODES.join(", "))));
         }
         Ok(routes_by_headers)
     }
@@ -189,7 +208,7 @@ impl VirtualHost {
         routing::exchange(self.image().topology.hosts.get(&self.name), name).cloned()
     }
 
-    pub(super) async fn existing_exchange(&self, name: &str) -> Result<Exchange, Refusal> {
+    pub(crate) async fn existing_exchange(&self, name: &str) -> Result<Exchange, Refusal> {
         if self.exchange(name).is_none() {
             self.catch_up().await?;
         }
@@ -199,7 +218,7 @@ impl VirtualHost {
 
 fn refuse_default(name: &str) -> Result<(), Refusal> {
     if name.is_empty() {
-        Err(Refusal::access_refused("operation not permitted on the default exchange"))
+        Err(ACCESS_REFUSED.because("operation not permitted on the default exchange"))
     } else {
         Ok(())
     }
@@ -209,10 +228,9 @@ fn check_kind(declared: &ExchangeDeclaration) -> Result<(), Refusal> {
     let routes_as = declared.arguments.get(DELAYED_TYPE).and_then(Value::as_str);
     match declared.kind.as_str() {
         DELAYED if routes_as.is_some_and(|kind| KINDS.contains(&kind)) => Ok(()),
-        DELAYED => Err(Refusal::precondition_failed(
-            "Invalid argument, 'x-delayed-type' must be an existing exchange type",
-        )),
+        DELAYED => Err(PRECONDITION_FAILED
+            .because("Invalid argument, 'x-delayed-type' must be an existing exchange type")),
         kind if KINDS.contains(&kind) => Ok(()),
-        kind => Err(Refusal::precondition_failed(format_args!("unknown exchange type '{kind}'"))),
+        kind => Err(PRECONDITION_FAILED.because(format_args!("unknown exchange type '{kind}'"))),
     }
 }

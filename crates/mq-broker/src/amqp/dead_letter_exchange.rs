@@ -1,0 +1,67 @@
+//! What the declaration of an AMQP queue says about its dead letters, and the rights that moving them needs.
+
+use super::declaration::{
+    DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QueueType, stored,
+};
+use super::names::{Names, queue_permission};
+use mq_amqp_wire::Value;
+use mq_auth::Permission;
+use mq_engine::access::Operation::{Read, Write};
+use mq_engine::controller::{DeclaredQueue, Image, Topic};
+
+/// What an AMQP queue does with its dead letters.
+pub struct DeadLetterExchange {
+    /// The virtual host of the queue and of the exchange.
+    pub host: String,
+    /// The queue's name.
+    pub queue: String,
+    /// The name of the queue's topic.
+    pub topic: String,
+    /// The queue's stamp: see [`has_stamp`](super::has_stamp).
+    pub stamp: Option<i64>,
+    /// The exchange's name.
+    pub exchange: String,
+    /// Replaces the routing keys of each dead letter.
+    pub key: Option<String>,
+    /// Whether a dead letter stays until it has a route, and all queues of that have it.
+    pub(crate) is_at_least_once: bool,
+    /// Whether the messages that the queue refuses when it is full are dead letters.
+    pub(crate) takes_refused: bool,
+}
+
+impl DeadLetterExchange {
+    /// That of the AMQP queue on this topic, if it has one.
+    pub(crate) fn of(image: &Image, topic: &Topic) -> Option<DeadLetterExchange> {
+        let info = topic.queues.get(DeclaredQueue::GROUP)?;
+        let declared = image.declared_queue(topic)?;
+        let arguments = stored(&declared.arguments);
+        let text = |name| arguments.get(name).and_then(Value::as_str);
+        Some(DeadLetterExchange {
+            host: info.amqp_host.clone()?,
+            queue: info.amqp_name.clone(),
+            topic: topic.name.clone(),
+            stamp: declared.stamp,
+            exchange: text(DEAD_LETTER_EXCHANGE)?.to_owned(),
+            key: text(DEAD_LETTER_KEY).map(str::to_owned),
+            // RabbitMQ's conditions. A queue that drops its head would fill up with dead letters instead.
+            is_at_least_once: text(DEAD_LETTER_STRATEGY) == Some("at-least-once")
+                && text(OVERFLOW).is_some_and(|overflow| overflow != "drop-head")
+                && QueueType::of(&arguments) == QueueType::Quorum,
+            takes_refused: text(OVERFLOW) == Some("reject-publish-dlx"),
+        })
+    }
+
+    /// Calls `check` with each permission that a move needs: those of a consumer of the queue, and of a publisher.
+    pub(crate) fn check_rights<E>(
+        &self,
+        names: Names<'_>,
+        check: impl Fn(Permission<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        check(queue_permission(Read, &names.for_rules(&self.host, &self.queue)))?;
+        match (self.exchange.as_str(), self.key.as_deref()) {
+            ("", None) => check(Permission::all_topics(Write)),
+            ("", Some(queue)) => check(queue_permission(Write, &names.for_rules(&self.host, queue))),
+            (exchange, _) => check(Permission::amqp(Write, &names.for_rules(&self.host, exchange))),
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! What the broker asks of `mq-exchanges`, which lies above it and is attached after the start.
+
+use super::dead_letter_exchange::DeadLetterExchange;
+use crate::{Receipt, WhenFull};
+use futures::future::BoxFuture;
+use mq_engine::controller::Image;
+use mq_engine::queues::{ConsumerId, Death, DiscardCause};
+use mq_peer::wire::call::DirectReply;
+use mq_types::QuorumId;
+use mq_types::batch::Record;
+use std::sync::{Arc, Weak};
+use tokio::sync::SetOnce;
+use tokio_util::sync::CancellationToken;
+
+/// A record that has died in a queue with a dead-letter exchange. The rights for its move are checked.
+#[derive(Clone, Copy)]
+pub struct DeadLetter<'a> {
+    /// The image to route by, which has caught up with the controller.
+    pub image: &'a Image,
+    /// The queue, and its exchange.
+    pub from: &'a DeadLetterExchange,
+    /// Why and when the record died.
+    pub death: &'a Death,
+    /// The record.
+    pub record: &'a Record,
+    /// The partitions that have a copy from an earlier attempt. Their queues get no other.
+    pub stored_in: &'a [QuorumId],
+}
+
+/// A receipt for each copy of a dead letter, or why no queue gets one. `None`: there was no memory for that copy.
+pub type QueuedCopies = Result<Vec<Option<Receipt>>, DiscardCause>;
+
+/// Routes dead letters.
+pub trait DeadLetterSink: Send + Sync {
+    /// Queues a copy for each queue that the exchange finds. With [`WhenFull::Refuse`] the call waits for no other write.
+    fn pass_on<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies>;
+}
+
+/// Knows the connections of AMQP's clients.
+pub trait AmqpConnections: Send + Sync {
+    /// Whether the owner of an exclusive queue has ended, as far as this broker can tell.
+    fn has_ended(&self, owner: ConsumerId) -> bool;
+
+    /// Keeps a direct reply for the client that waits for it. Returns whether the address exists.
+    fn deliver_reply(&self, reply: DirectReply) -> bool;
+}
+
+/// The exchanges of a broker. The references are weak, since the exchanges hold the broker.
+#[derive(Default)]
+pub(crate) struct AttachedExchanges(SetOnce<(Weak<dyn DeadLetterSink>, Weak<dyn AmqpConnections>)>);
+
+impl AttachedExchanges {
+    pub(super) fn attach<T: DeadLetterSink + AmqpConnections + 'static>(
+        &self,
+        build: impl FnOnce() -> T,
+    ) -> Arc<T> {
+        assert!(!self.0.initialized(), "a broker's exchanges are started once");
+        let exchanges = Arc::new(build());
+        let weak = Arc::downgrade(&exchanges);
+        assert!(self.0.set((weak.clone(), weak)).is_ok(), "a broker's exchanges are started once");
+        exchanges
+    }
+
+    /// Waits until the exchanges are attached. `None`: the broker stops, and dead letters must stay where they are.
+    pub(crate) async fn sink(&self, stopping: &CancellationToken) -> Option<Arc<dyn DeadLetterSink>> {
+        match self.0.get() {
+            Some((sink, _)) => sink.upgrade(),
+            None => stopping.run_until_cancelled(self.0.wait()).await?.0.upgrade(),
+        }
+    }
+
+    /// `None`: no AMQP client can be connected to this broker.
+    pub(crate) fn connections(&self) -> Option<Arc<dyn AmqpConnections>> {
+        self.0.get()?.1.upgrade()
+    }
+}

@@ -1,0 +1,86 @@
+//! AMQP's reply codes. Texts follow RabbitMQ's, because clients show them, and some programs compare them.
+
+use mq_broker::api::Error;
+use mq_types::ErrorReason;
+use std::fmt::Display;
+
+/// Why a method is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct Refusal {
+    /// AMQP's reply code. One from 500 up closes the connection, any other the channel.
+    pub code: u16,
+    /// The whole text, which begins with the name of the code.
+    pub text: String,
+}
+
+/// A reply code with its name.
+#[derive(Clone, Copy)]
+pub struct Code(u16, &'static str);
+
+macro_rules! codes {
+    ($($number:literal $name:ident,)*) => {
+        $(#[doc = concat!("The reply code ", $number, ".")]
+        pub const $name: Code = Code($number, stringify!($name));)*
+    };
+}
+
+codes! {
+    320 CONNECTION_FORCED,
+    403 ACCESS_REFUSED,
+    404 NOT_FOUND,
+    405 RESOURCE_LOCKED,
+    406 PRECONDITION_FAILED,
+    501 FRAME_ERROR,
+    502 SYNTAX_ERROR,
+    503 COMMAND_INVALID,
+    504 CHANNEL_ERROR,
+    505 UNEXPECTED_FRAME,
+    506 RESOURCE_ERROR,
+    530 NOT_ALLOWED,
+    540 NOT_IMPLEMENTED,
+    541 INTERNAL_ERROR,
+}
+
+impl Code {
+    /// A refusal with this code.
+    pub fn because(self, why: impl Display) -> Refusal {
+        Refusal { code: self.0, text: format!("{} - {why}", self.1) }
+    }
+}
+
+impl Refusal {
+    /// Whether the refusal has this code.
+    pub fn is(&self, code: Code) -> bool {
+        self.code == code.0
+    }
+
+    pub(crate) fn not_found(named: impl Display) -> Refusal {
+        NOT_FOUND.because(format_args!("no {named}"))
+    }
+
+    pub(crate) fn inequivalent(
+        argument: &str,
+        named: &str,
+        received: impl Display,
+        current: impl Display,
+    ) -> Refusal {
+        PRECONDITION_FAILED.because(format_args!(
+            "inequivalent arg '{argument}' for {named}: received {received} but current is {current}"
+        ))
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Refusal {
+        use ErrorReason::*;
+        let code = match error.reason() {
+            Unauthenticated | Forbidden | SessionExpired | QueueInUse => ACCESS_REFUSED,
+            UnknownTopic | UnknownQueue => NOT_FOUND,
+            InvalidRequest | BatchTooLarge | CorruptBatch | TopicExists => PRECONDITION_FAILED,
+            DiskFull | Overloaded => RESOURCE_ERROR,
+            _ => INTERNAL_ERROR,
+        };
+        code.because(error)
+    }
+}

@@ -1,0 +1,74 @@
+//! What all virtual hosts of a broker share, and how it is attached to the broker.
+
+use crate::dead_letters;
+use crate::mailboxes::Mailboxes;
+use crate::owners::Owners;
+use crate::server_named::QueuesWithoutRule;
+use crate::storing::Store;
+use futures::future::{BoxFuture, select};
+use mq_broker::amqp::{
+    AmqpConnections, DeadLetter, DeadLetterSink, DirectReply, QueuedCopies, TrustedBroker,
+};
+use mq_broker::queues::ConsumerId;
+use mq_broker::{Broker, WhenFull};
+use std::fmt;
+use std::pin::pin;
+use std::sync::Arc;
+
+/// The exchanges of one broker. A connection uses them through a [`VirtualHost`](crate::VirtualHost).
+pub struct Exchanges {
+    pub(crate) broker: TrustedBroker,
+    pub(crate) owners: Arc<Owners>,
+    pub(crate) store: Store,
+    pub(crate) mailboxes: Arc<Mailboxes>,
+    pub(crate) without_rule: QueuesWithoutRule,
+}
+
+impl Exchanges {
+    /// Routes the broker's dead letters, and deletes the exclusive queues of ended connections, until the broker stops.
+    /// Before this call, dead letters wait in their queues.
+    ///
+    /// # Panics
+    /// The broker has exchanges already.
+    pub fn start(broker: &Broker) -> Arc<Exchanges> {
+        let exchanges = broker.attach_exchanges(|broker| {
+            let owners = Arc::new(Owners::new(broker.clone()));
+            let store = Store::new(broker.clone(), Arc::clone(&owners));
+            Exchanges {
+                broker,
+                owners,
+                store,
+                mailboxes: Arc::default(),
+                without_rule: QueuesWithoutRule::default(),
+            }
+        });
+        // The broker's own reference is weak, so this task keeps the exchanges alive.
+        let (running, stopping) = (Arc::clone(&exchanges), broker.stopping());
+        tokio::spawn(async move {
+            select(stopping, pin!(running.owners.sweep())).await;
+        });
+        exchanges
+    }
+}
+
+impl fmt::Debug for Exchanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Exchanges").finish_non_exhaustive()
+    }
+}
+
+impl DeadLetterSink for Exchanges {
+    fn pass_on<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies> {
+        Box::pin(dead_letters::pass_on(&self.store, letter, when_full))
+    }
+}
+
+impl AmqpConnections for Exchanges {
+    fn has_ended(&self, owner: ConsumerId) -> bool {
+        self.owners.has_ended(owner)
+    }
+
+    fn deliver_reply(&self, reply: DirectReply) -> bool {
+        self.mailboxes.deliver(reply)
+    }
+}
