@@ -6,7 +6,7 @@ use crate::running::{
 use crate::running::{start, stop};
 use mq_broker::api::{Acks, Durability, Error};
 use mq_broker::{Produce, WhenFull};
-use mq_types::batch::Batch;
+use mq_types::batch::{Batch, NewRecord};
 use mq_types::{Compression, Offset};
 use std::time::Duration;
 
@@ -156,5 +156,24 @@ async fn the_outcome_of_a_produce_is_unknown_after_its_timeout() {
         Ok(produced) => assert_eq!(produced.base_offset, Some(Offset(0))),
         Err(other) => panic!("{other}"),
     }
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn single_records_are_stored_in_the_order_of_their_publishing() {
+    let directory = directory();
+    let broker = start(directory.path()).await;
+    create(&broker, "orders", 1).await;
+    let (session, to) = (client(&broker), crate::running::resolved(&broker, "orders", 0));
+    let (expected, mut receipts) =
+        (Vec::from_iter((0..100_u64).map(|number| (number, number.to_string()))), Vec::new());
+    for (_, value) in &expected {
+        let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
+        receipts.push(session.publisher().publish(&to, &record).await.expect("the client may write"));
+    }
+    for receipt in receipts {
+        receipt.outcome().await.expect("it is stored");
+    }
+    assert_eq!(read_all(&broker, "orders", 0, 0).await, expected);
     stop(&broker).await;
 }
