@@ -2,20 +2,22 @@
 //! deletes queues that are abandoned.
 
 use super::{QueuePartition, ResolvedQueue, lock};
-use crate::api::{self, Error};
+use crate::api::Error;
 use crate::broker::{Inner, WhenFull};
 use crate::forward::{Caller, WRONG_REPLY};
 use mq_auth::Session;
+use mq_engine::client::copies::CopyBatch;
+use mq_engine::client::dead_letters::DeadLetters;
 use mq_engine::controller::{Image, QueueAction, QueueChange};
 use mq_engine::queues::{Facts, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary};
-use mq_types::batch::{BatchBuilder, NewRecord, Record, ValidateOptions, validate};
-use mq_types::{Compression, ErrorReason, QuorumId};
+use mq_types::batch::Record;
+use mq_types::{ErrorReason, QuorumId};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 /// How often chores that are left over are tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,29 +77,35 @@ impl Inner {
         retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut tasks, mut busy, steps) =
             (JoinSet::new(), BTreeSet::new(), Arc::new(Semaphore::new(STEPS_MAX_COUNT)));
+        // What is known of each partition's dead letters, by queue. A task takes that along, and gives it back.
+        let (mut states, began) = (HashMap::<QuorumId, HashMap<u64, DeadLetters>>::new(), Instant::now());
         loop {
             tokio::select! {
                 () = led.has_news.notified() => {}
-                Some(Ok(quorum)) = tasks.join_next() => busy.retain(|other| *other != quorum),
+                Some(Ok((quorum, queues))) = tasks.join_next() => {
+                    busy.remove(&quorum);
+                    states.insert(quorum, queues);
+                }
                 _ = retries.tick() => {
                     self.queues.publisher.forget_deleted(&self.images.current());
                     let all = lock(&led.summaries);
                     let has_dead = |quorum| all.get(&quorum).is_some_and(|all| all.iter().any(|it| it.dead_count > 0));
-                    self.queues.partly_passed.retain(has_dead);
-                    self.queues.quota_waits.retain(has_dead);
+                    states.retain(|quorum, _| has_dead(*quorum));
                     lock(&led.news).extend(all.iter().filter(|(_, all)| all.iter().any(may_have_chores)).map(|(quorum, _)| quorum));
                 }
             }
             for quorum in Vec::from_iter(lock(&led.news).extract_if(.., |quorum| !busy.contains(quorum))) {
                 busy.insert(quorum);
                 let (inner, steps) = (Arc::clone(self), Arc::clone(&steps));
+                let mut queues = states.remove(&quorum).unwrap_or_default();
                 tasks.spawn(async move {
                     for summary in inner.views.queues.of(quorum).into_iter().filter(may_have_chores) {
-                        if let Err(error) = inner.do_chores_of(quorum, &summary, &steps).await {
+                        let state = queues.entry(summary.queue).or_default();
+                        if let Err(error) = inner.do_chores_of(quorum, &summary, state, (&steps, began)).await {
                             tracing::debug!(%quorum, queue = summary.queue, %error, "a queue's chore has failed for now");
                         }
                     }
-                    quorum
+                    (quorum, queues)
                 });
             }
         }
@@ -107,13 +115,14 @@ impl Inner {
         self: &Arc<Self>,
         quorum: QuorumId,
         summary: &Summary,
-        steps: &Semaphore,
+        state: &mut DeadLetters,
+        (steps, began): (&Semaphore, Instant),
     ) -> Result<(), Error> {
         let (caller, image) = (&Caller::new(Session::local("queues")), self.images.current());
         let Some(of) = find_queue(&image, quorum, summary.queue) else { return Ok(()) };
         let passes_on = of.queue.dead_letter_target(&image).is_some();
         let outcome = match summary.dead_count > 0 && passes_on {
-            true => self.pass_dead_letters_on(caller, &of, steps).await,
+            true => self.pass_dead_letters_on(caller, &of, state, (steps, began)).await,
             false => Ok(()),
         };
         let mut from = summary.is_pinning.then_some(0);
@@ -213,7 +222,7 @@ impl Inner {
         of: &QueuePartition,
         pinning: Vec<(Item, Option<Record>)>,
     ) -> Result<(), Error> {
-        let (mut builder, mut originals, mut empty) = (BatchBuilder::new(), Vec::new(), Vec::new());
+        let (mut copies, mut empty) = (CopyBatch::default(), Vec::new());
         let quorum = of.resolved().quorum;
         for (item, record) in pinning {
             let Some(record) = record else {
@@ -225,25 +234,11 @@ impl Inner {
                 found => found?,
             };
             let Some(appended_at_ms) = appended_at_ms else { continue };
-            let headers = Facts::of(&record, appended_at_ms).headers_of_copy(item.offset);
-            let changes = headers.each_ref().map(|(key, value)| (*key, Some(value.as_str())));
-            if with_new_record(&record, &changes, |record| builder.push(record)).is_ok() {
-                originals.push(item.offset);
-            }
+            copies.push(item.offset, &record, appended_at_ms);
         }
-        if !originals.is_empty() {
-            let batch = builder.finish(Compression::None);
-            // The originals have kept the limits. With its one more header, a copy may exceed them.
-            let options = ValidateOptions { size_bytes_max: usize::MAX, decompressed_bytes_max: usize::MAX };
-            let permits = self.permits(quorum, batch.len_bytes(), WhenFull::Refuse).await?;
-            let batch = validate(&batch, &options)
-                .map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
-            self.wait_for_outcome(self.submit(
-                quorum,
-                api::Request::Copy { quorum, originals, batch },
-                permits,
-            ))
-            .await?;
+        if let Some((request, size_bytes)) = copies.finish(quorum)? {
+            let permits = self.permits(quorum, size_bytes, WhenFull::Refuse).await?;
+            self.wait_for_outcome(self.submit(quorum, request, permits)).await?;
         }
         self.settle(caller, of, empty).await
     }
@@ -253,23 +248,4 @@ pub(super) fn find_queue(image: &Image, quorum: QuorumId, id: u64) -> Option<Que
     let (topic, partition) = image.partition(quorum)?;
     let (group, _) = topic.queues.iter().find(|(_, info)| info.id == id)?;
     Some(QueuePartition { queue: ResolvedQueue::of(topic, group).ok()?, partition: partition.id.0 })
-}
-
-/// Calls `take` with a record to append that is like this one, but has these headers replaced, or with `None` removed.
-pub(super) fn with_new_record<T>(
-    record: &Record,
-    changes: &[(&str, Option<&str>)],
-    take: impl FnOnce(&NewRecord<'_>) -> T,
-) -> T {
-    let kept = record.headers.iter().filter(|header| changes.iter().all(|(key, _)| header.key != *key));
-    let added = changes.iter().filter_map(|(key, value)| Some((*key, Some((*value)?.as_bytes()))));
-    let headers =
-        Vec::from_iter(kept.map(|header| (header.key.as_str(), header.value.as_deref())).chain(added));
-    let Record { timestamp_ms, key, value, .. } = record;
-    take(&NewRecord {
-        timestamp_ms: *timestamp_ms,
-        key: key.as_deref(),
-        value: value.as_deref(),
-        headers: &headers,
-    })
 }

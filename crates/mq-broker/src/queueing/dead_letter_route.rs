@@ -2,19 +2,17 @@
 //!
 //! A queue without such a user needs no rights: it is older than level 3, or its client had not logged in.
 
+use super::ResolvedQueue;
 use super::chores::find_queue;
-use super::{QueuePartition, ResolvedQueue, lock};
 use crate::amqp::{DeadLetterExchange, Names};
 use crate::broker::Inner;
 use crate::health::{Finding, Severity};
 use mq_auth::{Meter, Permission, Session};
 use mq_engine::access::Operation::{Read, Write};
 use mq_engine::controller::{ActingUser, DeclaredQueue, Image, QueueConfig};
-use mq_types::{FindingCode, QuorumId};
-use std::collections::HashMap;
+use mq_types::FindingCode;
 use std::fmt;
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Where the broker moves a queue's dead letters, and for whom.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,22 +37,6 @@ pub enum DeadLetterTarget {
         /// Replaces the routing keys of each dead letter.
         routing_key: Option<String>,
     },
-}
-
-/// The queues whose users were over their quota: since when each waits, and for how long it must.
-#[derive(Default)]
-pub(crate) struct QuotaWaits(Mutex<HashMap<(QuorumId, u64), QuotaWait>>);
-
-struct QuotaWait {
-    since: Instant,
-    pause: Duration,
-}
-
-impl QuotaWaits {
-    /// Forgets all other partitions.
-    pub(super) fn retain(&self, has_dead_letters: impl Fn(QuorumId) -> bool) {
-        lock(&self.0).retain(|(quorum, _), _| has_dead_letters(*quorum));
-    }
 }
 
 impl fmt::Display for DeadLetterTarget {
@@ -157,21 +139,6 @@ impl Inner {
         let Some(session) = user.map(Session::acting_for) else { return Duration::ZERO };
         let charge = |meter| self.security.authority.charge(&session, meter, size_bytes);
         charge(Meter::BytesOut).max(charge(Meter::BytesIn))
-    }
-
-    /// Whether the user's quota allows the next step of moves. This does not wait, since the chores of the partition's
-    /// other queues would wait too.
-    ///
-    /// A queue waits only for the debt that it has found. Otherwise the user's busy clients would keep it out for ever.
-    pub(super) fn has_quota_for_step(&self, of: &QueuePartition) -> bool {
-        let pause = self.charge_move(of.queue.acting_user(), 0);
-        let (key, mut waits) = ((of.resolved().quorum, of.queue.id), lock(&self.queues.quota_waits.0));
-        let wait = waits.entry(key).or_insert(QuotaWait { since: Instant::now(), pause });
-        let is_over = pause.is_zero() || wait.since.elapsed() >= wait.pause;
-        if is_over {
-            waits.remove(&key);
-        }
-        is_over
     }
 
     /// A finding for each queue that this broker leads, and in which dead letters wait for a right.

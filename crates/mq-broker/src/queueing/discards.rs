@@ -45,9 +45,7 @@ impl UnreportedDiscards {
 impl Inner {
     /// Counts a message as discarded if its AMQP queue was full, and has made no dead letter of it.
     pub(crate) fn count_if_refused(&self, receipt: &Receipt) {
-        let Some(shortfall) = receipt.shortfall() else { return };
-        if shortfall.error.reason() == ErrorReason::QueueFull
-            && !shortfall.are_dead_letters
+        if receipt.is_discarded()
             && let Some((topic, _)) = self.images.current().partition(receipt.quorum)
             && let Some(queue) = topic.queues.get(DeclaredQueue::GROUP)
         {

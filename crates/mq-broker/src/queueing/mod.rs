@@ -18,7 +18,8 @@ mod subscription;
 pub(crate) use cache::RecordCache;
 pub(crate) use chores::LedQueues;
 pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
-pub use publisher::{Oversize, Receipt};
+pub use mq_engine::client::publisher::Oversize;
+pub use publisher::Receipt;
 pub(crate) use reading::ScanReader;
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
 
@@ -186,8 +187,6 @@ pub(crate) struct Queues {
     /// See [`ScanReader::broker`].
     pub(crate) broker: Arc<OnceLock<Weak<Inner>>>,
     pub(crate) publisher: publisher::Senders,
-    partly_passed: dead_letters::PartlyPassed,
-    quota_waits: dead_letter_route::QuotaWaits,
     discards: discards::UnreportedDiscards,
     last_number: AtomicU64,
     /// Whether the broker is about to stop, so that consumers which end have not failed.
@@ -197,7 +196,7 @@ pub(crate) struct Queues {
 impl Default for Queues {
     fn default() -> Queues {
         let permits = || Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize));
-        let (cache, publisher, partly_passed, quota_waits, discards, last_number) = Default::default();
+        let (cache, publisher, discards, last_number) = Default::default();
         Queues {
             pull_bytes: permits(),
             anonymous_pull_bytes: permits(),
@@ -205,8 +204,6 @@ impl Default for Queues {
             cache,
             broker: Arc::default(),
             publisher,
-            partly_passed,
-            quota_waits,
             discards,
             last_number,
             is_stop_expected: AtomicBool::new(false),

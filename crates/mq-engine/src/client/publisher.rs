@@ -181,6 +181,11 @@ impl<R> QueuedBatch<R> {
 }
 
 impl Append {
+    /// The records that are being appended.
+    pub fn batch(&self) -> &Batch {
+        &self.batch
+    }
+
     /// The first step, and the one after a pause.
     pub fn attempt(&mut self) -> Step {
         if self.producer.is_none() {
