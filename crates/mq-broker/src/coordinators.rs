@@ -4,39 +4,31 @@
 //! not: a second copy could overwrite a later commit or seek. It is taken only in the term that it was routed in, so a
 //! copy that is still on its way to an old leader cannot overtake the client's next request.
 
-use crate::api::{self, Error};
+use crate::api::Error;
 use crate::broker::{Inner, NO_LEADER, WhenFull, acquire};
 use crate::classic_members::decode_members;
 use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
-use crate::inbox::Permits;
 use futures::future::try_join_all;
 use mq_engine::controller;
 use mq_engine::groups::{self, GroupPage};
+use mq_node::{group_request_bytes, is_large_join};
 use mq_types::name::check_group_name;
-use mq_types::{ErrorReason, QuorumId, Term};
+use mq_types::{ErrorReason, QuorumId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How many bytes each of heartbeats, of large joins and syncs, and of other requests may wait for the coordinators of one broker.
+/// How many bytes of descriptions of groups may wait for their lag.
 const IN_FLIGHT_BYTES_MAX: u32 = 32 << 20;
-/// A join or a sync is *large* beyond this size, in bytes.
-const SMALL_JOIN_BYTES_MAX: usize = 4 << 10;
 /// How many bytes of large joins and syncs the clients of one broker may have in flight. The others wait for their turn.
 /// This is half of the window in which they are forwarded, so heartbeats get past them.
 const LARGE_JOINS_BYTES_MAX: u32 = 8 << 20;
-/// What the smallest request counts for, in bytes: its call needs memory too.
-pub(crate) const GROUP_REQUEST_BYTES_MIN: u32 = 1 << 10;
 
-/// What the calls to coordinators share. Their permits are not those of the shards: heartbeats are held for seconds and
-/// must keep out nothing else, and members must not time out because producers have filled a shard.
+/// What the calls to coordinators share.
 pub(crate) struct Coordinators {
-    heartbeat_bytes: Arc<Semaphore>,
-    /// For the large joins and syncs that this broker's coordinators hold, and for those of this broker's clients.
-    held_join_bytes: Arc<Semaphore>,
+    /// For the large joins and syncs of this broker's clients.
     sent_join_bytes: Semaphore,
-    request_bytes: Arc<Semaphore>,
     description_bytes: Arc<Semaphore>,
     /// Held while the coordinators are created, so that a wave of first joins makes one request to the controller.
     creating: Mutex<()>,
@@ -44,13 +36,9 @@ pub(crate) struct Coordinators {
 
 impl Default for Coordinators {
     fn default() -> Coordinators {
-        let permits = || Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize));
         Coordinators {
-            heartbeat_bytes: permits(),
-            held_join_bytes: permits(),
             sent_join_bytes: Semaphore::new(LARGE_JOINS_BYTES_MAX as usize),
-            request_bytes: permits(),
-            description_bytes: permits(),
+            description_bytes: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize)),
             creating: Mutex::default(),
         }
     }
@@ -62,24 +50,6 @@ impl Coordinators {
         let problem = || format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of groups may wait for their lag");
         let bytes = bytes.min(IN_FLIGHT_BYTES_MAX as usize) as u32;
         acquire(&self.description_bytes, bytes, WhenFull::Refuse, problem).await
-    }
-}
-
-/// How much a request takes of a budget of `bytes_max`. A larger request takes all of it.
-pub(crate) fn group_request_bytes(request: &groups::Request, bytes_max: u32) -> u32 {
-    u32::try_from(request.encoded_len()).unwrap_or(u32::MAX).clamp(GROUP_REQUEST_BYTES_MIN, bytes_max)
-}
-
-fn is_large_join(request: &groups::Request) -> bool {
-    matches!(request, groups::Request::Join(_) | groups::Request::Sync(_))
-        && request.encoded_len() > SMALL_JOIN_BYTES_MAX
-}
-
-/// Whether a request may be carried out twice.
-pub(crate) fn is_repeatable(request: &groups::Request) -> bool {
-    match request {
-        groups::Request::Transaction(request) => request.is_repeatable(),
-        _ => request.only_reads() || request.is_sign_of_life(),
     }
 }
 
@@ -146,36 +116,6 @@ impl Inner {
         let image = self.images.current();
         described.iter_mut().for_each(|group| decode_members(&image, group));
         Ok(reply)
-    }
-
-    /// Hands a request to this broker's replica of a coordinator, unless that has gone past `term`.
-    pub(crate) async fn call_coordinator_here(
-        &self,
-        quorum: QuorumId,
-        charged_to: String,
-        request: groups::Request,
-        term: Term,
-    ) -> Result<groups::Reply, Error> {
-        self.check_running()?;
-        let (budget, kind) = match request.is_sign_of_life() {
-            true if is_large_join(&request) => (&self.coordinators.held_join_bytes, "large joins"),
-            true => (&self.coordinators.heartbeat_bytes, "heartbeats"),
-            false => (&self.coordinators.request_bytes, "requests"),
-        };
-        let problem =
-            || format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of {kind} of groups may be in flight");
-        let bytes = group_request_bytes(&request, IN_FLIGHT_BYTES_MAX);
-        let permits =
-            Permits { _request: acquire(budget, bytes, WhenFull::Refuse, problem).await?, _bytes: None };
-        let is_repeatable = is_repeatable(&request);
-        let submit = || self.submit(quorum, api::Request::Group { quorum, charged_to, request }, permits);
-        let outcome = self.wait_for_outcome(self.views.until_term(quorum, term, submit).ok_or(NO_LEADER)?);
-        match outcome.await {
-            Ok(api::Reply::Group(reply)) => Ok(reply),
-            Ok(_) => Err(WRONG_REPLY),
-            Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
-            Err(error) => Err(error),
-        }
     }
 
     /// Finds the coordinator of a group while this broker's image has none. The image may be stale, so only a

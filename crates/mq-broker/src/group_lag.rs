@@ -4,23 +4,16 @@
 //! offset that lags, and only the first time.
 
 use crate::broker::{Bounds, Inner, ResolvedPartition};
-use crate::clock;
 use crate::forward::{Reply, Request};
 use crate::survey::REPORT_WAIT;
-use crate::views::Views;
 use futures::StreamExt;
 use mq_auth::Session;
 use mq_engine::controller::Image;
 use mq_engine::groups::{self, GroupDescription};
-use mq_types::{Offset, QuorumId};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
-
-/// For how long one request may read logs. The remaining append times are unknown until a later request reads them.
-const READING_TIME_MAX: Duration = Duration::from_secs(1);
-/// How many append times are cached. A full cache is emptied: most of its offsets have long been passed.
-const CACHED_TIMES_MAX_COUNT: usize = 1 << 16;
+use mq_node::{Position, Tail};
+use mq_types::Offset;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A group with its lag.
 #[derive(Clone, Debug)]
@@ -67,38 +60,6 @@ impl PartitionLag {
 
     fn position(&self) -> Position {
         (self.partition.quorum, self.committed.unwrap_or(Offset(0)))
-    }
-}
-
-/// An offset in a partition.
-pub(crate) type Position = (QuorumId, Offset);
-
-/// What a partition's leader says about the records from a [`Position`] on.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Tail {
-    pub(crate) bounds: Bounds,
-    /// The age of the first of them by the leader's clock, in ms: 0 if there is none, `None` if it was not read.
-    pub(crate) age_ms: Option<i64>,
-}
-
-/// When records were appended, in ms since the Unix epoch.
-#[derive(Default)]
-pub(crate) struct AppendTimeCache(Mutex<HashMap<Position, i64>>);
-
-impl AppendTimeCache {
-    fn get(&self, views: &Views, (quorum, offset): Position, may_read: bool) -> Option<i64> {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let cached = lock().get(&(quorum, offset)).copied();
-        if cached.is_some() || !may_read {
-            return cached;
-        }
-        let appended_at_ms = views.reader(quorum)?.meta_at(offset).ok()??.appended_at_ms;
-        let mut times = lock();
-        if times.len() >= CACHED_TIMES_MAX_COUNT {
-            times.clear();
-        }
-        times.insert((quorum, offset), appended_at_ms);
-        Some(appended_at_ms)
     }
 }
 
@@ -174,28 +135,5 @@ impl Inner {
             }
         }
         tails
-    }
-
-    /// The tails at those positions whose partitions this broker leads.
-    pub(crate) async fn tails(&self, positions: BTreeSet<Position>) -> BTreeMap<Position, Tail> {
-        let (views, times) = (Arc::clone(&self.views), Arc::clone(&self.append_times));
-        let reads_until = Instant::now() + READING_TIME_MAX;
-        let tail = move |(quorum, offset): Position| {
-            let bounds = Bounds::of(&views.view(quorum).filter(|view| view.serving)?);
-            let first = offset.max(bounds.log_start);
-            let age_ms = match first < bounds.high_watermark {
-                true => times
-                    .get(&views, (quorum, first), Instant::now() < reads_until)
-                    .map(|appended_at_ms| clock::wall_ms().saturating_sub(appended_at_ms).max(0)),
-                false => Some(0),
-            };
-            Some(((quorum, offset), Tail { bounds, age_ms }))
-        };
-        let permit = Arc::clone(&self.fetch_reads).acquire_owned().await;
-        let read = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            positions.into_iter().filter_map(tail).collect()
-        });
-        read.await.unwrap_or_default()
     }
 }

@@ -165,7 +165,7 @@ impl Inner {
                 None => None,
             };
             let first = OffsetSpec::Offset(seen.open_from.map_or(0, Offset::as_i64));
-            let first_ms = match self.find_offset(&partition, first).await {
+            let first_ms = match self.find_offset_here(&partition, first).await {
                 Ok(found) => found.appended_at_ms,
                 Err(error)
                     if matches!(error.reason(), ErrorReason::OffsetOutOfRange | ErrorReason::CorruptLog) =>

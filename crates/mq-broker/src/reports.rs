@@ -2,32 +2,13 @@
 
 use crate::broker::Inner;
 use crate::forward::{Reply, Request};
-use crate::health::{self, Finding};
 use futures::StreamExt;
 use mq_auth::Session;
-use mq_engine::PartitionView;
-use mq_types::{BrokerId, QuorumId};
+pub(crate) use mq_node::{BrokerReport, ReportRequest};
+use mq_types::BrokerId;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
-
-/// What brokers should report.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ReportRequest {
-    /// The quorums whose views are wanted.
-    pub(crate) quorums: Vec<QuorumId>,
-    /// Whether each broker should check its health.
-    pub(crate) findings: bool,
-}
-
-/// The report of one broker.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct BrokerReport {
-    /// The views of those wanted quorums of which the broker has a replica.
-    pub(crate) views: BTreeMap<QuorumId, PartitionView>,
-    /// The broker's own problems.
-    pub(crate) findings: Vec<Finding>,
-}
 
 impl Inner {
     /// The reports of this broker, and of the connected ones that answer within `wait`.
@@ -47,12 +28,5 @@ impl Inner {
         }
         reports.insert(self.meta.broker_id, self.report(&request));
         reports
-    }
-
-    /// This broker's own report.
-    pub(crate) fn report(&self, request: &ReportRequest) -> BrokerReport {
-        let views = request.quorums.iter().filter_map(|&quorum| Some((quorum, self.views.view(quorum)?)));
-        let findings = if request.findings { health::own_findings(self) } else { Vec::new() };
-        BrokerReport { views: views.collect(), findings }
     }
 }

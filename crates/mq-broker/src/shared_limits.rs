@@ -8,32 +8,12 @@ use crate::broker::{Broker, Inner};
 use crate::forward::Caller;
 use crate::health::{Finding, Severity, broker_subject};
 use mq_engine::shares::{SHARES, Warning, is_near, room};
-use mq_types::{FindingCode, QuorumId};
+use mq_types::FindingCode;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// When a client should try again whose user has its share of the connections, in ms.
 const CONNECTION_RETRY_MS: u32 = 1_000;
-
-/// The warnings that the engines have last given, by quorum.
-#[derive(Default)]
-pub(crate) struct NearLimits(Mutex<BTreeMap<QuorumId, Vec<Warning>>>);
-
-impl NearLimits {
-    /// Replaces the warnings of a quorum, and logs the new ones.
-    pub(crate) fn set(&self, quorum: QuorumId, warnings: Vec<Warning>) {
-        let mut all = lock(&self.0);
-        let old = all.remove(&quorum).unwrap_or_default();
-        for Warning { subject, message } in &warnings {
-            if old.iter().all(|known| known.subject != *subject) {
-                tracing::warn!(limit = subject, "a limit that all users share is near: {message}");
-            }
-        }
-        if !warnings.is_empty() {
-            all.insert(quorum, warnings);
-        }
-    }
-}
 
 /// The limits that front ends keep, each as a function that returns its warning.
 pub(crate) type WatchedLimits = Mutex<Vec<Box<dyn Fn(&str) -> Option<Warning> + Send>>>;
@@ -143,7 +123,7 @@ impl Drop for CountedConnection {
 
 /// The limits that are near: this broker's connections, those of its front ends, and those of the quorums that it leads.
 pub(crate) fn findings(inner: &Inner) -> Vec<Finding> {
-    let by_quorum = lock(&inner.views.near_limits.0).clone();
+    let by_quorum = inner.views.near_limits.all();
     let led =
         by_quorum.into_iter().filter(|(quorum, _)| inner.views.view(*quorum).is_some_and(|it| it.serving));
     let broker = broker_subject(inner.meta.broker_id);

@@ -1,78 +1,17 @@
-//! Starts a broker: locks the data directory, recovers the logs, finds or founds its cluster, and starts an engine per
-//! shard.
+//! Starts a broker: its node, and then the tasks that run on top of it.
 
-use crate::broker::{Broker, Inner};
-use crate::clock::Clock;
-use crate::compaction::{self, Compaction};
-use crate::corrupt_ranges::CorruptRanges;
-use crate::data_dir::{DataDir, Meta};
-use crate::forward::Forwarding;
-use crate::healing::{Healing, HealingJob};
-use crate::health::StartProgress;
-use crate::inbox::Inbox;
-use crate::metrics::Metrics;
-use crate::options::{Options, StartError};
-use crate::peers::{Identity, Peers};
-use crate::read_pacer::ReadPacer;
-use crate::routing::Images;
-use crate::scrub::Scrub;
-use crate::security::{self, Security};
-use crate::shard::{PendingRequests, Shard};
-use crate::shutdown::{EndOnDrop, Threads};
-use crate::space::Space;
-use crate::unsent_records::UnsentRecords;
-use crate::views::Views;
-use crate::writer::{Writer, WriterContext};
-use crate::{deletion, health, readiness, ticker};
+use crate::broker::{Broker, Inner, Settings};
+use crate::first_administrator::create_first_administrator;
+use crate::metrics::Measured;
+use crate::shutdown::EndOnDrop;
 use futures::future::BoxFuture;
-use mq_engine::controller::{BrokerInfo, Image};
-use mq_engine::{ClockNote, Engine};
-use mq_log::compaction::{Compactor, CompactorOptions};
-use mq_log::{OpenedShard, OsDisk};
-use mq_peer::{Hello, Roster};
-use mq_types::compaction::CompactionOrder;
-use mq_types::{Levels, QuorumId, ShardId};
-use std::io;
+use mq_node::health::StartProgress;
+use mq_node::routing::Images;
+use mq_node::{Options, StartError, Starting, Views};
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, SyncSender, sync_channel};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::runtime::Handle;
-use tokio::sync::{Mutex, Notify, Semaphore};
-use tokio_util::sync::CancellationToken;
-
-/// How long a new cluster's controller may take to publish its first image.
-const FIRST_IMAGE_WAIT: Duration = Duration::from_secs(30);
-/// How often the log says what a start waits for.
-const SAY_AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// How long a new broker waits for the last seeds to join, so that the first topics get all their replicas at once.
-const ALL_SEEDS_WAIT: Duration = Duration::from_secs(2);
-
-/// The opened data directory, with everything that recovery has found in it.
-struct OpenedStorage {
-    data_dir: Arc<DataDir>,
-    roster: Roster,
-    disk: OsDisk,
-    shards: Vec<OpenedShard<OsDisk>>,
-    space: Space,
-    clock: Clock,
-}
-
-/// What the shards' threads need and the broker's handles do not.
-struct ShardContext {
-    data_dir: Arc<DataDir>,
-    space: Arc<Space>,
-    read_pacer: Arc<ReadPacer>,
-    compaction_orders: SyncSender<CompactionOrder>,
-    healing_jobs: Sender<HealingJob>,
-    /// Notified when files may have been moved to `deleting/`.
-    files_to_delete: Arc<Notify>,
-    /// The zero point of the engines' monotonic time.
-    started_at: Instant,
-    /// The wall clock's note from the broker's last run.
-    clock: ClockNote,
-}
+use tokio::sync::Semaphore;
 
 impl Broker {
     /// Starts a broker without a peer port, which no other broker can reach. See [`Broker::start_listening`].
@@ -118,224 +57,46 @@ async fn start(
     peer_port: Option<TcpListener>,
     progress: StartProgress,
 ) -> Result<Broker, StartError> {
-    options.check()?;
-    let security = Security::open(&options).await?;
-    let on_disk = options.clone();
-    let opened = tokio::task::spawn_blocking(move || open_storage(&on_disk));
-    let opened = opened.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?;
-    let data_dir = Arc::clone(&opened.data_dir);
-    let broker = assemble(&options, opened, security, peer_port, &progress).await?;
-    let inner = &broker.inner;
-    let joined = async {
-        wait_for_cluster(inner, &data_dir, options.seeds.len()).await?;
-        let Some(file) = &options.admin_password_file else { return Ok(()) };
-        security::create_first_administrator(&broker, file).await
+    let measured = Measured::default();
+    let collectors = |views: &Arc<Views>, images: &Arc<Images>| {
+        measured.collectors(views, images, options.limits.metrics_partitions_max)
     };
-    tokio::select! {
-        waited = joined => waited?,
-        why = broker.expelled() => return Err(StartError::Refused(why)),
-    }
-    let image = inner.images.current();
-    let topics = image.topics.values().filter(|topic| topic.deleted_at_ms.is_none());
-    inner.wait_for_leaders(&topics.cloned().collect::<Vec<_>>()).await;
-    readiness::watch(inner);
-    if let Some(finding) = health::check_open_files(inner) {
-        tracing::warn!("{}", finding.message);
-    }
-    let meta = &inner.meta;
-    tracing::info!(broker = %meta.broker_id, cluster = meta.cluster_id, shards = options.shards, "started");
-    Ok(broker)
-}
-
-async fn wait_for_cluster(inner: &Inner, data_dir: &DataDir, seed_count: usize) -> Result<(), StartError> {
-    let what = "the cluster's metadata, which needs a majority of the brokers; if that is gone for good, see \
-                `mqd recover --help`";
-    // The first image of a new cluster has no id: the command that sets it is not committed yet.
-    let has_id = wait_for_image(&inner.images, what, |image| !image.cluster_id.is_empty());
-    if inner.meta.cluster_created {
-        has_id.await;
-    } else {
-        let not_created = StartError::ClusterNotCreated { waited_s: FIRST_IMAGE_WAIT.as_secs() };
-        tokio::time::timeout(FIRST_IMAGE_WAIT, has_id).await.map_err(|_| not_created)?;
-        wait_for_image(&inner.images, "the other seeds to join", |image| {
-            image.brokers.len() > seed_count / 2
-        })
-        .await;
-        // The cluster's id is committed, so quorum 0 is durable, and must never be created again.
-        data_dir.write_meta(&Meta { cluster_created: true, ..inner.meta.clone() })?;
-    }
-    if !data_dir.meta().cluster_created {
-        let all = wait_for_image(&inner.images, "the last seeds", |image| image.brokers.len() >= seed_count);
-        let _ = tokio::time::timeout(ALL_SEEDS_WAIT, all).await;
-    }
-    Ok(())
-}
-
-async fn wait_for_image(images: &Images, what: &str, is_enough: impl Fn(&Image) -> bool) {
-    let mut image = images.current();
-    while !is_enough(&image) {
-        match tokio::time::timeout(SAY_AGAIN_AFTER, images.after(image.revision)).await {
-            Ok(newer) => image = newer,
-            Err(_) => tracing::warn!("waiting for {what}"),
-        }
-    }
-}
-
-fn identity(options: &Options, opened: &OpenedStorage) -> Identity {
-    let meta = opened.data_dir.meta();
-    let controller = opened.shards[0].recovered.iter().find(|found| found.quorum == QuorumId::CONTROLLER);
-    let hello = Hello {
-        cluster_id: meta.cluster_id.clone(),
-        broker: meta.broker_id,
-        directory: meta.directory_id,
-        run: rand::random(),
-        age_at_start: opened.roster.age,
-        controller_replica: controller.map(|found| found.replica),
-        levels: Levels::SUPPORTED,
-        endpoint: options.peer_endpoint.clone(),
-        seeds: options.seeds.iter().cloned().collect(),
-        ..Hello::default()
-    };
-    Identity::new(hello, opened.roster.clone(), &opened.data_dir)
-}
-
-fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
-    let data_dir = DataDir::open(&options.data_dir, &Meta::fresh(options.broker_id))?;
-    let roster = data_dir.read_roster()?;
-    let disk = OsDisk::with_open_files_max(data_dir.path(), options.limits.log_files_open_max)
-        .allow_syncfs(options.syncfs);
-    let log = mq_log::Options {
-        segment_size_bytes_max: options.segment_size_bytes_max,
-        preallocate_step_bytes: options.preallocate_step_bytes,
-        // Rounded up, because 0 has another meaning.
-        cached_tail_bytes_max: options.cached_bytes_max.div_ceil(u64::from(options.shards)),
-        ..mq_log::Options::new(options.shards, rand::random())
-    };
-    // Opened before the logs: opening them takes a little space, and the ballast may be all that is left.
-    let space = Space::open(&disk, &options.limits)
-        .map_err(|error| StartError::Space { path: data_dir.path().to_owned(), error })?;
-    let shards = data_dir.open_logs(&disk, &log, &space)?;
-    assert_eq!(shards.len(), usize::from(options.shards), "a store for every shard");
-    let clock = data_dir.open_clock(options.clock_pause_ms)?;
-    Ok(OpenedStorage { data_dir: Arc::new(data_dir), roster, disk, shards, space, clock })
-}
-
-/// Puts a broker together. Its engines start only when it has a cluster, and no peer has objected.
-async fn assemble(
-    options: &Options,
-    opened: OpenedStorage,
-    security: Arc<Security>,
-    peer_port: Option<TcpListener>,
-    progress: &StartProgress,
-) -> Result<Broker, StartError> {
-    let identity = identity(options, &opened);
-    let OpenedStorage { data_dir, disk, shards, space, clock, .. } = opened;
-    let limits = options.limits;
-    let (views, images) = (Arc::new(Views::new()), Arc::new(Images::new()));
-    let metrics = Metrics::new(Arc::clone(&views), Arc::clone(&images), limits.metrics_partitions_max);
-    let inboxes = inboxes(shards.len(), limits.shard_requests_max);
-    let ended = CancellationToken::new().drop_guard();
-    // From now on, since a broker may wait for its peers just because a certificate has to be replaced.
-    tokio::spawn(ended.token().clone().run_until_cancelled_owned(Arc::clone(&security).run()));
-    let peers =
-        Peers::new(identity, Arc::clone(&security), Arc::clone(&inboxes), Arc::clone(&images), ended.token());
-    peer_port.into_iter().for_each(|port| peers.listen(port));
-    progress.set_recovered(&peers, &images, &views);
-    let metrics = Arc::new(metrics.with_peers(&peers).with_security(&security));
-    let corrupt_ranges = Arc::new(CorruptRanges {
-        data_dir: data_dir.path().to_owned(),
-        inboxes: Arc::clone(&inboxes),
-        views: Arc::clone(&views),
-        images: Arc::clone(&images),
-        metrics: Arc::clone(&metrics),
-        by_quorum: Default::default(),
-    });
-    let mut broker = Inner {
-        meta: peers.find_cluster(&data_dir).await?,
-        data_dir: data_dir.path().to_owned(),
-        peers,
-        security,
-        limits,
-        settings: options.settings(),
+    let starting = Starting::open(&options, peer_port, &progress, &collectors).await?;
+    let inner = Arc::new(Inner {
+        node: Arc::clone(&starting.node),
+        measured,
+        settings: Settings {
+            segment_bytes_default: options.segment_size_bytes_max,
+            retention_interval_ms: options.retention_interval_ms,
+            controller: options.controller,
+            groups: options.groups,
+        },
         kafka_endpoints: options.kafka_endpoints.clone(),
-        inboxes,
-        views,
-        images,
-        metrics,
-        corrupt_ranges,
-        clock: Arc::new(clock),
-        produce_bytes: semaphore(limits.produce_inflight_bytes_max),
         producer_ids: tokio::sync::Mutex::default(),
-        fetch_reads: semaphore(limits.fetch_reads_max),
         surveys: Semaphore::new(crate::survey::SURVEYS_MAX),
-        forwarding: Forwarding::new(&limits),
         coordinators: Default::default(),
         connections: Default::default(),
         open_connections: Default::default(),
         watched_limits: Default::default(),
         queues: Default::default(),
         exchanges: Default::default(),
-        append_times: Arc::default(),
-        unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
-        caught_up: CancellationToken::new(),
-        stopping: CancellationToken::new(),
-        ended: ended.disarm(),
-        threads: Mutex::new(None),
+    });
+    start_tasks(&options, &inner);
+    let broker = Broker { end: Arc::new(EndOnDrop(Arc::clone(&inner))), inner };
+    let joined = async {
+        starting.join(&options, Arc::<Inner>::downgrade(&broker.inner)).await?;
+        let Some(file) = &options.admin_password_file else { return Ok(()) };
+        create_first_administrator(&broker, file).await
     };
-    let (threads, files_to_delete) = start_threads(options, &broker, data_dir, space, shards)?;
-    broker.threads = Mutex::new(Some(threads));
-    tokio::spawn(deletion::run(disk, files_to_delete, broker.ended.clone()));
-    let inner = Arc::new(broker);
-    start_tasks(options, &inner);
-    Ok(Broker { end: Arc::new(EndOnDrop(Arc::clone(&inner))), inner })
-}
-
-fn inboxes(shard_count: usize, requests_max: usize) -> Arc<[Arc<Inbox>]> {
-    (0..shard_count).map(|_| Arc::new(Inbox::new(requests_max))).collect()
-}
-
-fn semaphore(permits: usize) -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS)))
-}
-
-/// Starts the shards, compaction and healing. Returns their threads, and [`ShardContext::files_to_delete`].
-fn start_threads(
-    options: &Options,
-    broker: &Inner,
-    data_dir: Arc<DataDir>,
-    space: Space,
-    shards: Vec<OpenedShard<OsDisk>>,
-) -> Result<(Threads, Arc<Notify>), StartError> {
-    let mut threads = Threads::default();
-    let (healing, healing_jobs) = Healing::new(broker, space.reserve_bytes());
-    threads.all.push(spawn_locking("healing", &data_dir, move || healing.run())?);
-    let context = ShardContext {
-        healing_jobs,
-        compaction_orders: start_compaction(options, broker, &data_dir, &space, &mut threads)?,
-        data_dir,
-        space: Arc::new(space),
-        read_pacer: Arc::new(ReadPacer::new(options.catch_up_bytes_per_second)),
-        files_to_delete: Arc::new(Notify::new()),
-        started_at: Instant::now(),
-        clock: broker.clock.note(),
-    };
-    for (shard, opened) in (0..).map(ShardId).zip(shards) {
-        start_shard(options, broker, &context, (shard, opened), &mut threads)?;
+    tokio::select! {
+        waited = joined => waited?,
+        why = broker.expelled() => return Err(StartError::Refused(why)),
     }
-    Ok((threads, context.files_to_delete))
+    starting.finish(&options).await;
+    Ok(broker)
 }
 
 fn start_tasks(options: &Options, broker: &Arc<Inner>) {
-    broker.queues.broker.get_or_init(|| Arc::downgrade(broker));
-    // Nobody could take over from a single broker, so it waits for a hung disk.
-    let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
-    tokio::spawn(ticker::run(Arc::clone(&broker.inboxes), if_hung, broker.ended.clone()));
-    let scrub = Scrub {
-        views: Arc::clone(&broker.views),
-        corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
-        metrics: Arc::clone(&broker.metrics),
-    };
-    tokio::spawn(Arc::new(scrub).run(options.scrub, broker.stopping.clone()));
     let interval = Duration::from_millis(options.group_metrics_interval_ms);
     tokio::spawn(
         broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).update_group_metrics(interval)),
@@ -344,148 +105,5 @@ fn start_tasks(options: &Options, broker: &Arc<Inner>) {
         broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).end_overdue_transactions()),
     );
     tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).end_orphans()));
-    let report_cuts = Arc::clone(broker).report_cuts(options.data_dir.clone());
-    tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(report_cuts));
     tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).do_chores()));
-    broker.peers.start(broker);
-}
-
-/// Starts the thread of compaction. It ends when all senders of orders are dropped.
-fn start_compaction(
-    options: &Options,
-    broker: &Inner,
-    data_dir: &Arc<DataDir>,
-    space: &Space,
-    threads: &mut Threads,
-) -> Result<SyncSender<CompactionOrder>, StartError> {
-    let limits = CompactorOptions {
-        key_map_bytes_max: options.compaction.key_map_bytes_max,
-        step_bytes_max: compaction::STEP_BYTES_MAX,
-        decompressed_bytes_max: options.limits.decompressed_bytes_max,
-        // Compaction may use half of the reserve, since it may be the only thing that makes room again.
-        free_bytes_min: space.reserve_bytes() / 2,
-    };
-    let (sender, orders) = sync_channel(compaction::ARRIVING_ORDERS_MAX);
-    let compaction = Compaction {
-        compactor: Compactor::new(limits, rand::random()),
-        busy_percent_max: options.compaction.busy_percent_max,
-        orders,
-        waiting: Default::default(),
-        inboxes: Arc::clone(&broker.inboxes),
-        views: Arc::clone(&broker.views),
-        images: Arc::clone(&broker.images),
-        corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
-        metrics: Arc::clone(&broker.metrics),
-    };
-    threads.all.push(spawn_locking("compaction", data_dir, move || compaction.run())?);
-    Ok(sender)
-}
-
-/// Starts an engine on a thread of its own. If a later shard fails to start, dropping `broker` ends this thread.
-fn start_shard(
-    options: &Options,
-    broker: &Inner,
-    context: &ShardContext,
-    (shard, opened): (ShardId, OpenedShard<OsDisk>),
-    threads: &mut Threads,
-) -> Result<(), StartError> {
-    for replica in &opened.recovered {
-        let reader = opened.store.reader(replica.quorum).expect("recovery found this replica");
-        broker.views.set_reader(replica.quorum, reader);
-    }
-    let engine = Engine::new(engine_options(options, broker, context, shard), opened.recovered)?;
-    let writer_context = WriterContext {
-        views: Arc::clone(&broker.views),
-        metrics: Arc::clone(&broker.metrics),
-        space: Arc::clone(&context.space),
-        files_to_delete: Arc::clone(&context.files_to_delete),
-    };
-    let shard_thread = Shard {
-        shard,
-        engine,
-        inboxes: Arc::clone(&broker.inboxes),
-        writer: Writer::new(shard, opened.store, writer_context),
-        peers: Arc::clone(&broker.peers),
-        security: Arc::clone(&broker.security),
-        read_pacer: Arc::clone(&context.read_pacer),
-        compaction_orders: context.compaction_orders.clone(),
-        healing_jobs: context.healing_jobs.clone(),
-        fatal: Arc::clone(&options.fatal),
-        scans: Arc::new(broker.scan_reader()),
-        views: Arc::clone(&broker.views),
-        images: Arc::clone(&broker.images),
-        metrics: Arc::clone(&broker.metrics),
-        corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
-        clock: Arc::clone(&broker.clock),
-        runtime: Handle::current(),
-        started_at: context.started_at,
-        pending: PendingRequests::default(),
-    };
-    // The directory stays locked until the last shard has ended, even when all handles are dropped.
-    let locked = Arc::clone(&context.data_dir);
-    threads.all.push(spawn(format!("shard-{shard}"), move || {
-        let result = shard_thread.run();
-        drop(locked);
-        result
-    })?);
-    Ok(())
-}
-
-fn engine_options(
-    options: &Options,
-    broker: &Inner,
-    context: &ShardContext,
-    shard: ShardId,
-) -> mq_engine::Options {
-    let meta = &broker.meta;
-    mq_engine::Options {
-        broker: meta.broker_id,
-        directory: meta.directory_id,
-        shard,
-        shards: options.shards,
-        seed: rand::random(),
-        info: BrokerInfo {
-            directory: meta.directory_id,
-            grpc_endpoint: options.grpc_endpoint.clone(),
-            kafka_endpoints: options.kafka_endpoints.clone(),
-            peer_endpoint: options.peer_endpoint.clone(),
-            rack: options.rack.clone(),
-            version: options.version.clone(),
-            levels: Levels::SUPPORTED,
-            disk_full: false,
-        },
-        new_cluster_level: broker.peers.identity.hello().cluster_level.unwrap_or_default(),
-        new_cluster_id: (!meta.cluster_created).then(|| meta.cluster_id.clone()),
-        controller: options.controller,
-        retention_interval_ms: options.retention_interval_ms,
-        segment_bytes_default: options.segment_size_bytes_max,
-        clock_pause_ms: options.clock_pause_ms,
-        clock: Some(context.clock),
-        groups: options.groups,
-        partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
-        queue_mark_ahead_count: 4_096,
-        catch_up: mq_engine::CatchUpLimits::default(),
-    }
-}
-
-/// Starts a thread that writes files. The directory stays locked until the thread has ended.
-fn spawn_locking<E: Send + 'static>(
-    name: &str,
-    data_dir: &Arc<DataDir>,
-    run: impl FnOnce() + Send + 'static,
-) -> Result<JoinHandle<Result<(), E>>, StartError> {
-    let locked = Arc::clone(data_dir);
-    spawn(name.to_owned(), move || {
-        run();
-        drop(locked);
-        Ok(())
-    })
-}
-
-fn spawn<T: Send + 'static>(
-    name: String,
-    run: impl FnOnce() -> T + Send + 'static,
-) -> Result<JoinHandle<T>, StartError> {
-    let spawned: io::Result<_> = std::thread::Builder::new().name(name.clone()).spawn(run);
-    spawned.map_err(|error| StartError::Thread { name, error })
 }

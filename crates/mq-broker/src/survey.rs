@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use mq_node::REPORT_WAIT;
+
 /// Full surveys that may run at the same time. Each holds the views of up to all partitions.
 pub(crate) const SURVEYS_MAX: usize = 16;
-/// How long brokers have for their reports. A busy broker must not be taken for one that is down.
-pub(crate) const REPORT_WAIT: Duration = Duration::from_millis(1_500);
 /// The same if only leaders are wanted. Clients look them up just when one of them hangs.
 const LEADERS_WAIT: Duration = Duration::from_millis(250);
 

@@ -128,7 +128,7 @@ impl TrustedBroker {
 
     /// Counts a message as discarded that has no queue, and is not returned.
     pub fn count_unroutable(&self) {
-        self.0.metrics.unroutable.inc();
+        self.0.measured.unroutable.inc();
     }
 
     /// Sends a direct reply to another broker, behind the earlier ones. The second future says whether its address exists.

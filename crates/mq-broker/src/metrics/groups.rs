@@ -92,7 +92,7 @@ impl Inner {
             tokio::time::sleep(interval).await;
             let mut measurement = self.led_groups().await;
             self.measure_lag(&session, &mut measurement.groups).await;
-            self.metrics.groups.0.store(Arc::new(measurement));
+            self.measured.groups.0.store(Arc::new(measurement));
         }
     }
 

@@ -1,6 +1,5 @@
 //! The gauges of partitions and of their replication. They are read from the views when the metrics are encoded.
 
-use super::ByPeer;
 use crate::routing::Images;
 use crate::views::Views;
 use crate::{clock, survey};
@@ -14,6 +13,11 @@ use prometheus_client::metrics::MetricType::Gauge;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, EncodeLabelSet)]
+struct ByPeer {
+    peer: u32,
+}
 
 #[derive(EncodeLabelSet)]
 struct ByPartition {

@@ -1,21 +1,22 @@
 //! What the broker that leads a queue does unasked: passes dead letters on, appends records again that pin the log, and
 //! deletes queues that are abandoned.
 
-use super::{QueuePartition, ResolvedQueue, lock};
+use super::{QueuePartition, ResolvedQueue};
 use crate::api::Error;
-use crate::broker::{Inner, WhenFull};
+use crate::broker::Inner;
 use crate::forward::{Caller, WRONG_REPLY};
 use mq_auth::Session;
 use mq_engine::client::copies::CopyBatch;
 use mq_engine::client::dead_letters::DeadLetters;
 use mq_engine::controller::{Image, QueueAction, QueueChange};
 use mq_engine::queues::{Facts, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary};
+use mq_node::may_have_chores;
 use mq_types::batch::Record;
 use mq_types::{ErrorReason, QuorumId};
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -27,44 +28,6 @@ const DEAD_LETTERS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How many bytes of records one step of a chore holds, and how many steps of all queues run at the same time.
 const STEP_BYTES: usize = 1 << 20;
 const STEPS_MAX_COUNT: usize = 32;
-
-/// How the queues stand that this broker leads, as their engines have last said.
-#[derive(Default)]
-pub(crate) struct LedQueues {
-    summaries: Mutex<HashMap<QuorumId, Vec<Summary>>>,
-    /// The partitions whose newest summaries have not been looked at for chores.
-    news: Mutex<BTreeSet<QuorumId>>,
-    has_news: Notify,
-}
-
-fn may_have_chores(summary: &Summary) -> bool {
-    summary.dead_count > 0 || summary.is_pinning || summary.is_abandoned
-}
-
-impl LedQueues {
-    pub(crate) fn publish(&self, quorum: QuorumId, summaries: Vec<Summary>) {
-        let is_news = summaries.iter().any(may_have_chores);
-        match summaries.is_empty() {
-            true => lock(&self.summaries).remove(&quorum),
-            false => lock(&self.summaries).insert(quorum, summaries),
-        };
-        if is_news {
-            lock(&self.news).insert(quorum);
-            self.has_news.notify_one();
-        }
-    }
-
-    pub(crate) fn of(&self, quorum: QuorumId) -> Vec<Summary> {
-        lock(&self.summaries).get(&quorum).cloned().unwrap_or_default()
-    }
-
-    /// The partition and the id of each queue that has dead letters.
-    pub(super) fn with_dead_letters(&self) -> BTreeSet<(QuorumId, u64)> {
-        let summaries = lock(&self.summaries);
-        let queues = summaries.iter().flat_map(|(quorum, all)| all.iter().map(move |it| (*quorum, it)));
-        queues.filter(|(_, it)| it.dead_count > 0).map(|(quorum, it)| (quorum, it.queue)).collect()
-    }
-}
 
 impl Inner {
     pub(crate) async fn do_chores(self: Arc<Self>) {
@@ -81,20 +44,18 @@ impl Inner {
         let (mut states, began) = (HashMap::<QuorumId, HashMap<u64, DeadLetters>>::new(), Instant::now());
         loop {
             tokio::select! {
-                () = led.has_news.notified() => {}
+                () = led.changed() => {}
                 Some(Ok((quorum, queues))) = tasks.join_next() => {
                     busy.remove(&quorum);
                     states.insert(quorum, queues);
                 }
                 _ = retries.tick() => {
                     self.queues.publisher.forget_deleted(&self.images.current());
-                    let all = lock(&led.summaries);
-                    let has_dead = |quorum| all.get(&quorum).is_some_and(|all| all.iter().any(|it| it.dead_count > 0));
-                    states.retain(|quorum, _| has_dead(*quorum));
-                    lock(&led.news).extend(all.iter().filter(|(_, all)| all.iter().any(may_have_chores)).map(|(quorum, _)| quorum));
+                    states.retain(|quorum, _| led.has_dead_letters(*quorum));
+                    led.repeat_news();
                 }
             }
-            for quorum in Vec::from_iter(lock(&led.news).extract_if(.., |quorum| !busy.contains(quorum))) {
+            for quorum in led.take_news(&busy) {
                 busy.insert(quorum);
                 let (inner, steps) = (Arc::clone(self), Arc::clone(&steps));
                 let mut queues = states.remove(&quorum).unwrap_or_default();
@@ -237,8 +198,7 @@ impl Inner {
             copies.push(item.offset, &record, appended_at_ms);
         }
         if let Some((request, size_bytes)) = copies.finish(quorum)? {
-            let permits = self.permits(quorum, size_bytes, WhenFull::Refuse).await?;
-            self.wait_for_outcome(self.submit(quorum, request, permits)).await?;
+            self.submit_batch(quorum, request, size_bytes).await?;
         }
         self.settle(caller, of, empty).await
     }

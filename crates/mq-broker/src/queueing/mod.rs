@@ -3,45 +3,33 @@
 //! The leader of a partition only locks offsets. The broker that a consumer is connected to reads the records like any
 //! other reader, so no record passes through an engine, and no reply of a leader is large.
 //!
-//! Reading order: `cache` and `reading`, `subscription` (a consumer), `publisher` (records that the broker appends
+//! Reading order: `subscription` (a consumer), `publisher` (records that the broker appends
 //! itself), `chores` (what the leader of a queue does unasked), `dead_letter_route` and `dead_letters`, `discards`.
 
-mod cache;
 mod chores;
 mod dead_letter_route;
 mod dead_letters;
 mod discards;
 mod publisher;
-mod reading;
 mod subscription;
 
-pub(crate) use cache::RecordCache;
-pub(crate) use chores::LedQueues;
 pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
 pub use mq_engine::client::publisher::Oversize;
 pub use publisher::Receipt;
-pub(crate) use reading::ScanReader;
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
 
-use crate::api::{self, Error};
+use crate::api::Error;
 use crate::audit::audited;
-use crate::broker::{Inner, NO_LEADER, RETRY_SOON_MS, ResolvedPartition};
+use crate::broker::{Inner, ResolvedPartition};
 use crate::clock;
 use crate::forward::{self, Caller, WRONG_REPLY};
-use crate::inbox::Permits;
 use futures::FutureExt;
 use mq_engine::controller::{self, QueueChange, QueueConfig, Topic};
-use mq_engine::queues::{ConsumerId, Delivery, LOCK_SECRETS, Operation, Pull, Pulled, Reply, Request};
-use prost::Message;
+use mq_engine::queues::{ConsumerId, Delivery, LOCK_SECRETS, Operation, Pull, Pulled, Reply};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
-use tokio::sync::{Semaphore, oneshot};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// How many bytes of each kind of request about queues may wait in the engines of one broker.
-const IN_FLIGHT_BYTES_MAX: u32 = 32 << 20;
-/// What the smallest request counts for, in bytes: its call needs memory too.
-const REQUEST_BYTES_MIN: u32 = 1 << 10;
 /// The most bytes of records that one pull locks, unless a single record is larger.
 pub(crate) const PULL_BYTES_MAX: u64 = 1 << 20;
 
@@ -176,45 +164,14 @@ impl Locked {
     }
 }
 
-/// What all queues of a broker share. Their permits are not those of the shards: pulls are held for seconds and must keep
-/// out nothing else, and acks make room where producers have filled a shard.
+/// What all queues of a broker share.
+#[derive(Default)]
 pub(crate) struct Queues {
-    pull_bytes: Arc<Semaphore>,
-    /// Pulls without a consumer are often left waiting by their callers, and must not keep out those that renew leases.
-    anonymous_pull_bytes: Arc<Semaphore>,
-    request_bytes: Arc<Semaphore>,
-    pub(crate) cache: Arc<RecordCache>,
-    /// See [`ScanReader::broker`].
-    pub(crate) broker: Arc<OnceLock<Weak<Inner>>>,
     pub(crate) publisher: publisher::Senders,
     discards: discards::UnreportedDiscards,
     last_number: AtomicU64,
     /// Whether the broker is about to stop, so that consumers which end have not failed.
     pub(crate) is_stop_expected: AtomicBool,
-}
-
-impl Default for Queues {
-    fn default() -> Queues {
-        let permits = || Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize));
-        let (cache, publisher, discards, last_number) = Default::default();
-        Queues {
-            pull_bytes: permits(),
-            anonymous_pull_bytes: permits(),
-            request_bytes: permits(),
-            cache,
-            broker: Arc::default(),
-            publisher,
-            discards,
-            last_number,
-            is_stop_expected: AtomicBool::new(false),
-        }
-    }
-}
-
-/// How much a request takes of a budget of `bytes_max`. A larger request takes all of it.
-pub(crate) fn request_bytes(request: &Request, bytes_max: u32) -> u32 {
-    // A token is three times as large in memory as on the wire.
-    u32::try_from(request.encoded_len() * 3).unwrap_or(u32::MAX).clamp(REQUEST_BYTES_MIN, bytes_max)
 }
 
 impl Inner {
@@ -277,46 +234,6 @@ impl Inner {
             Reply::Pulled(pulled) => Ok(pulled),
             _ => Err(WRONG_REPLY),
         })
-    }
-
-    /// Hands a request to this broker's replica of a partition. The future only waits for the reply.
-    pub(crate) fn call_queue_here(
-        &self,
-        partition: &ResolvedPartition,
-        request: Request,
-    ) -> impl Future<Output = Result<Reply, Error>> {
-        let is_repeatable = request.is_repeatable();
-        let submitted = self.submit_to_queue(partition, request);
-        async move {
-            let outcome = submitted?;
-            match self.wait_for_outcome(outcome).await {
-                Ok(api::Reply::Queue(reply)) => Ok(reply),
-                Ok(_) => Err(WRONG_REPLY),
-                Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
-                Err(error) => Err(error),
-            }
-        }
-    }
-
-    fn submit_to_queue(
-        &self,
-        partition: &ResolvedPartition,
-        request: Request,
-    ) -> Result<oneshot::Receiver<api::Outcome>, Error> {
-        self.live_view(partition)?;
-        let budget = match &request.operation {
-            Some(Operation::Pull(Pull { presence: None, .. })) => &self.queues.anonymous_pull_bytes,
-            Some(Operation::Pull(_)) => &self.queues.pull_bytes,
-            _ => &self.queues.request_bytes,
-        };
-        let size_bytes = request_bytes(&request, IN_FLIGHT_BYTES_MAX);
-        let permit = Arc::clone(budget).try_acquire_many_owned(size_bytes).map_err(|_| {
-            let problem =
-                format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of requests about queues may be in flight");
-            Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }
-        })?;
-        let (quorum, permits) = (partition.quorum, Permits { _request: permit, _bytes: None });
-        Ok(self.submit(quorum, api::Request::Queue { quorum, request }, permits))
     }
 }
 

@@ -3,17 +3,14 @@
 use super::DiagnosisCalls;
 use super::amqp_rules::HIDDEN_NAME;
 use crate::api::Error;
-use crate::broker::Inner;
 use crate::each_broker::Answers;
 use crate::forward::{Reply, Request, WRONG_REPLY};
 use mq_auth::Permission;
 use mq_engine::access::Operation::Describe;
 use mq_engine::controller::{Feature, Image, Topic};
-use mq_log::{Disk, OsDisk};
 use mq_peer::wire::response;
-use mq_types::{BrokerId, ErrorReason, Level, ShardId};
+use mq_types::{BrokerId, Level};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 const DISK_USE: Feature = Feature { name: "asking other brokers about their disks", level: Level::THIRD };
 
@@ -64,35 +61,6 @@ pub struct PartitionDiskUse {
     pub is_in_trash: bool,
     /// The entries of the replica.
     pub size_bytes: u64,
-}
-
-impl Inner {
-    /// Measures this broker's disk. The writers' last measurement would not do: they make none while a write waits for
-    /// room.
-    pub(crate) async fn disk_use(&self) -> Result<response::DiskUse, Error> {
-        let data_dir = self.data_dir.clone();
-        let measured = tokio::task::spawn_blocking(move || OsDisk::read_only(data_dir).capacity()).await;
-        let capacity = measured.unwrap_or_else(|error| Err(error.into())).map_err(|error| Error::Remote {
-            reason: ErrorReason::Internal,
-            message: format!("its data directory cannot be measured: {error}"),
-            metadata: BTreeMap::new(),
-            retry_after_ms: 0,
-        })?;
-        let mut shards = (0..).map(ShardId).take(self.inboxes.len());
-        Ok(response::DiskUse {
-            total_bytes: capacity.total_bytes,
-            free_bytes: capacity.available_bytes,
-            reserve_bytes: self.metrics.disk_reserve_bytes().unsigned_abs(),
-            ballast_bytes: self.metrics.disk_ballast_bytes().unsigned_abs(),
-            is_full: shards.any(|shard| self.metrics.is_disk_full(shard)),
-            log_bytes: self
-                .views
-                .all()
-                .into_iter()
-                .map(|(quorum, view)| (quorum.0, view.size_bytes))
-                .collect(),
-        })
-    }
 }
 
 impl DiagnosisCalls<'_> {

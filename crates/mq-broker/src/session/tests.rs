@@ -1,13 +1,11 @@
 //! What the log says of a client.
 
 use super::*;
-use crate::routing::Images;
 use crate::tests::logged;
-use crate::views::Views;
 
 #[test]
 fn a_failed_call_is_logged_with_its_client_who_cannot_forge_a_line() {
-    let metrics = Metrics::new(Arc::new(Views::new()), Arc::new(Images::new()), 0);
+    let metrics = Metrics::new(Vec::new());
     let session = Session::anonymous(([127, 0, 0, 1], 40_312).into(), "grpc");
     let error = Error::UnknownTopic { topic: "a\nERROR forged".to_owned() };
     let line = logged(|| count_error(&session, &metrics, &error));

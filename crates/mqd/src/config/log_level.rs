@@ -45,7 +45,12 @@ impl LogLevel {
     /// The filter for the log. Modules that are not named have the general level; without one they are not logged.
     pub(crate) fn targets(&self) -> Targets {
         self.text.split(',').fold(Targets::new(), |targets, part| match part.split_once('=') {
-            Some((module, level)) => targets.with_target(module, known(level).expect("checked when parsed")),
+            Some((module, level)) => {
+                let level = known(level).expect("checked when parsed");
+                // To an operator the node is a part of the broker.
+                let of_node = module.strip_prefix("mq_broker").map(|rest| (format!("mq_node{rest}"), level));
+                targets.with_target(module, level).with_targets(of_node)
+            }
             None => targets.with_default(known(part).expect("checked when parsed")),
         })
     }

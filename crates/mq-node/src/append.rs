@@ -1,0 +1,183 @@
+//! Admits a batch to this broker's replica: validates it, takes its share of the memory, and hands it to its shard.
+
+use crate::partition::{ResolvedPartition, WhenFull};
+use crate::refusals::{NO_LEADER, RETRY_SOON_MS, WRONG_REPLY};
+use crate::replicas::Replicas;
+use mq_engine::api::{self, Error, Produced, SizeLimit};
+use mq_engine::controller::TopicConfig;
+use mq_types::batch::{
+    Batch, BatchBuilder, BatchError, NewRecord, Provenance, TransactionPart, ValidateOptions, ValidatedBatch,
+    validate_in,
+};
+use mq_types::{Compression, Offset, Term};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// The longest time until a batch must be acknowledged.
+const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The deadline of a batch with this timeout.
+pub fn deadline_after(timeout: Duration) -> Instant {
+    Instant::now() + timeout.min(TIMEOUT_MAX)
+}
+
+/// A batch on its way to the leader. It is as the client sent it.
+#[derive(Clone, Debug)]
+pub struct Append {
+    /// The partition to append to.
+    pub partition: ResolvedPartition,
+    /// The batch, which is not validated yet.
+    pub batch: Batch,
+    /// When to acknowledge the batch.
+    pub acks: api::Acks,
+    /// Append only if this is the partition's next offset.
+    pub expected_next_offset: Option<Offset>,
+    /// See [`deadline_after`].
+    pub deadline: Instant,
+    /// Whether the batch keeps its order, or waits for a new leader.
+    pub when_full: WhenFull,
+    /// The number that the coordinator has confirmed for a transactional batch.
+    pub transaction: Option<i32>,
+    /// What its producer and its coordinator have said about the batch.
+    pub provenance: Provenance,
+}
+
+/// Appends to the partitions that this broker leads.
+pub(crate) struct Appends {
+    pub(crate) replicas: Arc<Replicas>,
+}
+
+impl Appends {
+    /// Validates a batch and hands it to its shard, to be appended in `term`. Returns the future of the outcome.
+    pub(crate) async fn append(
+        &self,
+        append: Append,
+        term: Term,
+    ) -> Result<impl Future<Output = Result<Produced, Error>> + use<>, Error> {
+        let Append {
+            partition,
+            batch: sent,
+            acks,
+            expected_next_offset,
+            deadline,
+            when_full,
+            transaction,
+            ..
+        } = append;
+        let (quorum, config) = (partition.quorum, TopicConfig::of(&partition.topic));
+        let batch = self.validate_and_compress(&sent, &config, transaction)?;
+        let size_bytes = match when_full {
+            WhenFull::Wait => batch.batch().len_bytes(),
+            WhenFull::Refuse => batch.batch().len_bytes().max(sent.len_bytes()), // kept for the next leader
+        };
+        // Nothing awaits between acquiring the permits and submitting, so the batches of one caller keep their order.
+        let (permits, batch) = match self.replicas.permits(quorum, size_bytes, WhenFull::Refuse).await {
+            Err(_) if when_full == WhenFull::Wait => {
+                // Only the client's bytes are counted while they wait. A batch that has grown is built again later.
+                let kept = Some(batch).filter(|_| size_bytes <= sent.len_bytes());
+                let permits =
+                    timeout_at(deadline, self.replicas.permits(quorum, size_bytes, when_full)).await;
+                let problem = "there was no room for this batch before its timeout".to_owned();
+                let permits =
+                    permits.unwrap_or(Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }))?;
+                (permits, kept.map_or_else(|| self.validate_and_compress(&sent, &config, transaction), Ok)?)
+            }
+            permits => (permits?, batch),
+        };
+        self.replicas.check_running()?;
+        let batch = batch.with_provenance(append.provenance);
+        let request = api::Request::Produce(api::Produce { quorum, batch, acks, expected_next_offset });
+        let submitted =
+            self.replicas.views.until_term(quorum, term, || self.replicas.submit(quorum, request, permits));
+        let outcome =
+            submitted.ok_or_else(|| self.replicas.live_view(&partition).err().unwrap_or(NO_LEADER))?;
+        Ok(async move {
+            match timeout_at(deadline, outcome).await {
+                Ok(Ok(Ok(api::Reply::Produced(produced)))) => Ok(produced),
+                Ok(Ok(other)) => other.and(Err(WRONG_REPLY)),
+                Ok(Err(_)) => Err(Error::OutcomeUnknown { why: "the broker stopped before it could answer" }),
+                Err(_) => {
+                    Err(Error::OutcomeUnknown { why: "the batch was not acknowledged before the timeout" })
+                }
+            }
+        })
+    }
+
+    /// Validates a batch, and compresses it as the topic's `compression.type` says. This runs on the client's task, so
+    /// shards spend no time on it and receive only valid batches.
+    pub(crate) fn validate_and_compress(
+        &self,
+        batch: &Batch,
+        topic: &TopicConfig,
+        transaction: Option<i32>,
+    ) -> Result<ValidatedBatch, Error> {
+        let options = ValidateOptions {
+            size_bytes_max: usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX),
+            decompressed_bytes_max: self.replicas.limits.decompressed_bytes_max,
+        };
+        let checked = validate_in(transaction, batch, &options).map_err(batch_error)?;
+        check_timestamps(&checked, topic)?;
+        let Some(compression) = topic.compression else { return Ok(checked) };
+        if batch.compression().map_err(batch_error)? == compression {
+            return Ok(checked);
+        }
+        let batch = compress(batch, compression, options.decompressed_bytes_max)?;
+        validate_in(transaction, &batch, &options).map_err(batch_error)
+    }
+}
+
+/// Checks the topic's limits on how far timestamps may be from the broker's clock.
+fn check_timestamps(batch: &ValidatedBatch, topic: &TopicConfig) -> Result<(), Error> {
+    if topic.timestamp_behind_ms_max.is_none() && topic.timestamp_ahead_ms_max.is_none() {
+        return Ok(());
+    }
+    let Some(timestamps_ms) = batch.timestamps_ms() else { return Ok(()) };
+    let now_ms = crate::clock::wall_ms();
+    let earliest_ms = topic.timestamp_behind_ms_max.map_or(i64::MIN, |ms| now_ms.saturating_sub(ms));
+    let latest_ms = topic.timestamp_ahead_ms_max.map_or(i64::MAX, |ms| now_ms.saturating_add(ms));
+    for timestamp_ms in [*timestamps_ms.start(), *timestamps_ms.end()] {
+        if !(earliest_ms..=latest_ms).contains(&timestamp_ms) {
+            let side = if timestamp_ms < earliest_ms { "before" } else { "after" };
+            let problem = format!(
+                "{timestamp_ms} is {} ms {side} the broker's time, more than the topic's \
+                 message.timestamp.{side}.max.ms allows",
+                timestamp_ms.abs_diff(now_ms)
+            );
+            return Err(Error::InvalidRequest { field: "timestamp", problem });
+        }
+    }
+    Ok(())
+}
+
+/// Builds a batch of the same records and producer with another compression.
+fn compress(batch: &Batch, compression: Compression, decompressed_bytes_max: usize) -> Result<Batch, Error> {
+    let mut builder = BatchBuilder::new();
+    for record in batch.records(decompressed_bytes_max).map_err(batch_error)? {
+        let record = record.map_err(batch_error)?;
+        let headers = record.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref()));
+        let headers: Vec<_> = headers.collect();
+        let pushed = builder.push(&NewRecord {
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &headers,
+        });
+        // Records that were compressed may have more bytes than the format allows in one batch.
+        pushed.map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
+    }
+    let built = builder.finish_as(batch.producer(), compression);
+    Ok(if batch.attributes().is_transactional() { built.into_part(TransactionPart::Records) } else { built })
+}
+
+fn batch_error(error: BatchError) -> Error {
+    match error {
+        BatchError::TooLarge { size_bytes, max_bytes } => {
+            Error::BatchTooLarge { limit: SizeLimit::Batch, size_bytes: Some(size_bytes), max_bytes }
+        }
+        BatchError::DecompressedTooLarge { max_bytes } => {
+            Error::BatchTooLarge { limit: SizeLimit::Decompressed, size_bytes: None, max_bytes }
+        }
+        other => Error::CorruptBatch { problem: other.to_string() },
+    }
+}

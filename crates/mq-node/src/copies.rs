@@ -1,0 +1,161 @@
+//! Reads from other replicas what the leader cannot read from its disk.
+//!
+//! The broker that has the reader asks all replicas at once, and takes the first good answer. A replica answers from its
+//! own log and asks nobody, so a read cannot go round in circles. It gives only what both it and the leader know to be
+//! committed.
+
+use crate::copy_reads::{CopyRead, check_within};
+use crate::forward::{Caller, Leader, Outcome, Reply, Request, Router};
+use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
+use crate::refusals::WRONG_REPLY;
+use crate::routing;
+use futures::stream::{FuturesUnordered, StreamExt};
+use mq_engine::api::Error;
+use mq_engine::controller::Feature;
+use mq_engine::fetch::Isolation;
+use mq_log::ReadBatches;
+use mq_types::{BrokerId, ErrorReason, Level, Offset, ReplicaId};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const COPY_READS: Feature =
+    Feature { name: "reading corrupt records from another broker", level: Level::THIRD };
+
+/// For how long a replica that is behind is asked again, and how often. A follower hears of a commit a moment late.
+const BEHIND_WAIT: Duration = Duration::from_secs(5);
+const BEHIND_PAUSE: Duration = Duration::from_millis(50);
+
+/// Whether another replica may succeed where a read has failed with this error. A read that the disk refuses is an
+/// internal error.
+pub(crate) fn is_unreadable(error: &Error) -> bool {
+    matches!(error.reason(), ErrorReason::CorruptLog | ErrorReason::Internal)
+}
+
+impl Router {
+    /// Repeats a fetch that has failed at the leader with `error`, which is returned if no replica has the records.
+    pub(crate) async fn fetch_from_copies(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        from: i64,
+        bytes_max: usize,
+        error: Error,
+    ) -> Result<Fetched, Error> {
+        let Ok(from) = u64::try_from(from).map(Offset) else { return Err(error) };
+        let bounds = self.bounds(caller, partition).await?;
+        let read = self.batches_from_copies(caller, partition, bounds, from, bytes_max).await?;
+        let ReadBatches { batches, next_offset, .. } = read.ok_or(error)?;
+        self.local.reads.count_fetched(&batches);
+        let Bounds { log_start, high_watermark, last_stable, term } = bounds;
+        Ok(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
+    }
+
+    /// Reads batches within the leader's `bounds`; `None`: no replica that answers can.
+    pub(crate) async fn batches_from_copies(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        bounds: Bounds,
+        from: Offset,
+        bytes_max: usize,
+    ) -> Result<Option<ReadBatches>, Error> {
+        check_within(bounds, from, caller.isolation)?;
+        let read = CopyRead::Batches { from, bytes_max, isolation: caller.isolation };
+        match self.ask_copies(caller, partition, bounds, read).await? {
+            Some(Reply::Copied(read)) => Ok(Some(read)),
+            Some(_) => Err(WRONG_REPLY),
+            None => Ok(None),
+        }
+    }
+
+    /// Repeats a search that has failed at the leader with `error`, which is returned if no replica can do it.
+    pub(crate) async fn find_in_copies(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        spec: OffsetSpec,
+        error: Error,
+    ) -> Result<FoundOffset, Error> {
+        // An only replica may be lost, and could then not confirm its end.
+        if routing::assignment(&self.local.replicas.images.current(), partition)?.ids().count() == 1 {
+            return Err(error);
+        }
+        let latest = Request::FindOffset { partition: partition.clone(), spec: OffsetSpec::Latest };
+        let Reply::Found(end) = self.call_leader(caller, latest).await? else { return Err(WRONG_REPLY) };
+        let FoundOffset { log_start, high_watermark, last_stable, term, .. } = end;
+        let bounds = Bounds { log_start, high_watermark, last_stable, term };
+        let read = match spec {
+            OffsetSpec::TimeMs(time_ms) => CopyRead::FirstSince { time_ms },
+            OffsetSpec::Earliest => CopyRead::EntryAt(log_start),
+            OffsetSpec::Offset(asked @ 0..) => CopyRead::EntryAt(Offset(asked.cast_unsigned())),
+            OffsetSpec::Offset(_) | OffsetSpec::Latest => return Err(error),
+        };
+        if let CopyRead::EntryAt(offset) = read {
+            check_within(bounds, offset, Isolation::Uncommitted)?;
+        }
+        match self.ask_copies(caller, partition, bounds, read).await?.ok_or(error)? {
+            Reply::Found(found) => Ok(FoundOffset { log_start, high_watermark, last_stable, ..found }),
+            _ => Err(WRONG_REPLY),
+        }
+    }
+
+    /// The first good answer of a replica. The leader is asked too: it may be another one than that which has failed.
+    ///
+    /// # Errors
+    /// The topic was deleted, this broker stops, or a replica was too busy to be asked.
+    async fn ask_copies(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        bounds: Bounds,
+        read: CopyRead,
+    ) -> Result<Option<Reply>, Error> {
+        let image = self.local.replicas.images.current();
+        let mut brokers =
+            BTreeSet::from_iter(routing::assignment(&image, partition)?.ids().map(ReplicaId::broker));
+        if !image.has(COPY_READS) {
+            brokers.retain(|broker| *broker == self.local.replicas.broker);
+        }
+        let mut answers = FuturesUnordered::new();
+        for broker in brokers {
+            answers.push(self.ask_copy(broker, caller, partition, bounds, read));
+        }
+        let mut without_answer = Ok(None);
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(reply) => return Ok(Some(reply)),
+                Err(error) if error.reason() == ErrorReason::Overloaded => without_answer = Err(error),
+                Err(_) => {}
+            }
+        }
+        self.local.replicas.check_running()?;
+        without_answer
+    }
+
+    async fn ask_copy(
+        &self,
+        broker: BrokerId,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        bounds: Bounds,
+        read: CopyRead,
+    ) -> Outcome {
+        let deadline = Instant::now() + BEHIND_WAIT;
+        loop {
+            let request = Request::ReadCopy { partition: partition.clone(), bounds, read };
+            let answer = if broker == self.local.replicas.broker {
+                Box::pin(self.local.execute(request, bounds.term)).await
+            } else {
+                let replica = Leader { broker, term: bounds.term };
+                self.forwarding.send(replica, &caller.session, request).await?.await
+            };
+            let is_behind =
+                answer.as_ref().is_err_and(|error| error.reason() == ErrorReason::OffsetNotAvailable);
+            if !is_behind || Instant::now() >= deadline {
+                return answer;
+            }
+            sleep(BEHIND_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Answers another replica's reader from this broker's log, and asks nobody. `copies` is the side that asks.
+
+use crate::fetch::{LocalReads, filter_read};
+use crate::partition::{Bounds, FoundOffset, ResolvedPartition};
+use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
+use mq_engine::api::Error;
+use mq_engine::fetch::{Isolation, is_readable_copy};
+use mq_log::ReadBatches;
+use mq_types::Offset;
+
+/// What a replica is asked to read.
+#[derive(Clone, Copy, Debug)]
+pub enum CopyRead {
+    /// Whole batches.
+    Batches {
+        /// The first offset.
+        from: Offset,
+        /// How much to read.
+        bytes_max: usize,
+        /// What the reader may see.
+        isolation: Isolation,
+    },
+    /// The term and the append time of a record.
+    EntryAt(Offset),
+    /// The first record appended at or after a time.
+    FirstSince {
+        /// In ms since the Unix epoch.
+        time_ms: i64,
+    },
+}
+
+/// What a replica has read.
+pub(crate) enum CopyAnswer {
+    Batches(ReadBatches),
+    Found(FoundOffset),
+}
+
+impl LocalReads {
+    /// Reads this broker's replica, whether it leads or not. `bounds` are the leader's.
+    pub(crate) async fn read_copy_here(
+        &self,
+        partition: &ResolvedPartition,
+        bounds: Bounds,
+        read: CopyRead,
+    ) -> Result<CopyAnswer, Error> {
+        let view = self.replicas.views.view(partition.quorum).filter(is_readable_copy).ok_or(NO_LEADER)?;
+        let high_watermark = view.high_watermark.min(bounds.high_watermark);
+        let shared =
+            Bounds { high_watermark, last_stable: view.last_stable.min(bounds.last_stable), ..bounds };
+        match read {
+            CopyRead::Batches { from, bytes_max, isolation } => {
+                check_within(shared, from, isolation)?;
+                let (until, bytes_max) =
+                    (shared.end(isolation), bytes_max.min(self.replicas.limits.fetch_bytes_max));
+                let read =
+                    self.read(partition, from, move |reader| reader.read(from, until, bytes_max)).await?;
+                if read.next_offset <= from {
+                    return Err(not_available(from));
+                }
+                filter_read(&view, isolation, read).map(CopyAnswer::Batches)
+            }
+            CopyRead::EntryAt(offset) => {
+                check_within(shared, offset, Isolation::Uncommitted)?;
+                self.find_entry_at(partition, offset, shared).await.map(CopyAnswer::Found)
+            }
+            // A replica that has yet to trim would find a deleted record.
+            CopyRead::FirstSince { .. } if view.log_start < bounds.log_start => {
+                Err(not_available(bounds.log_start))
+            }
+            CopyRead::FirstSince { time_ms } => {
+                let found = self.find_first_since(partition, time_ms, shared).await?;
+                // The record may be among those that this replica lacks.
+                if found.appended_at_ms.is_none() && high_watermark < bounds.high_watermark {
+                    return Err(not_available(high_watermark));
+                }
+                Ok(CopyAnswer::Found(found))
+            }
+        }
+    }
+}
+
+/// Checks that `bounds` show this offset to a reader with this isolation.
+pub(crate) fn check_within(bounds: Bounds, offset: Offset, isolation: Isolation) -> Result<(), Error> {
+    let Bounds { log_start, high_watermark, .. } = bounds;
+    if offset < log_start {
+        return Err(Error::OffsetOutOfRange { asked: offset.as_i64(), log_start, high_watermark });
+    }
+    if offset >= bounds.end(isolation) {
+        return Err(not_available(offset));
+    }
+    Ok(())
+}
+
+fn not_available(asked: Offset) -> Error {
+    Error::OffsetNotAvailable { asked, retry_after_ms: RETRY_SOON_MS }
+}

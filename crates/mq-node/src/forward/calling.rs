@@ -1,0 +1,198 @@
+//! The calling end of a connection: sends requests, and hands each response to whoever waits for it.
+//!
+//! A request that was never written to the socket is certainly refused. Once its first byte may have left, a missing
+//! response means that its outcome is unknown.
+
+use super::codec::{decode_response, encode_call};
+use super::leaders::Leader;
+use super::windows::{CALLS_MAX_COUNT, Windows};
+use super::{Call, FRAMES_PER_WRITE_MAX_COUNT, Forwarding, Outcome, Reply, Request, Router, lock};
+use crate::fetch::POLL_WAIT;
+use crate::peers::{Connection, FrameReader, FrameWriter, PeerError};
+use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
+use futures::stream::{FuturesUnordered, Stream, StreamExt};
+use mq_auth::Session;
+use mq_engine::api::Error;
+use mq_peer::{DecodeError, FRAME_BYTES_MAX, Frame, wire};
+use mq_types::{BrokerId, Term};
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+/// The way to one connection.
+pub(super) struct Line {
+    windows: Windows,
+    calls: mpsc::Sender<(Call, Waiter)>,
+}
+
+/// Who waits for the outcome of a call. Dropping it says that the outcome is unknown.
+struct Waiter {
+    reply_to: oneshot::Sender<Outcome>,
+    /// Held until the response, even if nobody waits any more: the other broker still works on the call.
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Calls that are not written yet. They are refused when the connection ends.
+struct Unsent(mpsc::Receiver<(Call, Waiter)>);
+
+impl Drop for Unsent {
+    fn drop(&mut self) {
+        self.0.close();
+        while let Ok((_, waiter)) = self.0.try_recv() {
+            let _ = waiter.reply_to.send(Err(NO_LEADER));
+        }
+    }
+}
+
+/// Calls without a response, by their ids.
+type Sent = Mutex<HashMap<u64, Waiter>>;
+
+impl Forwarding {
+    fn line(&self, broker: BrokerId) -> Option<Arc<Line>> {
+        lock(&self.lines).get(&broker).filter(|line| !line.calls.is_closed()).cloned()
+    }
+
+    /// Whether this broker can be called now.
+    pub fn is_connected(&self, broker: BrokerId) -> bool {
+        self.line(broker).is_some()
+    }
+
+    /// The other brokers that can be called now.
+    pub fn connected(&self) -> Vec<BrokerId> {
+        lock(&self.lines)
+            .iter()
+            .filter(|(_, line)| !line.calls.is_closed())
+            .map(|(broker, _)| *broker)
+            .collect()
+    }
+
+    /// Waits for room, queues a request behind all earlier ones, and returns the future of its outcome.
+    ///
+    /// # Errors
+    /// The request was not sent.
+    pub async fn send(
+        &self,
+        Leader { broker, term }: Leader,
+        session: &Session,
+        request: Request,
+    ) -> Result<impl Future<Output = Outcome> + use<>, Error> {
+        let deadline = match &request {
+            Request::Produce(append) => append.deadline,
+            _ => Instant::now() + self.limits.request_timeout() + POLL_WAIT,
+        };
+        let line = self.line(broker).ok_or(NO_LEADER)?;
+        let permit = timeout_at(deadline, line.windows.acquire(&request)).await.map_err(|_| {
+            let problem = format!("too many calls are waiting for broker {broker}, which leads");
+            Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }
+        })?;
+        let (is_repeatable, (reply_to, outcome)) = (request.is_repeatable(), oneshot::channel());
+        let call = Call { session: session.clone(), term, request };
+        // The queue holds all that fits into the windows, so this fails only if the connection has ended.
+        line.calls.try_send((call, Waiter { reply_to, _permit: permit })).map_err(|_| NO_LEADER)?;
+        Ok(async move {
+            let why = match timeout_at(deadline, outcome).await {
+                Ok(Ok(outcome)) => return outcome,
+                Ok(Err(_)) => "the connection to the leader was lost after the request was sent",
+                Err(_) => "the leader did not answer before the timeout",
+            };
+            Err(if is_repeatable { NO_LEADER } else { Error::OutcomeUnknown { why } })
+        })
+    }
+
+    /// Sends a request that needs no leader to those of `brokers` that are connected. Yields the replies that come
+    /// within `wait`, and leaves out errors.
+    pub fn ask(
+        &self,
+        brokers: Vec<BrokerId>,
+        session: &Session,
+        request: &Request,
+        wait: Duration,
+    ) -> impl Stream<Item = (BrokerId, Reply)> + Send {
+        let ask_one = |broker| async move {
+            let sent = self.send(Leader { broker, term: Term(0) }, session, request.clone()).await;
+            Some((broker, sent.ok()?.await.ok()?))
+        };
+        let replies: FuturesUnordered<_> = brokers.into_iter().map(ask_one).collect();
+        replies.filter_map(std::future::ready).take_until(sleep(wait))
+    }
+}
+
+/// Sends calls to `peer` until the connection fails.
+pub(crate) async fn call(router: Arc<Router>, peer: BrokerId, connection: Connection) -> PeerError {
+    run(&router.forwarding, peer, connection, router.local.replicas.stopping.child_token()).await
+}
+
+async fn run(
+    forwarding: &Forwarding,
+    peer: BrokerId,
+    Connection { mut reader, mut writer }: Connection,
+    either_stops: CancellationToken,
+) -> PeerError {
+    let unfinished = forwarding.unfinished.subscribe();
+    let (calls, queue) = mpsc::channel(CALLS_MAX_COUNT);
+    let (unsent, sent) = (Unsent(queue), Sent::default());
+    let line = Arc::new(Line { windows: Windows::new(), calls });
+    lock(&forwarding.lines).insert(peer, Arc::clone(&line));
+    let sending = async {
+        send_calls(&mut writer, unsent, &sent, &either_stops).await?;
+        line.windows.changes_answered().await;
+        writer.write(&Frame::new(wire::Call { finished: true, ..wire::Call::default() }).encode()).await?;
+        drop(unfinished);
+        std::future::pending().await
+    };
+    let Err(error) = tokio::select! {
+        biased; // responses that have arrived count, even if the next write fails
+        failed = receive_responses(&mut reader, &sent, &either_stops) => failed,
+        failed = sending => failed,
+    };
+    error
+}
+
+async fn send_calls(
+    writer: &mut FrameWriter,
+    mut unsent: Unsent,
+    sent: &Sent,
+    either_stops: &CancellationToken,
+) -> Result<(), PeerError> {
+    let (mut id, mut calls) = (0, Vec::new());
+    loop {
+        tokio::select! {
+            count = unsent.0.recv_many(&mut calls, FRAMES_PER_WRITE_MAX_COUNT) => if count == 0 {
+                return Ok(());
+            },
+            // What is queued was accepted, and is still sent.
+            () = either_stops.cancelled(), if !unsent.0.is_closed() => unsent.0.close(),
+        }
+        let mut parts = Vec::new();
+        for (call, waiter) in calls.drain(..) {
+            id += 1;
+            lock(sent).insert(id, waiter);
+            parts.extend(encode_call(id, call).encode());
+        }
+        writer.write(&parts).await?;
+    }
+}
+
+async fn receive_responses(
+    reader: &mut FrameReader,
+    sent: &Sent,
+    either_stops: &CancellationToken,
+) -> Result<Infallible, PeerError> {
+    loop {
+        let frame: Frame<wire::Response> = reader.read(FRAME_BYTES_MAX).await?;
+        if frame.head.stopping {
+            either_stops.cancel();
+            continue;
+        }
+        let waiter = lock(sent).remove(&frame.head.id).ok_or(DecodeError::Invalid("the id of a response"))?;
+        let outcome = decode_response(frame).ok_or(DecodeError::Invalid("the outcome of a call"))?;
+        let _ = waiter.reply_to.send(outcome); // the client may have gone
+    }
+}
+
+#[cfg(test)]
+mod tests;

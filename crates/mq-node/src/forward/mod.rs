@@ -1,0 +1,135 @@
+//! Lets any broker answer any call: what needs the leader is forwarded to it, in one hop.
+//!
+//! Reading order: `request` (what can be asked), `leaders` (whom to ask, and when to ask again), `calling` and
+//! `serving` (the two ends of a connection), `windows` (their limits), `watches` (readers that wait), `codec`.
+
+mod calling;
+mod codec;
+mod leaders;
+mod request;
+mod serving;
+mod watches;
+mod windows;
+
+pub use crate::refusals::WRONG_REPLY;
+pub(crate) use calling::call;
+pub(crate) use leaders::Router;
+pub use leaders::{Leader, is_not_leading};
+pub use request::{Outcome, Reply, Request};
+pub(crate) use serving::serve;
+
+use crate::options::Limits;
+use crate::partition::WhenFull;
+use crate::refusals::acquire;
+use mq_auth::Session;
+use mq_engine::api::Error;
+use mq_engine::fetch::Isolation;
+use mq_types::{BrokerId, Term};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::Instant;
+
+/// How many frames are written to a socket at once.
+const FRAMES_PER_WRITE_MAX_COUNT: usize = 64;
+
+/// A client, and what it wants to happen when another broker leads.
+#[derive(Clone)]
+pub struct Caller {
+    /// Who is calling.
+    pub session: Session,
+    /// The client finds leaders itself: its calls fail at once unless this broker leads.
+    pub only_leader: Option<BrokerId>,
+    /// Until when calls wait for a leader; `None`: each one for `Limits::leaders_wait_ms`.
+    pub waits_until: Option<Instant>,
+    /// Which records the client reads.
+    pub isolation: Isolation,
+    /// Lets batches be appended although the partition lacks their producer's batch before.
+    pub offer: Option<mq_types::batch::Offer>,
+}
+
+impl Caller {
+    /// A caller that follows leaders and reads all records.
+    pub fn new(session: Session) -> Caller {
+        Caller {
+            session,
+            only_leader: None,
+            waits_until: None,
+            isolation: Isolation::Uncommitted,
+            offer: None,
+        }
+    }
+
+    /// Whether the calls go to whichever broker leads.
+    pub fn follows_leader(&self) -> bool {
+        self.only_leader.is_none()
+    }
+
+    /// The same caller, whose calls do not wait for a leader.
+    pub fn without_waiting(&self) -> Caller {
+        Caller { waits_until: Some(Instant::now()), ..self.clone() }
+    }
+}
+
+/// A request on its way to another broker.
+#[derive(Debug)]
+pub(crate) struct Call {
+    session: Session,
+    /// The term in which the caller takes the other broker for the leader.
+    term: Term,
+    request: Request,
+}
+
+/// What a broker needs to call others, and to be called.
+pub struct Forwarding {
+    pub(crate) leaders: Arc<leaders::Leaders>,
+    pub(crate) watches: watches::Watches,
+    limits: Limits,
+    /// The newest connection to each peer. It may have ended.
+    lines: Mutex<BTreeMap<BrokerId, Arc<calling::Line>>>,
+    /// For each peer, locked while one of its connections is served. Otherwise the first batch of a new connection
+    /// could overtake the last one of the old.
+    served: Mutex<BTreeMap<BrokerId, Arc<tokio::sync::Mutex<()>>>>,
+    /// One permit for each byte of the batches that are kept for their next leader. They must not take the permits of
+    /// batches that are appended here, or two brokers that forward to each other could leave each other no room.
+    kept_bytes: Arc<Semaphore>,
+    /// Each connection, in both directions, holds a receiver until its caller needs no more answers.
+    unfinished: watch::Sender<()>,
+}
+
+impl Forwarding {
+    pub(crate) fn new(limits: &Limits) -> Forwarding {
+        Forwarding {
+            leaders: Arc::default(),
+            watches: watches::Watches::default(),
+            limits: *limits,
+            lines: Mutex::default(),
+            served: Mutex::default(),
+            kept_bytes: Arc::new(Semaphore::new(
+                limits.produce_inflight_bytes_max.min(Semaphore::MAX_PERMITS),
+            )),
+            unfinished: watch::Sender::default(),
+        }
+    }
+
+    /// The permits to keep a batch of this size until a leader has taken it.
+    pub(crate) async fn keep(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Error> {
+        let bytes_max = self.limits.produce_inflight_bytes_max;
+        let problem = || {
+            format!(
+                "no more than {bytes_max} bytes of batches may wait for other brokers (limits.produce_inflight_bytes_max)"
+            )
+        };
+        let bytes = u32::try_from(bytes.min(bytes_max)).unwrap_or(u32::MAX);
+        acquire(&self.kept_bytes, bytes, WhenFull::Refuse, problem).await
+    }
+
+    /// For a stopping broker: waits until its connections can be closed without leaving an outcome unknown.
+    pub(crate) async fn finished(&self) {
+        self.unfinished.closed().await;
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,147 @@
+//! The health check: the problems of this broker, and what to do about each.
+//!
+//! Nothing here asks another broker or repairs anything. `diagnosis` in `mq-broker` has the problems of the whole cluster.
+
+mod damaged_replica;
+mod quarantine;
+mod replica;
+mod starting;
+
+pub use crate::finding::{Finding, Severity, broker_subject, partition_subject};
+pub use starting::StartProgress;
+
+use crate::clock::{clock_jump_message, duration_text};
+use crate::node::Node;
+use crate::peers::PeerStatus;
+use mq_engine::PartitionView;
+use mq_engine::controller::{Image, PartitionInfo, Topic};
+use mq_types::{BrokerId, FindingCode, QuorumId, ShardId};
+use replica::check_replica;
+
+/// The subject of findings about quorum 0.
+pub const CONTROLLER: &str = "controller";
+/// A log keeps two files open: its newest segment, and the index of that segment.
+const FILES_PER_LOG: usize = 2;
+/// What clients can do while nobody leads quorum 0.
+pub const WITHOUT_CONTROLLER: &str = "topics cannot be created, altered, moved or deleted";
+/// What clients cannot do while nobody leads a coordinator.
+pub const WITHOUT_COORDINATOR: &str = "the groups kept there cannot be joined, and cannot commit";
+/// The way out of a lost majority.
+pub const RECOVER: &str =
+    "stop all brokers and run `mqd recover`, which says what may be lost before it changes anything";
+
+/// The quorums that this broker should serve, and that have no leader.
+pub fn leaderless(node: &Node) -> Vec<Finding> {
+    let image = node.images.current();
+    let is_leaderless = |quorum| !has_leader(node.views.view(quorum).as_ref());
+    let controller = is_leaderless(QuorumId::CONTROLLER).then(|| {
+        let message =
+            format!("quorum 0 has no leader: {WITHOUT_CONTROLLER}; `mqctl cluster health` says why");
+        Finding::new(Severity::Error, FindingCode::LeaderlessController, CONTROLLER, message)
+    });
+    let partitions = own_partitions(node, &image).filter(|(_, partition)| is_leaderless(partition.quorum));
+    let partitions = partitions.map(|(topic, partition)| {
+        let message = "the partition has no leader; `mqctl explain partition` says why";
+        let subject = partition_subject(topic, partition);
+        Finding::new(Severity::Error, FindingCode::LeaderlessPartition, subject, message)
+    });
+    controller.into_iter().chain(partitions).collect()
+}
+
+/// The problems of this broker's disk, clock, certificates and connections, and of its replica of the controller.
+pub fn of_broker(node: &Node) -> Vec<Finding> {
+    let (broker, image) = (node.meta.broker_id, node.images.current());
+    let shards = u16::try_from(node.replicas.inboxes.len()).expect("options allow no more shards");
+    let is_full = (0..shards).any(|shard| node.metrics.is_disk_full(ShardId(shard)));
+    let full = is_full.then(|| disk_full_finding(broker, node.metrics.disk_ballast_bytes()));
+    let full = full.or_else(|| crate::space::nearly_full_finding(broker, &node.metrics));
+    let jump = Some(node.clock.note()).filter(|note| !note.is_believed()).map(|note| {
+        let message =
+            clock_jump_message(note.ahead_ms(), node.clock.pause_ms().saturating_sub(note.steady_ms));
+        Finding::new(Severity::Warning, FindingCode::ClockJumped, broker_subject(broker), message)
+    });
+    let skew = node.peers.clock_skew_ms().map(|ahead_ms| clock_skew_finding(broker, ahead_ms));
+    let peers = node.peers.statuses().into_iter().filter(|peer| image.brokers.contains_key(&peer.broker));
+    let controller =
+        check_replica(node, QuorumId::CONTROLLER, &image.controller_assignment, || CONTROLLER.to_owned());
+    let own = [full, check_open_files(node), jump, skew, controller].into_iter().flatten();
+    own.chain(node.security.findings(broker))
+        .chain(peers.filter_map(|peer| check_peer(broker, peer)))
+        .collect()
+}
+
+/// The problems of this broker's replicas of partitions, and of those in its quarantine.
+pub fn of_replicas(node: &Node, image: &Image) -> impl Iterator<Item = Finding> {
+    let partitions = own_partitions(node, image).filter_map(|(topic, partition)| {
+        check_replica(node, partition.quorum, &partition.assignment, || partition_subject(topic, partition))
+    });
+    partitions.chain(quarantine::findings(node, image))
+}
+
+/// The partitions of live topics and of the coordinators that have a replica on this broker.
+fn own_partitions<'image>(
+    node: &Node,
+    image: &'image Image,
+) -> impl Iterator<Item = (&'image Topic, &'image PartitionInfo)> {
+    let live = image.partitions().filter(|(topic, _)| topic.deleted_at_ms.is_none());
+    live.filter(|(_, partition)| partition.assignment.on(node.meta.broker_id).is_some())
+}
+
+fn check_peer(own: BrokerId, peer: PeerStatus) -> Option<Finding> {
+    let problem = peer.problem.filter(|_| !peer.is_connected)?;
+    let message = format!("broker {own} cannot reach it at {}: {problem}", peer.endpoint);
+    let finding =
+        Finding::new(Severity::Warning, FindingCode::PeerUnreachable, broker_subject(peer.broker), message);
+    Some(finding.since(Some(peer.since_ms)))
+}
+
+fn clock_skew_finding(broker: BrokerId, ahead_ms: i64) -> Finding {
+    let (by, direction) =
+        (duration_text(ahead_ms.unsigned_abs()), if ahead_ms > 0 { "ahead of" } else { "behind" });
+    let message = format!(
+        "its wall clock is {by} {direction} those of most brokers, so it gives leadership away and deletes nothing by \
+         age; set the clock right"
+    );
+    Finding::new(Severity::Warning, FindingCode::ClockSkew, broker_subject(broker), message)
+}
+
+/// A finding if this broker's logs have more files than may be open at the same time.
+pub(crate) fn check_open_files(node: &Node) -> Option<Finding> {
+    let (logs, open_max) = (node.views.log_count(), node.limits.log_files_open_max);
+    let missing = (logs * FILES_PER_LOG).checked_sub(open_max).filter(|missing| *missing > 0)?;
+    Some(Finding {
+        code: FindingCode::LowOpenFilesLimit.name().to_owned(),
+        since_ms: None,
+        subject: broker_subject(node.meta.broker_id),
+        message: format!(
+            "{logs} logs have {} files, and the limit on open files leaves room for {open_max}: idle ones are closed and \
+             opened again, which makes writes to many partitions slow; raise the limit by {} (ulimit -n in a \
+             shell, LimitNOFILE= in a systemd unit) and start the broker again",
+            logs * FILES_PER_LOG,
+            2 * missing // connections get up to half of the limit
+        ),
+        severity: Severity::Warning,
+    })
+}
+
+fn disk_full_finding(broker: BrokerId, ballast_bytes: i64) -> Finding {
+    Finding {
+        code: FindingCode::DiskFull.name().to_owned(),
+        since_ms: None,
+        subject: broker_subject(broker),
+        message: format!(
+            "the disk is full: records are refused, reads and deletions go on, with {ballast_bytes} bytes of ballast \
+             left for when it is full to the last byte; free space, lower retention or purge topics, and writing \
+             resumes by itself"
+        ),
+        severity: Severity::Error,
+    }
+}
+
+/// Whether a quorum has a leader, as far as this broker's replica knows.
+fn has_leader(view: Option<&PartitionView>) -> bool {
+    view.is_some_and(|view| view.serving || view.leader.is_some())
+}
+
+#[cfg(test)]
+mod tests;

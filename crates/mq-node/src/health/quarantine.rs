@@ -1,0 +1,26 @@
+//! The findings about whole replicas in this broker's `quarantine/`.
+
+use super::{Finding, Severity, broker_subject};
+use crate::events::partition_name;
+use crate::node::Node;
+use mq_engine::controller::Image;
+use mq_log::OsDisk;
+use mq_log::quarantine::{KeptReplica, kept_replicas};
+use mq_types::FindingCode;
+
+/// One finding for each replica that is kept. The directory is listed every time, so that a finding ends as soon as the
+/// operator has moved the files away; nearly always it does not even exist.
+pub(super) fn findings(node: &Node, image: &Image) -> Vec<Finding> {
+    let (broker, data_dir) = (node.meta.broker_id, node.corrupt_ranges.data_dir());
+    let finding = |kept: KeptReplica| {
+        let subject = partition_name(image, kept.quorum).unwrap_or_else(|| broker_subject(broker));
+        let message = format!(
+            "an earlier replica on broker {broker} had diverged from its leader or was given up, and may hold what \
+             exists nowhere else. `mqctl log dump {}` prints it; afterwards, move that directory out of the data \
+             directory",
+            data_dir.join(kept.path).display()
+        );
+        Finding::new(Severity::Warning, FindingCode::QuarantinedReplica, subject, message)
+    };
+    kept_replicas(&OsDisk::read_only(data_dir)).unwrap_or_default().into_iter().map(finding).collect()
+}

@@ -1,0 +1,124 @@
+//! Everything that this broker can do without calling another one, and so all that it does for the calls of others.
+
+use crate::append::Appends;
+use crate::corrupt_ranges::CorruptRanges;
+use crate::fetch::LocalReads;
+use crate::finding::Finding;
+use crate::group_requests::GroupRequests;
+use crate::logs::Logs;
+use crate::metrics::Metrics;
+use crate::queue_requests::QueueRequests;
+use crate::refusals::semaphore;
+use crate::replicas::Replicas;
+use crate::tails::Tails;
+use mq_engine::PartitionView;
+use mq_engine::api::Error;
+use mq_log::{Disk, OsDisk};
+use mq_peer::wire::{call, response};
+use mq_types::{ErrorReason, QuorumId, ShardId};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+/// How long brokers have for their reports. A busy broker must not be taken for one that is down.
+pub const REPORT_WAIT: Duration = Duration::from_millis(1_500);
+
+/// What the crates above the node answer when another broker asks.
+pub trait Services: Send + Sync {
+    /// All problems that only this broker can see.
+    fn findings(&self) -> Vec<Finding>;
+    /// Hands a reply to an AMQP consumer. Returns whether its address exists.
+    fn deliver_reply(&self, call: call::DirectReply) -> bool;
+    /// Lists or closes connections of clients.
+    fn connections(&self, call: &call::Connections) -> response::Connections;
+}
+
+/// What brokers should report.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReportRequest {
+    /// The quorums whose views are wanted.
+    pub quorums: Vec<QuorumId>,
+    /// Whether each broker should check its health.
+    pub findings: bool,
+}
+
+/// The report of one broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BrokerReport {
+    /// The views of those wanted quorums of which the broker has a replica.
+    pub views: BTreeMap<QuorumId, PartitionView>,
+    /// The broker's own problems.
+    pub findings: Vec<Finding>,
+}
+
+/// The parts that carry out requests on this broker's replicas.
+pub(crate) struct Local {
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) appends: Appends,
+    pub(crate) reads: LocalReads,
+    pub(crate) tails: Arc<Tails>,
+    pub(crate) groups: GroupRequests,
+    pub(crate) queues: QueueRequests,
+    /// Set before any other broker can call. Weak, since the services hold the node.
+    pub(crate) services: OnceLock<Weak<dyn Services>>,
+}
+
+impl Local {
+    pub(crate) fn new(
+        replicas: &Arc<Replicas>,
+        corrupt_ranges: Arc<CorruptRanges>,
+        metrics: Arc<Metrics>,
+    ) -> Local {
+        let permits = semaphore(replicas.limits.fetch_reads_max);
+        let logs = Arc::new(Logs { views: Arc::clone(&replicas.views), corrupt_ranges, permits });
+        Local {
+            replicas: Arc::clone(replicas),
+            appends: Appends { replicas: Arc::clone(replicas) },
+            tails: Arc::new(Tails { logs: Arc::clone(&logs), append_times: Default::default() }),
+            reads: LocalReads { replicas: Arc::clone(replicas), logs, metrics },
+            groups: GroupRequests::new(Arc::clone(replicas)),
+            queues: QueueRequests::new(Arc::clone(replicas)),
+            services: OnceLock::new(),
+        }
+    }
+
+    /// `None` while the broker ends.
+    pub(crate) fn services(&self) -> Option<Arc<dyn Services>> {
+        self.services.get()?.upgrade()
+    }
+
+    pub(crate) fn report(&self, request: &ReportRequest) -> BrokerReport {
+        let views =
+            request.quorums.iter().filter_map(|&quorum| Some((quorum, self.replicas.views.view(quorum)?)));
+        let findings = self.services().filter(|_| request.findings).map(|services| services.findings());
+        BrokerReport { views: views.collect(), findings: findings.unwrap_or_default() }
+    }
+
+    /// Measures this broker's disk. The writers' last measurement would not do: they make none while a write waits for
+    /// room.
+    pub(crate) async fn disk_use(&self) -> Result<response::DiskUse, Error> {
+        let data_dir = self.reads.logs.corrupt_ranges.data_dir().to_owned();
+        let measured = tokio::task::spawn_blocking(move || OsDisk::read_only(data_dir).capacity()).await;
+        let capacity = measured.unwrap_or_else(|error| Err(error.into())).map_err(|error| Error::Remote {
+            reason: ErrorReason::Internal,
+            message: format!("its data directory cannot be measured: {error}"),
+            metadata: BTreeMap::new(),
+            retry_after_ms: 0,
+        })?;
+        let mut shards = (0..).map(ShardId).take(self.replicas.inboxes.len());
+        Ok(response::DiskUse {
+            total_bytes: capacity.total_bytes,
+            free_bytes: capacity.available_bytes,
+            reserve_bytes: self.reads.metrics.disk_reserve_bytes().unsigned_abs(),
+            ballast_bytes: self.reads.metrics.disk_ballast_bytes().unsigned_abs(),
+            is_full: shards.any(|shard| self.reads.metrics.is_disk_full(shard)),
+            log_bytes: self
+                .replicas
+                .views
+                .all()
+                .into_iter()
+                .map(|(quorum, view)| (quorum.0, view.size_bytes))
+                .collect(),
+        })
+    }
+}

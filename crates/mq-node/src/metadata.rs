@@ -1,0 +1,119 @@
+//! Changes of the cluster metadata. The controller makes them, and the call returns when clients can use the result.
+
+use crate::forward::{Caller, Reply, Request, Router};
+use crate::local::REPORT_WAIT;
+use crate::partition::ResolvedPartition;
+use crate::refusals::{NO_LEADER, WRONG_REPLY};
+use futures::{StreamExt, stream};
+use mq_engine::api::Error;
+use mq_engine::controller::{self, Image, Topic};
+use mq_types::{ErrorReason, Index};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a change waits until the other brokers show it. One that hangs or catches up delays each change by this.
+const OTHERS_WAIT: Duration = Duration::from_secs(2);
+/// How many new partitions are asked for their leader at the same time.
+const PARTITIONS_CONCURRENT_MAX_COUNT: usize = 16;
+
+impl Router {
+    pub(crate) async fn change_metadata(
+        &self,
+        caller: &Caller,
+        charged_to: Option<&str>,
+        request: controller::Request,
+    ) -> Result<controller::Reply, Error> {
+        // Clients do not look for the controller's leader.
+        let caller = &Caller { only_leader: None, ..caller.clone() };
+        request.feature().map(|feature| self.local.replicas.images.current().require(feature)).transpose()?;
+        let creates_partitions = creates_partitions(&request);
+        let charged = match charged_to {
+            Some(user) => {
+                controller::Request::Charged { user: user.to_owned(), request: Box::new(request.clone()) }
+            }
+            None => request.clone(),
+        };
+        let (reply, revision) = match self.call_leader(caller, Request::ChangeMetadata(charged)).await {
+            Ok(Reply::Changed { reply, revision }) => (reply, revision),
+            Ok(_) => return Err(WRONG_REPLY),
+            Err(error) => {
+                // Of two programs that create a topic at the same time, the second one goes on to use it too.
+                if let (ErrorReason::TopicExists, Some(name)) = (error.reason(), new_topic(&request)) {
+                    self.local.replicas.wait_for_image(|image| image.topic(name).is_some()).await;
+                }
+                return Err(error);
+            }
+        };
+        // The client's next call may go to any broker.
+        let (others, awaited) = (self.forwarding.connected(), Request::AwaitRevision(revision));
+        let others = self.forwarding.ask(others, &caller.session, &awaited, OTHERS_WAIT);
+        tokio::join!(others.count(), self.local.replicas.wait_for_image(|image| image.revision >= revision));
+        match reply {
+            controller::Reply::Topic(topic) if creates_partitions => {
+                let here = self.local.replicas.wait_for_leaders(std::slice::from_ref(&topic));
+                tokio::join!(here, self.wait_for_leaders_elsewhere(caller, &topic));
+                // The newest image also shows which replicas the controller has accepted meanwhile.
+                let image = self.local.replicas.images.current();
+                let newest = image.topics.get(&topic.id).filter(|_| image.revision >= revision);
+                Ok(controller::Reply::Topic(newest.map_or(topic, Arc::clone)))
+            }
+            reply => Ok(reply),
+        }
+    }
+
+    /// An image that is at least as new as those of a majority of the controller's voters.
+    pub(crate) async fn confirmed_image(&self, caller: &Caller) -> Result<Arc<Image>, Error> {
+        let voters = Vec::from_iter(
+            self.local.replicas.images.current().controller_voters().iter().map(|voter| voter.broker()),
+        );
+        let others_count = voters.len() / 2 + 1 - usize::from(voters.contains(&self.local.replicas.broker));
+        let (request, mut newest) = (Request::AwaitRevision(Index(0)), Index(0));
+        let mut replies = pin!(self.forwarding.ask(voters, &caller.session, &request, REPORT_WAIT));
+        for _ in 0..others_count {
+            let Some((_, Reply::Revision(revision))) = replies.next().await else { return Err(NO_LEADER) };
+            newest = newest.max(revision);
+        }
+        self.local.replicas.wait_for_image(|image| image.revision >= newest).await;
+        Some(self.local.replicas.images.current()).filter(|image| image.revision >= newest).ok_or(NO_LEADER)
+    }
+
+    /// The same as `Replicas::wait_for_leaders`, for the partitions without a replica on this broker.
+    async fn wait_for_leaders_elsewhere(&self, caller: &Caller, topic: &Arc<Topic>) {
+        let deadline = Instant::now() + self.local.replicas.limits.leaders_wait();
+        let all = stream::iter(&topic.partitions).for_each_concurrent(
+            PARTITIONS_CONCURRENT_MAX_COUNT,
+            |info| async move {
+                if info.assignment.on(self.local.replicas.broker).is_none() {
+                    let partition = ResolvedPartition {
+                        topic: Arc::clone(topic),
+                        partition: info.id.0,
+                        quorum: info.quorum,
+                    };
+                    let _ = self.bounds(caller, &partition).await;
+                }
+            },
+        );
+        let _ = tokio::time::timeout_at(deadline, all).await;
+    }
+}
+
+/// The name of the topic that a request creates.
+fn new_topic(request: &controller::Request) -> Option<&str> {
+    match request {
+        controller::Request::CreateTopic { name, .. } => Some(name),
+        controller::Request::Placed { request, .. } => new_topic(request),
+        _ => None,
+    }
+}
+
+fn creates_partitions(request: &controller::Request) -> bool {
+    match request {
+        controller::Request::CreateTopic { validate_only, .. }
+        | controller::Request::AddPartitions { validate_only, .. } => !validate_only,
+        controller::Request::Placed { request, .. } => creates_partitions(request),
+        controller::Request::RestoreTopic { .. } => true,
+        _ => false,
+    }
+}

@@ -1,0 +1,67 @@
+//! The metrics of the connections to other brokers.
+
+use crate::peers::Peers;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
+use prometheus_client::metrics::MetricType::{Counter, Gauge};
+use prometheus_client::metrics::counter::ConstCounter;
+use std::fmt;
+use std::sync::Weak;
+
+#[derive(EncodeLabelSet)]
+struct ByPeer {
+    peer: u32,
+}
+
+#[derive(EncodeLabelSet)]
+struct ByLane {
+    peer: u32,
+    lane: &'static str,
+}
+
+/// Reads the status of each peer when the metrics are encoded.
+#[derive(Debug)]
+pub(crate) struct PeerMetrics(pub(crate) Weak<Peers>);
+
+impl Collector for PeerMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let Some(peers) = self.0.upgrade() else { return Ok(()) };
+        let statuses = peers.statuses();
+        let by_peer = || statuses.iter().map(|status| (ByPeer { peer: status.broker.0 }, status));
+
+        let help = "1 while this broker can send to the peer.";
+        let mut family = encoder.encode_descriptor("peer_connected", help, None, Gauge)?;
+        for (peer, status) in by_peer() {
+            family.encode_family(&peer)?.encode_gauge(&u64::from(status.is_connected))?;
+        }
+
+        let help = "Bytes of messages that wait to be sent to the peer.";
+        let mut family = encoder.encode_descriptor("peer_queued_bytes", help, None, Gauge)?;
+        for (ByPeer { peer }, status) in by_peer() {
+            for (lane, bytes) in
+                [("control", status.queued_control_bytes), ("bulk", status.queued_bulk_bytes)]
+            {
+                family.encode_family(&ByLane { peer, lane })?.encode_gauge(&(bytes as u64))?;
+            }
+        }
+
+        let help = "Messages for the peer that were dropped because too many waited.";
+        let mut family = encoder.encode_descriptor("peer_dropped_messages", help, None, Counter)?;
+        for (peer, status) in by_peer() {
+            ConstCounter::new(status.dropped_count).encode(family.encode_family(&peer)?)?;
+        }
+
+        let help =
+            "How far the wall clock of a connected peer is behind this broker's; negative if it is ahead.";
+        let mut family = encoder.encode_descriptor("peer_clock_behind_seconds", help, None, Gauge)?;
+        for (peer, status) in by_peer() {
+            if let Some(behind_ms) = status.clock_behind_ms {
+                family.encode_family(&peer)?.encode_gauge(&(behind_ms as f64 / 1_000.0))?;
+            }
+        }
+
+        let help = "Connections to the peer port, and messages on them, that were refused.";
+        let refused = encoder.encode_descriptor("peer_refusals", help, None, Counter)?;
+        ConstCounter::new(peers.refused_count()).encode(refused)
+    }
+}

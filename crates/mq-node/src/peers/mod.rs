@@ -1,0 +1,225 @@
+//! The network to other brokers: sockets, tasks and timeouts around the rules of `mq-peer`.
+//!
+//! A broker sends only on connections that it has opened itself (`link`), and receives on those that its peers have
+//! opened (`listener`). So two brokers never have to agree on whose connection to keep. `tls` secures them, `discovery` finds
+//! the cluster at the start, and `upkeep` does what is due every second.
+
+mod complaints;
+mod connection;
+mod discovery;
+mod handshake;
+mod identity;
+mod inquiry;
+mod link;
+mod listener;
+mod sender;
+mod tasks;
+mod tls;
+mod upkeep;
+
+pub(crate) use connection::{Connection, FrameReader, FrameWriter, PeerError};
+pub(crate) use identity::Identity;
+pub(crate) use inquiry::inquire;
+pub use link::PeerStatus;
+
+use crate::forward::Router;
+use crate::inbox::Inbox;
+use crate::routing::Images;
+use crate::security::Security;
+use complaints::Complaints;
+use link::Link;
+use mq_engine::{Input, PeerMessage, Recipient};
+use mq_peer::{BROKERS_MAX, Callers};
+use mq_types::{BrokerId, QuorumId};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+use tasks::Tasks;
+use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, SetOnce};
+use tokio_util::sync::CancellationToken;
+
+/// Received messages that may wait for their shard's next round, for each lane. Beyond that, nothing more is read.
+const RECEIVED_BYTES_MAX: usize = 32 << 20;
+
+/// All connections of a broker to other brokers.
+pub struct Peers {
+    id: BrokerId,
+    pub(crate) identity: Identity,
+    security: Arc<Security>,
+    links: Mutex<BTreeMap<BrokerId, Arc<Link>>>,
+    inboxes: Arc<[Arc<Inbox>]>,
+    images: Arc<Images>,
+    /// For each lane, a permit for each byte of [`RECEIVED_BYTES_MAX`].
+    received_bytes: [Arc<Semaphore>; 2],
+    /// Set when the engines run. Until then only probes are answered.
+    broker: SetOnce<Arc<Router>>,
+    /// Why this broker must not take part in its cluster.
+    expelled: SetOnce<String>,
+    /// The refusal of a broker that has given this one's cluster up.
+    given_up: SetOnce<String>,
+    /// Whether a peer has answered that it has had a majority.
+    has_met_working_peer: AtomicBool,
+    callers: Mutex<Callers>,
+    /// The zero point of the times in `callers`.
+    created_at: Instant,
+    complaints: Mutex<Complaints>,
+    refused_count: AtomicU64,
+    tasks: Tasks,
+}
+
+impl Peers {
+    /// No connection is made or accepted yet. All of them end when `ended` is cancelled.
+    pub(crate) fn new(
+        identity: Identity,
+        security: Arc<Security>,
+        inboxes: Arc<[Arc<Inbox>]>,
+        images: Arc<Images>,
+        ended: &CancellationToken,
+    ) -> Arc<Peers> {
+        Arc::new(Peers {
+            id: identity.hello().broker,
+            identity,
+            security,
+            links: Mutex::default(),
+            inboxes,
+            images,
+            received_bytes: std::array::from_fn(|_| Arc::new(Semaphore::new(RECEIVED_BYTES_MAX))),
+            broker: SetOnce::new(),
+            expelled: SetOnce::new(),
+            given_up: SetOnce::new(),
+            has_met_working_peer: AtomicBool::new(false),
+            callers: Mutex::default(),
+            created_at: Instant::now(),
+            complaints: Mutex::default(),
+            refused_count: AtomicU64::new(0),
+            tasks: Tasks::until(ended),
+        })
+    }
+
+    /// Answers on the peer port from now on.
+    pub(crate) fn listen(self: &Arc<Peers>, listener: TcpListener) {
+        self.tasks.spawn(listener::run(Arc::clone(self), listener));
+    }
+
+    /// The engines run: messages are sent and received from now on.
+    pub(crate) fn start(self: &Arc<Peers>, router: Arc<Router>) {
+        assert!(self.broker.set(router).is_ok(), "a broker starts once");
+        self.tasks.spawn(upkeep::run(Arc::clone(self)));
+        for seed in self.identity.hello().seeds {
+            self.tasks.spawn(upkeep::call_seed(Arc::clone(self), seed));
+        }
+    }
+
+    /// Closes the peer port and all connections.
+    pub(crate) async fn end(&self) {
+        self.tasks.end().await;
+        self.identity.written().await;
+    }
+
+    /// Sends the messages of one turn, together. Never waits; messages for an unknown broker are dropped.
+    pub(crate) fn send(&self, messages: Vec<(Recipient, PeerMessage)>) {
+        if messages.is_empty() {
+            return;
+        }
+        let mut by_link: Vec<_> = self.links().into_iter().map(|link| (link, Vec::new())).collect();
+        for (to, message) in messages {
+            match to {
+                Recipient::Broker(to) if to != self.id => {
+                    if let Ok(at) = by_link.binary_search_by_key(&to, |(link, _)| link.broker) {
+                        by_link[at].1.push(message);
+                    }
+                    continue;
+                }
+                Recipient::Broker(_) => {}
+                // A broker that is joining cannot know who leads the controller, and commands are few.
+                Recipient::ControllerLeader => {
+                    by_link.iter_mut().for_each(|(_, to)| to.push(message.clone()));
+                }
+            }
+            self.inboxes[self.shard(message.quorum())].offer(Input::Peer(message));
+        }
+        for (link, messages) in by_link.into_iter().filter(|(_, messages)| !messages.is_empty()) {
+            self.report_unreachable(link.broker, link.sender.push(messages));
+        }
+    }
+
+    /// The state of the connections to each known broker, by ascending id.
+    pub fn statuses(&self) -> Vec<PeerStatus> {
+        self.links().iter().map(|link| link.status()).collect()
+    }
+
+    /// How far this broker's wall clock is ahead of the majority's, in ms, if they differ by over a minute.
+    pub(crate) fn clock_skew_ms(&self) -> Option<i64> {
+        let ahead_ms: Vec<i64> = self.statuses().iter().filter_map(|peer| peer.clock_behind_ms).collect();
+        mq_peer::clock_skew_ms(&ahead_ms, self.images.current().brokers.len())
+    }
+
+    /// How many connections to the peer port, and messages on them, were refused.
+    pub(crate) fn refused_count(&self) -> u64 {
+        self.refused_count.load(Ordering::Relaxed)
+    }
+
+    /// Waits until a peer says that this broker must not take part in the cluster, and returns why. All connections
+    /// end then: together with a peer that does not know the reason, this broker could be a majority.
+    pub async fn expelled(&self) -> String {
+        self.expelled.wait().await.clone()
+    }
+
+    fn links(&self) -> Vec<Arc<Link>> {
+        lock(&self.links).values().cloned().collect()
+    }
+
+    fn link(&self, broker: BrokerId) -> Option<Arc<Link>> {
+        lock(&self.links).get(&broker).cloned()
+    }
+
+    /// Notes where a broker is reached, and connects to it. Connections that work are kept.
+    fn set_endpoint(self: &Arc<Peers>, broker: BrokerId, endpoint: &str) {
+        let mut links = lock(&self.links);
+        if let Some(link) = links.get(&broker) {
+            link.set_endpoint(endpoint);
+        } else if broker != self.id && links.len() < BROKERS_MAX {
+            let link = Arc::new(Link::new(broker, endpoint));
+            links.insert(broker, Arc::clone(&link));
+            self.tasks.spawn(link.run(Arc::clone(self)));
+        }
+    }
+
+    fn shard(&self, quorum: QuorumId) -> usize {
+        let shards = u16::try_from(self.inboxes.len()).expect("options allow no more shards");
+        usize::from(quorum.shard(shards).0)
+    }
+
+    fn report_unreachable(&self, broker: BrokerId, quorums: impl IntoIterator<Item = QuorumId>) {
+        for quorum in quorums {
+            self.inboxes[self.shard(quorum)].push([Input::Unreachable { quorum, broker }]);
+        }
+    }
+
+    /// Makes the roster durable, with at least this age. A failure is only logged, so that a broker with a full disk
+    /// still takes part; a copied directory may go unnoticed meanwhile.
+    pub(crate) async fn store_roster(&self, age: u64) {
+        if let Err(error) = self.identity.store(age).await {
+            self.complain(&error.to_string());
+        }
+    }
+
+    /// Counts a message that an engine has refused. Returns whether to log it: each heartbeat may be refused.
+    pub(crate) fn refused_message(&self, from: BrokerId) -> bool {
+        self.refused_count.fetch_add(1, Ordering::Relaxed);
+        lock(&self.complaints).is_due(&format!("a message of broker {from}"), Instant::now())
+    }
+
+    fn complain(&self, line: &str) {
+        if lock(&self.complaints).is_due(line, Instant::now()) {
+            tracing::warn!("{line}");
+        }
+    }
+}
+
+/// Nothing here leaves its state incomplete under a lock, so the state can be used after a panic.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

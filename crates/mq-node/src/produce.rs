@@ -1,0 +1,103 @@
+//! Hands batches to their shard, or to the broker that leads their partition.
+//!
+//! The engine assigns offsets, checks leadership and decides when a batch is acknowledged.
+//!
+//! Pipelined batches keep their order when the leader changes. Each is routed to the leader of a term, and is appended
+//! in that term or not at all. Later batches never get an earlier term, and those of one term take the same way.
+
+use crate::append::Append;
+use crate::forward::{Caller, Outcome, Reply, Request, is_not_leading};
+use crate::node::Node;
+use crate::partition::WhenFull;
+use crate::refusals::NO_LEADER;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use mq_engine::api::Error;
+use mq_engine::controller::TopicConfig;
+use std::sync::Arc;
+
+impl Node {
+    /// Hands a batch to its partition's leader. Returns the future of its outcome.
+    ///
+    /// # Errors
+    /// Nothing was appended, and nothing will be.
+    pub async fn append(
+        self: &Arc<Self>,
+        caller: &Caller,
+        append: Append,
+    ) -> Result<BoxFuture<'static, Outcome>, Error> {
+        match append.when_full {
+            WhenFull::Wait => self.append_in_order(caller, append).await,
+            WhenFull::Refuse => self.append_with_retries(caller, append).await,
+        }
+    }
+
+    /// Gives a batch to the present leader, once.
+    async fn append_in_order(
+        &self,
+        caller: &Caller,
+        append: Append,
+    ) -> Result<BoxFuture<'static, Outcome>, Error> {
+        let (quorum, follows_leader) = (append.partition.quorum, caller.follows_leader());
+        let leader = self.router.leader_for(caller, append.partition.quorum, Some(&append.partition)).await?;
+        // A client that leaves the way to the broker is not sent elsewhere.
+        let hide_leader =
+            move |error| if follows_leader && is_not_leading(&error) { NO_LEADER } else { error };
+        if leader.broker == self.meta.broker_id {
+            let outcome = self.router.local.appends.append(append, leader.term).await.map_err(hide_leader)?;
+            return Ok(async move { outcome.await.map(Reply::Produced).map_err(hide_leader) }.boxed());
+        }
+        self.check_for_forwarding(&append)?;
+        let outcome = self.forwarding.send(leader, &caller.session, Request::Produce(append)).await?;
+        let leaders = Arc::clone(&self.forwarding.leaders);
+        let outcome = outcome.inspect(move |outcome| leaders.note(quorum, leader, outcome));
+        Ok(async move { outcome.await.map_err(hide_leader) }.boxed())
+    }
+
+    /// Gives a batch to one leader after the other, until one does not refuse it or its deadline has come.
+    async fn append_with_retries(
+        self: &Arc<Self>,
+        caller: &Caller,
+        append: Append,
+    ) -> Result<BoxFuture<'static, Outcome>, Error> {
+        let may_lead = caller.only_leader.is_none_or(|only| only == self.meta.broker_id);
+        let (node, caller) = (Arc::clone(self), caller.clone());
+        let submitted = match self.views.view(append.partition.quorum).filter(|view| view.serving && may_lead)
+        {
+            Some(view) => self.router.local.appends.append(append.clone(), view.term).await,
+            None => Err(NO_LEADER),
+        };
+        let first = match submitted {
+            Ok(outcome) => outcome,
+            Err(error) if is_not_leading(&error) => {
+                return Ok(node.append_at_leader(caller, append).boxed());
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(Box::pin(async move {
+            match first.await {
+                Err(error) if is_not_leading(&error) => Box::pin(node.append_at_leader(caller, append)).await,
+                outcome => outcome.map(Reply::Produced),
+            }
+        }))
+    }
+
+    async fn append_at_leader(self: Arc<Self>, caller: Caller, append: Append) -> Outcome {
+        self.check_for_forwarding(&append)?;
+        let _kept = self.forwarding.keep(append.batch.len_bytes()).await?;
+        self.call_leader(&caller, Request::Produce(append)).await
+    }
+
+    /// Refuses a batch for which the leader would end the connection, as one damaged on the way. The rest of the
+    /// validation is left to the leader.
+    fn check_for_forwarding(
+        &self,
+        Append { partition, batch, transaction, .. }: &Append,
+    ) -> Result<(), Error> {
+        let config = TopicConfig::of(&partition.topic);
+        if batch.len_bytes() as u64 <= config.max_message_bytes && batch.checksum_matches() {
+            return Ok(());
+        }
+        self.validate_and_compress(batch, &config, *transaction).map(drop)
+    }
+}

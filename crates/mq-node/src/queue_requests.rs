@@ -1,0 +1,80 @@
+//! Admits requests to the queues of the partitions that this broker leads.
+
+use crate::inbox::Permits;
+use crate::partition::ResolvedPartition;
+use crate::refusals::{NO_LEADER, RETRY_SOON_MS, WRONG_REPLY, semaphore};
+use crate::replicas::Replicas;
+use mq_engine::api::{self, Error};
+use mq_engine::queues::{Operation, Pull, Reply, Request};
+use prost::Message;
+use std::sync::Arc;
+use tokio::sync::{Semaphore, oneshot};
+
+/// How many bytes of each kind of request about queues may wait in the engines of one broker.
+const IN_FLIGHT_BYTES_MAX: u32 = 32 << 20;
+/// What the smallest request counts for, in bytes: its call needs memory too.
+const REQUEST_BYTES_MIN: u32 = 1 << 10;
+
+/// The permits are not those of the shards: pulls are held for seconds and must keep out nothing else, and acks make
+/// room where producers have filled a shard.
+pub(crate) struct QueueRequests {
+    replicas: Arc<Replicas>,
+    pull_bytes: Arc<Semaphore>,
+    /// Pulls without a consumer are often left waiting by their callers, and must not keep out those that renew leases.
+    anonymous_pull_bytes: Arc<Semaphore>,
+    request_bytes: Arc<Semaphore>,
+}
+
+impl QueueRequests {
+    pub(crate) fn new(replicas: Arc<Replicas>) -> QueueRequests {
+        let [pull_bytes, anonymous_pull_bytes, request_bytes] =
+            [IN_FLIGHT_BYTES_MAX as usize; 3].map(semaphore);
+        QueueRequests { replicas, pull_bytes, anonymous_pull_bytes, request_bytes }
+    }
+
+    /// Hands a request to this broker's replica of a partition. The future only waits for the reply.
+    pub(crate) fn call(
+        &self,
+        partition: &ResolvedPartition,
+        request: Request,
+    ) -> impl Future<Output = Result<Reply, Error>> {
+        let is_repeatable = request.is_repeatable();
+        let submitted = self.submit_to_queue(partition, request);
+        async move {
+            let outcome = submitted?;
+            match self.replicas.wait_for_outcome(outcome).await {
+                Ok(api::Reply::Queue(reply)) => Ok(reply),
+                Ok(_) => Err(WRONG_REPLY),
+                Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
+                Err(error) => Err(error),
+            }
+        }
+    }
+
+    fn submit_to_queue(
+        &self,
+        partition: &ResolvedPartition,
+        request: Request,
+    ) -> Result<oneshot::Receiver<api::Outcome>, Error> {
+        self.replicas.live_view(partition)?;
+        let budget = match &request.operation {
+            Some(Operation::Pull(Pull { presence: None, .. })) => &self.anonymous_pull_bytes,
+            Some(Operation::Pull(_)) => &self.pull_bytes,
+            _ => &self.request_bytes,
+        };
+        let size_bytes = request_bytes(&request, IN_FLIGHT_BYTES_MAX);
+        let permit = Arc::clone(budget).try_acquire_many_owned(size_bytes).map_err(|_| {
+            let problem =
+                format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of requests about queues may be in flight");
+            Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }
+        })?;
+        let (quorum, permits) = (partition.quorum, Permits { _request: permit, _bytes: None });
+        Ok(self.replicas.submit(quorum, api::Request::Queue { quorum, request }, permits))
+    }
+}
+
+/// How much a request takes of a budget of `bytes_max`. A larger request takes all of it.
+pub(crate) fn request_bytes(request: &Request, bytes_max: u32) -> u32 {
+    // A token is three times as large in memory as on the wire.
+    u32::try_from(request.encoded_len() * 3).unwrap_or(u32::MAX).clamp(REQUEST_BYTES_MIN, bytes_max)
+}

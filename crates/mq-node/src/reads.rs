@@ -1,0 +1,217 @@
+//! Decides where a client's read is served: by this broker as the leader, by its follower replica, or by the leader.
+//! What the leader cannot read from its disk is left to `copies`.
+//!
+//! A follower reads the records that it has from its own disk, but asks the leader for the bounds. Its own may be
+//! behind: a reader would stop before records that were acknowledged, or get records whose deletion was.
+
+use crate::copies::is_unreadable;
+use crate::forward::{Caller, Reply, Request, is_not_leading};
+use crate::node::Node;
+use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
+use crate::records::RecordReader;
+use crate::refusals::WRONG_REPLY;
+use crate::routing;
+use crate::unsent_records::FetchedRecords;
+use mq_engine::api::Error;
+use mq_engine::fetch::follower_can_read;
+use mq_types::{ErrorReason, Offset, QuorumId};
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Node {
+    /// Where a partition begins and ends, as its leader says.
+    pub async fn bounds(&self, caller: &Caller, partition: &ResolvedPartition) -> Result<Bounds, Error> {
+        self.router.bounds(caller, partition).await
+    }
+
+    /// A reader of single committed records of a partition.
+    pub fn record_reader(&self, caller: &Caller, partition: ResolvedPartition) -> RecordReader<'_> {
+        RecordReader::new(self, caller, partition)
+    }
+
+    /// When the record at this location was appended; `None`: there is none. This broker must have a replica.
+    pub async fn appended_at_ms(&self, quorum: QuorumId, location: u64) -> Result<Option<i64>, Error> {
+        self.scans.appended_at_ms(quorum, location).await
+    }
+
+    /// Reads committed batches from offset `from` on. Does not wait for new ones.
+    pub async fn fetch(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Result<Fetched, Error> {
+        let bytes_max = bytes_max.min(self.limits.fetch_bytes_max);
+        if let Some(fetched) = self.fetch_as_follower(caller, partition, from, bytes_max).await {
+            return Ok(fetched);
+        }
+        let request =
+            Request::Fetch { partition: partition.clone(), from, bytes_max, isolation: caller.isolation };
+        match self.call_leader(caller, request).await {
+            Ok(Reply::Fetched(fetched)) => Ok(fetched),
+            Ok(_) => Err(WRONG_REPLY),
+            // Boxed, because every fetch carries this future, and few poll it.
+            Err(error) if is_unreadable(&error) => {
+                Box::pin(self.router.fetch_from_copies(caller, partition, from, bytes_max, error)).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Finds an offset at the leader, or else in another replica.
+    pub async fn look_up_offset(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        spec: OffsetSpec,
+    ) -> Result<FoundOffset, Error> {
+        match self.call_leader(caller, Request::FindOffset { partition: partition.clone(), spec }).await {
+            Ok(Reply::Found(found)) => Ok(found),
+            Ok(_) => Err(WRONG_REPLY),
+            Err(error) if is_unreadable(&error) => {
+                Box::pin(self.router.find_in_copies(caller, partition, spec, error)).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Finds an offset in a partition that this broker leads, and asks no other replica.
+    pub async fn find_offset_here(
+        &self,
+        partition: &ResolvedPartition,
+        spec: OffsetSpec,
+    ) -> Result<FoundOffset, Error> {
+        self.router.local.reads.find_offset(partition, spec).await
+    }
+
+    /// Has the leader delete records. If the leader cannot search its log for a time, another replica does.
+    pub async fn trim(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        before: OffsetSpec,
+        validate_only: bool,
+    ) -> Result<Reply, Error> {
+        let request = |before| Request::DeleteRecords { partition: partition.clone(), before, validate_only };
+        match self.call_leader(caller, request(before)).await {
+            Err(error)
+                if error.reason() == ErrorReason::CorruptLog && matches!(before, OffsetSpec::TimeMs(_)) =>
+            {
+                let found = Box::pin(self.router.find_in_copies(caller, partition, before, error)).await?;
+                self.call_leader(caller, request(OffsetSpec::Offset(found.offset.as_i64()))).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// `None` leaves the fetch to the leader, also after an error: the leader's copy may be good.
+    async fn fetch_as_follower(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Option<Fetched> {
+        self.check_running().ok()?;
+        let from = Offset(u64::try_from(from).ok()?);
+        let view = self
+            .views
+            .view(partition.quorum)
+            .filter(|view| caller.follows_leader() && follower_can_read(view, from))
+            .filter(|view| from < Bounds::of(view).end(caller.isolation))?;
+        let bounds = match self.bounds(&caller.without_waiting(), partition).await {
+            Ok(bounds) => bounds,
+            // Committed records stay readable while there is no leader.
+            Err(error) if is_not_leading(&error) => Bounds::of(&view),
+            Err(_) => return None,
+        };
+        if from < bounds.log_start {
+            return None;
+        }
+        let fetched = self
+            .router
+            .local
+            .reads
+            .read_batches(partition, &view, from, bytes_max, caller.isolation)
+            .await
+            .ok()?;
+        Some(Fetched {
+            log_start: fetched.log_start.max(bounds.log_start),
+            high_watermark: fetched.high_watermark.max(bounds.high_watermark),
+            last_stable: fetched.last_stable.max(bounds.last_stable),
+            ..fetched
+        })
+    }
+
+    /// The same as [`Node::fetch`], for readers of single records. Continues with those kept in `unsent_records`.
+    pub async fn fetch_records(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Result<FetchedRecords, Error> {
+        let offset = u64::try_from(from).ok().map(Offset);
+        if let Some(mut kept) =
+            offset.and_then(|offset| self.unsent_records.take((partition.quorum, caller.isolation), offset))
+            && let Ok(bounds) = self.bounds(&caller.without_waiting(), partition).await
+            && bounds.log_start <= kept.next_offset
+        {
+            kept.log_start = kept.log_start.max(bounds.log_start);
+            kept.high_watermark = kept.high_watermark.max(bounds.high_watermark);
+            kept.last_stable = kept.last_stable.max(bounds.last_stable);
+            return Ok(kept);
+        }
+        let fetched = self.fetch(caller, partition, from, bytes_max).await?;
+        let from = offset.ok_or(Error::Internal { what: "a negative offset was read" })?;
+        Ok(FetchedRecords::new(fetched, from, self.limits.decompressed_bytes_max, Arc::clone(&self.metrics)))
+    }
+
+    /// The partition's bounds, if this broker knows them without asking.
+    pub fn known_bounds(&self, caller: &Caller, partition: &ResolvedPartition) -> Option<Bounds> {
+        self.check_running().ok()?;
+        routing::check_live(&self.images.current(), partition).ok()?;
+        match self.views.view(partition.quorum) {
+            Some(view) if view.serving => Some(Bounds::of(&view)),
+            _ => self.forwarding.watches.bounds(partition.quorum).filter(|_| caller.follows_leader()),
+        }
+    }
+
+    /// Follows the leader's bounds for the next seconds, so that [`Node::known_bounds`] has them.
+    pub fn watch_bounds(&self, caller: &Caller, partition: &ResolvedPartition) {
+        if self.needs_watch(caller, partition) {
+            drop(self.router.watch_leader(caller, partition));
+        }
+    }
+
+    /// Whether the caller learns of new records from another broker.
+    fn needs_watch(&self, caller: &Caller, partition: &ResolvedPartition) -> bool {
+        caller.follows_leader() && self.views.view(partition.quorum).is_none_or(|view| !view.serving)
+    }
+
+    /// Waits until the caller may read beyond `offset`, or the leader, term or log start changes; at most `wait`.
+    pub async fn readable_after(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        offset: Offset,
+        wait: Duration,
+    ) -> Result<(), Error> {
+        self.check_running()?;
+        let mut first = None;
+        let mut should_wake = |now: Bounds| {
+            let before = *first.get_or_insert(now);
+            now.end(caller.isolation) > offset || (now.term, now.log_start) != (before.term, before.log_start)
+        };
+        if !self.needs_watch(caller, partition) {
+            return self.router.local.reads.wait_here(partition, wait, should_wake).await;
+        }
+        let mut bounds = self.router.watch_leader(caller, partition);
+        let woken = bounds.wait_for(|now| now.is_some_and(&mut should_wake));
+        match tokio::time::timeout(wait, woken).await {
+            Ok(Err(_)) => Err(self.replicas.unavailable_error(partition)),
+            Ok(Ok(_)) | Err(_) => Ok(()),
+        }
+    }
+}

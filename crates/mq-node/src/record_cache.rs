@@ -1,0 +1,149 @@
+//! Decoded records of queues. A scan puts them here, and the consumers among which they are dealt find them, so a batch
+//! is read and decompressed once.
+
+use mq_engine::api::Error;
+use mq_engine::controller::Image;
+use mq_types::batch::{Batch, Record, RecordHeader};
+use mq_types::{Offset, QuorumId};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The size of the cache, in bytes. The oldest spans make room.
+const CACHE_BYTES_MAX: usize = 64 << 20;
+/// How large the decoded records of one span may be besides their bytes. Tiny records grow twentyfold.
+const DECODED_BYTES_MAX: usize = 4 << 20;
+/// A span takes no further batch once it has this many bytes.
+const SPAN_BYTES: usize = 8 << 20;
+/// What the smallest span counts for, in bytes. Its records may keep a larger buffer of the read alive.
+const SPAN_BYTES_MIN: usize = 4 << 10;
+
+/// All committed records at some consecutive offsets.
+pub(crate) struct Span {
+    pub(crate) offsets: Range<u64>,
+    pub(crate) records: Vec<Record>,
+    /// When each record was appended; empty if another broker has read them.
+    pub(crate) appended_at_ms: Vec<i64>,
+    pub(crate) size_bytes: usize,
+}
+
+impl Span {
+    /// Decodes what was read at these offsets, or the beginning of it. Markers are left out.
+    pub(crate) fn decode(
+        offsets: Range<u64>,
+        batches: &[Batch],
+        appended_at_ms: &[i64],
+        decompressed_bytes_max: usize,
+    ) -> Result<Span, Error> {
+        let mut span =
+            Span { offsets, records: Vec::new(), appended_at_ms: Vec::new(), size_bytes: SPAN_BYTES_MIN };
+        let mut decoded_bytes = 0;
+        for (at, batch) in batches.iter().enumerate().filter(|(_, batch)| !batch.attributes().is_control()) {
+            let corrupt = |error: mq_types::BatchError| Error::CorruptLog {
+                offset: batch.base_offset(),
+                what: error.to_string(),
+            };
+            if span.size_bytes >= SPAN_BYTES {
+                span.offsets.end = batch.base_offset().0;
+                break;
+            }
+            let mut records = batch.records(decompressed_bytes_max).map_err(corrupt)?;
+            span.size_bytes += records.data_bytes();
+            while batch.base_offset().0 < span.offsets.start
+                && let Some(record) = records.next_ref()
+            {
+                if record.map_err(corrupt)?.offset.0 >= span.offsets.start {
+                    records.step_back();
+                    break;
+                }
+            }
+            for record in records {
+                let record = record.map_err(corrupt)?;
+                if decoded_bytes >= DECODED_BYTES_MAX {
+                    (span.offsets.end, span.size_bytes) = (record.offset.0, span.size_bytes + decoded_bytes);
+                    return Ok(span);
+                }
+                decoded_bytes +=
+                    size_of::<Record>() + 2 * size_of::<RecordHeader>() * record.headers.capacity();
+                span.records.push(record);
+                span.appended_at_ms.extend(appended_at_ms.get(at));
+            }
+        }
+        span.size_bytes += decoded_bytes;
+        Ok(span)
+    }
+
+    /// Whether it is known when each record was appended.
+    pub(crate) fn has_times(&self) -> bool {
+        self.appended_at_ms.len() == self.records.len()
+    }
+
+    /// The position of the first record at or after this offset.
+    pub(crate) fn position(&self, offset: u64) -> usize {
+        // Without gaps, a record is as far from the first one as its offset.
+        let guess = offset.saturating_sub(self.offsets.start) as usize;
+        match self.records.get(guess) {
+            Some(record) if record.offset == Offset(offset) => guess,
+            _ => self.records.partition_point(|record| record.offset.0 < offset),
+        }
+    }
+
+    pub(crate) fn get(&self, offset: u64) -> Option<&Record> {
+        self.records.get(self.position(offset)).filter(|record| record.offset.0 == offset)
+    }
+}
+
+/// The cache of one broker.
+#[derive(Default)]
+pub(crate) struct RecordCache(Mutex<Spans>);
+
+#[derive(Default)]
+struct Spans {
+    by_start: BTreeMap<(QuorumId, u64), Arc<Span>>,
+    by_age: VecDeque<(QuorumId, Arc<Span>)>,
+    size_bytes: usize,
+}
+
+impl RecordCache {
+    /// A span that covers this offset.
+    pub(crate) fn get(&self, quorum: QuorumId, offset: u64) -> Option<Arc<Span>> {
+        let spans = self.0.lock();
+        let (_, span) = spans.by_start.range((quorum, 0)..=(quorum, offset)).next_back()?;
+        span.offsets.contains(&offset).then(|| Arc::clone(span))
+    }
+
+    /// Forgets the records of the logs that `image` has cut since `old`: new records get their offsets.
+    pub(crate) fn follow_cuts(&self, old: &Image, image: &Image) {
+        let cuts = image.cuts_after(old.revision);
+        if !cuts.is_empty() {
+            self.0.lock().by_start.retain(|(quorum, _), _| !cuts.contains_key(quorum));
+        }
+    }
+
+    pub(crate) fn insert(&self, quorum: QuorumId, span: Span) -> Arc<Span> {
+        let (span, mut evicted) = (Arc::new(span), Vec::new());
+        let mut spans = self.0.lock();
+        // A shorter span within the new one would hide the rest of it.
+        spans
+            .by_start
+            .extract_if((quorum, span.offsets.start)..(quorum, span.offsets.end), |_, _| true)
+            .for_each(drop);
+        spans.by_start.insert((quorum, span.offsets.start), Arc::clone(&span));
+        spans.by_age.push_back((quorum, Arc::clone(&span)));
+        spans.size_bytes += span.size_bytes;
+        while spans.size_bytes > CACHE_BYTES_MAX
+            && spans.by_age.len() > 1
+            && let Some((quorum, oldest)) = spans.by_age.pop_front()
+        {
+            let key = (quorum, oldest.offsets.start);
+            if spans.by_start.get(&key).is_some_and(|listed| Arc::ptr_eq(listed, &oldest)) {
+                spans.by_start.remove(&key);
+            }
+            spans.size_bytes -= oldest.size_bytes;
+            evicted.push(oldest); // freed after the lock
+        }
+        drop(spans);
+        span
+    }
+}

@@ -1,0 +1,72 @@
+//! Reads single records for the consumers of queues: from the cache that scans fill, or else like any other reader.
+
+use crate::forward::Caller;
+use crate::node::Node;
+use crate::partition::ResolvedPartition;
+use crate::record_cache::Span;
+use crate::refusals::RETRY_SOON_MS;
+use crate::scans::read_bytes;
+use mq_engine::api::Error;
+use mq_engine::fetch::Isolation;
+use mq_types::Offset;
+use mq_types::batch::Record;
+use std::sync::Arc;
+
+/// A reader that has taken records from spans of this size copies all further ones, in bytes.
+const SHARED_SPANS_BYTES_MAX: usize = 4 << 20;
+
+/// Reads records of one partition by their locations. Neighbours share a read.
+pub struct RecordReader<'a> {
+    node: &'a Node,
+    caller: Caller,
+    partition: ResolvedPartition,
+    span: Option<Arc<Span>>,
+    /// The size of the spans that records were taken from. Each record keeps its whole batch in memory.
+    spans_bytes: usize,
+}
+
+impl<'a> RecordReader<'a> {
+    pub(crate) fn new(node: &'a Node, caller: &Caller, partition: ResolvedPartition) -> Self {
+        let caller = Caller { only_leader: None, isolation: Isolation::Committed, ..caller.clone() };
+        RecordReader { node, caller, partition, span: None, spans_bytes: 0 }
+    }
+
+    /// The record at this location, which must be below the last stable offset; `None`: there is none. About
+    /// `wanted_count` records from there on will be asked for.
+    pub async fn read(&mut self, location: u64, wanted_count: usize) -> Result<Option<Record>, Error> {
+        let (cache, quorum) = (&self.node.scans.cache, self.partition.quorum);
+        let span = self.span.take().filter(|span| span.offsets.contains(&location));
+        let is_new = span.is_none();
+        let span = match span.or_else(|| cache.get(quorum, location)) {
+            Some(span) => span,
+            None => {
+                let (from, bytes_max) = (location.cast_signed(), read_bytes(wanted_count as u64));
+                let fetched =
+                    Box::pin(self.node.fetch(&self.caller, &self.partition, from, bytes_max)).await?;
+                if fetched.next_offset.0 <= location {
+                    return Err(Error::OffsetNotAvailable {
+                        asked: Offset(location),
+                        retry_after_ms: RETRY_SOON_MS,
+                    });
+                }
+                let bytes_max = self.node.limits.decompressed_bytes_max;
+                cache.insert(
+                    quorum,
+                    Span::decode(location..fetched.next_offset.0, &fetched.batches, &[], bytes_max)?,
+                )
+            }
+        };
+        self.spans_bytes += if is_new { span.size_bytes } else { 0 };
+        let record = self.span.insert(span).get(location).cloned();
+        Ok(if self.spans_bytes > SHARED_SPANS_BYTES_MAX { record.map(detached) } else { record })
+    }
+}
+
+/// A record with bytes of its own. Records that are far apart would each keep their whole batch in memory.
+fn detached(mut record: Record) -> Record {
+    let values = record.headers.iter_mut().map(|header| &mut header.value);
+    for bytes in values.chain([&mut record.key, &mut record.value]).flatten() {
+        *bytes = bytes.to_vec().into();
+    }
+    record
+}

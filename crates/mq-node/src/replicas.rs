@@ -1,0 +1,145 @@
+//! This broker's replicas as the tasks of clients see them: what their engines publish, and the way into their inboxes.
+
+use crate::inbox::{ClientRequest, Inbox, Permits};
+use crate::options::Limits;
+use crate::partition::{ResolvedPartition, WhenFull};
+use crate::refusals::{NO_LEADER, acquire};
+use crate::routing::{self, Images};
+use crate::views::Views;
+use mq_engine::PartitionView;
+use mq_engine::api::{self, Error};
+use mq_engine::controller::{Image, Topic};
+use mq_engine::fetch::serving_view;
+use mq_types::{BrokerId, QuorumId};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, oneshot};
+use tokio_util::sync::CancellationToken;
+
+/// After how long a client should try again while the broker is stopping, in ms.
+const RETRY_STOPPING_MS: u32 = 1_000;
+
+/// The replicas of all shards.
+pub(crate) struct Replicas {
+    pub(crate) broker: BrokerId,
+    pub(crate) limits: Limits,
+    pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) views: Arc<Views>,
+    pub(crate) images: Arc<Images>,
+    /// One permit for each byte of the batches that may be in flight: accepted, and without a reply from the engine.
+    pub(crate) produce_bytes: Arc<Semaphore>,
+    pub(crate) stopping: CancellationToken,
+}
+
+impl Replicas {
+    /// Fails while the broker is stopping.
+    pub(crate) fn check_running(&self) -> Result<(), Error> {
+        match self.stopping.is_cancelled() {
+            true => Err(Error::NoLeader { retry_after_ms: RETRY_STOPPING_MS }),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn inbox(&self, quorum: QuorumId) -> &Arc<Inbox> {
+        let shards = u16::try_from(self.inboxes.len()).expect("options allow no more shards");
+        &self.inboxes[usize::from(quorum.shard(shards).0)]
+    }
+
+    /// Acquires the permits that a request holds until the engine replies. `bytes` is the size of the request's batch,
+    /// 0 without a batch.
+    pub(crate) async fn permits(
+        &self,
+        quorum: QuorumId,
+        bytes: usize,
+        when_full: WhenFull,
+    ) -> Result<Permits, Error> {
+        let bytes_max = self.limits.produce_inflight_bytes_max;
+        // A batch larger than the whole budget may pass, but takes the whole budget.
+        let bytes = u32::try_from(bytes.min(bytes_max)).unwrap_or(u32::MAX);
+        let problem = || {
+            format!(
+                "no more than {bytes_max} bytes of batches may be in flight (limits.produce_inflight_bytes_max)"
+            )
+        };
+        let bytes = match bytes {
+            0 => None,
+            _ => Some(acquire(&self.produce_bytes, bytes, when_full, problem).await?),
+        };
+        let problem = || {
+            format!("no more than {} requests may be in flight in one shard", self.limits.shard_requests_max)
+        };
+        let request = acquire(&self.inbox(quorum).request_permits, 1, when_full, problem).await?;
+        Ok(Permits { _request: request, _bytes: bytes })
+    }
+
+    /// Hands a request to its shard. The outcome comes on the channel, which closes without one if the shard ends
+    /// first.
+    pub(crate) fn submit(
+        &self,
+        quorum: QuorumId,
+        request: api::Request,
+        permits: Permits,
+    ) -> oneshot::Receiver<api::Outcome> {
+        let (reply_to, outcome) = oneshot::channel();
+        let submitted_at = std::time::Instant::now();
+        self.inbox(quorum).push_request(ClientRequest { request, reply_to, permits, submitted_at });
+        outcome
+    }
+
+    /// Submits a request that has no timeout of its own, and waits for the outcome.
+    pub(crate) async fn submit_and_wait(&self, quorum: QuorumId, request: api::Request) -> api::Outcome {
+        self.check_running()?;
+        let permits = self.permits(quorum, 0, WhenFull::Refuse).await?;
+        self.wait_for_outcome(self.submit(quorum, request, permits)).await
+    }
+
+    /// Waits for the outcome of a submitted request that has no timeout of its own.
+    pub(crate) async fn wait_for_outcome(&self, outcome: oneshot::Receiver<api::Outcome>) -> api::Outcome {
+        match tokio::time::timeout(self.limits.request_timeout(), outcome).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) => Err(Error::OutcomeUnknown { why: "the broker stopped before it could answer" }),
+            Err(_) => Err(Error::OutcomeUnknown { why: "there was no answer in time" }),
+        }
+    }
+
+    /// The published view, if the topic still exists and this broker serves the partition.
+    pub(crate) fn live_view(&self, partition: &ResolvedPartition) -> Result<PartitionView, Error> {
+        self.check_running()?;
+        let image = self.images.current();
+        routing::check_live(&image, partition)?;
+        serving_view(self.views.view(partition.quorum), &image)
+    }
+
+    /// The error for a partition whose replica or leader has gone.
+    pub(crate) fn unavailable_error(&self, partition: &ResolvedPartition) -> Error {
+        let live = routing::check_live(&self.images.current(), partition);
+        live.err().unwrap_or(NO_LEADER)
+    }
+
+    /// Waits for an image that `is_wanted`, but no longer than for any request.
+    pub(crate) async fn wait_for_image(&self, is_wanted: impl Fn(&Image) -> bool) {
+        let mut images = self.images.watch();
+        let found = async { drop(images.wait_for(|_| is_wanted(&self.images.current())).await) };
+        let _ = tokio::time::timeout(self.limits.request_timeout(), self.stopping.run_until_cancelled(found))
+            .await;
+    }
+
+    /// Waits until this broker's partitions of these topics have leaders, so that a client's first request does not
+    /// fail. Not for ever: one broken partition must not withhold the others, and its clients can retry.
+    pub(crate) async fn wait_for_leaders(&self, topics: &[Arc<Topic>]) {
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        let here = partitions.filter(|partition| partition.assignment.on(self.broker).is_some());
+        let all = async {
+            for partition in here {
+                self.views.wait_for_leader(partition.quorum).await;
+            }
+        };
+        let waited_ms = self.limits.leaders_wait_ms;
+        if tokio::time::timeout(Duration::from_millis(waited_ms), all).await.is_err() {
+            tracing::warn!(
+                waited_ms,
+                "not all partitions have a leader yet; `mqctl cluster health` names them"
+            );
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Reads and decodes records for the leaders of queues.
+
+use crate::copies::is_unreadable;
+use crate::fetch::filter_read;
+use crate::forward::{Caller, Router};
+use crate::inbox::Inbox;
+use crate::partition::{Bounds, ResolvedPartition};
+use crate::record_cache::{RecordCache, Span};
+use crate::refusals::NO_LEADER;
+use mq_auth::Session;
+use mq_engine::Input;
+use mq_engine::api::Error;
+use mq_engine::fetch::Isolation;
+use mq_engine::queues::{Facts, Scan, Scanned};
+use mq_log::ReadBatches;
+use mq_types::{Offset, QuorumId};
+use std::ops::Range;
+use std::sync::Arc;
+use tokio::runtime::Handle;
+
+/// How much is read for each record that is wanted, and at most, in bytes. At least one batch is read in any case.
+const READ_BYTES_PER_RECORD: u64 = 2 << 10;
+const READ_BYTES_MAX: u64 = 1 << 20;
+
+pub(crate) fn read_bytes(records_count: u64) -> usize {
+    records_count.saturating_mul(READ_BYTES_PER_RECORD).min(READ_BYTES_MAX) as usize
+}
+
+/// What a shard needs to carry out scans.
+pub(crate) struct ScanReader {
+    pub(crate) router: Arc<Router>,
+    pub(crate) cache: RecordCache,
+}
+
+impl ScanReader {
+    /// Carries out a scan away from the shard's thread, unless its records are decoded already.
+    pub(crate) fn scan(self: &Arc<Self>, scan: Scan, inbox: &Arc<Inbox>, runtime: &Handle) {
+        let cached = self.cache.get(scan.quorum, scan.locations.start);
+        if let Some(span) = cached.filter(|span| span.has_times()) {
+            return inbox.push([scanned(scan, Ok(span))]);
+        }
+        let (reader, inbox) = (Arc::clone(self), Arc::clone(inbox));
+        let work = move |_permit| match reader.read(scan.quorum, &scan.locations) {
+            Err(error) if is_unreadable(&error) => reader.scan_copies(scan, inbox, error),
+            span => inbox.push([scanned(scan, span)]),
+        };
+        let permits = &self.router.local.reads.logs.permits;
+        match Arc::clone(permits).try_acquire_owned() {
+            Ok(permit) => drop(runtime.spawn_blocking(move || work(Some(permit)))),
+            Err(_) => {
+                let turn = Arc::clone(permits).acquire_owned();
+                runtime.spawn(async move {
+                    let permit = turn.await.ok();
+                    tokio::task::spawn_blocking(move || work(permit));
+                });
+            }
+        }
+    }
+
+    /// Goes on with a scan that has failed here with `error`. Must be called within the runtime.
+    fn scan_copies(self: Arc<Self>, scan: Scan, inbox: Arc<Inbox>, error: Error) {
+        tokio::spawn(async move {
+            let reading = self.read_copies(scan.quorum, scan.locations.clone(), error);
+            let span = self.router.local.replicas.stopping.run_until_cancelled(reading).await;
+            inbox.push([scanned(scan, span.unwrap_or(Err(NO_LEADER)))]);
+        });
+    }
+
+    pub(crate) async fn appended_at_ms(
+        self: &Arc<Self>,
+        quorum: QuorumId,
+        location: u64,
+    ) -> Result<Option<i64>, Error> {
+        let span = match self.cache.get(quorum, location).filter(|span| span.has_times()) {
+            Some(span) => span,
+            None => {
+                let reader = Arc::clone(self);
+                let read = self
+                    .router
+                    .local
+                    .reads
+                    .logs
+                    .with_permit(move |_| reader.read(quorum, &(location..location + 1)));
+                match read.await.map_err(|_| NO_LEADER)? {
+                    Err(error) if is_unreadable(&error) => {
+                        Box::pin(self.read_copies(quorum, location..location + 1, error)).await?
+                    }
+                    read => read?,
+                }
+            }
+        };
+        Ok(span.get(location).and_then(|_| span.appended_at_ms.get(span.position(location)).copied()))
+    }
+
+    fn read(&self, quorum: QuorumId, locations: &Range<u64>) -> Result<Arc<Span>, Error> {
+        let logs = &self.router.local.reads.logs;
+        let view = logs.views.view(quorum).ok_or(NO_LEADER)?;
+        let (from, bytes_max) = (Offset(locations.start), read_bytes(locations.end - locations.start));
+        let read =
+            logs.read(quorum, |reader| reader.read(from, view.last_stable, bytes_max)).ok_or(NO_LEADER)?;
+        let read = read.map_err(|error| Error::CorruptLog { offset: from, what: error.to_string() })?;
+        self.decode(quorum, from, &filter_read(&view, Isolation::Committed, read)?)
+    }
+
+    /// Reads from other replicas what this broker's replica has failed to read with `error`.
+    async fn read_copies(
+        self: &Arc<Self>,
+        quorum: QuorumId,
+        locations: Range<u64>,
+        error: Error,
+    ) -> Result<Arc<Span>, Error> {
+        let (router, replicas) = (&self.router, &self.router.local.replicas);
+        let (image, view) = (replicas.images.current(), replicas.views.view(quorum).ok_or(NO_LEADER)?);
+        let (topic, info) = image.partition(quorum).ok_or(NO_LEADER)?;
+        let partition = ResolvedPartition::of(topic, info.id.0.into())?;
+        let caller = Caller { isolation: Isolation::Committed, ..Caller::new(Session::local("queues")) };
+        let (from, bytes_max) = (Offset(locations.start), read_bytes(locations.end - locations.start));
+        let read =
+            router.batches_from_copies(&caller, &partition, Bounds::of(&view), from, bytes_max).await?;
+        let (read, reader) = (read.ok_or(error)?, Arc::clone(self));
+        router
+            .local
+            .reads
+            .logs
+            .with_permit(move |_| reader.decode(quorum, from, &read))
+            .await
+            .map_err(|_| NO_LEADER)?
+    }
+
+    fn decode(&self, quorum: QuorumId, from: Offset, read: &ReadBatches) -> Result<Arc<Span>, Error> {
+        let bytes_max = self.router.local.replicas.limits.decompressed_bytes_max;
+        let span = Span::decode(from.0..read.next_offset.0, &read.batches, &read.appended_at_ms, bytes_max)?;
+        Ok(self.cache.insert(quorum, span))
+    }
+}
+
+fn scanned(scan: Scan, span: Result<Arc<Span>, Error>) -> Input {
+    let outcome = span.map(|span| facts(&span, &scan)).map_err(|error| error.to_string());
+    Input::Scanned { scan, outcome }
+}
+
+fn facts(span: &Span, scan: &Scan) -> Scanned {
+    let until = scan.locations.end.min(span.offsets.end);
+    let wanted = span.position(scan.locations.start)..span.position(until.max(scan.locations.start));
+    Scanned {
+        records: wanted.map(|at| Facts::of(&span.records[at], span.appended_at_ms[at])).collect(),
+        until,
+    }
+}

@@ -1,0 +1,139 @@
+//! What keeps strangers out of a broker: its authority and its certificates, with their upkeep and their problems.
+
+use crate::clock::wall_ms;
+use crate::finding::{Finding, Severity, broker_subject};
+use crate::options::{Options, StartError};
+use mq_auth::Authority;
+use mq_engine::access::Mode;
+use mq_engine::controller::Image;
+use mq_tls::{Expiry, LoadError, Tls};
+use mq_types::{BrokerId, FindingCode};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How often the files of certificates are compared with those in use.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
+/// How long before a certificate expires the broker begins to say so.
+const EXPIRY_NOTICE_MS: i64 = 30 * DAY_MS;
+/// How often the log repeats that a certificate will expire.
+const EXPIRY_LOG_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
+
+/// A broker's authority and certificates.
+pub struct Security {
+    /// Logs clients in, and knows the rules.
+    pub authority: Authority,
+    /// `None`: the broker does not speak TLS.
+    pub tls: Option<Arc<Tls>>,
+    /// Why the files of certificates differ from those in use.
+    reload_error: Mutex<Option<LoadError>>,
+}
+
+impl Security {
+    pub(crate) fn new(auth: mq_auth::Options, tls: Option<Arc<Tls>>) -> Result<Arc<Security>, StartError> {
+        let no_thread = |error| StartError::Thread { name: "passwords".to_owned(), error };
+        let authority = Authority::new(auth).map_err(no_thread)?;
+        Ok(Arc::new(Security { authority, tls, reload_error: Mutex::default() }))
+    }
+
+    /// The same as [`Security::new`], with the keys of tokens. A provider that is down does not keep a broker from
+    /// starting, but a wrong file does.
+    pub(crate) async fn open(options: &Options) -> Result<Arc<Security>, StartError> {
+        let security = Security::new(options.auth.clone(), options.tls.clone())?;
+        let is_file = options.auth.oidc.as_ref().is_some_and(mq_auth::OidcOptions::has_keys_file);
+        match security.authority.load_token_keys().await {
+            Err(problem) if is_file => Err(StartError::TokenKeys(problem)),
+            _ => Ok(security),
+        }
+    }
+
+    /// Follows the files of certificates and the keys of tokens.
+    pub(crate) async fn run(self: Arc<Security>) {
+        tokio::join!(self.follow_certificates(), self.authority.follow_token_keys());
+    }
+
+    /// Takes the users and rules of an image. Must come before the image is published: a change of access is promised
+    /// to be in force when its call returns.
+    pub(crate) fn follow(&self, before: &Image, image: &Image) {
+        self.authority.set_access(&image.access);
+        if before.is_known() && self.authority.mode() != Mode::Open {
+            let directory = |image: &Image, broker| image.brokers.get(broker).map(|info| info.directory);
+            for broker in image.brokers.keys().filter(|id| directory(before, id) != directory(image, id)) {
+                mq_auth::audit_cluster_change(&format!(
+                    "broker {broker} has joined with a new data directory"
+                ));
+            }
+        }
+    }
+
+    async fn follow_certificates(&self) {
+        let Some(tls) = &self.tls else { return };
+        let mut next_notice_at = Instant::now();
+        loop {
+            let notices = Vec::from_iter(tls.expiries().iter().filter_map(expiry_notice));
+            if !notices.is_empty() && next_notice_at <= Instant::now() {
+                notices.iter().for_each(|(_, message)| tracing::warn!("{message}"));
+                next_notice_at = Instant::now() + EXPIRY_LOG_INTERVAL;
+            }
+            sleep(RELOAD_INTERVAL).await;
+            let reloading = Arc::clone(tls);
+            let Ok(reloaded) = tokio::task::spawn_blocking(move || reloading.reload()).await else { return };
+            let mut known = self.reload_error.lock().unwrap_or_else(PoisonError::into_inner);
+            match &reloaded {
+                Ok(true) => {
+                    tracing::info!("reloaded the certificates");
+                    next_notice_at = Instant::now();
+                }
+                Err(error) if known.as_ref() != Some(error) => tracing::warn!("{}", not_reloaded(error)),
+                _ => {}
+            }
+            *known = reloaded.err();
+        }
+    }
+
+    pub(crate) fn findings(&self, broker: BrokerId) -> Vec<Finding> {
+        let finding = |severity, code, message| Finding::new(severity, code, broker_subject(broker), message);
+        let warning = |code, message| finding(Severity::Warning, code, message);
+        let expiries = self.tls.iter().flat_map(|tls| tls.expiries()).filter_map(|at| expiry_notice(&at));
+        let expiries =
+            expiries.map(|(severity, message)| finding(severity, FindingCode::CertificateExpires, message));
+        let reload_error = self.reload_error.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let reload =
+            reload_error.map(|error| warning(FindingCode::CertificatesNotReloaded, not_reloaded(&error)));
+        let keys = self.authority.token_keys_problem().map(|problem| {
+            let (severity, effect) = match self.authority.has_token_keys() {
+                true => (Severity::Warning, "the keys from before are accepted for a day at most"),
+                false => (Severity::Error, "nobody can log in with a token"),
+            };
+            finding(severity, FindingCode::TokenKeysUnreadable, format!("{effect}: {problem}"))
+        });
+        let has_plaintext = self.tls.as_ref().is_none_or(|tls| tls.allows_plaintext());
+        let plaintext = (has_plaintext && self.authority.mode() == Mode::Enforce).then(|| {
+            let message = "rules are enforced, but TLS is not required: passwords can be read on their way, and \
+                           whoever reaches the peer port of a cluster can pose as a broker; set tls.dir, and not \
+                           tls.allow_plaintext";
+            warning(FindingCode::TlsNotRequired, message.to_owned())
+        });
+        expiries.chain(reload).chain(keys).chain(plaintext).collect()
+    }
+}
+
+fn not_reloaded(error: &LoadError) -> String {
+    format!("the certificates from before stay in use, and a restart would fail: {error}")
+}
+
+fn expiry_notice(Expiry { path, at_ms }: &Expiry) -> Option<(Severity, String)> {
+    let (severity, when) = match at_ms.saturating_sub(wall_ms()) {
+        ..=0 => (Severity::Error, "has expired".to_owned()),
+        1..DAY_MS => (Severity::Warning, "expires within a day".to_owned()),
+        left_ms @ DAY_MS..EXPIRY_NOTICE_MS => {
+            (Severity::Warning, format!("expires in less than {} days", left_ms / DAY_MS + 1))
+        }
+        _ => return None,
+    };
+    Some((
+        severity,
+        format!("the certificate {} {when}; replace the file, which needs no restart", path.display()),
+    ))
+}

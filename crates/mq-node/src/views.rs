@@ -1,0 +1,176 @@
+//! The published view of each quorum on this broker, and the reader of its log.
+//!
+//! Engines publish views, and writers add the readers of new logs.
+
+use mq_engine::PartitionView;
+use mq_log::{OsDisk, Reader};
+use mq_types::{QuorumId, ReplicaId, Term};
+use std::collections::HashMap;
+use std::sync::{PoisonError, RwLock};
+use tokio::sync::watch;
+
+/// The views and readers of all shards.
+pub struct Views {
+    views: RwLock<HashMap<QuorumId, Watched>>,
+    readers: RwLock<HashMap<QuorumId, Reader<OsDisk>>>,
+    /// Changes when the first view of a quorum is published, and when a quorum's replica is deleted.
+    quorum_changes: watch::Sender<u64>,
+    /// The queues that this broker leads.
+    pub queues: crate::led_queues::LedQueues,
+    /// The shared limits that are near.
+    pub near_limits: crate::near_limits::NearLimits,
+    /// Where the replicas have which of their producers' timestamps.
+    pub timestamps: crate::timestamp_index::TimestampIndexes,
+}
+
+/// The channels of one quorum.
+struct Watched {
+    view: watch::Sender<PartitionView>,
+    /// A channel of its own, or each append would wake every consumer that only waits for a new leader. Changed and read
+    /// under the lock of `view`, so the two always agree.
+    leadership: watch::Sender<Leadership>,
+}
+
+/// The leader, its term, and whether this broker's replica serves.
+type Leadership = (Option<ReplicaId>, Term, bool);
+
+fn leadership(view: &PartitionView) -> Leadership {
+    (view.leader, view.term, view.serving)
+}
+
+impl Views {
+    pub(crate) fn new() -> Views {
+        Views {
+            views: RwLock::default(),
+            readers: RwLock::default(),
+            quorum_changes: watch::Sender::new(0),
+            queues: Default::default(),
+            near_limits: Default::default(),
+            timestamps: Default::default(),
+        }
+    }
+
+    /// Replaces a quorum's view and wakes everybody who watches it.
+    pub(crate) fn publish(&self, quorum: QuorumId, view: PartitionView) {
+        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(watched) = views.get(&quorum) {
+            let new = leadership(&view);
+            watched.view.send_modify(|published| {
+                *published = view;
+                watched.leadership.send_if_modified(|old| std::mem::replace(old, new) != new);
+            });
+            return;
+        }
+        drop(views);
+        let mut views = self.views.write().unwrap_or_else(PoisonError::into_inner);
+        let leadership = watch::Sender::new(leadership(&view));
+        views.insert(quorum, Watched { view: watch::Sender::new(view), leadership });
+        drop(views);
+        self.quorum_changes.send_modify(|changes| *changes += 1);
+    }
+
+    /// Sets the reader of a quorum's log.
+    pub(crate) fn set_reader(&self, quorum: QuorumId, reader: Reader<OsDisk>) {
+        self.readers.write().unwrap_or_else(PoisonError::into_inner).insert(quorum, reader);
+    }
+
+    /// Removes the view and the reader of a quorum whose replica was deleted. Ends the channels of those who watch the
+    /// view.
+    pub(crate) fn remove(&self, quorum: QuorumId) {
+        self.views.write().unwrap_or_else(PoisonError::into_inner).remove(&quorum);
+        self.readers.write().unwrap_or_else(PoisonError::into_inner).remove(&quorum);
+        self.near_limits.set(quorum, Vec::new());
+        self.quorum_changes.send_modify(|changes| *changes += 1);
+    }
+
+    /// Removes all quorums, after the shards have ended.
+    pub(crate) fn clear(&self) {
+        self.views.write().unwrap_or_else(PoisonError::into_inner).clear();
+        self.readers.write().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
+    /// The newest view of a quorum.
+    pub fn view(&self, quorum: QuorumId) -> Option<PartitionView> {
+        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        views.get(&quorum).map(|watched| watched.view.borrow().clone())
+    }
+
+    /// A channel with the newest view of a quorum.
+    pub fn watch(&self, quorum: QuorumId) -> Option<watch::Receiver<PartitionView>> {
+        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        views.get(&quorum).map(|watched| watched.view.subscribe())
+    }
+
+    /// The reader of a quorum's log.
+    pub(crate) fn reader(&self, quorum: QuorumId) -> Option<Reader<OsDisk>> {
+        self.readers.read().unwrap_or_else(PoisonError::into_inner).get(&quorum).cloned()
+    }
+
+    /// The number of logs on this broker.
+    pub(crate) fn log_count(&self) -> usize {
+        self.readers.read().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
+    /// The lowest quorum above `before` that has a log here; without `before`, the lowest of all.
+    pub(crate) fn log_after(&self, before: Option<QuorumId>) -> Option<QuorumId> {
+        let readers = self.readers.read().unwrap_or_else(PoisonError::into_inner);
+        readers.keys().copied().filter(|quorum| before.is_none_or(|before| *quorum > before)).min()
+    }
+
+    /// Waits until a quorum has a leader: this broker's replica, once it serves, or another one that it knows of.
+    pub(crate) async fn wait_for_leader(&self, quorum: QuorumId) {
+        let mut quorum_changes = self.quorum_changes.subscribe();
+        loop {
+            if let Some(mut watched) = self.watch(quorum)
+                && watched.wait_for(|view| view.serving || has_other_leader(view)).await.is_ok()
+            {
+                return;
+            }
+            if quorum_changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Completes when the quorum's leadership is no longer as at the time of this call. Never, without a replica here.
+    pub fn leader_changed(&self, quorum: QuorumId) -> impl Future<Output = ()> + use<> {
+        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let watched = views.get(&quorum).map(|watched| {
+            let view = watched.view.borrow();
+            (watched.leadership.subscribe(), leadership(&view))
+        });
+        async move {
+            match watched {
+                // Boxed, because every call carries this future, and few poll it.
+                Some((mut watched, before)) => drop(Box::pin(watched.wait_for(|now| *now != before)).await),
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Runs `submit`, unless this broker's replica has gone past `term`. No view is published meanwhile. A replica
+    /// publishes a new term some turns before it leads in it, so what is submitted is not appended in a later term.
+    pub(crate) fn until_term<T>(
+        &self,
+        quorum: QuorumId,
+        term: Term,
+        submit: impl FnOnce() -> T,
+    ) -> Option<T> {
+        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let view = views.get(&quorum)?.view.borrow();
+        (view.term <= term).then(submit)
+    }
+
+    /// The newest views of all quorums, in no order.
+    pub fn all(&self) -> Vec<(QuorumId, PartitionView)> {
+        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        views.iter().map(|(quorum, watched)| (*quorum, watched.view.borrow().clone())).collect()
+    }
+}
+
+fn has_other_leader(view: &PartitionView) -> bool {
+    view.leader.is_some_and(|leader| leader != view.replica)
+}
+
+#[cfg(test)]
+mod tests;
