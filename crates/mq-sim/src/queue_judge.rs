@@ -37,7 +37,7 @@ use crate::event_queue::{BrokerIndex, Incarnation};
 use crate::job::{JOBS, Job, JobOptions, QUEUES};
 use crate::payload;
 use crate::run_config::RunConfig;
-use account::{Account, Moment};
+use account::{Account, DiscardReport, Moment};
 use mq_engine::api::{self, Outcome};
 use mq_engine::controller::Image;
 use mq_engine::queues::{ConsumerId, Operation, Reply, Role};
@@ -309,8 +309,9 @@ impl QueueJudge {
                 ordered.and_then(|()| self.peeked(queue, peek, &peeked.items, pending.at_us))
             }
             (Operation::CountDiscards(discards), _) => {
-                let reports = &mut self.accounts[queue].reported_discards;
-                reports.extend(moment.term.map(|term| (term, pending.at_us, discards.count)));
+                let report =
+                    DiscardReport { arrived_at_us: pending.at_us, answered: moment, count: discards.count };
+                self.accounts[queue].reported_discards.push(report);
                 Ok(())
             }
             (_, Reply::Changed(_)) => {

@@ -31,6 +31,14 @@ impl Moment {
     }
 }
 
+/// A leader was told of dead letters that were discarded elsewhere.
+#[derive(Debug)]
+pub(super) struct DiscardReport {
+    pub(super) arrived_at_us: u64,
+    pub(super) answered: Moment,
+    pub(super) count: u64,
+}
+
 /// One delivery.
 #[derive(Debug)]
 pub(super) struct Grant {
@@ -95,8 +103,7 @@ pub(super) struct Account {
     pub(super) given_back: BTreeMap<ConsumerId, (Token, u64)>,
     /// The rejections that certainly were deaths, in the order of their answers.
     pub(super) rejections: Vec<Rejection>,
-    /// The reports of discards that a leader has answered: its term, when each has arrived, and its count.
-    pub(super) reported_discards: Vec<(u64, u64, u64)>,
+    pub(super) reported_discards: Vec<DiscardReport>,
 }
 
 impl Account {

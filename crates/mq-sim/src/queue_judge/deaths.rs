@@ -1,7 +1,7 @@
 //! Judges how jobs die: when they expire, how discards are counted, and the order of dead letters.
 
 use super::QueueJudge;
-use super::account::{CAUSES, Moment};
+use super::account::{CAUSES, DiscardReport, Moment};
 use crate::job::QUEUES;
 use crate::sometimes;
 use mq_engine::queues::{Cause, Delivery, DiscardCause, Item, Summary};
@@ -48,10 +48,13 @@ impl QueueJudge {
         let Summary { totals, oldest_offset, .. } = summary;
         let wrong = |what: String| Err(format!("Q14: queue {:?} {what}, but has {totals:?}", QUEUES[queue]));
         let reports = self.accounts[queue].reported_discards.iter();
-        let own =
-            reports.filter(|(term, at_us, _)| Some(*term) == moment.term && *at_us > self.abandoned_at_us);
-        let (reported, counted) =
-            (own.map(|(_, _, count)| count).sum::<u64>(), totals.discarded_for(DiscardCause::NoRoute));
+        // A summary follows the replies of its turn, but may have been made before them.
+        let own = reports.filter(|DiscardReport { arrived_at_us, answered, .. }| {
+            let is_same_leader = answered.term.is_some() && answered.term == moment.term;
+            is_same_leader && *arrived_at_us > self.abandoned_at_us && answered.at_us < moment.at_us
+        });
+        let reported: u64 = own.map(|report| report.count).sum();
+        let counted = totals.discarded_for(DiscardCause::NoRoute);
         if counted < reported {
             return wrong(format!("was told of {reported} dead letters without a route"));
         }
