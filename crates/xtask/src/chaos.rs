@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The last release, from which clusters must be able to upgrade one broker at a time.
-const RELEASED_COMMIT: &str = "4e7a7629ce8c0e857e9cccf37f5486d5dc6971ab";
+const RELEASED_COMMIT: &str = "d76e1a206729a7881e4815a8b862a1c3cb043011";
 /// Names a directory with that release's `mqd`, which then need not be built.
 const RELEASED_DIR_VARIABLE: &str = "MQ_OLD_BIN_DIR";
 

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 /// The newest level that the released build supports, and those of the other two.
-const RELEASED: i32 = 2;
+const RELEASED: i32 = 3;
 const PRESENT: i32 = Levels::SUPPORTED.newest.0 as i32;
 const NEXT: i32 = PRESENT + 1;
 /// What the build with the next level logs when it has used its new message, command and format.
