@@ -60,7 +60,7 @@ async fn others_can_only_write_to_it_whatever_their_rules() {
             ];
             assert_eq!(outcomes, [is_allowed; 8], "{name}");
         }
-        assert!(other.delete_queue(&of.queue).await.is_err());
+        assert!(other.queues().delete(&of.queue).await.is_err());
         assert_eq!(
             VirtualHost::open(&running.exchanges, &other, "/").purge_queue(name).await.unwrap_err().code,
             405

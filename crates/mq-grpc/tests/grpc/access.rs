@@ -448,7 +448,7 @@ async fn a_member_whose_rule_is_removed_leaves_its_group_even_if_it_never_waits_
     running.disallow("u", &["read topic:t"]).await;
     let held = v1::GroupHeartbeatRequest { member_epoch, max_wait_ms: 5_000, ..member };
     let is_empty = async || {
-        running.administrator().describe_group("g").await.expect("it exists").group.members.is_empty()
+        running.administrator().groups().describe("g").await.expect("it exists").group.members.is_empty()
     };
     within(async {
         while !is_empty().await {
