@@ -5,7 +5,7 @@
 
 use crate::corrupt_ranges::CorruptRanges;
 use crate::events;
-use crate::inbox::Inbox;
+use crate::inbox::Inboxes;
 use crate::metrics::Metrics;
 use crate::routing::Images;
 use crate::views::Views;
@@ -50,7 +50,7 @@ pub(crate) struct Compaction {
     pub(crate) orders: Receiver<CompactionOrder>,
     /// At most one for each replica.
     pub(crate) waiting: VecDeque<CompactionOrder>,
-    pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) inboxes: Inboxes,
     pub(crate) views: Arc<Views>,
     pub(crate) images: Arc<Images>,
     pub(crate) corrupt_ranges: Arc<CorruptRanges>,
@@ -123,8 +123,7 @@ impl Compaction {
 }
 
 /// Reports to the engine that has given this order.
-pub(crate) fn tell_engine(inboxes: &[Arc<Inbox>], order: &CompactionOrder, report: CompactionReport) {
+pub(crate) fn tell_engine(inboxes: &Inboxes, order: &CompactionOrder, report: CompactionReport) {
     let CompactionOrder { quorum, replica, .. } = *order;
-    let shards = u16::try_from(inboxes.len()).expect("options allow no more shards");
-    inboxes[usize::from(quorum.shard(shards).0)].push([Input::Compaction { quorum, replica, report }]);
+    inboxes.of(quorum).push([Input::Compaction { quorum, replica, report }]);
 }

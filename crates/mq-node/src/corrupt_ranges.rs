@@ -5,7 +5,7 @@
 //! are kept in memory only, for the health check, until their file has left the log.
 
 use crate::events;
-use crate::inbox::Inbox;
+use crate::inbox::Inboxes;
 use crate::metrics::Metrics;
 use crate::routing::Images;
 use crate::views::Views;
@@ -23,7 +23,7 @@ const RANGES_PER_REPLICA_MAX: usize = 16;
 /// The corrupt ranges in this broker's logs.
 pub(crate) struct CorruptRanges {
     pub(crate) data_dir: PathBuf,
-    pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) inboxes: Inboxes,
     pub(crate) views: Arc<Views>,
     pub(crate) images: Arc<Images>,
     pub(crate) metrics: Arc<Metrics>,
@@ -76,9 +76,7 @@ impl CorruptRanges {
             let partition = events::partition_name(&image, quorum);
             tracing::error!(partition, %quorum, %replica, "{range}; `mqctl cluster health` says whether it heals");
         }
-        let shards = u16::try_from(self.inboxes.len()).expect("options allow no more shards");
-        let inbox = &self.inboxes[usize::from(quorum.shard(shards).0)];
-        inbox.push([Input::Damaged { quorum, replica, place: range.place }]);
+        self.inboxes.of(quorum).push([Input::Damaged { quorum, replica, place: range.place }]);
     }
 
     /// Notes what an engine's event says of healing.

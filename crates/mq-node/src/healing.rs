@@ -5,7 +5,7 @@
 
 use crate::corrupt_ranges::{CorruptRanges, HealingObstacle};
 use crate::events;
-use crate::inbox::Inbox;
+use crate::inbox::Inboxes;
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::routing::Images;
@@ -75,7 +75,7 @@ pub(crate) struct Healing {
     /// Oldest first.
     passes: Vec<OpenPass>,
     verifications: VecDeque<Verification>,
-    inboxes: Arc<[Arc<Inbox>]>,
+    inboxes: Inboxes,
     views: Arc<Views>,
     images: Arc<Images>,
     corrupt_ranges: Arc<CorruptRanges>,
@@ -92,7 +92,7 @@ impl Healing {
             waiting: VecDeque::new(),
             passes: Vec::new(),
             verifications: VecDeque::new(),
-            inboxes: Arc::clone(&broker.replicas.inboxes),
+            inboxes: broker.replicas.inboxes.clone(),
             views: Arc::clone(&broker.views),
             images: Arc::clone(&broker.images),
             corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
@@ -257,8 +257,7 @@ impl Healing {
     }
 
     fn tell(&self, quorum: QuorumId, input: Input) {
-        let shards = u16::try_from(self.inboxes.len()).expect("options allow no more shards");
-        self.inboxes[usize::from(quorum.shard(shards).0)].push([input]);
+        self.inboxes.of(quorum).push([input]);
     }
 }
 

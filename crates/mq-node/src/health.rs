@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::peers::PeerStatus;
 use mq_engine::PartitionView;
 use mq_engine::controller::{Image, PartitionInfo, Topic};
-use mq_types::{BrokerId, FindingCode, QuorumId, ShardId};
+use mq_types::{BrokerId, FindingCode, QuorumId};
 use replica::check_replica;
 
 /// The subject of findings about quorum 0.
@@ -51,9 +51,10 @@ pub fn leaderless(node: &Node) -> Vec<Finding> {
 /// The problems of this broker's disk, clock, certificates and connections, and of its replica of the controller.
 pub fn of_broker(node: &Node) -> Vec<Finding> {
     let (broker, image) = (node.meta.broker_id, node.images.current());
-    let shards = u16::try_from(node.replicas.inboxes.len()).expect("options allow no more shards");
-    let is_full = (0..shards).any(|shard| node.metrics.is_disk_full(ShardId(shard)));
-    let full = is_full.then(|| disk_full_finding(broker, node.metrics.disk_ballast_bytes()));
+    let full = node
+        .metrics
+        .is_disk_full(node.replicas.inboxes.len())
+        .then(|| disk_full_finding(broker, node.metrics.disk_ballast_bytes()));
     let full = full.or_else(|| crate::space::nearly_full_finding(broker, &node.metrics));
     let jump = Some(node.clock.note()).filter(|note| !note.is_believed()).map(|note| {
         let message =

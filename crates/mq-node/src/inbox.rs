@@ -8,6 +8,7 @@
 
 use mq_engine::controller::Image;
 use mq_engine::{Input, PeerMessage, api};
+use mq_types::QuorumId;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -48,6 +49,35 @@ pub(crate) struct InboxContents {
     /// To be dropped when the engine has handed over its leaderships.
     pub(crate) hand_over: Option<oneshot::Sender<()>>,
     pub(crate) stop: Option<StopMode>,
+}
+
+/// The inboxes of all shards, by the shard's number.
+#[derive(Clone)]
+pub(crate) struct Inboxes(Arc<[Arc<Inbox>]>);
+
+impl Inboxes {
+    pub(crate) fn new(shard_count: usize, requests_max: usize) -> Inboxes {
+        Inboxes((0..shard_count).map(|_| Arc::new(Inbox::new(requests_max))).collect())
+    }
+
+    /// The number of the shard that runs a quorum.
+    pub(crate) fn shard_of(&self, quorum: QuorumId) -> usize {
+        let shards = u16::try_from(self.0.len()).expect("options allow no more shards");
+        usize::from(quorum.shard(shards).0)
+    }
+
+    /// The inbox of the shard that runs a quorum.
+    pub(crate) fn of(&self, quorum: QuorumId) -> &Inbox {
+        &self.0[self.shard_of(quorum)]
+    }
+}
+
+impl std::ops::Deref for Inboxes {
+    type Target = [Arc<Inbox>];
+
+    fn deref(&self) -> &[Arc<Inbox>] {
+        &self.0
+    }
 }
 
 /// The inbox of one shard.

@@ -15,7 +15,7 @@ use mq_engine::PartitionView;
 use mq_engine::api::Error;
 use mq_log::{Disk, OsDisk};
 use mq_peer::wire::{call, response};
-use mq_types::{ErrorReason, QuorumId, ShardId};
+use mq_types::{ErrorReason, QuorumId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -105,13 +105,12 @@ impl Local {
             metadata: BTreeMap::new(),
             retry_after_ms: 0,
         })?;
-        let mut shards = (0..).map(ShardId).take(self.replicas.inboxes.len());
         Ok(response::DiskUse {
             total_bytes: capacity.total_bytes,
             free_bytes: capacity.available_bytes,
             reserve_bytes: self.reads.metrics.disk_reserve_bytes().unsigned_abs(),
             ballast_bytes: self.reads.metrics.disk_ballast_bytes().unsigned_abs(),
-            is_full: shards.any(|shard| self.reads.metrics.is_disk_full(shard)),
+            is_full: self.reads.metrics.is_disk_full(self.replicas.inboxes.len()),
             log_bytes: self
                 .replicas
                 .views

@@ -272,9 +272,11 @@ impl Metrics {
         self.disk_full.get_or_create(&ByShard { shard: shard.0 }).set(i64::from(!available));
     }
 
-    /// Whether this shard refuses records because the disk is full.
-    pub(crate) fn is_disk_full(&self, shard: ShardId) -> bool {
-        self.disk_full.get(&ByShard { shard: shard.0 }).is_some_and(|full| full.get() != 0)
+    /// Whether any shard refuses records because the disk is full.
+    pub(crate) fn is_disk_full(&self, shard_count: usize) -> bool {
+        (0..)
+            .take(shard_count)
+            .any(|shard| self.disk_full.get(&ByShard { shard }).is_some_and(|full| full.get() != 0))
     }
 
     pub(crate) fn set_disk_space(&self, available_bytes: u64, reserve_bytes: u64) {

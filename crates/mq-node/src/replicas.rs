@@ -1,6 +1,6 @@
 //! This broker's replicas as the tasks of clients see them: what their engines publish, and the way into their inboxes.
 
-use crate::inbox::{ClientRequest, Inbox, Permits};
+use crate::inbox::{ClientRequest, Inboxes, Permits};
 use crate::options::Limits;
 use crate::partition::{ResolvedPartition, WhenFull};
 use crate::refusals::{NO_LEADER, acquire};
@@ -23,7 +23,7 @@ const RETRY_STOPPING_MS: u32 = 1_000;
 pub(crate) struct Replicas {
     pub(crate) broker: BrokerId,
     pub(crate) limits: Limits,
-    pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) inboxes: Inboxes,
     pub(crate) views: Arc<Views>,
     pub(crate) images: Arc<Images>,
     /// One permit for each byte of the batches that may be in flight: accepted, and without a reply from the engine.
@@ -38,11 +38,6 @@ impl Replicas {
             true => Err(Error::NoLeader { retry_after_ms: RETRY_STOPPING_MS }),
             false => Ok(()),
         }
-    }
-
-    pub(crate) fn inbox(&self, quorum: QuorumId) -> &Arc<Inbox> {
-        let shards = u16::try_from(self.inboxes.len()).expect("options allow no more shards");
-        &self.inboxes[usize::from(quorum.shard(shards).0)]
     }
 
     /// Acquires the permits that a request holds until the engine replies. `bytes` is the size of the request's batch,
@@ -68,7 +63,7 @@ impl Replicas {
         let problem = || {
             format!("no more than {} requests may be in flight in one shard", self.limits.shard_requests_max)
         };
-        let request = acquire(&self.inbox(quorum).request_permits, 1, when_full, problem).await?;
+        let request = acquire(&self.inboxes.of(quorum).request_permits, 1, when_full, problem).await?;
         Ok(Permits { _request: request, _bytes: bytes })
     }
 
@@ -82,7 +77,7 @@ impl Replicas {
     ) -> oneshot::Receiver<api::Outcome> {
         let (reply_to, outcome) = oneshot::channel();
         let submitted_at = std::time::Instant::now();
-        self.inbox(quorum).push_request(ClientRequest { request, reply_to, permits, submitted_at });
+        self.inboxes.of(quorum).push_request(ClientRequest { request, reply_to, permits, submitted_at });
         outcome
     }
 

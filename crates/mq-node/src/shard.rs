@@ -3,7 +3,7 @@
 use crate::clock::{self, Clock};
 use crate::corrupt_ranges::CorruptRanges;
 use crate::healing::HealingJob;
-use crate::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, StopMode};
+use crate::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Inboxes, Permits, StopMode};
 use crate::metrics::Metrics;
 use crate::options::{FatalError, FatalHook};
 use crate::peers::Peers;
@@ -30,7 +30,7 @@ pub(crate) struct Shard {
     pub(crate) shard: ShardId,
     pub(crate) engine: Engine,
     /// The inboxes of all shards, including this one.
-    pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) inboxes: Inboxes,
     pub(crate) writer: Writer,
     pub(crate) peers: Arc<Peers>,
     pub(crate) security: Arc<Security>,

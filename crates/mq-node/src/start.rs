@@ -7,7 +7,7 @@ use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::{DataDir, Meta};
 use crate::healing::{Healing, HealingJob};
 use crate::health::StartProgress;
-use crate::inbox::Inbox;
+use crate::inbox::Inboxes;
 use crate::local::{Local, Services};
 use crate::metrics::Metrics;
 use crate::metrics::peers::PeerMetrics;
@@ -210,12 +210,12 @@ async fn assemble(
     let OpenedStorage { data_dir, disk, shards, space, clock, .. } = opened;
     let limits = options.limits;
     let (views, images) = (Arc::new(Views::new()), Arc::new(Images::new()));
-    let inboxes = inboxes(shards.len(), limits.shard_requests_max);
+    let inboxes = Inboxes::new(shards.len(), limits.shard_requests_max);
     let ended = CancellationToken::new().drop_guard();
     // From now on, since a broker may wait for its peers just because a certificate has to be replaced.
     tokio::spawn(ended.token().clone().run_until_cancelled_owned(Arc::clone(&security).run()));
     let peers =
-        Peers::new(identity, Arc::clone(&security), Arc::clone(&inboxes), Arc::clone(&images), ended.token());
+        Peers::new(identity, Arc::clone(&security), inboxes.clone(), Arc::clone(&images), ended.token());
     peer_port.into_iter().for_each(|port| peers.listen(port));
     progress.set_recovered(&peers, &images, &views);
     let mut collectors = collectors(&views, &images);
@@ -224,7 +224,7 @@ async fn assemble(
     let metrics = Arc::new(Metrics::new(collectors));
     let corrupt_ranges = Arc::new(CorruptRanges {
         data_dir: data_dir.path().to_owned(),
-        inboxes: Arc::clone(&inboxes),
+        inboxes: inboxes.clone(),
         views: Arc::clone(&views),
         images: Arc::clone(&images),
         metrics: Arc::clone(&metrics),
@@ -247,10 +247,6 @@ async fn assemble(
     tokio::spawn(deletion::run(disk, files_to_delete, node.ended.clone()));
     start_tasks(options, &node);
     Ok(Arc::new(node))
-}
-
-fn inboxes(shard_count: usize, requests_max: usize) -> Arc<[Arc<Inbox>]> {
-    (0..shard_count).map(|_| Arc::new(Inbox::new(requests_max))).collect()
 }
 
 /// Starts the shards, compaction and healing. Returns their threads, and [`ShardContext::files_to_delete`].
@@ -283,7 +279,7 @@ fn start_threads(
 fn start_tasks(options: &Options, broker: &Node) {
     // Nobody could take over from a single broker, so it waits for a hung disk.
     let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
-    tokio::spawn(ticker::run(Arc::clone(&broker.replicas.inboxes), if_hung, broker.ended.clone()));
+    tokio::spawn(ticker::run(broker.replicas.inboxes.clone(), if_hung, broker.ended.clone()));
     let scrub = Scrub {
         views: Arc::clone(&broker.views),
         corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
@@ -315,7 +311,7 @@ fn start_compaction(
         busy_percent_max: options.compaction.busy_percent_max,
         orders,
         waiting: Default::default(),
-        inboxes: Arc::clone(&broker.replicas.inboxes),
+        inboxes: broker.replicas.inboxes.clone(),
         views: Arc::clone(&broker.views),
         images: Arc::clone(&broker.images),
         corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
@@ -347,7 +343,7 @@ fn start_shard(
     let shard_thread = Shard {
         shard,
         engine,
-        inboxes: Arc::clone(&broker.replicas.inboxes),
+        inboxes: broker.replicas.inboxes.clone(),
         writer: Writer::new(shard, opened.store, writer_context),
         peers: Arc::clone(&broker.peers),
         security: Arc::clone(&broker.security),

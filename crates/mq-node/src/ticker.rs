@@ -1,6 +1,6 @@
 //! Tells every shard at regular intervals that time has passed, and ends the broker if a shard hangs.
 
-use crate::inbox::Inbox;
+use crate::inbox::{Inbox, Inboxes};
 use crate::options::{FatalError, FatalHook};
 use mq_types::ShardId;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const HUNG_AFTER_TICKS: u32 = 200;
 struct Hung;
 
 /// Runs until `ended`. Missed ticks are not made up for, because every turn gives the engine the present time.
-pub(crate) async fn run(inboxes: Arc<[Arc<Inbox>]>, if_hung: Option<FatalHook>, ended: CancellationToken) {
+pub(crate) async fn run(inboxes: Inboxes, if_hung: Option<FatalHook>, ended: CancellationToken) {
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     while ended.run_until_cancelled(ticks.tick()).await.is_some() {

@@ -187,7 +187,7 @@ async fn receive(
 async fn deliver(peers: &Peers, lane: Lane, messages: Vec<PeerMessage>) {
     let mut by_shard: Vec<Vec<PeerMessage>> = vec![Vec::new(); peers.inboxes.len()];
     for message in messages {
-        by_shard[peers.shard(message.quorum())].push(message);
+        by_shard[peers.inboxes.shard_of(message.quorum())].push(message);
     }
     for (inbox, messages) in peers.inboxes.iter().zip(by_shard) {
         let size_bytes = messages.iter().map(mq_peer::size_bytes).sum::<usize>().min(RECEIVED_BYTES_MAX);

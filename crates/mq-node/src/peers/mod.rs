@@ -23,7 +23,7 @@ pub(crate) use inquiry::inquire;
 pub use link::PeerStatus;
 
 use crate::forward::Router;
-use crate::inbox::Inbox;
+use crate::inbox::Inboxes;
 use crate::routing::Images;
 use crate::security::Security;
 use complaints::Complaints;
@@ -49,7 +49,7 @@ pub struct Peers {
     pub(crate) identity: Identity,
     security: Arc<Security>,
     links: Mutex<BTreeMap<BrokerId, Arc<Link>>>,
-    inboxes: Arc<[Arc<Inbox>]>,
+    inboxes: Inboxes,
     images: Arc<Images>,
     /// For each lane, a permit for each byte of [`RECEIVED_BYTES_MAX`].
     received_bytes: [Arc<Semaphore>; 2],
@@ -74,7 +74,7 @@ impl Peers {
     pub(crate) fn new(
         identity: Identity,
         security: Arc<Security>,
-        inboxes: Arc<[Arc<Inbox>]>,
+        inboxes: Inboxes,
         images: Arc<Images>,
         ended: &CancellationToken,
     ) -> Arc<Peers> {
@@ -138,7 +138,7 @@ impl Peers {
                     by_link.iter_mut().for_each(|(_, to)| to.push(message.clone()));
                 }
             }
-            self.inboxes[self.shard(message.quorum())].offer(Input::Peer(message));
+            self.inboxes.of(message.quorum()).offer(Input::Peer(message));
         }
         for (link, messages) in by_link.into_iter().filter(|(_, messages)| !messages.is_empty()) {
             self.report_unreachable(link.broker, link.sender.push(messages));
@@ -187,14 +187,9 @@ impl Peers {
         }
     }
 
-    fn shard(&self, quorum: QuorumId) -> usize {
-        let shards = u16::try_from(self.inboxes.len()).expect("options allow no more shards");
-        usize::from(quorum.shard(shards).0)
-    }
-
     fn report_unreachable(&self, broker: BrokerId, quorums: impl IntoIterator<Item = QuorumId>) {
         for quorum in quorums {
-            self.inboxes[self.shard(quorum)].push([Input::Unreachable { quorum, broker }]);
+            self.inboxes.of(quorum).push([Input::Unreachable { quorum, broker }]);
         }
     }
 

@@ -56,7 +56,7 @@ fn shard() -> (TempDir, Shard) {
     let limits = Limits { disk_reserve_bytes: 0, disk_ballast_bytes: 0, ..Limits::default() };
     let (views, images) = (Arc::new(Views::new()), Arc::new(Images::new()));
     let metrics = Arc::new(Metrics::new(Vec::new()));
-    let inboxes: Arc<[_]> = Arc::new([Arc::new(Inbox::new(1))]);
+    let inboxes = Inboxes::new(1, 1);
     let context = WriterContext {
         views: Arc::clone(&views),
         metrics: Arc::clone(&metrics),
@@ -67,7 +67,7 @@ fn shard() -> (TempDir, Shard) {
     let security = Security::new(Default::default(), None).expect("the system has a thread");
     let corrupt_ranges = Arc::new(CorruptRanges {
         data_dir: directory.path().to_owned(),
-        inboxes: Arc::clone(&inboxes),
+        inboxes: inboxes.clone(),
         views: Arc::clone(&views),
         images: Arc::clone(&images),
         metrics: Arc::clone(&metrics),
@@ -76,7 +76,7 @@ fn shard() -> (TempDir, Shard) {
     let replicas = Arc::new(crate::replicas::Replicas {
         broker: BrokerId(1),
         limits,
-        inboxes: Arc::clone(&inboxes),
+        inboxes: inboxes.clone(),
         views: Arc::clone(&views),
         images: Arc::clone(&images),
         produce_bytes: crate::refusals::semaphore(1),
@@ -92,7 +92,7 @@ fn shard() -> (TempDir, Shard) {
         peers: Peers::new(
             Default::default(),
             Arc::clone(&security),
-            Arc::clone(&inboxes),
+            inboxes.clone(),
             Arc::clone(&images),
             &Default::default(),
         ),
