@@ -10,11 +10,11 @@
 
 use crate::flipped_byte;
 use mq_engine::ClockNote;
+use parking_lot::Mutex;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The file's name in the data directory.
@@ -71,12 +71,12 @@ impl Clock {
 
     /// The newest note.
     pub(crate) fn note(&self) -> ClockNote {
-        *self.note.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.note.lock()
     }
 
     /// Stores a new note. A failed write does no harm: at worst, the next start does not believe the clock at first.
     pub(crate) fn store(&self, note: ClockNote) {
-        let before = std::mem::replace(&mut *self.note.lock().unwrap_or_else(PoisonError::into_inner), note);
+        let before = std::mem::replace(&mut *self.note.lock(), note);
         if note.is_believed() && !before.is_believed() {
             tracing::info!("the wall clock is believed again: old records are deleted by age");
         }

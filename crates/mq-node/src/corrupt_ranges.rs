@@ -13,9 +13,10 @@ use mq_engine::{Event, Input};
 use mq_log::{CorruptRange, OsDisk, Reader};
 use mq_types::healing::{Hole, Place};
 use mq_types::{Level, Offset, Position, QuorumId, ReplicaId, SegmentNumber};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// Corrupt ranges remembered of one replica. An operator needs no more to know what to do.
 const RANGES_PER_REPLICA_MAX: usize = 16;
@@ -89,7 +90,7 @@ impl CorruptRanges {
                 known.ranges.retain(|_, range| range.place != Place::Segment(segment));
                 known.obstacles.remove(&segment);
             }),
-            Event::Healed { quorum, .. } => drop(self.lock().remove(&quorum)),
+            Event::Healed { quorum, .. } => drop(self.by_quorum.lock().remove(&quorum)),
             _ => {}
         }
     }
@@ -114,7 +115,7 @@ impl CorruptRanges {
     /// left out: these records are deleted.
     pub(crate) fn report(&self, quorum: QuorumId, log_start: Offset) -> CorruptionReport {
         let Some(reader) = self.views.reader(quorum) else { return CorruptionReport::default() };
-        let all = self.lock();
+        let all = self.by_quorum.lock();
         let Some(known) = all.get(&quorum).filter(|known| known.replica == reader.replica()) else {
             return CorruptionReport::default();
         };
@@ -143,7 +144,7 @@ impl CorruptRanges {
         replica: ReplicaId,
         change: impl FnOnce(&mut ReplicaRanges) -> T,
     ) -> T {
-        let mut all = self.lock();
+        let mut all = self.by_quorum.lock();
         if all.get(&quorum).is_none_or(|known| known.replica != replica) {
             all.retain(|quorum, known| self.is_here(*quorum, known.replica));
             let (ranges, obstacles) = Default::default();
@@ -155,11 +156,6 @@ impl CorruptRanges {
     /// Whether the log that is read here belongs to this replica.
     fn is_here(&self, quorum: QuorumId, replica: ReplicaId) -> bool {
         self.views.reader(quorum).is_some_and(|reader| reader.replica() == replica)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<QuorumId, ReplicaRanges>> {
-        // Each statement leaves the map complete, so it can still be used after a panic under the lock.
-        self.by_quorum.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

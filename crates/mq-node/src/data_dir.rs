@@ -23,11 +23,11 @@ use crate::clock::{self, Clock};
 use bytes::Bytes;
 use mq_peer::Roster;
 use mq_types::{BrokerId, DirectoryId, Level, Levels};
+use parking_lot::Mutex;
 use small_files::{decode_or_correct, replace_file};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 const LOCK: &str = "lock";
 const META: &str = "broker.meta";
@@ -301,13 +301,13 @@ impl DataDir {
 
     /// Reads `broker.meta` again, and corrects a flipped byte in the file.
     pub(crate) fn read_meta(&self) -> Result<Meta, DataDirError> {
-        let _held = self.meta_file.lock().unwrap_or_else(PoisonError::into_inner);
+        let _held = self.meta_file.lock();
         read_meta(&self.path)
     }
 
     /// Replaces `broker.meta`, durably.
     pub(crate) fn write_meta(&self, meta: &Meta) -> Result<(), DataDirError> {
-        let _held = self.meta_file.lock().unwrap_or_else(PoisonError::into_inner);
+        let _held = self.meta_file.lock();
         replace_file(&self.path, META, &encode(meta))
     }
 

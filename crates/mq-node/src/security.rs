@@ -8,7 +8,8 @@ use mq_engine::access::Mode;
 use mq_engine::controller::Image;
 use mq_tls::{Expiry, LoadError, Tls};
 use mq_types::{BrokerId, FindingCode};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -79,7 +80,7 @@ impl Security {
             sleep(RELOAD_INTERVAL).await;
             let reloading = Arc::clone(tls);
             let Ok(reloaded) = tokio::task::spawn_blocking(move || reloading.reload()).await else { return };
-            let mut known = self.reload_error.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.reload_error.lock();
             match &reloaded {
                 Ok(true) => {
                     tracing::info!("reloaded the certificates");
@@ -98,7 +99,7 @@ impl Security {
         let expiries = self.tls.iter().flat_map(|tls| tls.expiries()).filter_map(|at| expiry_notice(&at));
         let expiries =
             expiries.map(|(severity, message)| finding(severity, FindingCode::CertificateExpires, message));
-        let reload_error = self.reload_error.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let reload_error = self.reload_error.lock().clone();
         let reload =
             reload_error.map(|error| warning(FindingCode::CertificatesNotReloaded, not_reloaded(&error)));
         let keys = self.authority.token_keys_problem().map(|problem| {

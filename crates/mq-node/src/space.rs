@@ -8,8 +8,8 @@ use crate::options::Limits;
 use mq_log::OsDisk;
 use mq_types::{BrokerId, FindingCode};
 use mq_writer::DiskReserve;
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Health warns when less than this many times the reserve is free.
 const NEARLY_FULL_RESERVES: i64 = 4;
@@ -31,7 +31,7 @@ impl Space {
 
     /// Whether there is room for records. `had_room` is the previous result.
     pub(crate) fn has_room(&self, had_room: bool) -> bool {
-        let mut reserve = self.reserve();
+        let mut reserve = self.0.lock();
         let earlier_bytes = reserve.ballast_bytes();
         let checked = reserve.check_room(had_room);
         let ballast_bytes = reserve.ballast_bytes();
@@ -48,7 +48,7 @@ impl Space {
 
     /// Releases ballast after a write has found no space. False: no ballast is left.
     pub(crate) fn release_ballast(&self) -> bool {
-        let mut reserve = self.reserve();
+        let mut reserve = self.0.lock();
         match reserve.release() {
             Ok(0) => false,
             Ok(freed_bytes) => {
@@ -69,21 +69,17 @@ impl Space {
 
     /// The free space below which records are refused, in bytes.
     pub(crate) fn reserve_bytes(&self) -> u64 {
-        self.reserve().reserve_bytes()
+        self.0.lock().reserve_bytes()
     }
 
     /// The free space when it was last measured, in bytes.
     pub(crate) fn available_bytes(&self) -> u64 {
-        self.reserve().available_bytes()
+        self.0.lock().available_bytes()
     }
 
     /// The present size of the ballast, in bytes.
     pub(crate) fn ballast_bytes(&self) -> u64 {
-        self.reserve().ballast_bytes()
-    }
-
-    fn reserve(&self) -> MutexGuard<'_, DiskReserve<OsDisk>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ballast_bytes()
     }
 }
 

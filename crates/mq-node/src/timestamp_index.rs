@@ -7,9 +7,9 @@
 use mq_engine::PartitionView;
 use mq_types::persist::{ReplicaWrite, Trim};
 use mq_types::{Batch, Body, Offset, QuorumId, ReplicaId};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The highest timestamp of a run that has to be read.
 pub const UNKNOWN_MS: i64 = i64::MAX;
@@ -36,12 +36,12 @@ impl TimestampIndexes {
     pub(crate) fn note(&self, write: &ReplicaWrite) {
         let key = (write.quorum, write.replica);
         if write.delete || write.install.is_some() {
-            self.lock().remove(&key);
+            self.0.lock().remove(&key);
         }
         if write.delete || write.entries.is_empty() && write.trim.is_none() {
             return;
         }
-        let mut indexes = self.lock();
+        let mut indexes = self.0.lock();
         let index = indexes.entry(key).or_default();
         for entry in &write.entries {
             if let Body::Data(batch) = &entry.body {
@@ -61,7 +61,7 @@ impl TimestampIndexes {
         view: Option<&PartitionView>,
         offsets: Range<Offset>,
     ) -> Vec<BoundedRange> {
-        let indexes = self.lock();
+        let indexes = self.0.lock();
         let runs =
             view.and_then(|view| indexes.get(&(quorum, view.replica))).map_or(&[][..], |index| &index.runs);
         // The records above the replica's high watermark may be those of a deposed leader.
@@ -71,12 +71,8 @@ impl TimestampIndexes {
     /// Notes what a search has read.
     pub fn learn(&self, quorum: QuorumId, view: &PartitionView, read: &BoundedRange, size_bytes: usize) {
         if read.offsets.end <= view.high_watermark {
-            self.lock().entry((quorum, view.replica)).or_default().learn(read, size_bytes);
+            self.0.lock().entry((quorum, view.replica)).or_default().learn(read, size_bytes);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<(QuorumId, ReplicaId), TimestampIndex>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,8 +9,9 @@ use mq_engine::api::Error;
 use mq_engine::fetch::Isolation;
 use mq_types::batch::{Record, Records};
 use mq_types::{Batch, Compression, Offset, QuorumId};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How many readers can have records kept for them at the same time.
@@ -172,7 +173,7 @@ impl UnsentRecords {
         if fetched.decoded.is_none() || bytes > self.bytes_max {
             return;
         }
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         kept.bytes += bytes;
         kept.fetched.push_back((source, fetched));
         while kept.bytes > self.bytes_max || kept.fetched.len() > READERS_MAX_COUNT {
@@ -183,7 +184,7 @@ impl UnsentRecords {
 
     /// Takes the records kept for a reader at this offset, if they are still there.
     pub(crate) fn take(&self, source: Source, from: Offset) -> Option<FetchedRecords> {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         let is_here = |(of, fetched): &(Source, FetchedRecords)| *of == source && fetched.next_offset == from;
         let number = kept.fetched.iter().position(is_here)?;
         let (_, mut fetched) = kept.fetched.remove(number)?;

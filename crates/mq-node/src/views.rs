@@ -5,8 +5,8 @@
 use mq_engine::PartitionView;
 use mq_log::{OsDisk, Reader};
 use mq_types::{QuorumId, ReplicaId, Term};
+use parking_lot::RwLock;
 use std::collections::HashMap;
-use std::sync::{PoisonError, RwLock};
 use tokio::sync::watch;
 
 /// The views and readers of all shards.
@@ -52,7 +52,7 @@ impl Views {
 
     /// Replaces a quorum's view and wakes everybody who watches it.
     pub(crate) fn publish(&self, quorum: QuorumId, view: PartitionView) {
-        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let views = self.views.read();
         if let Some(watched) = views.get(&quorum) {
             let new = leadership(&view);
             watched.view.send_modify(|published| {
@@ -62,7 +62,7 @@ impl Views {
             return;
         }
         drop(views);
-        let mut views = self.views.write().unwrap_or_else(PoisonError::into_inner);
+        let mut views = self.views.write();
         let leadership = watch::Sender::new(leadership(&view));
         views.insert(quorum, Watched { view: watch::Sender::new(view), leadership });
         drop(views);
@@ -71,49 +71,49 @@ impl Views {
 
     /// Sets the reader of a quorum's log.
     pub(crate) fn set_reader(&self, quorum: QuorumId, reader: Reader<OsDisk>) {
-        self.readers.write().unwrap_or_else(PoisonError::into_inner).insert(quorum, reader);
+        self.readers.write().insert(quorum, reader);
     }
 
     /// Removes the view and the reader of a quorum whose replica was deleted. Ends the channels of those who watch the
     /// view.
     pub(crate) fn remove(&self, quorum: QuorumId) {
-        self.views.write().unwrap_or_else(PoisonError::into_inner).remove(&quorum);
-        self.readers.write().unwrap_or_else(PoisonError::into_inner).remove(&quorum);
+        self.views.write().remove(&quorum);
+        self.readers.write().remove(&quorum);
         self.near_limits.set(quorum, Vec::new());
         self.quorum_changes.send_modify(|changes| *changes += 1);
     }
 
     /// Removes all quorums, after the shards have ended.
     pub(crate) fn clear(&self) {
-        self.views.write().unwrap_or_else(PoisonError::into_inner).clear();
-        self.readers.write().unwrap_or_else(PoisonError::into_inner).clear();
+        self.views.write().clear();
+        self.readers.write().clear();
     }
 
     /// The newest view of a quorum.
     pub fn view(&self, quorum: QuorumId) -> Option<PartitionView> {
-        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let views = self.views.read();
         views.get(&quorum).map(|watched| watched.view.borrow().clone())
     }
 
     /// A channel with the newest view of a quorum.
     pub fn watch(&self, quorum: QuorumId) -> Option<watch::Receiver<PartitionView>> {
-        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let views = self.views.read();
         views.get(&quorum).map(|watched| watched.view.subscribe())
     }
 
     /// The reader of a quorum's log.
     pub(crate) fn reader(&self, quorum: QuorumId) -> Option<Reader<OsDisk>> {
-        self.readers.read().unwrap_or_else(PoisonError::into_inner).get(&quorum).cloned()
+        self.readers.read().get(&quorum).cloned()
     }
 
     /// The number of logs on this broker.
     pub(crate) fn log_count(&self) -> usize {
-        self.readers.read().unwrap_or_else(PoisonError::into_inner).len()
+        self.readers.read().len()
     }
 
     /// The lowest quorum above `before` that has a log here; without `before`, the lowest of all.
     pub(crate) fn log_after(&self, before: Option<QuorumId>) -> Option<QuorumId> {
-        let readers = self.readers.read().unwrap_or_else(PoisonError::into_inner);
+        let readers = self.readers.read();
         readers.keys().copied().filter(|quorum| before.is_none_or(|before| *quorum > before)).min()
     }
 
@@ -134,7 +134,7 @@ impl Views {
 
     /// Completes when the quorum's leadership is no longer as at the time of this call. Never, without a replica here.
     pub fn leader_changed(&self, quorum: QuorumId) -> impl Future<Output = ()> + use<> {
-        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let views = self.views.read();
         let watched = views.get(&quorum).map(|watched| {
             let view = watched.view.borrow();
             (watched.leadership.subscribe(), leadership(&view))
@@ -156,14 +156,14 @@ impl Views {
         term: Term,
         submit: impl FnOnce() -> T,
     ) -> Option<T> {
-        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let views = self.views.read();
         let view = views.get(&quorum)?.view.borrow();
         (view.term <= term).then(submit)
     }
 
     /// The newest views of all quorums, in no order.
     pub fn all(&self) -> Vec<(QuorumId, PartitionView)> {
-        let views = self.views.read().unwrap_or_else(PoisonError::into_inner);
+        let views = self.views.read();
         views.iter().map(|(quorum, watched)| (*quorum, watched.view.borrow().clone())).collect()
     }
 }

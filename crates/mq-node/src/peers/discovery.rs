@@ -1,8 +1,8 @@
 //! The first contact with other brokers, before the engines run: a new broker finds its cluster, and any broker hears
 //! whether it is welcome before it can vote.
 
+use super::Peers;
 use super::connection::PeerError;
-use super::{Peers, lock};
 use crate::data_dir::{DataDir, Meta};
 use crate::options::StartError;
 use futures::future::join_all;
@@ -28,7 +28,7 @@ impl Peers {
     pub(crate) async fn find_cluster(self: &Arc<Peers>, data_dir: &DataDir) -> Result<Meta, StartError> {
         let own = self.identity.hello();
         if own.has_cluster() {
-            let roster = lock(&self.identity.roster).clone();
+            let roster = self.identity.roster.lock().clone();
             roster.endpoints().for_each(|(broker, endpoint)| self.set_endpoint(broker, endpoint));
             let known = roster.endpoints().map(|(_, endpoint)| endpoint.to_owned());
             self.ask_for_admission(&known.chain(own.seeds).collect()).await?;
@@ -37,12 +37,12 @@ impl Peers {
         let began = Instant::now();
         let (cluster_id, cluster_created, answers) = loop {
             let (listened, mut endpoints) = (began.elapsed(), own.seeds.clone());
-            endpoints.extend(lock(&self.callers).endpoints(self.created_at.elapsed()).cloned());
+            endpoints.extend(self.callers.lock().endpoints(self.created_at.elapsed()).cloned());
             let answers = self.ask_for_admission(&endpoints).await?;
             match Founding::decide(&own, &answers, listened) {
                 Founding::Join(cluster_id) => break (cluster_id, true, answers),
                 Founding::Found(level) => {
-                    lock(&self.identity.roster).cluster_level = Some(level);
+                    self.identity.roster.lock().cluster_level = Some(level);
                     self.identity.store(0).await?;
                     break (uuid::Uuid::new_v4().to_string(), false, answers);
                 }

@@ -1,8 +1,8 @@
 //! The handshake that begins every connection between brokers, and the pings that follow it on a control connection.
 
+use super::Peers;
 use super::connection::{Connection, PeerError, in_time};
 use super::link::Link;
-use super::{Peers, lock};
 use crate::clock::wall_ms;
 use mq_peer::wire::{self, Purpose};
 use mq_peer::{Admission, Expulsion, Frame, HANDSHAKE_BYTES_MAX, Hello, Refusal};
@@ -85,7 +85,7 @@ impl Peers {
     pub(super) fn check(&self, peer: &Hello) -> Result<(), Refusal> {
         let (own, image) = (self.identity.hello(), self.images.current());
         let connected_run = self.link(peer.broker).and_then(|link| link.connected_run());
-        Admission { own: &own, roster: &lock(&self.identity.roster), image: &image, connected_run }
+        Admission { own: &own, roster: &self.identity.roster.lock(), image: &image, connected_run }
             .check(peer)
     }
 
@@ -109,7 +109,7 @@ impl Peers {
     /// Takes note of a ping. The peer is checked again, since it may have been removed after its handshake.
     pub(super) fn heard(&self, peer: &Hello, ping: &wire::Ping) -> Result<(), Refusal> {
         self.check(peer)?;
-        lock(&self.identity.roster).note(peer, ping.age);
+        self.identity.roster.lock().note(peer, ping.age);
         Ok(())
     }
 

@@ -1,10 +1,10 @@
 //! Who this broker is to its peers, and its roster in memory and on the disk.
 
-use super::lock;
 use crate::data_dir::{DataDir, DataDirError};
 use mq_engine::controller::Image;
 use mq_peer::{Hello, Roster};
-use std::sync::{Arc, Mutex, Weak};
+use parking_lot::Mutex;
+use std::sync::{Arc, Weak};
 
 /// What a broker tells its peers and remembers of them.
 #[derive(Default)]
@@ -30,30 +30,30 @@ impl Identity {
 
     /// What this broker says about itself, without its contacts.
     pub(crate) fn hello(&self) -> Hello {
-        let cluster_level = lock(&self.roster).cluster_level;
-        Hello { cluster_level, ..lock(&self.hello).clone() }
+        let cluster_level = self.roster.lock().cluster_level;
+        Hello { cluster_level, ..self.hello.lock().clone() }
     }
 
     pub(super) fn set_cluster_id(&self, cluster_id: &str) {
-        cluster_id.clone_into(&mut lock(&self.hello).cluster_id);
+        cluster_id.clone_into(&mut self.hello.lock().cluster_id);
     }
 
     /// Takes this directory's replica of quorum 0 from the metadata. A broker that has just joined started without one.
     pub(super) fn follow(&self, image: &Image) {
-        let mut hello = lock(&self.hello);
+        let mut hello = self.hello.lock();
         let listed = image.controller_assignment.on(hello.broker);
         let own = listed.filter(|info| info.accepted_directory == Some(hello.directory));
         hello.controller_replica = hello.controller_replica.max(own.map(|info| info.replica));
     }
 
     pub(super) fn age(&self) -> u64 {
-        lock(&self.roster).age
+        self.roster.lock().age
     }
 
     /// Makes the roster durable if it has changed, with at least this age.
     pub(super) async fn store(&self, age: u64) -> Result<(), DataDirError> {
         let mut stored = Arc::clone(&self.stored).lock_owned().await;
-        let mut roster = lock(&self.roster).clone();
+        let mut roster = self.roster.lock().clone();
         let age = age.max(stored.age);
         roster.age = age;
         if roster != *stored {
@@ -68,7 +68,7 @@ impl Identity {
             let Ok(written) = written.await else { return Ok(()) }; // the runtime is shutting down
             written?;
         }
-        let mut roster = lock(&self.roster);
+        let mut roster = self.roster.lock();
         roster.age = roster.age.max(age);
         Ok(())
     }

@@ -1,18 +1,19 @@
 //! The link to one peer: its outbox, and the three connections that this broker opens to it. If one of them fails, all
 //! are opened anew.
 
+use super::Peers;
 use super::connection::{Connection, FrameReader, PeerError, SILENCE_MAX, in_time};
 use super::listener::Inbound;
 use super::sender::Sender;
-use super::{Peers, lock};
 use crate::clock::wall_ms;
 use crate::forward;
 use mq_peer::wire::{self, Purpose};
 use mq_peer::{HANDSHAKE_BYTES_MAX, Hello, Lane};
 use mq_types::{BrokerId, DirectoryId};
+use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -81,24 +82,24 @@ impl Link {
     }
 
     pub(super) fn set_endpoint(&self, endpoint: &str) {
-        endpoint.clone_into(&mut lock(&self.status).endpoint);
+        endpoint.clone_into(&mut self.status.lock().endpoint);
     }
 
     pub(super) fn status(&self) -> PeerStatus {
-        let status = lock(&self.status).clone();
+        let status = self.status.lock().clone();
         let ([queued_control_bytes, queued_bulk_bytes], dropped_count) = self.sender.counts();
         PeerStatus { queued_control_bytes, queued_bulk_bytes, dropped_count, ..status }
     }
 
     /// The process that is connected to this broker under the peer's id.
     pub(super) fn connected_run(&self) -> Option<u64> {
-        lock(&self.inbound).as_ref().map(|inbound| inbound.run)
+        self.inbound.lock().as_ref().map(|inbound| inbound.run)
     }
 
     /// Why this broker cannot connect, although the peer has been connected to it for a while.
     pub(super) fn lasting_problem(&self) -> Option<String> {
-        let opened_at: Instant = lock(&self.inbound).as_ref()?.opened_at;
-        lock(&self.status).problem.clone().filter(|_| opened_at.elapsed() > SILENCE_MAX + REDIAL_MAX)
+        let opened_at: Instant = self.inbound.lock().as_ref()?.opened_at;
+        self.status.lock().problem.clone().filter(|_| opened_at.elapsed() > SILENCE_MAX + REDIAL_MAX)
     }
 
     /// Keeps the peer connected until it is forgotten.
@@ -123,14 +124,14 @@ impl Link {
     }
 
     fn note_directory(&self, peer: &Hello) {
-        let mut status = lock(&self.status);
+        let mut status = self.status.lock();
         status.directory = Some(peer.directory);
         status.has_controller_replica = peer.controller_replica.is_some();
     }
 
     /// Returns whether the link has come up or gone down by this.
     fn set_problem(&self, problem: Option<String>) -> bool {
-        let mut status = lock(&self.status);
+        let mut status = self.status.lock();
         let has_changed = status.is_connected != problem.is_none();
         if has_changed {
             (status.is_connected, status.since_ms, status.clock_behind_ms) =
@@ -186,7 +187,7 @@ impl Link {
         loop {
             let ping: wire::Ping = in_time(reader.read(HANDSHAKE_BYTES_MAX)).await?.head;
             peers.heard(peer, &ping)?;
-            lock(&self.status).clock_behind_ms = Some(wall_ms().saturating_sub(ping.wall_ms));
+            self.status.lock().clock_behind_ms = Some(wall_ms().saturating_sub(ping.wall_ms));
             if !ping.dial_problem.is_empty() {
                 let (endpoint, problem) = (peers.identity.hello().endpoint, ping.dial_problem.escape_debug());
                 peers.complain(&format!(

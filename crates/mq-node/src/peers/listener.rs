@@ -4,16 +4,17 @@ use super::complaints::Complaints;
 use super::connection::{Connection, PeerError, in_time};
 use super::link::Link;
 use super::tasks::Tasks;
-use super::{Peers, RECEIVED_BYTES_MAX, lock};
+use super::{Peers, RECEIVED_BYTES_MAX};
 use crate::forward;
 use mq_auth::{Session, choose_eviction};
 use mq_engine::{Input, PeerMessage};
 use mq_peer::wire::{self, Purpose};
 use mq_peer::{FRAME_BYTES_MAX, Frame, HANDSHAKE_BYTES_MAX, Hello, Lane, Packet};
+use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -70,7 +71,7 @@ pub(super) async fn run(peers: Arc<Peers>, listener: TcpListener) {
                 let mut line =
                     format!("refused a connection from {} to the peer port: {error}", address.ip());
                 line.truncate(line.floor_char_boundary(REFUSAL_BYTES_MAX));
-                if lock(&refusals).is_due(&line, Instant::now()) {
+                if refusals.lock().is_due(&line, Instant::now()) {
                     tracing::warn!("{line}");
                 }
             }
@@ -119,7 +120,7 @@ async fn read_greeting(peers: &Peers, stream: TcpStream) -> Result<(Connection, 
     let peer = Hello::decode(greeting.hello)?;
     certified.check(&peer)?;
     let own = peers.identity.hello();
-    lock(&peers.callers).note(&own, &peer, peers.created_at.elapsed());
+    peers.callers.lock().note(&own, &peer, peers.created_at.elapsed());
     if !matches!(purpose, Purpose::Probe | Purpose::Inquiry) {
         peers.broker.wait().await;
     }
@@ -128,7 +129,7 @@ async fn read_greeting(peers: &Peers, stream: TcpStream) -> Result<(Connection, 
 
 /// Adds a connection to those of its process. A control connection comes first, and replaces all earlier connections.
 fn enter(link: &Link, peer: &Hello, purpose: Purpose) -> Option<Arc<Inbound>> {
-    let mut current = lock(&link.inbound);
+    let mut current = link.inbound.lock();
     if current.as_ref().is_some_and(|inbound| inbound.run != peer.run) {
         return None;
     }
@@ -150,7 +151,7 @@ fn enter(link: &Link, peer: &Hello, purpose: Purpose) -> Option<Arc<Inbound>> {
 async fn leave(peers: &Peers, link: &Link, inbound: &Arc<Inbound>) {
     // An append that came after `PeerDown` would make its follower believe in the dead leader again.
     inbound.tasks.end().await;
-    if lock(&link.inbound).take_if(|current| Arc::ptr_eq(current, inbound)).is_none() {
+    if link.inbound.lock().take_if(|current| Arc::ptr_eq(current, inbound)).is_none() {
         return;
     }
     let endpoint = link.status().endpoint;

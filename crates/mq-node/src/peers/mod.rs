@@ -31,9 +31,10 @@ use link::Link;
 use mq_engine::{Input, PeerMessage, Recipient};
 use mq_peer::{BROKERS_MAX, Callers};
 use mq_types::{BrokerId, QuorumId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tasks::Tasks;
 use tokio::net::TcpListener;
@@ -168,16 +169,16 @@ impl Peers {
     }
 
     fn links(&self) -> Vec<Arc<Link>> {
-        lock(&self.links).values().cloned().collect()
+        self.links.lock().values().cloned().collect()
     }
 
     fn link(&self, broker: BrokerId) -> Option<Arc<Link>> {
-        lock(&self.links).get(&broker).cloned()
+        self.links.lock().get(&broker).cloned()
     }
 
     /// Notes where a broker is reached, and connects to it. Connections that work are kept.
     fn set_endpoint(self: &Arc<Peers>, broker: BrokerId, endpoint: &str) {
-        let mut links = lock(&self.links);
+        let mut links = self.links.lock();
         if let Some(link) = links.get(&broker) {
             link.set_endpoint(endpoint);
         } else if broker != self.id && links.len() < BROKERS_MAX {
@@ -204,17 +205,12 @@ impl Peers {
     /// Counts a message that an engine has refused. Returns whether to log it: each heartbeat may be refused.
     pub(crate) fn refused_message(&self, from: BrokerId) -> bool {
         self.refused_count.fetch_add(1, Ordering::Relaxed);
-        lock(&self.complaints).is_due(&format!("a message of broker {from}"), Instant::now())
+        self.complaints.lock().is_due(&format!("a message of broker {from}"), Instant::now())
     }
 
     fn complain(&self, line: &str) {
-        if lock(&self.complaints).is_due(line, Instant::now()) {
+        if self.complaints.lock().is_due(line, Instant::now()) {
             tracing::warn!("{line}");
         }
     }
-}
-
-/// Nothing here leaves its state incomplete under a lock, so the state can be used after a panic.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

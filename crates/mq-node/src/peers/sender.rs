@@ -4,14 +4,14 @@
 //! would take longer than the write, and that twice for every acknowledgement. With TLS the task writes everything.
 
 use super::connection::{FrameWriter, PeerError};
-use super::lock;
 use bytes::Bytes;
 use mq_engine::PeerMessage;
 use mq_peer::{Lane, Outbox, Packet, wire};
 use mq_types::QuorumId;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::sync::{Mutex, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Notify;
@@ -49,7 +49,7 @@ enum Socket {
 impl Sender {
     /// Sends or queues messages, without waiting. Returns the quorums whose appends were dropped.
     pub(super) fn push(&self, messages: Vec<PeerMessage>) -> Vec<QuorumId> {
-        let State { outbox, sockets } = &mut *lock(&self.state);
+        let State { outbox, sockets } = &mut *self.state.lock();
         let dropped = messages.into_iter().filter_map(|message| outbox.push(message)).collect();
         for (lane, socket) in Lane::ALL.into_iter().zip(sockets) {
             if let Socket::Idle(idle) = socket
@@ -93,7 +93,7 @@ impl Sender {
 
     /// What the task writes next. `None`: nothing, and the shards may use the socket.
     fn take(&self, lane: Lane, ping: Option<wire::Ping>, writer: &FrameWriter) -> Option<Vec<Bytes>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let messages = state.outbox.pop(lane).unwrap_or_default().messages;
         let socket = &mut state.sockets[lane as usize];
         let mut parts = match std::mem::take(socket) {
@@ -111,14 +111,14 @@ impl Sender {
 
     /// See [`Outbox::connection_lost`].
     pub(super) fn connection_lost(&self) -> BTreeSet<QuorumId> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.sockets = Default::default();
         state.outbox.connection_lost()
     }
 
     /// The bytes that wait in each lane, and how many messages were dropped.
     pub(super) fn counts(&self) -> ([usize; 2], u64) {
-        let outbox = &lock(&self.state).outbox;
+        let outbox = &self.state.lock().outbox;
         (Lane::ALL.map(|lane| outbox.queued_bytes(lane)), outbox.dropped_count())
     }
 }

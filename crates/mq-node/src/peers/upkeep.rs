@@ -1,8 +1,8 @@
 //! What the network to other brokers does every second: it follows the metadata, compares clocks, stores the roster,
 //! and looks for peers that are missing.
 
+use super::Peers;
 use super::connection::PeerError;
-use super::{Peers, lock};
 use crate::clock::wall_ms;
 use mq_engine::Input;
 use mq_peer::Founding;
@@ -84,10 +84,10 @@ fn follow_image(peers: &Arc<Peers>) {
             && link.connected_run().is_none()
             && wall_ms() - status.since_ms > UNLISTED_MS_MAX
         {
-            lock(&peers.links).remove(&link.broker);
-            lock(&peers.identity.roster).forget(link.broker);
+            peers.links.lock().remove(&link.broker);
+            peers.identity.roster.lock().forget(link.broker);
         }
     }
-    let mut roster = lock(&peers.identity.roster);
+    let mut roster = peers.identity.roster.lock();
     roster.cluster_level = roster.cluster_level.max(Some(image.level));
 }

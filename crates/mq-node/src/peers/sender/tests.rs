@@ -22,7 +22,7 @@ async fn messages_stay_whole_and_in_order_when_the_socket_fills_under_a_shard() 
             (first..first + 50).map(|seed| PeerMessage::Joined { replica: replica_on(2), seed }).collect(),
         );
     }
-    assert!(matches!(lock(&sender.state).sockets[0], Socket::Begun(_)), "the socket is full");
+    assert!(matches!(sender.state.lock().sockets[0], Socket::Begun(_)), "the socket is full");
     let receiving = async {
         let mut next = 0;
         while next < 30_000 {
