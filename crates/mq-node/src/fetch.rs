@@ -237,8 +237,7 @@ impl LocalReads {
         from: Offset,
         read: impl FnOnce(&Reader<OsDisk>) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
-        let quorum = partition.quorum;
-        let done = self.logs.with_permit(move |logs| logs.read(quorum, read)).await?;
+        let done = self.logs.read(partition.quorum, read).await?;
         done.ok_or_else(|| self.replicas.unavailable_error(partition))?
             .map_err(|error| self.read_error(partition, from, &error))
     }

@@ -33,17 +33,35 @@ impl Logs {
         done.await.map_err(|_| Error::Internal { what: "a read of the log was broken off" })
     }
 
+    /// Reads a quorum's log on the blocking pool; `None`: there is none here. The log is chosen before the wait for a
+    /// permit, or the offsets of the caller's view could meet a replica that has replaced this one meanwhile.
+    pub(crate) async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        quorum: QuorumId,
+        read: impl FnOnce(&Reader<OsDisk>) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<Option<Result<T, ReadError>>, Error> {
+        let Some(reader) = self.views.reader(quorum) else { return Ok(None) };
+        self.with_permit(move |logs| Some(logs.noting_corruption(&reader, read(&reader)))).await
+    }
+
     /// Reads a quorum's log on this thread; `None`: there is none here. The caller holds a permit.
-    pub(crate) fn read<T>(
+    pub(crate) fn read_blocking<T>(
         &self,
         quorum: QuorumId,
         read: impl FnOnce(&Reader<OsDisk>) -> Result<T, ReadError>,
     ) -> Option<Result<T, ReadError>> {
         let reader = self.views.reader(quorum)?;
-        let done = read(&reader);
+        Some(self.noting_corruption(&reader, read(&reader)))
+    }
+
+    fn noting_corruption<T>(
+        &self,
+        reader: &Reader<OsDisk>,
+        done: Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
         if let Err(ReadError::Corrupt(range)) = &done {
-            self.corrupt_ranges.record(&reader, range);
+            self.corrupt_ranges.record(reader, range);
         }
-        Some(done)
+        done
     }
 }

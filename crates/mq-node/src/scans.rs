@@ -96,8 +96,9 @@ impl ScanReader {
         let logs = &self.router.local.reads.logs;
         let view = logs.views.view(quorum).ok_or(NO_LEADER)?;
         let (from, bytes_max) = (Offset(locations.start), read_bytes(locations.end - locations.start));
-        let read =
-            logs.read(quorum, |reader| reader.read(from, view.last_stable, bytes_max)).ok_or(NO_LEADER)?;
+        let read = logs
+            .read_blocking(quorum, |reader| reader.read(from, view.last_stable, bytes_max))
+            .ok_or(NO_LEADER)?;
         let read = read.map_err(|error| Error::CorruptLog { offset: from, what: error.to_string() })?;
         self.decode(quorum, from, &filter_read(&view, Isolation::Committed, read)?)
     }

@@ -61,7 +61,8 @@ impl Tails {
         if cached.is_some() || !may_read {
             return cached;
         }
-        let appended_at_ms = self.logs.read(quorum, |reader| reader.meta_at(offset))?.ok()??.appended_at_ms;
+        let appended_at_ms =
+            self.logs.read_blocking(quorum, |reader| reader.meta_at(offset))?.ok()??.appended_at_ms;
         let mut times = self.append_times.lock();
         if times.len() >= CACHED_TIMES_MAX_COUNT {
             times.clear();
