@@ -81,3 +81,19 @@ fn known(level: &str) -> Option<LevelFilter> {
 fn is_module(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_:".contains(&byte))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_level_for_the_broker_holds_for_its_node() {
+        let debug = LevelFilter::DEBUG.into_level().unwrap();
+        let logs =
+            |text: &str, module| text.parse::<LogLevel>().unwrap().targets().would_enable(module, &debug);
+        assert!(logs("warn,mq_broker=debug", "mq_node::cuts"));
+        assert!(logs("warn,mq_broker::peers=debug", "mq_node::peers::link"));
+        assert!(!logs("warn,mq_broker::peers=debug", "mq_node::cuts"));
+        assert!(!logs("mq_broker=debug,mq_node=warn", "mq_node::cuts"));
+    }
+}
