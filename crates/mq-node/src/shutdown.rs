@@ -44,6 +44,13 @@ impl Node {
         self.views.clear();
         result
     }
+
+    /// Ends the node at once, as a crash would.
+    pub fn end_now(&self) {
+        self.stopping.cancel();
+        self.ended.cancel();
+        self.replicas.inboxes.iter().for_each(|inbox| inbox.stop(StopMode::Now));
+    }
 }
 
 impl Threads {
@@ -66,14 +73,5 @@ impl Threads {
 impl Drop for Node {
     fn drop(&mut self) {
         self.end_now();
-    }
-}
-
-impl Node {
-    /// Ends the node at once, as a crash would.
-    pub fn end_now(&self) {
-        self.stopping.cancel();
-        self.ended.cancel();
-        self.replicas.inboxes.iter().for_each(|inbox| inbox.stop(StopMode::Now));
     }
 }

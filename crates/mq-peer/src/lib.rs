@@ -1,4 +1,4 @@
-//! What brokers send to each other, as pure code: no sockets, clocks or threads. `mq-broker` adds those, and the
+//! What brokers send to each other, as pure code: no sockets, clocks or threads. `mq-node` adds those, and the
 //! simulator sends its messages through the same code.
 //!
 //! Reading order: `proto/mq/peer/v1`, [`Frame`] (bytes and checksums), [`Packet`] (the engines' messages), [`Outbox`]

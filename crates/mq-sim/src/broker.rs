@@ -1,6 +1,6 @@
 //! One simulated broker: its disk, its clocks, and its running process, if any. The disk outlives the process.
 //!
-//! A process does what `mq-broker` does with threads and sockets: it takes turns, persists rounds and carries out
+//! A process does what `mq-node` does with threads and sockets: it takes turns, persists rounds and carries out
 //! effects in the order given. `faults` decides when a broker fails.
 
 use crate::context::SimContext;
@@ -128,7 +128,7 @@ impl Broker {
         let log_options = self.disk.log_options(self.shards);
         let opened = mq_log::open(self.disk.mem().clone(), log_options);
         let opened = opened.map_err(|error| match &error {
-            // `mq-broker` does not start on a full disk either; whatever supervises it tries again.
+            // `mq-node` does not start on a full disk either; whatever supervises it tries again.
             OpenError::Io { source, .. } if self.disk.is_full(source) => ExitReason::DiskFailed,
             _ => self.exit_reason("the log could not be opened", &error),
         })?;

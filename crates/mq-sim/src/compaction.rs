@@ -1,4 +1,4 @@
-//! Compaction in a simulated broker. Its steps come after ticks and rounds, where `mq-broker` has a thread. The checker
+//! Compaction in a simulated broker. Its steps come after ticks and rounds, where `mq-node` has a thread. The checker
 //! is shown the log before and after each pass.
 
 use crate::broker::{Broker, ExitReason};

@@ -1,4 +1,4 @@
-//! Deletes the files that a broker's logs no longer need, as `mq-broker` does on another thread.
+//! Deletes the files that a broker's logs no longer need, as `mq-node` does on another thread.
 
 use crate::broker::{Broker, ExitReason};
 use crate::context::SimContext;

@@ -1,6 +1,6 @@
-//! How a simulated broker serves fetches: by the rules of `mq_engine::fetch`, as `mq-broker` does.
+//! How a simulated broker serves fetches: by the rules of `mq_engine::fetch`, as `mq-node` does.
 //!
-//! Where `mq-broker` would forward a fetch, the simulated client is refused and asks another broker.
+//! Where `mq-node` would forward a fetch, the simulated client is refused and asks another broker.
 
 use crate::broker::{Broker, ExitReason};
 use crate::client_api::{ClientResponse, FetchError, Fetched};

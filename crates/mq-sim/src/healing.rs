@@ -1,5 +1,5 @@
 //! Healing in a simulated broker: the passes that rewrite damaged segments, and the scrubs that engines order. Where
-//! `mq-broker` has a thread, the steps are small and far apart, so that crashes, trims and faults fall between them.
+//! `mq-node` has a thread, the steps are small and far apart, so that crashes, trims and faults fall between them.
 
 use crate::broker::{Broker, ExitReason};
 use crate::context::SimContext;

@@ -1,11 +1,11 @@
 //! Simulates whole clusters in one thread and in virtual time, with faults drawn from a seed. This is the second shell
-//! around the engine, beside `mq-broker`.
+//! around the engine, beside `mq-node`.
 //!
 //! Engines, Raft and logs are the real ones. Disks are in memory and know which data is synced; the network and the
 //! clocks are simulated. `mq-checker` judges the recorded history of a run. The same seed always gives the same run.
 //!
 //! Reading order: `run_config` (what a run is like), `run` and `world` (how it proceeds), `broker` and `shard` (the
-//! counterpart of `mq-broker`), `faults`, `network`, `disk`, `flip_policy` and `time` (what goes wrong), `clients` (the
+//! counterpart of `mq-node`), `faults`, `network`, `disk`, `flip_policy` and `time` (what goes wrong), `clients` (the
 //! users of the cluster), `queue_judge` and `healing_checks` (what queues and healing promise), `liveness` (what must
 //! hold in the end), `runner` (many seeds), `mutants` (the hunt for planted bugs).
 

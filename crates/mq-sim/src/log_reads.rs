@@ -1,4 +1,4 @@
-//! Log reads that no client asks for: entries for peers, and the background scrub. `mq-broker` has the same. Only
+//! Log reads that no client asks for: entries for peers, and the background scrub. `mq-node` has the same. Only
 //! reads, scrubs and recovery can detect flipped bits.
 
 use crate::broker::{Broker, ExitReason};

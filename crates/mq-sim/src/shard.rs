@@ -15,7 +15,7 @@ pub(crate) struct Shard {
     pub(crate) engine: Engine,
     pub(crate) writer: ShardWriter<MemDisk>,
     pub(crate) inputs: Vec<Input>,
-    /// Inputs that come from the writer. They precede all other inputs, as in `mq-broker`.
+    /// Inputs that come from the writer. They precede all other inputs, as in `mq-node`.
     pub(crate) writer_inputs: Vec<Input>,
     /// Whether a tick is among the inputs. Missed ticks are not repeated.
     pub(crate) has_tick: bool,

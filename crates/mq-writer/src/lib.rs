@@ -1,7 +1,7 @@
 //! The writer of a shard: makes the writes of an engine durable, round by round, and decides what happens when the disk
 //! is full.
 //!
-//! `mq-broker` uses it on a real disk and `mq-sim` on a simulated one, so the simulator tests the code that is shipped.
+//! `mq-node` uses it on a real disk and `mq-sim` on a simulated one, so the simulator tests the code that is shipped.
 //! It is a crate of its own because it joins the engine and the log, which do not know each other. The shell decides
 //! when a round begins, tells the time and measures free space: like the engine, the writer has no clock and no thread.
 
