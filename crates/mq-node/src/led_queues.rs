@@ -10,19 +10,19 @@ use tokio::sync::Notify;
 #[derive(Default)]
 pub struct LedQueues {
     summaries: Mutex<HashMap<QuorumId, Vec<Summary>>>,
-    /// The partitions whose newest summaries have not been looked at for chores.
+    /// The partitions whose newest summaries have not been looked at for maintenance.
     news: Mutex<BTreeSet<QuorumId>>,
     has_news: Notify,
 }
 
 /// Whether the leader of a queue may have something to do unasked.
-pub fn may_have_chores(summary: &Summary) -> bool {
+pub fn may_need_maintenance(summary: &Summary) -> bool {
     summary.dead_count > 0 || summary.is_pinning || summary.is_abandoned
 }
 
 impl LedQueues {
     pub(crate) fn publish(&self, quorum: QuorumId, summaries: Vec<Summary>) {
-        let is_news = summaries.iter().any(may_have_chores);
+        let is_news = summaries.iter().any(may_need_maintenance);
         match summaries.is_empty() {
             true => self.summaries.lock().remove(&quorum),
             false => self.summaries.lock().insert(quorum, summaries),
@@ -63,7 +63,7 @@ impl LedQueues {
     /// Makes news of all partitions that still have something to do.
     pub fn repeat_news(&self) {
         let all = self.summaries.lock();
-        let left = all.iter().filter(|(_, all)| all.iter().any(may_have_chores));
+        let left = all.iter().filter(|(_, all)| all.iter().any(may_need_maintenance));
         self.news.lock().extend(left.map(|(quorum, _)| quorum));
     }
 }

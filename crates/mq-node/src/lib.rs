@@ -72,7 +72,7 @@ pub use copy_reads::CopyRead;
 pub use data_dir::{ConfiguredFiles, DataDirError, Meta};
 pub use events::partition_name;
 pub use group_requests::{group_request_bytes, is_large_join};
-pub use led_queues::{LedQueues, may_have_chores};
+pub use led_queues::{LedQueues, may_need_maintenance};
 pub use local::{BrokerReport, REPORT_WAIT, ReportRequest, Services};
 pub use lost_majority::{RecoverError, SurvivingBroker};
 pub use metrics::Metrics;

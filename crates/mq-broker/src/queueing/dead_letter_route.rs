@@ -3,7 +3,7 @@
 //! A queue without such a user needs no rights: it is older than level 3, or its client had not logged in.
 
 use super::ResolvedQueue;
-use super::chores::find_queue;
+use super::maintenance::find_queue;
 use crate::amqp::{DeadLetterExchange, Names};
 use crate::broker::Inner;
 use crate::health::{Finding, Severity};

@@ -2,7 +2,7 @@
 //!
 //! [`mq_engine::client::dead_letters`] says which of them are settled, and when.
 
-use super::chores::{DEAD_LETTERS_WAIT, find_queue};
+use super::maintenance::{DEAD_LETTERS_WAIT, find_queue};
 use super::{Oversize, QueuePartition, Receipt, ResolvedQueue};
 use crate::amqp::{DeadLetter, DeadLetterExchange, DeadLetterSink, Names, without_unchecked_user_id};
 use crate::api::Error;

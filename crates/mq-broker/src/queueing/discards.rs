@@ -1,6 +1,6 @@
 //! Tells the leaders of queues what this broker has discarded for them, so that each has all counts of its queue.
 
-use super::chores::find_queue;
+use super::maintenance::find_queue;
 use super::{Receipt, lock};
 use crate::broker::Inner;
 use crate::forward::Caller;

@@ -10,7 +10,7 @@ use mq_engine::client::copies::CopyBatch;
 use mq_engine::client::dead_letters::DeadLetters;
 use mq_engine::controller::{Image, QueueAction, QueueChange};
 use mq_engine::queues::{Facts, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary};
-use mq_node::may_have_chores;
+use mq_node::may_need_maintenance;
 use mq_types::batch::Record;
 use mq_types::{ErrorReason, QuorumId};
 use std::collections::{BTreeSet, HashMap};
@@ -60,7 +60,7 @@ impl Inner {
                 let (inner, steps) = (Arc::clone(self), Arc::clone(&steps));
                 let mut queues = states.remove(&quorum).unwrap_or_default();
                 tasks.spawn(async move {
-                    for summary in inner.views.queues.of(quorum).into_iter().filter(may_have_chores) {
+                    for summary in inner.views.queues.of(quorum).into_iter().filter(may_need_maintenance) {
                         let state = queues.entry(summary.queue).or_default();
                         if let Err(error) = inner.do_chores_of(quorum, &summary, state, (&steps, began)).await {
                             tracing::debug!(%quorum, queue = summary.queue, %error, "a queue's chore has failed for now");
