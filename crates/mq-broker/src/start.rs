@@ -3,6 +3,7 @@
 use crate::broker::{Broker, Inner, Settings};
 use crate::first_administrator::create_first_administrator;
 use crate::metrics::Measured;
+use crate::queueing::Maintenance;
 use crate::shutdown::EndOnDrop;
 use futures::future::BoxFuture;
 use mq_node::health::StartProgress;
@@ -105,5 +106,5 @@ fn start_tasks(options: &Options, broker: &Arc<Inner>) {
         broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).end_overdue_transactions()),
     );
     tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).end_orphans()));
-    tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).do_chores()));
+    tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Maintenance::run(Arc::clone(broker))));
 }

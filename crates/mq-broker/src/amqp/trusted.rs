@@ -92,7 +92,7 @@ impl TrustedBroker {
 
     /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.
     pub async fn wait_for_dead_letters(&self, client: &Session, queue: &ResolvedQueue) -> bool {
-        self.0.wait_for_dead_letters(&Caller::new(client.clone()), queue).await
+        queue.wait_for_dead_letters(&self.0, &Caller::new(client.clone())).await
     }
 
     /// Queues a record for a partition, behind all earlier ones. Call [`TrustedBroker::wait_for_room`] before.
@@ -103,7 +103,7 @@ impl TrustedBroker {
         record: &NewRecord<'_>,
         oversize: Oversize,
     ) -> Receipt {
-        self.0.publish(topic, partition, record, oversize)
+        crate::queueing::publish(&self.0, topic, partition, record, oversize)
     }
 
     /// Waits while too many bytes are queued.
@@ -123,7 +123,7 @@ impl TrustedBroker {
 
     /// Counts a message as discarded if its queue was full, and has made no dead letter of it.
     pub fn count_if_refused(&self, receipt: &Receipt) {
-        self.0.count_if_refused(receipt);
+        self.0.queues.discards.count_if_refused(&self.0, receipt);
     }
 
     /// Counts a message as discarded that has no queue, and is not returned.

@@ -2,8 +2,8 @@
 //!
 //! [`mq_engine::client::dead_letters`] says which of them are settled, and when.
 
-use super::maintenance::{DEAD_LETTERS_WAIT, find_queue};
-use super::{Oversize, QueuePartition, Receipt, ResolvedQueue};
+use super::maintenance::{DEAD_LETTERS_WAIT, Maintenance, find_queue};
+use super::{Oversize, QueuePartition, Receipt, ResolvedQueue, publish};
 use crate::amqp::{DeadLetter, DeadLetterExchange, DeadLetterSink, Names, without_unchecked_user_id};
 use crate::api::Error;
 use crate::broker::{Inner, WhenFull};
@@ -21,8 +21,6 @@ use mq_types::TopicId;
 use mq_types::batch::{Batch, Record};
 use mq_types::partitioner::partition_for_key;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
 /// Where a queue's dead letters go.
 enum Destination<'a> {
@@ -58,43 +56,42 @@ impl Destination<'_> {
     }
 }
 
-impl Inner {
-    /// Tries each dead letter of a queue once, while its user has the rights and the quota. Each step takes one of `steps`.
+impl Maintenance {
+    /// Tries each dead letter of a queue once, while its user has the rights and the quota.
     pub(super) async fn pass_dead_letters_on(
-        self: &Arc<Self>,
-        caller: &Caller,
+        &self,
         of: &QueuePartition,
         state: &mut DeadLetters,
-        (steps, began): (&Semaphore, Instant),
     ) -> Result<(), Error> {
         let quorum = of.resolved().quorum;
         state.begin_pass();
         loop {
-            let image = self.images.current();
+            let image = self.broker.images.current();
             let Some(of) = &find_queue(&image, quorum, of.queue.id) else { return Ok(()) };
-            if self.missing_right(&image, &of.queue).is_some() {
+            if self.broker.missing_right(&image, &of.queue).is_some() {
                 return Ok(());
             }
             // A queue over its quota skips its turn. Waiting here would hold up the partition's other queues.
-            let pause_ms = self.charge_move(of.queue.acting_user(), 0).as_millis() as u64;
-            let Some(from) = state.next_read(pause_ms, began.elapsed().as_millis() as u64) else {
+            let pause_ms = self.broker.charge_move(of.queue.acting_user(), 0).as_millis() as u64;
+            let Some(from) = state.next_read(pause_ms, self.began.elapsed().as_millis() as u64) else {
                 return Ok(());
             };
-            let _step = steps.acquire().await;
-            let dead = self.read_selected(caller, of, Selection::Dead, from).await?;
+            let _step = self.steps.acquire().await;
+            let dead = self.read_selected(of, Selection::Dead, from).await?;
             if dead.is_empty() {
                 return Ok(());
             }
             // An exchange discards a dead letter without a route, and its queue may have been declared a moment ago.
             let image = match QueueConfig::dead_letter_topic(of.queue.configs()) {
-                Some(_) => self.images.current(),
-                None => self.confirmed_image(caller).await?,
+                Some(_) => self.broker.images.current(),
+                None => self.broker.confirmed_image(&self.caller).await?,
             };
-            let Some(destination) = Destination::of(self, &image, &of.queue).await.transpose()? else {
+            let Some(destination) = Destination::of(&self.broker, &image, &of.queue).await.transpose()?
+            else {
                 return Ok(());
             };
             // The right may have ended during the read, and a record that was written after that must not move.
-            if !self.authorize_move(&image, &of.queue) {
+            if !self.broker.authorize_move(&image, &of.queue) {
                 return Ok(());
             }
             let mut sent = Vec::new();
@@ -107,18 +104,17 @@ impl Inner {
                 }
             }
             let settlement = state.settle();
-            self.charge_move(of.queue.acting_user(), settlement.moved_bytes);
-            self.settle(caller, of, settlement.offsets).await?;
-            settlement
-                .discards
-                .into_iter()
-                .for_each(|cause| self.queues.discards.add(quorum, of.queue.id, cause));
+            self.broker.charge_move(of.queue.acting_user(), settlement.moved_bytes);
+            self.settle(of, settlement.offsets).await?;
+            for cause in settlement.discards {
+                self.broker.queues.discards.add(quorum, of.queue.id, cause);
+            }
         }
     }
 
     /// Queues the copies of a dead letter, or says why it has no target.
     async fn publish_copies(
-        self: &Arc<Self>,
+        &self,
         of: &QueuePartition,
         image: &Image,
         destination: &Destination<'_>,
@@ -144,7 +140,7 @@ impl Inner {
     }
 
     fn publish_to_dead_letter_topic(
-        self: &Arc<Self>,
+        &self,
         of: &QueuePartition,
         offset: u64,
         death: &Death,
@@ -154,9 +150,9 @@ impl Inner {
         let count = topic.partitions.len() as u32;
         let partition =
             record.key.as_ref().map_or(of.partition % count, |key| partition_for_key(key, count).0);
-        let publish = |changes: &[(&str, Option<&str>)]| {
+        let publish_with = |changes: &[(&str, Option<&str>)]| {
             with_new_record(record, changes, |record| {
-                self.publish(topic, partition, record, Oversize::Compress)
+                publish(&self.broker, topic, partition, record, Oversize::Compress)
             })
         };
         let origin = format!("{}/{}@{offset}", of.queue.topic.name, of.partition);
@@ -176,84 +172,78 @@ impl Inner {
             ("mq-dead-ttl-ms", ttl_ms.as_deref()),
             ("mq-dead-deliver-at", due_ms.as_deref()),
         ]);
-        let receipt = publish(&changes);
+        let receipt = publish_with(&changes);
         // The record counts for more than the story of its death.
-        if receipt.size_error().is_some() { publish(&changes[..needed_count]) } else { receipt }
+        if receipt.size_error().is_some() { publish_with(&changes[..needed_count]) } else { receipt }
     }
+}
 
-    /// Makes dead letters of the records that a full queue has refused, if its overflow is `reject-publish-dlx`. Calls
-    /// `answer` with whether it has done so: when they are stored, or a little later at the latest.
-    ///
-    /// This returns without waiting for them: the caller is a sender, and two full queues may pass dead letters to each other.
-    pub(super) async fn dead_letter_refused(
-        self: &Arc<Self>,
-        caller: &Caller,
-        (topic, partition): (TopicId, u32),
-        batch: &Batch,
-        stored_count: u32,
-        answer: impl FnOnce(bool) + Send + 'static,
-    ) {
-        let image = self.images.current();
-        let found = image.topics.get(&topic).and_then(|topic| {
-            let exchange = DeadLetterExchange::of(&image, topic).filter(|exchange| exchange.takes_refused)?;
-            // A user who has chosen a dead-letter topic does not lend its rights to the exchange.
-            let has_topic = |info: &QueueInfo| QueueConfig::dead_letter_topic(&info.configs).is_some();
-            let info = topic.queues.get(DeclaredQueue::GROUP);
-            let info = info.filter(|info| info.acting_user.is_none() || !has_topic(info))?;
-            Some((
-                exchange,
-                topic.partitions.get(partition as usize)?.quorum,
-                info.id,
-                info.acting_user.clone(),
-            ))
-        });
-        let Some((exchange, quorum, queue, user)) = found else { return answer(false) };
-        // Nothing can pause here, as no queue has the records. Without the rights they are refused and counted, as by a
-        // queue that makes no dead letters of them. So are records that cannot be read.
-        let may_move = user.as_ref().map(Session::acting_for).is_none_or(|session| {
-            let authorize =
-                |permission: Permission<'_>| self.security.authority.authorize(&session, permission);
-            exchange.check_rights(Names::new(&self.security.authority, &image), authorize).is_ok()
-        });
-        let records =
-            batch.records(usize::MAX).ok().filter(|all| may_move && all.clone().all(|it| it.is_ok()));
-        let Some(records) = records else { return answer(false) };
-        let Some(sink) = self.exchanges.sink(&self.stopping).await else { return answer(false) };
-        let image = self.confirmed_image(caller).await.unwrap_or(image);
-        let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: clock::wall_ms() };
-        let (mut receipts, mut moved_bytes) = (Vec::new(), 0);
-        for record in records.flatten().skip(stored_count as usize) {
-            moved_bytes += Facts::of(&record, 0).size_bytes as usize;
-            let letter =
-                DeadLetter { image: &image, from: &exchange, death: &death, record: &record, stored_in: &[] };
-            let copies = match sink.pass_on(letter, WhenFull::Refuse).await {
-                Ok(copies) => copies,
-                Err(cause) => {
-                    self.queues.discards.add(quorum, queue, cause);
-                    continue;
-                }
-            };
-            // Only the receipts of queued copies are kept, so the publisher's reserve bounds them.
-            for copy in copies {
-                match copy.filter(|receipt| receipt.size_error().is_none()) {
-                    Some(receipt) => receipts.push(receipt),
-                    None => self.queues.discards.add(quorum, queue, DiscardCause::TargetRefused),
-                }
+/// Makes dead letters of the records that a full queue has refused, if its overflow is `reject-publish-dlx`. Calls
+/// `answer` with whether it has done so: when they are stored, or a little later at the latest.
+///
+/// This returns without waiting for them: the caller is a sender, and two full queues may pass dead letters to each other.
+pub(super) async fn dead_letter_refused(
+    broker: &Arc<Inner>,
+    caller: &Caller,
+    (topic, partition): (TopicId, u32),
+    batch: &Batch,
+    stored_count: u32,
+    answer: impl FnOnce(bool) + Send + 'static,
+) {
+    let image = broker.images.current();
+    let found = image.topics.get(&topic).and_then(|topic| {
+        let exchange = DeadLetterExchange::of(&image, topic).filter(|exchange| exchange.takes_refused)?;
+        // A user who has chosen a dead-letter topic does not lend its rights to the exchange.
+        let has_topic = |info: &QueueInfo| QueueConfig::dead_letter_topic(&info.configs).is_some();
+        let info = topic.queues.get(DeclaredQueue::GROUP);
+        let info = info.filter(|info| info.acting_user.is_none() || !has_topic(info))?;
+        Some((exchange, topic.partitions.get(partition as usize)?.quorum, info.id, info.acting_user.clone()))
+    });
+    let Some((exchange, quorum, queue, user)) = found else { return answer(false) };
+    // Nothing can pause here, as no queue has the records. Without the rights they are refused and counted, as by a
+    // queue that makes no dead letters of them. So are records that cannot be read.
+    let may_move = user.as_ref().map(Session::acting_for).is_none_or(|session| {
+        let authorize =
+            |permission: Permission<'_>| broker.security.authority.authorize(&session, permission);
+        exchange.check_rights(Names::new(&broker.security.authority, &image), authorize).is_ok()
+    });
+    let records = batch.records(usize::MAX).ok().filter(|all| may_move && all.clone().all(|it| it.is_ok()));
+    let Some(records) = records else { return answer(false) };
+    let Some(sink) = broker.exchanges.sink(&broker.stopping).await else { return answer(false) };
+    let image = broker.confirmed_image(caller).await.unwrap_or(image);
+    let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: clock::wall_ms() };
+    let (mut receipts, mut moved_bytes) = (Vec::new(), 0);
+    for record in records.flatten().skip(stored_count as usize) {
+        moved_bytes += Facts::of(&record, 0).size_bytes as usize;
+        let letter =
+            DeadLetter { image: &image, from: &exchange, death: &death, record: &record, stored_in: &[] };
+        let copies = match sink.pass_on(letter, WhenFull::Refuse).await {
+            Ok(copies) => copies,
+            Err(cause) => {
+                broker.queues.discards.add(quorum, queue, cause);
+                continue;
+            }
+        };
+        // Only the receipts of queued copies are kept, so the publisher's reserve bounds them.
+        for copy in copies {
+            match copy.filter(|receipt| receipt.size_error().is_none()) {
+                Some(receipt) => receipts.push(receipt),
+                None => broker.queues.discards.add(quorum, queue, DiscardCause::TargetRefused),
             }
         }
-        self.charge_move(user.as_ref(), moved_bytes);
-        let inner = Arc::clone(self);
-        tokio::spawn(async move {
-            let stored = futures::future::join_all(receipts.iter().map(Receipt::outcome));
-            let _ = tokio::time::timeout(DEAD_LETTERS_WAIT, stored).await;
-            answer(true);
-            for receipt in receipts {
-                if receipt.outcome_of_dead_letter().await.is_err() {
-                    inner.queues.discards.add(quorum, queue, DiscardCause::TargetRefused);
-                }
-            }
-        });
     }
+    broker.charge_move(user.as_ref(), moved_bytes);
+    let broker = Arc::clone(broker);
+    tokio::spawn(async move {
+        let stored = futures::future::join_all(receipts.iter().map(Receipt::outcome));
+        let _ = tokio::time::timeout(DEAD_LETTERS_WAIT, stored).await;
+        answer(true);
+        for receipt in receipts {
+            if receipt.outcome_of_dead_letter().await.is_err() {
+                broker.queues.discards.add(quorum, queue, DiscardCause::TargetRefused);
+            }
+        }
+    });
 }
 
 /// Waits for the copies of a dead letter.

@@ -5,7 +5,6 @@ use super::{Receipt, lock};
 use crate::broker::Inner;
 use crate::forward::Caller;
 use futures::StreamExt;
-use mq_auth::Session;
 use mq_engine::controller::{DeclaredQueue, Feature};
 use mq_engine::queues::{DiscardCause, Discards, Operation};
 use mq_types::{ErrorReason, Level, QuorumId};
@@ -40,42 +39,39 @@ impl UnreportedDiscards {
         *lock(&self.counts).entry(account).or_default() += count;
         self.has_news.notify_one();
     }
-}
 
-impl Inner {
     /// Counts a message as discarded if its AMQP queue was full, and has made no dead letter of it.
-    pub(crate) fn count_if_refused(&self, receipt: &Receipt) {
+    pub(crate) fn count_if_refused(&self, broker: &Inner, receipt: &Receipt) {
         if receipt.is_discarded()
-            && let Some((topic, _)) = self.images.current().partition(receipt.quorum)
+            && let Some((topic, _)) = broker.images.current().partition(receipt.quorum)
             && let Some(queue) = topic.queues.get(DeclaredQueue::GROUP)
         {
-            self.queues.discards.add(receipt.quorum, queue.id, DiscardCause::Refused);
+            self.add(receipt.quorum, queue.id, DiscardCause::Refused);
         }
     }
 
-    pub(super) async fn report_discards(&self) {
-        let (discards, caller) = (&self.queues.discards, Caller::new(Session::local("queues")));
+    pub(super) async fn report(&self, broker: &Inner, caller: &Caller) {
         loop {
-            discards.has_news.notified().await;
-            let counts = std::mem::take(&mut *lock(&discards.counts));
-            let report = |(account, count)| self.report_to_leader(&caller, account, count);
+            self.has_news.notified().await;
+            let counts = std::mem::take(&mut *lock(&self.counts));
+            let report = |(account, count)| self.report_to_leader(broker, caller, account, count);
             futures::stream::iter(counts).for_each_concurrent(REPORTS_MAX_COUNT, report).await;
             tokio::time::sleep(REPORT_PAUSE).await;
         }
     }
 
-    async fn report_to_leader(&self, caller: &Caller, account: Account, count: u64) {
-        let ((quorum, queue, cause), image) = (account, self.images.current());
+    async fn report_to_leader(&self, broker: &Inner, caller: &Caller, account: Account, count: u64) {
+        let ((quorum, queue, cause), image) = (account, broker.images.current());
         let Some(of) = find_queue(&image, quorum, queue) else { return };
         let operation = Operation::CountDiscards(Discards { cause: cause.into(), count });
         if !image.has(REPORTS_TO_OTHER_BROKERS) {
-            return drop(self.call_queue_here(&of.resolved(), operation.on(queue)).await);
+            return drop(broker.call_queue_here(&of.resolved(), operation.on(queue)).await);
         }
-        let outcome = self.call_queue(caller, &of, operation).await;
+        let outcome = broker.call_queue(caller, &of, operation).await;
         if outcome
             .is_err_and(|error| matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::Overloaded))
         {
-            self.queues.discards.add_many(account, count);
+            self.add_many(account, count);
         }
     }
 }

@@ -20,28 +20,40 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// How often chores that are left over are tried again.
+/// How often maintenance that is left over is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long the deletion of a queue waits for its dead letters to be passed on, and how often it looks.
 pub(super) const DEAD_LETTERS_WAIT: Duration = Duration::from_secs(2);
 const DEAD_LETTERS_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How many bytes of records one step of a chore holds, and how many steps of all queues run at the same time.
+/// How many bytes of records one step holds, and how many steps of all queues run at the same time.
 const STEP_BYTES: usize = 1 << 20;
 const STEPS_MAX_COUNT: usize = 32;
 
-impl Inner {
-    pub(crate) async fn do_chores(self: Arc<Self>) {
-        tokio::join!(self.do_chores_of_partitions(), self.report_discards());
+/// The task that maintains the queues which this broker leads.
+pub(crate) struct Maintenance {
+    pub(super) broker: Arc<Inner>,
+    pub(super) caller: Caller,
+    /// One permit for each step that may run.
+    pub(super) steps: Semaphore,
+    /// The origin of the times that [`DeadLetters`] gets.
+    pub(super) began: Instant,
+}
+
+impl Maintenance {
+    pub(crate) async fn run(broker: Arc<Inner>) {
+        let (caller, steps) = (Caller::new(Session::local("queues")), Semaphore::new(STEPS_MAX_COUNT));
+        let maintenance = Arc::new(Maintenance { broker, caller, steps, began: Instant::now() });
+        let Maintenance { broker, caller, .. } = &*maintenance;
+        tokio::join!(maintenance.maintain_partitions(), broker.queues.discards.report(broker, caller));
     }
 
-    /// Runs the chores of each partition one after the other, and those of different partitions side by side.
-    async fn do_chores_of_partitions(self: &Arc<Self>) {
-        let (led, mut retries) = (&self.views.queues, interval(RETRY_INTERVAL));
+    /// Maintains the queues of each partition one after the other, and those of different partitions side by side.
+    async fn maintain_partitions(self: &Arc<Self>) {
+        let (led, mut retries) = (&self.broker.views.queues, interval(RETRY_INTERVAL));
         retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut tasks, mut busy, steps) =
-            (JoinSet::new(), BTreeSet::new(), Arc::new(Semaphore::new(STEPS_MAX_COUNT)));
+        let (mut tasks, mut busy) = (JoinSet::new(), BTreeSet::new());
         // What is known of each partition's dead letters, by queue. A task takes that along, and gives it back.
-        let (mut states, began) = (HashMap::<QuorumId, HashMap<u64, DeadLetters>>::new(), Instant::now());
+        let mut states = HashMap::<QuorumId, HashMap<u64, DeadLetters>>::new();
         loop {
             tokio::select! {
                 () = led.changed() => {}
@@ -50,19 +62,19 @@ impl Inner {
                     states.insert(quorum, queues);
                 }
                 _ = retries.tick() => {
-                    self.queues.publisher.forget_deleted(&self.images.current());
+                    self.broker.queues.publisher.forget_deleted(&self.broker.images.current());
                     states.retain(|quorum, _| led.has_dead_letters(*quorum));
                     led.repeat_news();
                 }
             }
             for quorum in led.take_news(&busy) {
                 busy.insert(quorum);
-                let (inner, steps) = (Arc::clone(self), Arc::clone(&steps));
+                let maintenance = Arc::clone(self);
                 let mut queues = states.remove(&quorum).unwrap_or_default();
                 tasks.spawn(async move {
-                    for summary in inner.views.queues.of(quorum).into_iter().filter(may_need_maintenance) {
+                    for summary in maintenance.broker.views.queues.of(quorum).into_iter().filter(may_need_maintenance) {
                         let state = queues.entry(summary.queue).or_default();
-                        if let Err(error) = inner.do_chores_of(quorum, &summary, state, (&steps, began)).await {
+                        if let Err(error) = maintenance.maintain_queue(quorum, &summary, state).await {
                             tracing::debug!(%quorum, queue = summary.queue, %error, "a queue's chore has failed for now");
                         }
                     }
@@ -72,57 +84,35 @@ impl Inner {
         }
     }
 
-    async fn do_chores_of(
-        self: &Arc<Self>,
+    async fn maintain_queue(
+        &self,
         quorum: QuorumId,
         summary: &Summary,
         state: &mut DeadLetters,
-        (steps, began): (&Semaphore, Instant),
     ) -> Result<(), Error> {
-        let (caller, image) = (&Caller::new(Session::local("queues")), self.images.current());
+        let image = self.broker.images.current();
         let Some(of) = find_queue(&image, quorum, summary.queue) else { return Ok(()) };
         let passes_on = of.queue.dead_letter_target(&image).is_some();
         let outcome = match summary.dead_count > 0 && passes_on {
-            true => self.pass_dead_letters_on(caller, &of, state, (steps, began)).await,
+            true => self.pass_dead_letters_on(&of, state).await,
             false => Ok(()),
         };
         let mut from = summary.is_pinning.then_some(0);
         while let Some(first) = from {
-            let _step = steps.acquire().await;
-            let records = self.read_selected(caller, &of, Selection::Pinning, first).await?;
+            let _step = self.steps.acquire().await;
+            let records = self.read_selected(&of, Selection::Pinning, first).await?;
             from = records.last().map(|(item, _)| item.offset + 1);
-            self.append_again(caller, &of, records).await?;
+            self.append_again(&of, records).await?;
         }
         if summary.is_abandoned {
-            self.delete_if_abandoned(caller, &of.queue, passes_on).await?;
+            self.delete_if_abandoned(&of.queue, passes_on).await?;
         }
         outcome
     }
 
-    /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.
-    pub(crate) async fn wait_for_dead_letters(&self, caller: &Caller, queue: &ResolvedQueue) -> bool {
-        let waiting = async {
-            for of in queue.partitions() {
-                while let Ok(Reply::Described(summary)) =
-                    self.call_queue(caller, &of, Operation::Describe(false)).await
-                    && summary.dead_count > 0
-                {
-                    tokio::time::sleep(DEAD_LETTERS_POLL_INTERVAL).await;
-                }
-            }
-        };
-        queue.dead_letter_target(&self.images.current()).is_none()
-            || tokio::time::timeout(DEAD_LETTERS_WAIT, waiting).await.is_ok()
-    }
-
-    async fn delete_if_abandoned(
-        &self,
-        caller: &Caller,
-        queue: &ResolvedQueue,
-        passes_on: bool,
-    ) -> Result<(), Error> {
+    async fn delete_if_abandoned(&self, queue: &ResolvedQueue, passes_on: bool) -> Result<(), Error> {
         for of in queue.partitions() {
-            match self.call_queue(caller, &of, Operation::Describe(false)).await? {
+            match self.broker.call_queue(&self.caller, &of, Operation::Describe(false)).await? {
                 Reply::Described(summary)
                     if summary.is_abandoned && !(passes_on && summary.dead_count > 0) => {}
                 _ => return Ok(()),
@@ -134,22 +124,27 @@ impl Inner {
             "deleting a queue that its consumers have abandoned"
         );
         let action = Some(QueueAction::Delete(queue.id));
-        self.change_queues(caller, QueueChange { name: queue.group.clone(), host: String::new(), action })
+        self.broker
+            .change_queues(
+                &self.caller,
+                QueueChange { name: queue.group.clone(), host: String::new(), action },
+            )
             .await
     }
 
     /// Reads about [`STEP_BYTES`] of the selected records from this offset on. Some offsets have no record.
     pub(super) async fn read_selected(
         &self,
-        caller: &Caller,
         of: &QueuePartition,
         selection: Selection,
         from: u64,
     ) -> Result<Vec<(Item, Option<Record>)>, Error> {
         let peek = Operation::Peek(Peek { from, items_max: PEEK_ITEMS_MAX, selection: selection.into() });
-        let Reply::Peeked(peeked) = self.call_queue(caller, of, peek).await? else { return Err(WRONG_REPLY) };
+        let Reply::Peeked(peeked) = self.broker.call_queue(&self.caller, of, peek).await? else {
+            return Err(WRONG_REPLY);
+        };
         let (mut reader, mut records, mut size_bytes) =
-            (self.record_reader(caller, of.resolved()), Vec::new(), 0);
+            (self.broker.record_reader(&self.caller, of.resolved()), Vec::new(), 0);
         for item in peeked.items {
             // A record that cannot be read must not hold up those behind it.
             let record = match reader.read(item.location, 1).await {
@@ -165,21 +160,19 @@ impl Inner {
         Ok(records)
     }
 
-    pub(super) async fn settle(
-        &self,
-        caller: &Caller,
-        of: &QueuePartition,
-        offsets: Vec<u64>,
-    ) -> Result<(), Error> {
+    pub(super) async fn settle(&self, of: &QueuePartition, offsets: Vec<u64>) -> Result<(), Error> {
         match offsets.is_empty() {
             true => Ok(()),
-            false => self.call_queue(caller, of, Operation::Cancel(Offsets { offsets })).await.map(drop),
+            false => self
+                .broker
+                .call_queue(&self.caller, of, Operation::Cancel(Offsets { offsets }))
+                .await
+                .map(drop),
         }
     }
 
     async fn append_again(
         &self,
-        caller: &Caller,
         of: &QueuePartition,
         pinning: Vec<(Item, Option<Record>)>,
     ) -> Result<(), Error> {
@@ -190,7 +183,7 @@ impl Inner {
                 empty.push(item.offset);
                 continue;
             };
-            let appended_at_ms = match self.appended_at_ms(quorum, item.location).await {
+            let appended_at_ms = match self.broker.appended_at_ms(quorum, item.location).await {
                 Err(error) if error.reason() == ErrorReason::CorruptLog => continue,
                 found => found?,
             };
@@ -198,9 +191,27 @@ impl Inner {
             copies.push(item.offset, &record, appended_at_ms);
         }
         if let Some((request, size_bytes)) = copies.finish(quorum)? {
-            self.submit_batch(quorum, request, size_bytes).await?;
+            self.broker.submit_batch(quorum, request, size_bytes).await?;
         }
-        self.settle(caller, of, empty).await
+        self.settle(of, empty).await
+    }
+}
+
+impl ResolvedQueue {
+    /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.
+    pub(crate) async fn wait_for_dead_letters(&self, broker: &Inner, caller: &Caller) -> bool {
+        let waiting = async {
+            for of in self.partitions() {
+                while let Ok(Reply::Described(summary)) =
+                    broker.call_queue(caller, &of, Operation::Describe(false)).await
+                    && summary.dead_count > 0
+                {
+                    tokio::time::sleep(DEAD_LETTERS_POLL_INTERVAL).await;
+                }
+            }
+        };
+        self.dead_letter_target(&broker.images.current()).is_none()
+            || tokio::time::timeout(DEAD_LETTERS_WAIT, waiting).await.is_ok()
     }
 }
 

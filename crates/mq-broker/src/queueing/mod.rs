@@ -14,8 +14,10 @@ mod publisher;
 mod subscription;
 
 pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
+pub(crate) use maintenance::Maintenance;
 pub use mq_engine::client::publisher::Oversize;
 pub use publisher::Receipt;
+pub(crate) use publisher::publish;
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
 
 use crate::api::Error;
@@ -168,7 +170,7 @@ impl Locked {
 #[derive(Default)]
 pub(crate) struct Queues {
     pub(crate) publisher: publisher::Senders,
-    discards: discards::UnreportedDiscards,
+    pub(crate) discards: discards::UnreportedDiscards,
     last_number: AtomicU64,
     /// Whether the broker is about to stop, so that consumers which end have not failed.
     pub(crate) is_stop_expected: AtomicBool,

@@ -3,6 +3,7 @@
 //! Each partition has a *sender*, which all connections share. Its task carries out the steps of
 //! [`mq_engine::client::publisher`], which has the rules.
 
+use super::dead_letters::dead_letter_refused;
 use super::lock;
 use crate::api::{Acks, Error};
 use crate::broker::{Inner, Produce, TopicPartition, WhenFull};
@@ -138,41 +139,39 @@ impl Senders {
     }
 }
 
-impl Inner {
-    /// Queues a record for a partition, behind all earlier ones. A caller with many copies of a record calls
-    /// [`Senders::wait_for_room`] before each.
-    pub(crate) fn publish(
-        self: &Arc<Self>,
-        topic: &Arc<Topic>,
-        partition: u32,
-        record: &NewRecord<'_>,
-        oversize: Oversize,
-    ) -> Receipt {
-        let new = || Arc::new(Sender { topic: topic.id, partition, state: Mutex::default() });
-        let quorum = topic.partitions[partition as usize].quorum;
-        let sender = Arc::clone(lock(&self.queues.publisher.senders).entry(quorum).or_insert_with(new));
-        let mut state = lock(&sender.state);
-        state.limit.take_if(|(of, _)| !Arc::ptr_eq(of, topic));
-        let max_bytes = state
-            .limit
-            .get_or_insert_with(|| (Arc::clone(topic), TopicConfig::of(topic).max_message_bytes as usize))
-            .1;
-        let queued = match state.batches.push(record, max_bytes, oversize) {
-            Ok(queued) => queued,
-            Err(error) => return Receipt::refused(quorum, error),
-        };
-        // Counted under the lock, so that the sender cannot subtract these bytes first.
-        self.queues.publisher.waiting_bytes.fetch_add(queued.added_bytes, Ordering::Relaxed);
-        if queued.starts_sending {
-            tokio::spawn(Arc::clone(&sender).send_batches(Arc::clone(self)));
-        }
-        Receipt { quorum, result: queued.reply_to, position: queued.position }
+/// Queues a record for a partition, behind all earlier ones. A caller with many copies of a record calls
+/// [`Senders::wait_for_room`] before each.
+pub(crate) fn publish(
+    broker: &Arc<Inner>,
+    topic: &Arc<Topic>,
+    partition: u32,
+    record: &NewRecord<'_>,
+    oversize: Oversize,
+) -> Receipt {
+    let new = || Arc::new(Sender { topic: topic.id, partition, state: Mutex::default() });
+    let quorum = topic.partitions[partition as usize].quorum;
+    let sender = Arc::clone(lock(&broker.queues.publisher.senders).entry(quorum).or_insert_with(new));
+    let mut state = lock(&sender.state);
+    state.limit.take_if(|(of, _)| !Arc::ptr_eq(of, topic));
+    let max_bytes = state
+        .limit
+        .get_or_insert_with(|| (Arc::clone(topic), TopicConfig::of(topic).max_message_bytes as usize))
+        .1;
+    let queued = match state.batches.push(record, max_bytes, oversize) {
+        Ok(queued) => queued,
+        Err(error) => return Receipt::refused(quorum, error),
+    };
+    // Counted under the lock, so that the sender cannot subtract these bytes first.
+    broker.queues.publisher.waiting_bytes.fetch_add(queued.added_bytes, Ordering::Relaxed);
+    if queued.starts_sending {
+        tokio::spawn(Arc::clone(&sender).send_batches(Arc::clone(broker)));
     }
+    Receipt { quorum, result: queued.reply_to, position: queued.position }
 }
 
 impl Sender {
-    async fn send_batches(self: Arc<Self>, inner: Arc<Inner>) {
-        let (caller, senders) = (Caller::new(Session::local("queues")), &inner.queues.publisher);
+    async fn send_batches(self: Arc<Self>, broker: Arc<Inner>) {
+        let (caller, senders) = (Caller::new(Session::local("queues")), &broker.queues.publisher);
         let mut next = lock(&self.state).batches.pop(None);
         while let Some(queued) = next {
             let (size_bytes, began) = (queued.size_bytes(), Instant::now());
@@ -181,10 +180,10 @@ impl Sender {
             let outcome = loop {
                 let taken = match step {
                     Step::GetProducerId => {
-                        inner.new_producer_id(&caller).await.map(|id| append.got_producer_id(id))
+                        broker.new_producer_id(&caller).await.map(|id| append.got_producer_id(id))
                     }
                     Step::Produce(batch) => {
-                        self.produce(&inner, &caller, batch).await.map(|()| append.stored())
+                        self.produce(&broker, &caller, batch).await.map(|()| append.stored())
                     }
                     Step::Pause(ms) | Step::WaitForDisk(ms) => {
                         let blocked = usize::from(matches!(step, Step::WaitForDisk(_)));
@@ -197,10 +196,10 @@ impl Sender {
                 };
                 step = taken.unwrap_or_else(|error| {
                     let (now_ms, is_stopping) =
-                        (began.elapsed().as_millis() as u64, inner.check_running().is_err());
+                        (began.elapsed().as_millis() as u64, broker.check_running().is_err());
                     append.failed(
                         error,
-                        FailureContext { now_ms, is_stopping, has_lost_owner: self.has_lost_owner(&inner) },
+                        FailureContext { now_ms, is_stopping, has_lost_owner: self.has_lost_owner(&broker) },
                     )
                 });
             };
@@ -214,8 +213,7 @@ impl Sender {
             };
             match full_from {
                 Some(from) => {
-                    inner
-                        .dead_letter_refused(&caller, (self.topic, self.partition), &whole, from, answer)
+                    dead_letter_refused(&broker, &caller, (self.topic, self.partition), &whole, from, answer)
                         .await
                 }
                 None => answer(false),
@@ -226,7 +224,7 @@ impl Sender {
         }
     }
 
-    async fn produce(&self, inner: &Arc<Inner>, caller: &Caller, batch: Batch) -> Result<(), Error> {
+    async fn produce(&self, broker: &Arc<Inner>, caller: &Caller, batch: Batch) -> Result<(), Error> {
         let to = TopicPartition {
             topic: String::new(),
             partition: self.partition.into(),
@@ -239,13 +237,13 @@ impl Sender {
             expected_next_offset: None,
             timeout: ATTEMPT_TIME_MAX,
         };
-        inner.produce(caller, produce, WhenFull::Refuse, None).await?.outcome().await.map(drop)
+        broker.produce(caller, produce, WhenFull::Refuse, None).await?.outcome().await.map(drop)
     }
 
     /// Whether the topic is that of an exclusive queue whose connection has ended.
-    fn has_lost_owner(&self, inner: &Inner) -> bool {
-        let image = inner.images.current();
+    fn has_lost_owner(&self, broker: &Inner) -> bool {
+        let image = broker.images.current();
         let owner = image.topics.get(&self.topic).and_then(|topic| image.declared_queue(topic)?.owner);
-        owner.zip(inner.exchanges.connections()).is_some_and(|(owner, known)| known.has_ended(owner))
+        owner.zip(broker.exchanges.connections()).is_some_and(|(owner, known)| known.has_ended(owner))
     }
 }

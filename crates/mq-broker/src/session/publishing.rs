@@ -3,7 +3,7 @@
 use super::BrokerSession;
 use crate::api::Error;
 use crate::broker::ResolvedPartition;
-use crate::queueing::{Oversize, Receipt};
+use crate::queueing::{Oversize, Receipt, publish};
 use mq_auth::Meter;
 use mq_engine::access::Operation::Write;
 use mq_types::Compression;
@@ -36,6 +36,6 @@ impl Publisher<'_> {
         client.wait_for_quota(Meter::BytesIn).await;
         client.charge(Meter::BytesIn, size_bytes);
         client.inner.queues.publisher.wait_for_room().await;
-        Ok(client.inner.publish(&to.topic, to.partition, record, Oversize::Refuse))
+        Ok(publish(&client.inner, &to.topic, to.partition, record, Oversize::Refuse))
     }
 }
