@@ -7,7 +7,7 @@
 use crate::api::Error;
 use crate::broker::{Inner, NO_LEADER, WhenFull, acquire};
 use crate::classic_members::decode_members;
-use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
+use crate::forward::{Caller, calls};
 use futures::future::try_join_all;
 use mq_engine::controller;
 use mq_engine::groups::{self, GroupPage};
@@ -104,10 +104,10 @@ impl Inner {
         };
         let charged_to = self.charged_user(caller).unwrap_or_default().to_owned();
         let outcome = tokio::select! {
-            outcome = self.call_leader(caller, Request::Group { quorum, charged_to, request }) => outcome,
+            outcome = self.call_leader(caller, calls::Group { quorum, charged_to, request }) => outcome,
             () = self.stopping.cancelled(), if may_be_held => Err(NO_LEADER),
         };
-        let Reply::Group(mut reply) = outcome? else { return Err(WRONG_REPLY) };
+        let mut reply = outcome?;
         let described = match &mut reply {
             groups::Reply::Group(group) => std::slice::from_mut(group),
             groups::Reply::Groups(page) => page.groups.as_mut_slice(),
@@ -166,10 +166,7 @@ impl Inner {
             image = self.confirmed_image(caller).await?;
         }
         let page_of = |quorum| async move {
-            match self.call_coordinator(caller, quorum, groups::Request::List(list.clone())).await? {
-                groups::Reply::Groups(page) => Ok(page),
-                _ => Err(WRONG_REPLY),
-            }
+            self.call_coordinator(caller, quorum, groups::Request::List(list.clone())).await?.try_into()
         };
         let pages = Vec::from_iter(image.coordinators().map(page_of));
         Ok(merge_pages(try_join_all(pages).await?, list.page_size as usize))

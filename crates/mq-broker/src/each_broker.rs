@@ -2,7 +2,7 @@
 
 use crate::api::Error;
 use crate::broker::Inner;
-use crate::forward::{Leader, Reply, Request};
+use crate::forward::{Call, Leader};
 use crate::survey::REPORT_WAIT;
 use futures::future::join_all;
 use mq_auth::Session;
@@ -38,13 +38,13 @@ impl Inner {
     }
 
     /// Sends each broker its request, all at once. `own_reply` answers for this broker, if it is among them.
-    pub(crate) async fn ask_each(
+    pub(crate) async fn ask_each<C: Call>(
         &self,
         session: &Session,
         feature: Feature,
-        mut requests: BTreeMap<BrokerId, Request>,
-        own_reply: impl Future<Output = Result<Reply, Error>>,
-    ) -> Answers<(BrokerId, Reply)> {
+        mut requests: BTreeMap<BrokerId, C>,
+        own_reply: impl Future<Output = Result<C::Reply, Error>>,
+    ) -> Answers<(BrokerId, C::Reply)> {
         let is_asked = requests.remove(&self.meta.broker_id).is_some();
         let own = async {
             if !is_asked {
@@ -67,13 +67,13 @@ impl Inner {
         answers
     }
 
-    async fn ask_other(
+    async fn ask_other<C: Call>(
         &self,
         session: &Session,
         feature: Feature,
         broker: BrokerId,
-        request: Request,
-    ) -> Result<Reply, String> {
+        request: C,
+    ) -> Result<C::Reply, String> {
         if !self.forwarding.is_connected(broker) {
             return Err(format!("broker {} cannot reach it", self.meta.broker_id));
         }
@@ -93,7 +93,7 @@ impl Inner {
     }
 }
 
-async fn in_time(reply: impl Future<Output = Result<Reply, String>>) -> Result<Reply, String> {
+async fn in_time<T>(reply: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let late = |_| Err(format!("it has not answered within {} ms", REPORT_WAIT.as_millis()));
     timeout(REPORT_WAIT, reply).await.unwrap_or_else(late)
 }

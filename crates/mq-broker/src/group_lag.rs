@@ -4,7 +4,7 @@
 //! offset that lags, and only the first time.
 
 use crate::broker::{Bounds, Inner, ResolvedPartition};
-use crate::forward::{Reply, Request};
+use crate::forward::calls;
 use crate::survey::REPORT_WAIT;
 use futures::StreamExt;
 use mq_auth::Session;
@@ -122,11 +122,10 @@ impl Inner {
             return BTreeMap::new();
         }
         let _permit = self.surveys.acquire().await;
-        let request = Request::Tails(positions.clone());
+        let request = calls::Tails(positions.clone());
         let others = self.forwarding.ask(self.forwarding.connected(), session, &request, REPORT_WAIT);
         let (mut tails, replies) = tokio::join!(self.tails(positions), others.collect::<Vec<_>>());
-        for (_, reply) in replies {
-            let Reply::Tails(reported) = reply else { continue };
+        for (_, reported) in replies {
             for (position, tail) in reported {
                 // A leader of an earlier term is deposed, whether it knows that or not.
                 if tails.get(&position).is_none_or(|other| other.bounds.term < tail.bounds.term) {

@@ -6,10 +6,10 @@
 
 use crate::api::{self, Error, ProducerState};
 use crate::broker::{Inner, OffsetSpec, ResolvedPartition};
-use crate::forward::{Caller, WRONG_REPLY};
+use crate::forward::Caller;
 use mq_auth::Session;
 use mq_engine::groups::{
-    Action, Marker, Producer, Reply, TransactionDescription, orphan_outcome_in_group,
+    Action, Marker, Producer, Reply, TransactionDescription, TransactionPage, orphan_outcome_in_group,
     orphan_outcome_in_partition,
 };
 use mq_types::{ErrorReason, Offset, QuorumId};
@@ -134,7 +134,7 @@ impl Inner {
             let mut after = String::new();
             loop {
                 let listed = self.call_coordinator(caller, quorum, Action::List(()).on(&after)).await?;
-                let Reply::Transactions(page) = listed else { return Err(WRONG_REPLY) };
+                let page: TransactionPage = listed.try_into()?;
                 let Some(last) = page.transactions.last() else { break };
                 after.clone_from(&last.id);
                 for owner in &page.transactions {
@@ -160,7 +160,7 @@ impl Inner {
             let owner = match owners.get(&seen.id) {
                 Some(owner) => match self.call_group(caller, Action::Describe(()).on(&owner.id)).await? {
                     Reply::Transactions(mut page) => page.transactions.pop(),
-                    _ => return Err(WRONG_REPLY),
+                    _ => return Err(Error::WRONG_REPLY),
                 },
                 None => None,
             };

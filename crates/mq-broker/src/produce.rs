@@ -4,8 +4,8 @@ use crate::api::{Error, Produced};
 use crate::broker::{Inner, Produce};
 use futures::future::BoxFuture;
 use mq_auth::Session;
-use mq_node::forward::{Caller, Outcome, Reply};
-use mq_node::{Append, Metrics, WRONG_REPLY, WhenFull, deadline_after, routing};
+use mq_node::forward::Caller;
+use mq_node::{Append, Metrics, WhenFull, deadline_after, routing};
 use mq_types::Offset;
 use mq_types::batch::Provenance;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) struct Confirmed {
 /// pipelined goes to another broker only while its outcome is awaited.
 #[must_use = "the outcome says whether the records were appended"]
 pub struct QueuedBatch {
-    outcome: BoxFuture<'static, Outcome>,
+    outcome: BoxFuture<'static, Result<Produced, Error>>,
     session: Session,
     metrics: Arc<Metrics>,
 }
@@ -34,11 +34,9 @@ impl QueuedBatch {
     /// OUTCOME_UNKNOWN: the records may have been appended. After any other error this attempt appends nothing,
     /// but an earlier one may have: a retry can be refused before the partition has looked at its sequence.
     pub async fn outcome(self) -> Result<Produced, Error> {
-        let produced = self.outcome.await.and_then(|reply| match reply {
-            Reply::Produced(produced) => Ok(produced),
-            _ => Err(WRONG_REPLY),
-        });
-        produced.inspect_err(|error| crate::session::count_error(&self.session, &self.metrics, error))
+        self.outcome
+            .await
+            .inspect_err(|error| crate::session::count_error(&self.session, &self.metrics, error))
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::api::Error;
 use crate::broker::{Inner, NO_LEADER};
-use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
+use crate::forward::{Caller, calls};
 use mq_engine::controller;
 use mq_types::ErrorReason;
 use std::ops::Range;
@@ -41,16 +41,13 @@ impl Inner {
             }
         }
         // 0 is what a client sends that forgets to set its id.
-        block.ids.find(|&id| id != 0).ok_or(WRONG_REPLY)
+        block.ids.find(|&id| id != 0).ok_or(Error::WRONG_REPLY)
     }
 
     async fn allocate_producer_ids(&self, caller: &Caller) -> Result<Range<i64>, Error> {
-        match self
-            .call_leader(caller, Request::ChangeMetadata(controller::Request::AllocateProducerIds))
-            .await
+        match self.call_leader(caller, calls::ChangeMetadata(controller::Request::AllocateProducerIds)).await
         {
-            Ok(Reply::Changed { reply: controller::Reply::ProducerIds(ids), .. }) => Ok(ids),
-            Ok(_) => Err(WRONG_REPLY),
+            Ok((reply, _)) => reply.try_into(),
             // A block that nobody has received does no harm, so the client may simply try again.
             Err(error) if error.reason() == ErrorReason::OutcomeUnknown => Err(NO_LEADER),
             Err(error) => Err(error),

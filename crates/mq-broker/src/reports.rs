@@ -1,7 +1,6 @@
 //! What each broker knows of its own replicas and problems. `survey` puts the reports together.
 
 use crate::broker::Inner;
-use crate::forward::{Reply, Request};
 use futures::StreamExt;
 use mq_auth::Session;
 pub(crate) use mq_node::{BrokerReport, ReportRequest};
@@ -19,12 +18,10 @@ impl Inner {
         wait: Duration,
     ) -> BTreeMap<BrokerId, BrokerReport> {
         let mut reports = BTreeMap::new();
-        let asked = Request::Report(request.clone());
+        let asked = request.clone();
         let mut replies = pin!(self.forwarding.ask(self.forwarding.connected(), session, &asked, wait));
-        while let Some((broker, reply)) = replies.next().await {
-            if let Reply::Report(report) = reply {
-                reports.insert(broker, report);
-            }
+        while let Some((broker, report)) = replies.next().await {
+            reports.insert(broker, report);
         }
         reports.insert(self.meta.broker_id, self.report(&request));
         reports

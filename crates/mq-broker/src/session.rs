@@ -41,7 +41,7 @@ use crate::api::Error;
 use crate::audit::{self, audited};
 use crate::broker::{Bounds, Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
 use crate::broker::{ResolvedPartition, TopicPartition, WhenFull};
-use crate::forward::{Caller, Reply, Request, WRONG_REPLY};
+use crate::forward::{Call, Caller};
 use crate::metrics::Metrics;
 use crate::produce::QueuedBatch;
 use crate::routing;
@@ -354,10 +354,7 @@ impl BrokerSession {
         let audit =
             self.inner.audit(self.session(), |_| (!validate_only).then(|| audit::trim(partition, before)));
         let deleted = self.inner.trim(&self.caller, partition, before, validate_only);
-        match self.count_if_error(audited(audit, deleted).await)? {
-            Reply::DeletedBefore(log_start) => Ok(log_start),
-            _ => Err(WRONG_REPLY),
-        }
+        self.count_if_error(audited(audit, deleted).await)
     }
 
     /// Changes the cluster metadata: creates, alters, deletes and restores topics, and adds partitions. Returns when this
@@ -431,7 +428,7 @@ impl BrokerSession {
         self.count_if_error(self.permissions().authorize(permission))
     }
 
-    async fn call_leader(&self, request: Request) -> Result<Reply, Error> {
+    async fn call_leader<C: Call>(&self, request: C) -> Result<C::Reply, Error> {
         self.count_if_error(self.inner.call_leader(&self.caller, request).await)
     }
 

@@ -5,11 +5,11 @@
 
 use crate::api::Error;
 use crate::broker::{Inner, RETRY_SOON_MS};
-use crate::forward::{Caller, Request, WRONG_REPLY};
+use crate::forward::{Caller, calls};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use mq_auth::Session;
-use mq_engine::groups::{Action, Ending, Reply, TransactionDescription};
+use mq_engine::groups::{Action, Ending, Reply, TransactionDescription, TransactionPage};
 use mq_types::QuorumId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl Inner {
         let (mut after, mut found) = (after.to_owned(), Vec::new());
         while found.len() < count {
             let listed = self.call_coordinator(caller, quorum, Action::List(()).on(&after)).await?;
-            let Reply::Transactions(page) = listed else { return Err(WRONG_REPLY) };
+            let page: TransactionPage = listed.try_into()?;
             let Some(last) = page.transactions.last() else { break };
             after.clone_from(&last.id);
             found.extend(page.transactions.into_iter().filter(is_wanted));
@@ -111,7 +111,7 @@ impl Inner {
         let Ending { id, marker, quorums, groups } = ending;
         let finishing = async {
             let in_partitions = stream::iter(0..quorums.len()).map(|at| async move {
-                let request = Request::Mark { quorum: QuorumId(quorums[at]), marker: *marker };
+                let request = calls::Mark { quorum: QuorumId(quorums[at]), marker: *marker };
                 self.call_leader(caller, request).await.map(drop)
             });
             let in_groups = stream::iter(0..groups.len()).map(|at| async move {

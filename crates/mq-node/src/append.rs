@@ -1,7 +1,7 @@
 //! Admits a batch to this broker's replica: validates it, takes its share of the memory, and hands it to its shard.
 
 use crate::partition::{ResolvedPartition, WhenFull};
-use crate::refusals::{NO_LEADER, RETRY_SOON_MS, WRONG_REPLY};
+use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
 use crate::replicas::Replicas;
 use mq_engine::api::{self, Error, Produced, SizeLimit};
 use mq_engine::controller::TopicConfig;
@@ -94,8 +94,7 @@ impl Appends {
             submitted.ok_or_else(|| self.replicas.live_view(&partition).err().unwrap_or(NO_LEADER))?;
         Ok(async move {
             match timeout_at(deadline, outcome).await {
-                Ok(Ok(Ok(api::Reply::Produced(produced)))) => Ok(produced),
-                Ok(Ok(other)) => other.and(Err(WRONG_REPLY)),
+                Ok(Ok(outcome)) => outcome?.try_into(),
                 Ok(Err(_)) => Err(Error::OutcomeUnknown { why: "the broker stopped before it could answer" }),
                 Err(_) => {
                     Err(Error::OutcomeUnknown { why: "the batch was not acknowledged before the timeout" })

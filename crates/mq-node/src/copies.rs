@@ -4,10 +4,9 @@
 //! own log and asks nobody, so a read cannot go round in circles. It gives only what both it and the leader know to be
 //! committed.
 
-use crate::copy_reads::{CopyRead, check_within};
-use crate::forward::{Caller, Leader, Outcome, Reply, Request, Router};
+use crate::copy_reads::{CopyAnswer, CopyRead, check_within};
+use crate::forward::{Call, Caller, Leader, Router, calls};
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
-use crate::refusals::WRONG_REPLY;
 use crate::routing;
 use futures::stream::{FuturesUnordered, StreamExt};
 use mq_engine::api::Error;
@@ -63,8 +62,8 @@ impl Router {
         check_within(bounds, from, caller.isolation)?;
         let read = CopyRead::Batches { from, bytes_max, isolation: caller.isolation };
         match self.ask_copies(caller, partition, bounds, read).await? {
-            Some(Reply::Copied(read)) => Ok(Some(read)),
-            Some(_) => Err(WRONG_REPLY),
+            Some(CopyAnswer::Batches(read)) => Ok(Some(read)),
+            Some(_) => Err(Error::WRONG_REPLY),
             None => Ok(None),
         }
     }
@@ -81,8 +80,8 @@ impl Router {
         if routing::assignment(&self.local.replicas.images.current(), partition)?.ids().count() == 1 {
             return Err(error);
         }
-        let latest = Request::FindOffset { partition: partition.clone(), spec: OffsetSpec::Latest };
-        let Reply::Found(end) = self.call_leader(caller, latest).await? else { return Err(WRONG_REPLY) };
+        let latest = calls::FindOffset { partition: partition.clone(), spec: OffsetSpec::Latest };
+        let end = self.call_leader(caller, latest).await?;
         let FoundOffset { log_start, high_watermark, last_stable, term, .. } = end;
         let bounds = Bounds { log_start, high_watermark, last_stable, term };
         let read = match spec {
@@ -95,8 +94,8 @@ impl Router {
             check_within(bounds, offset, Isolation::Uncommitted)?;
         }
         match self.ask_copies(caller, partition, bounds, read).await?.ok_or(error)? {
-            Reply::Found(found) => Ok(FoundOffset { log_start, high_watermark, last_stable, ..found }),
-            _ => Err(WRONG_REPLY),
+            CopyAnswer::Found(found) => Ok(FoundOffset { log_start, high_watermark, last_stable, ..found }),
+            _ => Err(Error::WRONG_REPLY),
         }
     }
 
@@ -110,7 +109,7 @@ impl Router {
         partition: &ResolvedPartition,
         bounds: Bounds,
         read: CopyRead,
-    ) -> Result<Option<Reply>, Error> {
+    ) -> Result<Option<CopyAnswer>, Error> {
         let image = self.local.replicas.images.current();
         let mut brokers =
             BTreeSet::from_iter(routing::assignment(&image, partition)?.ids().map(ReplicaId::broker));
@@ -140,12 +139,12 @@ impl Router {
         partition: &ResolvedPartition,
         bounds: Bounds,
         read: CopyRead,
-    ) -> Outcome {
+    ) -> Result<CopyAnswer, Error> {
         let deadline = Instant::now() + BEHIND_WAIT;
         loop {
-            let request = Request::ReadCopy { partition: partition.clone(), bounds, read };
+            let request = calls::ReadCopy { partition: partition.clone(), bounds, read };
             let answer = if broker == self.local.replicas.broker {
-                Box::pin(self.local.execute(request, bounds.term)).await
+                request.serve(&self.local, bounds.term).await
             } else {
                 let replica = Leader { broker, term: bounds.term };
                 self.forwarding.send(replica, &caller.session, request).await?.await

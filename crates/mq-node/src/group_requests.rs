@@ -2,7 +2,7 @@
 
 use crate::inbox::Permits;
 use crate::partition::WhenFull;
-use crate::refusals::{NO_LEADER, WRONG_REPLY, acquire, semaphore};
+use crate::refusals::{NO_LEADER, acquire, semaphore};
 use crate::replicas::Replicas;
 use mq_engine::api::{self, Error};
 use mq_engine::groups;
@@ -59,8 +59,7 @@ impl GroupRequests {
             .replicas
             .wait_for_outcome(self.replicas.views.until_term(quorum, term, submit).ok_or(NO_LEADER)?);
         match outcome.await {
-            Ok(api::Reply::Group(reply)) => Ok(reply),
-            Ok(_) => Err(WRONG_REPLY),
+            Ok(reply) => reply.try_into(),
             Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
             Err(error) => Err(error),
         }

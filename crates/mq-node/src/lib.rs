@@ -83,7 +83,7 @@ pub use options::{FatalError, FatalHook, Limits, Options, StartError, StopError}
 pub use partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition, TopicPartition, WhenFull};
 pub use peers::{PeerStatus, Peers};
 pub use records::RecordReader;
-pub use refusals::{NO_LEADER, RETRY_SOON_MS, WRONG_REPLY, acquire};
+pub use refusals::{NO_LEADER, RETRY_SOON_MS, acquire};
 pub use security::Security;
 pub use start::{Collectors, Starting};
 pub use tails::{Position, Tail};

@@ -52,7 +52,7 @@ pub struct BrokerReport {
 }
 
 /// The parts that carry out requests on this broker's replicas.
-pub(crate) struct Local {
+pub struct Local {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) appends: Appends,
     pub(crate) reads: LocalReads,

@@ -1,9 +1,9 @@
 //! Changes of the cluster metadata. The controller makes them, and the call returns when clients can use the result.
 
-use crate::forward::{Caller, Reply, Request, Router};
+use crate::forward::{Caller, Router, calls};
 use crate::local::REPORT_WAIT;
 use crate::partition::ResolvedPartition;
-use crate::refusals::{NO_LEADER, WRONG_REPLY};
+use crate::refusals::NO_LEADER;
 use futures::{StreamExt, stream};
 use mq_engine::api::Error;
 use mq_engine::controller::{self, Image, Topic};
@@ -35,9 +35,8 @@ impl Router {
             }
             None => request.clone(),
         };
-        let (reply, revision) = match self.call_leader(caller, Request::ChangeMetadata(charged)).await {
-            Ok(Reply::Changed { reply, revision }) => (reply, revision),
-            Ok(_) => return Err(WRONG_REPLY),
+        let (reply, revision) = match self.call_leader(caller, calls::ChangeMetadata(charged)).await {
+            Ok(changed) => changed,
             Err(error) => {
                 // Of two programs that create a topic at the same time, the second one goes on to use it too.
                 if let (ErrorReason::TopicExists, Some(name)) = (error.reason(), new_topic(&request)) {
@@ -47,7 +46,7 @@ impl Router {
             }
         };
         // The client's next call may go to any broker.
-        let (others, awaited) = (self.forwarding.connected(), Request::AwaitRevision(revision));
+        let (others, awaited) = (self.forwarding.connected(), calls::AwaitRevision(revision));
         let others = self.forwarding.ask(others, &caller.session, &awaited, OTHERS_WAIT);
         tokio::join!(others.count(), self.local.replicas.wait_for_image(|image| image.revision >= revision));
         match reply {
@@ -69,10 +68,10 @@ impl Router {
             self.local.replicas.images.current().controller_voters().iter().map(|voter| voter.broker()),
         );
         let others_count = voters.len() / 2 + 1 - usize::from(voters.contains(&self.local.replicas.broker));
-        let (request, mut newest) = (Request::AwaitRevision(Index(0)), Index(0));
+        let (request, mut newest) = (calls::AwaitRevision(Index(0)), Index(0));
         let mut replies = pin!(self.forwarding.ask(voters, &caller.session, &request, REPORT_WAIT));
         for _ in 0..others_count {
-            let Some((_, Reply::Revision(revision))) = replies.next().await else { return Err(NO_LEADER) };
+            let Some((_, revision)) = replies.next().await else { return Err(NO_LEADER) };
             newest = newest.max(revision);
         }
         self.local.replicas.wait_for_image(|image| image.revision >= newest).await;

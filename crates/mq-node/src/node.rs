@@ -3,7 +3,7 @@
 use crate::clock::Clock;
 use crate::corrupt_ranges::CorruptRanges;
 use crate::data_dir::Meta;
-use crate::forward::{Caller, Forwarding, Leader, Outcome, Request, Router};
+use crate::forward::{Call, Caller, Forwarding, Leader, Router};
 use crate::local::{BrokerReport, Local, ReportRequest};
 use crate::metrics::Metrics;
 use crate::options::Limits;
@@ -114,7 +114,11 @@ impl Node {
     }
 
     /// Has the leader of a request's quorum carry it out, and tries again while the leader is changing.
-    pub fn call_leader(&self, caller: &Caller, request: Request) -> impl Future<Output = Outcome> {
+    pub fn call_leader<C: Call>(
+        &self,
+        caller: &Caller,
+        request: C,
+    ) -> impl Future<Output = Result<C::Reply, Error>> {
         self.router.call_leader(caller, request)
     }
 

@@ -6,13 +6,13 @@
 //! in that term or not at all. Later batches never get an earlier term, and those of one term take the same way.
 
 use crate::append::Append;
-use crate::forward::{Caller, Outcome, Reply, Request, is_not_leading};
+use crate::forward::{Caller, is_not_leading};
 use crate::node::Node;
 use crate::partition::WhenFull;
 use crate::refusals::NO_LEADER;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mq_engine::api::Error;
+use mq_engine::api::{Error, Produced};
 use mq_engine::controller::TopicConfig;
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ impl Node {
         self: &Arc<Self>,
         caller: &Caller,
         append: Append,
-    ) -> Result<BoxFuture<'static, Outcome>, Error> {
+    ) -> Result<BoxFuture<'static, Result<Produced, Error>>, Error> {
         match append.when_full {
             WhenFull::Wait => self.append_in_order(caller, append).await,
             WhenFull::Refuse => self.append_with_retries(caller, append).await,
@@ -37,7 +37,7 @@ impl Node {
         &self,
         caller: &Caller,
         append: Append,
-    ) -> Result<BoxFuture<'static, Outcome>, Error> {
+    ) -> Result<BoxFuture<'static, Result<Produced, Error>>, Error> {
         let (quorum, follows_leader) = (append.partition.quorum, caller.follows_leader());
         let leader = self.router.leader_for(caller, append.partition.quorum, Some(&append.partition)).await?;
         // A client that leaves the way to the broker is not sent elsewhere.
@@ -45,12 +45,12 @@ impl Node {
             move |error| if follows_leader && is_not_leading(&error) { NO_LEADER } else { error };
         if leader.broker == self.meta.broker_id {
             let outcome = self.router.local.appends.append(append, leader.term).await.map_err(hide_leader)?;
-            return Ok(async move { outcome.await.map(Reply::Produced).map_err(hide_leader) }.boxed());
+            return Ok(async move { outcome.await.map_err(hide_leader) }.boxed());
         }
         self.check_for_forwarding(&append)?;
-        let outcome = self.forwarding.send(leader, &caller.session, Request::Produce(append)).await?;
+        let outcome = self.forwarding.send(leader, &caller.session, append).await?;
         let leaders = Arc::clone(&self.forwarding.leaders);
-        let outcome = outcome.inspect(move |outcome| leaders.note(quorum, leader, outcome));
+        let outcome = outcome.inspect(move |outcome| leaders.note::<Append>(quorum, leader, outcome));
         Ok(async move { outcome.await.map_err(hide_leader) }.boxed())
     }
 
@@ -59,7 +59,7 @@ impl Node {
         self: &Arc<Self>,
         caller: &Caller,
         append: Append,
-    ) -> Result<BoxFuture<'static, Outcome>, Error> {
+    ) -> Result<BoxFuture<'static, Result<Produced, Error>>, Error> {
         let may_lead = caller.only_leader.is_none_or(|only| only == self.meta.broker_id);
         let (node, caller) = (Arc::clone(self), caller.clone());
         let submitted = match self.views.view(append.partition.quorum).filter(|view| view.serving && may_lead)
@@ -77,15 +77,15 @@ impl Node {
         Ok(Box::pin(async move {
             match first.await {
                 Err(error) if is_not_leading(&error) => Box::pin(node.append_at_leader(caller, append)).await,
-                outcome => outcome.map(Reply::Produced),
+                outcome => outcome,
             }
         }))
     }
 
-    async fn append_at_leader(self: Arc<Self>, caller: Caller, append: Append) -> Outcome {
+    async fn append_at_leader(self: Arc<Self>, caller: Caller, append: Append) -> Result<Produced, Error> {
         self.check_for_forwarding(&append)?;
         let _kept = self.forwarding.keep(append.batch.len_bytes()).await?;
-        self.call_leader(&caller, Request::Produce(append)).await
+        self.call_leader(&caller, append).await
     }
 
     /// Refuses a batch for which the leader would end the connection, as one damaged on the way. The rest of the

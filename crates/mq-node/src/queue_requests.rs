@@ -2,7 +2,7 @@
 
 use crate::inbox::Permits;
 use crate::partition::ResolvedPartition;
-use crate::refusals::{NO_LEADER, RETRY_SOON_MS, WRONG_REPLY, semaphore};
+use crate::refusals::{NO_LEADER, RETRY_SOON_MS, semaphore};
 use crate::replicas::Replicas;
 use mq_engine::api::{self, Error};
 use mq_engine::queues::{Operation, Pull, Reply, Request};
@@ -37,14 +37,13 @@ impl QueueRequests {
         &self,
         partition: &ResolvedPartition,
         request: Request,
-    ) -> impl Future<Output = Result<Reply, Error>> {
+    ) -> impl Future<Output = Result<Reply, Error>> + use<'_> {
         let is_repeatable = request.is_repeatable();
         let submitted = self.submit_to_queue(partition, request);
         async move {
             let outcome = submitted?;
             match self.replicas.wait_for_outcome(outcome).await {
-                Ok(api::Reply::Queue(reply)) => Ok(reply),
-                Ok(_) => Err(WRONG_REPLY),
+                Ok(reply) => reply.try_into(),
                 Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
                 Err(error) => Err(error),
             }

@@ -5,11 +5,10 @@
 //! behind: a reader would stop before records that were acknowledged, or get records whose deletion was.
 
 use crate::copies::is_unreadable;
-use crate::forward::{Caller, Reply, Request, is_not_leading};
+use crate::forward::{Caller, calls, is_not_leading};
 use crate::node::Node;
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
 use crate::records::RecordReader;
-use crate::refusals::WRONG_REPLY;
 use crate::routing;
 use crate::unsent_records::FetchedRecords;
 use mq_engine::api::Error;
@@ -47,15 +46,13 @@ impl Node {
             return Ok(fetched);
         }
         let request =
-            Request::Fetch { partition: partition.clone(), from, bytes_max, isolation: caller.isolation };
+            calls::Fetch { partition: partition.clone(), from, bytes_max, isolation: caller.isolation };
         match self.call_leader(caller, request).await {
-            Ok(Reply::Fetched(fetched)) => Ok(fetched),
-            Ok(_) => Err(WRONG_REPLY),
             // Boxed, because every fetch carries this future, and few poll it.
             Err(error) if is_unreadable(&error) => {
                 Box::pin(self.router.fetch_from_copies(caller, partition, from, bytes_max, error)).await
             }
-            Err(error) => Err(error),
+            outcome => outcome,
         }
     }
 
@@ -66,13 +63,11 @@ impl Node {
         partition: &ResolvedPartition,
         spec: OffsetSpec,
     ) -> Result<FoundOffset, Error> {
-        match self.call_leader(caller, Request::FindOffset { partition: partition.clone(), spec }).await {
-            Ok(Reply::Found(found)) => Ok(found),
-            Ok(_) => Err(WRONG_REPLY),
+        match self.call_leader(caller, calls::FindOffset { partition: partition.clone(), spec }).await {
             Err(error) if is_unreadable(&error) => {
                 Box::pin(self.router.find_in_copies(caller, partition, spec, error)).await
             }
-            Err(error) => Err(error),
+            outcome => outcome,
         }
     }
 
@@ -92,8 +87,8 @@ impl Node {
         partition: &ResolvedPartition,
         before: OffsetSpec,
         validate_only: bool,
-    ) -> Result<Reply, Error> {
-        let request = |before| Request::DeleteRecords { partition: partition.clone(), before, validate_only };
+    ) -> Result<Offset, Error> {
+        let request = |before| calls::DeleteRecords { partition: partition.clone(), before, validate_only };
         match self.call_leader(caller, request(before)).await {
             Err(error)
                 if error.reason() == ErrorReason::CorruptLog && matches!(before, OffsetSpec::TimeMs(_)) =>

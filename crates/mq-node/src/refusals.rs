@@ -11,9 +11,6 @@ pub const RETRY_SOON_MS: u32 = mq_engine::fetch::RETRY_SOON_MS;
 /// The refusal while no leader is known, or it cannot be reached.
 pub const NO_LEADER: Error = Error::NoLeader { retry_after_ms: RETRY_SOON_MS };
 
-/// The error for a reply that does not belong to its kind of request.
-pub const WRONG_REPLY: Error = Error::WRONG_REPLY;
-
 /// Takes permits, or fails with OVERLOADED and this `problem`.
 pub async fn acquire(
     semaphore: &Arc<Semaphore>,

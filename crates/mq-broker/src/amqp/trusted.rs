@@ -6,7 +6,7 @@
 use super::sink::{AmqpConnections, DeadLetterSink};
 use crate::api::Error;
 use crate::broker::{Broker, Inner};
-use crate::forward::{Caller, Leader, Reply, Request, WRONG_REPLY};
+use crate::forward::{Caller, Leader};
 use crate::{BrokerSession, Oversize, QueuePartition, Receipt, ResolvedQueue};
 use mq_auth::Session;
 use mq_engine::controller::{Image, QueueAction, QueueChange, Topic};
@@ -86,7 +86,7 @@ impl TrustedBroker {
     pub async fn summary(&self, client: &Session, of: &QueuePartition) -> Result<Summary, Error> {
         match self.0.call_queue(&Caller::new(client.clone()), of, Operation::Describe(true)).await? {
             queues::Reply::Described(summary) => Ok(*summary),
-            _ => Err(WRONG_REPLY),
+            _ => Err(Error::WRONG_REPLY),
         }
     }
 
@@ -139,10 +139,10 @@ impl TrustedBroker {
         reply: DirectReply,
     ) -> impl Future<Output = bool> + use<> {
         let to = Leader { broker, term: Term(0) };
-        let sent = self.0.forwarding.send(to, client, Request::DirectReply(reply)).await;
+        let sent = self.0.forwarding.send(to, client, reply).await;
         async move {
             let Ok(sent) = sent else { return false };
-            matches!(sent.await, Ok(Reply::HasAddress(true)))
+            matches!(sent.await, Ok(true))
         }
     }
 }

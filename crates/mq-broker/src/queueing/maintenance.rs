@@ -4,12 +4,14 @@
 use super::{QueuePartition, ResolvedQueue};
 use crate::api::Error;
 use crate::broker::Inner;
-use crate::forward::{Caller, WRONG_REPLY};
+use crate::forward::Caller;
 use mq_auth::Session;
 use mq_engine::client::copies::CopyBatch;
 use mq_engine::client::dead_letters::DeadLetters;
 use mq_engine::controller::{Image, QueueAction, QueueChange};
-use mq_engine::queues::{Facts, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary};
+use mq_engine::queues::{
+    Facts, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, Reply, Selection, Summary,
+};
 use mq_node::may_need_maintenance;
 use mq_types::batch::Record;
 use mq_types::{ErrorReason, QuorumId};
@@ -140,9 +142,7 @@ impl Maintenance {
         from: u64,
     ) -> Result<Vec<(Item, Option<Record>)>, Error> {
         let peek = Operation::Peek(Peek { from, items_max: PEEK_ITEMS_MAX, selection: selection.into() });
-        let Reply::Peeked(peeked) = self.broker.call_queue(&self.caller, of, peek).await? else {
-            return Err(WRONG_REPLY);
-        };
+        let peeked: Peeked = self.broker.call_queue(&self.caller, of, peek).await?.try_into()?;
         let (mut reader, mut records, mut size_bytes) =
             (self.broker.record_reader(&self.caller, of.resolved()), Vec::new(), 0);
         for item in peeked.items {

@@ -24,7 +24,7 @@ use crate::api::Error;
 use crate::audit::audited;
 use crate::broker::{Inner, ResolvedPartition};
 use crate::clock;
-use crate::forward::{self, Caller, WRONG_REPLY};
+use crate::forward::{Caller, calls};
 use futures::FutureExt;
 use mq_engine::controller::{self, QueueChange, QueueConfig, Topic};
 use mq_engine::queues::{ConsumerId, Delivery, LOCK_SECRETS, Operation, Pull, Pulled, Reply};
@@ -201,8 +201,7 @@ impl Inner {
         of: &QueuePartition,
         operation: Operation,
     ) -> impl Future<Output = Result<Reply, Error>> {
-        let request =
-            forward::Request::Queue { partition: of.resolved(), request: operation.on(of.queue.id) };
+        let request = calls::Queue { partition: of.resolved(), request: operation.on(of.queue.id) };
         let outcome = if caller.only_leader.is_none() {
             self.call_leader(caller, request).left_future()
         } else {
@@ -211,13 +210,11 @@ impl Inner {
             Box::pin(async move { self.call_leader(&caller, request).await }).right_future()
         };
         outcome.map(move |outcome| match outcome {
-            Ok(forward::Reply::Queue(reply)) => Ok(reply),
-            Ok(_) => Err(WRONG_REPLY),
             // The leader knows a queue that it does not have only by its id.
             Err(error) if error.reason() == mq_types::ErrorReason::UnknownQueue => {
                 Err(Error::UnknownQueue { group: of.queue.group.clone(), topic: of.queue.topic.name.clone() })
             }
-            Err(error) => Err(error),
+            outcome => outcome,
         })
     }
 
@@ -232,10 +229,7 @@ impl Inner {
             pull.secret = rand::random();
         }
         pull.broker = pull.presence.is_none().then_some(self.meta.broker_id.0);
-        self.call_queue(caller, from, Operation::Pull(pull)).map(|reply| match reply? {
-            Reply::Pulled(pulled) => Ok(pulled),
-            _ => Err(WRONG_REPLY),
-        })
+        self.call_queue(caller, from, Operation::Pull(pull)).map(|reply| reply?.try_into())
     }
 }
 

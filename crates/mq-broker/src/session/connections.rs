@@ -4,7 +4,6 @@ use super::OperationCalls;
 use crate::api::Error;
 use crate::audit::{self, audited};
 use crate::each_broker::Answers;
-use crate::forward::{Reply, Request, WRONG_REPLY};
 use crate::open_connections::{ConnectionId, PROTOCOLS};
 use mq_auth::Permission;
 use mq_engine::access::Operation::{Alter, Describe};
@@ -112,19 +111,17 @@ impl OperationCalls<'_> {
     async fn select_connections(self, selection: Selection<'_>) -> Result<SelectedConnections, Error> {
         let named = selection.filter.broker.or(selection.filter.id.map(|id| id.broker));
         let requests = self.client.inner.brokers_to_ask(named)?.into_iter();
-        let requests =
-            requests.filter_map(|broker| Some((broker, Request::Connections(selection.call(broker)?))));
+        let requests = requests.filter_map(|broker| Some((broker, selection.call(broker)?)));
         let requests: BTreeMap<_, _> = requests.collect();
         let own_reply = async {
             let spared = selection.spared.map(|id| id.number);
             let select = |call| self.client.inner.open_connections.select(&call, spared);
-            Ok(Reply::Connections(selection.call(self.client.broker_id()).map(select).unwrap_or_default()))
+            Ok(selection.call(self.client.broker_id()).map(select).unwrap_or_default())
         };
         let Answers { items: replies, unanswered } =
             self.client.inner.ask_each(self.client.session(), CONNECTIONS, requests, own_reply).await;
         let (mut items, mut count) = (Vec::new(), 0);
-        for (broker, reply) in replies {
-            let Reply::Connections(selected) = reply else { return Err(WRONG_REPLY) };
+        for (broker, selected) in replies {
             count += selected.selected_count as usize;
             let named = selected.connections.into_iter().take(selection.count_max - items.len());
             items.extend(named.map(|connection| ClientConnection::of(broker, connection)));

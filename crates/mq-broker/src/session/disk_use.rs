@@ -4,7 +4,7 @@ use super::DiagnosisCalls;
 use super::amqp_rules::HIDDEN_NAME;
 use crate::api::Error;
 use crate::each_broker::Answers;
-use crate::forward::{Reply, Request, WRONG_REPLY};
+use crate::forward::calls;
 use mq_auth::Permission;
 use mq_engine::access::Operation::Describe;
 use mq_engine::controller::{Feature, Image, Topic};
@@ -76,16 +76,15 @@ impl DiagnosisCalls<'_> {
     ) -> Result<Answers<DiskUse>, Error> {
         self.client.require(Permission::cluster(Describe))?;
         let brokers = self.client.count_if_error(self.client.inner.brokers_to_ask(broker))?;
-        let requests = brokers.into_iter().map(|broker| (broker, Request::DiskUse)).collect();
-        let own_reply = async { self.client.inner.disk_use().await.map(Reply::DiskUse) };
+        let requests = brokers.into_iter().map(|broker| (broker, calls::MeasureDisk)).collect();
+        let own_reply = self.client.inner.disk_use();
         let Answers { items, unanswered } =
             self.client.inner.ask_each(self.client.session(), DISK_USE, requests, own_reply).await;
         let image = self.client.inner.images.current();
-        let disks = items.into_iter().map(|(broker, reply)| match reply {
-            Reply::DiskUse(measured) => Ok(self.name_largest(&image, broker, &measured, largest_count)),
-            _ => Err(WRONG_REPLY),
-        });
-        Ok(Answers { items: disks.collect::<Result<_, _>>()?, unanswered })
+        let disks = items
+            .into_iter()
+            .map(|(broker, measured)| self.name_largest(&image, broker, &measured, largest_count));
+        Ok(Answers { items: disks.collect(), unanswered })
     }
 
     fn name_largest(

@@ -3,7 +3,7 @@
 use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, group_change};
-use crate::forward::{Caller, WRONG_REPLY};
+use crate::forward::Caller;
 use crate::group_lag::GroupStatus;
 use mq_auth::AuditedChange;
 use mq_engine::groups::{
@@ -123,7 +123,7 @@ impl GroupCalls<'_> {
         loop {
             let listed = self.client.inner.call_group(&self.client.caller, Request::List(list.clone())).await;
             let mut reply = self.client.count_if_error(listed)?;
-            let Reply::Groups(page) = &reply else { return Err(WRONG_REPLY) };
+            let Reply::Groups(page) = &reply else { return Err(Error::WRONG_REPLY) };
             let next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
             self.client.count_if_error(self.client.permissions().hide_in(&mut reply))?;
             match (&reply, next) {
@@ -149,7 +149,7 @@ impl GroupCalls<'_> {
     pub async fn describe(self, group: &str) -> Result<GroupStatus, Error> {
         let reply = self.call(Request::Describe(Describe { group: group.to_owned() })).await?;
         let reply_bytes = reply.encoded_len();
-        let Reply::Group(group) = reply else { return Err(WRONG_REPLY) };
+        let Reply::Group(group) = reply else { return Err(Error::WRONG_REPLY) };
         let mut status = GroupStatus::new(&self.client.image(), group);
         let bytes = reply_bytes + size_of_val(status.partitions.as_slice());
         let _permit =

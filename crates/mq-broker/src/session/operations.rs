@@ -4,11 +4,11 @@ use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{self, audited};
 use crate::broker::{NO_LEADER, ResolvedPartition};
-use crate::forward::{self, WRONG_REPLY};
+use crate::forward::calls;
 use crate::reports::ReportRequest;
 use mq_auth::Permission;
 use mq_engine::access::Operation::Alter;
-use mq_engine::controller::{GivenUp, Recovery, Reply, Request, Survivors};
+use mq_engine::controller::{GivenUp, Move, Recovery, Request, Survivors};
 use mq_types::{BrokerId, Offset, ReplicaId};
 use std::sync::Arc;
 
@@ -57,15 +57,12 @@ impl OperationCalls<'_> {
         let audit = self.client.inner.audit(self.client.session(), |_| {
             (!validate_only).then(|| audit::leader_transfer(partition, to))
         });
-        let moved = self.client.call_leader(forward::Request::TransferLeader {
+        let moved = self.client.call_leader(calls::TransferLeader {
             partition: partition.clone(),
             to,
             validate_only,
         });
-        match audited(audit, moved).await? {
-            forward::Reply::TransferredTo(leader) => Ok(leader),
-            _ => Err(WRONG_REPLY),
-        }
+        audited(audit, moved).await
     }
 
     /// Gives up all replicas of a partition but the surviving one with the longest log, or all if none survives.
@@ -85,8 +82,8 @@ impl OperationCalls<'_> {
         let request = Request::RecoverPartition { recovery, validate_only: options.validate_only };
         let audit = self.client.inner.audit_metadata_change(self.client.session(), &request);
         let reply = audited(audit, self.client.inner.change_metadata(&self.client.caller, request)).await;
-        let Reply::Moves(moves) = self.client.count_if_error(reply)? else { return Err(WRONG_REPLY) };
-        let broker = *moves.first().and_then(|only| only.to.first()).ok_or(WRONG_REPLY)?;
+        let moves: Vec<Move> = self.client.count_if_error(reply)?.try_into()?;
+        let broker = *moves.first().and_then(|only| only.to.first()).ok_or(Error::WRONG_REPLY)?;
         let given_up = given_up.into_iter().map(|(id, why)| (id.broker(), reason(why))).collect();
         Ok(RecoveredPartition { broker, high_watermark, next_offset, given_up })
     }

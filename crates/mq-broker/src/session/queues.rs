@@ -5,7 +5,7 @@
 use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, records_change};
-use crate::forward::{Caller, WRONG_REPLY};
+use crate::forward::Caller;
 use crate::queueing::{
     Credit, DeadLetterRoute, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions,
     Subscription, is_passing,
@@ -16,7 +16,8 @@ use mq_auth::{Need, Permission};
 use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, Describe, Read, Write};
 use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueChange, QueueConfig};
 use mq_engine::queues::{
-    Ack, Acknowledge, Delivery, Item, Operation, PULL_WAIT_MS_MAX, Peek, Prefetch, Pull, Pulled, Reply, Role,
+    Ack, Acknowledge, Delivery, Item, Operation, PULL_WAIT_MS_MAX, Peek, Peeked, Prefetch, Pull, Pulled,
+    Reply, Role, Tokens,
 };
 use mq_engine::queues::{Summary, Token, Verdict};
 use mq_types::Offset;
@@ -176,9 +177,7 @@ impl QueueCalls<'_> {
     /// The queue is gone, or the partition has no leader.
     pub async fn describe(self, of: &QueuePartition) -> Result<Summary, Error> {
         self.authorize_on(of, Describe, Describe)?;
-        let Reply::Described(mut summary) = self.call(of, Operation::Describe(false)).await? else {
-            return Err(WRONG_REPLY);
-        };
+        let mut summary: Box<Summary> = self.call(of, Operation::Describe(false)).await?.try_into()?;
         crate::amqp::correct_for_stream(
             &mut summary,
             &self.client.inner.images.current(),
@@ -194,9 +193,7 @@ impl QueueCalls<'_> {
     /// As for [`QueueCalls::describe`].
     pub async fn peek(self, of: &QueuePartition, peek: Peek) -> Result<Vec<Item>, Error> {
         self.authorize_on(of, Read, Read)?;
-        let Reply::Peeked(peeked) = self.call(of, Operation::Peek(peek)).await? else {
-            return Err(WRONG_REPLY);
-        };
+        let peeked: Peeked = self.call(of, Operation::Peek(peek)).await?.try_into()?;
         Ok(peeked.items)
     }
 
@@ -209,9 +206,7 @@ impl QueueCalls<'_> {
         let action = records_change(of, &change)
             .ok_or(Error::Internal { what: "this request does not change a queue" })?;
         let audit = self.client.inner.audit(self.client.session(), |_| Some(action));
-        let Reply::Changed(count) = audited(audit, self.call(of, change)).await? else {
-            return Err(WRONG_REPLY);
-        };
+        let count: u64 = audited(audit, self.call(of, change)).await?.try_into()?;
         Ok(count)
     }
 
@@ -222,7 +217,7 @@ impl QueueCalls<'_> {
     pub async fn acknowledge(self, of: &QueuePartition, acks: Vec<Ack>) -> Result<Vec<Token>, Error> {
         self.authorize_on(of, Read, Read)?;
         let reply = self.call(of, Operation::Acknowledge(Acknowledge { acks })).await?;
-        let Reply::Acknowledged(lost) = reply else { return Err(WRONG_REPLY) };
+        let lost: Tokens = reply.try_into()?;
         Ok(lost.tokens)
     }
 

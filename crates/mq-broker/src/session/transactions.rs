@@ -4,7 +4,7 @@ use super::BrokerSession;
 use crate::api::{self, Error, ProducerState};
 use crate::audit::{self, audited};
 use crate::broker::{Produce, RETRY_SOON_MS, ResolvedPartition, WhenFull};
-use crate::forward::{Request, WRONG_REPLY};
+use crate::forward::calls;
 use crate::held_back::unfinished_producer_id;
 use crate::produce::{Confirmed, QueuedBatch};
 use crate::routing;
@@ -50,10 +50,7 @@ impl TransactionCalls<'_> {
         self.client.require(Permission::transaction(Write, id))?;
         let producer_id =
             self.client.count_if_error(self.client.inner.new_producer_id(&self.client.caller).await)?;
-        match self.call_transaction(id, Action::Init(Init { producer_id, timeout_ms, current })).await? {
-            Reply::Producer(producer) => Ok(producer),
-            _ => Err(WRONG_REPLY),
-        }
+        self.call_transaction(id, Action::Init(Init { producer_id, timeout_ms, current })).await?.try_into()
     }
 
     /// Adds partitions and groups to a producer's transaction, which begins if none is open; or only checks that.
@@ -86,7 +83,7 @@ impl TransactionCalls<'_> {
                 participants,
                 high_watermarks: BTreeMap::new(),
             }),
-            _ => Err(WRONG_REPLY),
+            _ => Err(Error::WRONG_REPLY),
         }
     }
 
@@ -193,10 +190,7 @@ impl TransactionCalls<'_> {
             true => Some(self.client.count_if_error(self.successor_of(producer, is_commit).await)?),
             false => None,
         };
-        match self.call_transaction(id, Action::End(End { producer, is_commit, successor })).await? {
-            Reply::Producer(producer) => Ok(producer),
-            _ => Err(WRONG_REPLY),
-        }
+        self.call_transaction(id, Action::End(End { producer, is_commit, successor })).await?.try_into()
     }
 
     /// After an abort the producer gets a new id. The reason may be a partition that has lost its producer table and
@@ -217,7 +211,7 @@ impl TransactionCalls<'_> {
         let mut found = match self.call_transaction(id, Action::Describe(())).await {
             Ok(Reply::Transactions(mut page)) => page.transactions.pop(),
             Err(Error::UnknownGroup { .. }) => None, // there are no coordinators yet
-            other => return other.and(Err(WRONG_REPLY)),
+            other => return other.and(Err(Error::WRONG_REPLY)),
         };
         if let Some(found) = &mut found {
             let image = self.client.image();
@@ -316,7 +310,7 @@ impl TransactionCalls<'_> {
             self.client.inner.submit_and_wait(quorum, api::Request::Producers { quorum }).await,
         )? {
             api::Reply::Producers(producers) => Ok(producers),
-            _ => Err(WRONG_REPLY),
+            _ => Err(Error::WRONG_REPLY),
         }
     }
 
@@ -344,7 +338,7 @@ impl TransactionCalls<'_> {
             self.fence_and_abort(&known.id, known.info.producer).await?;
         }
         let marker = Marker { producer, number: Marker::OF_OPERATOR, is_commit: false };
-        self.client.call_leader(Request::Mark { quorum: partition.quorum, marker }).await.map(drop)
+        self.client.call_leader(calls::Mark { quorum: partition.quorum, marker }).await.map(drop)
     }
 
     async fn call_transaction(self, id: &str, action: Action) -> Result<Reply, Error> {

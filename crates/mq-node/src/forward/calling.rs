@@ -3,10 +3,10 @@
 //! A request that was never written to the socket is certainly refused. Once its first byte may have left, a missing
 //! response means that its outcome is unknown.
 
-use super::codec::{decode_response, encode_call};
-use super::leaders::Leader;
+use super::codec::{WireOutcome, decode_response, encode_call};
+use super::leader::Leader;
 use super::windows::{CALLS_MAX_COUNT, Windows};
-use super::{Call, FRAMES_PER_WRITE_MAX_COUNT, Forwarding, Outcome, Reply, Request, Router, lock};
+use super::{Call, FRAMES_PER_WRITE_MAX_COUNT, Forwarding, Router};
 use crate::fetch::POLL_WAIT;
 use crate::peers::{Connection, FrameReader, FrameWriter, PeerError};
 use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
@@ -15,9 +15,10 @@ use mq_auth::Session;
 use mq_engine::api::Error;
 use mq_peer::{DecodeError, FRAME_BYTES_MAX, Frame, wire};
 use mq_types::{BrokerId, Term};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -26,18 +27,18 @@ use tokio_util::sync::CancellationToken;
 /// The way to one connection.
 pub(super) struct Line {
     windows: Windows,
-    calls: mpsc::Sender<(Call, Waiter)>,
+    calls: mpsc::Sender<(Frame<wire::Call>, Waiter)>,
 }
 
 /// Who waits for the outcome of a call. Dropping it says that the outcome is unknown.
 struct Waiter {
-    reply_to: oneshot::Sender<Outcome>,
+    reply_to: oneshot::Sender<WireOutcome>,
     /// Held until the response, even if nobody waits any more: the other broker still works on the call.
     _permit: OwnedSemaphorePermit,
 }
 
 /// Calls that are not written yet. They are refused when the connection ends.
-struct Unsent(mpsc::Receiver<(Call, Waiter)>);
+struct Unsent(mpsc::Receiver<(Frame<wire::Call>, Waiter)>);
 
 impl Drop for Unsent {
     fn drop(&mut self) {
@@ -53,7 +54,7 @@ type Sent = Mutex<HashMap<u64, Waiter>>;
 
 impl Forwarding {
     fn line(&self, broker: BrokerId) -> Option<Arc<Line>> {
-        lock(&self.lines).get(&broker).filter(|line| !line.calls.is_closed()).cloned()
+        self.lines.lock().get(&broker).filter(|line| !line.calls.is_closed()).cloned()
     }
 
     /// Whether this broker can be called now.
@@ -63,7 +64,8 @@ impl Forwarding {
 
     /// The other brokers that can be called now.
     pub fn connected(&self) -> Vec<BrokerId> {
-        lock(&self.lines)
+        self.lines
+            .lock()
             .iter()
             .filter(|(_, line)| !line.calls.is_closed())
             .map(|(broker, _)| *broker)
@@ -74,28 +76,29 @@ impl Forwarding {
     ///
     /// # Errors
     /// The request was not sent.
-    pub async fn send(
+    pub async fn send<C: Call>(
         &self,
         Leader { broker, term }: Leader,
         session: &Session,
-        request: Request,
-    ) -> Result<impl Future<Output = Outcome> + use<>, Error> {
-        let deadline = match &request {
-            Request::Produce(append) => append.deadline,
-            _ => Instant::now() + self.limits.request_timeout() + POLL_WAIT,
-        };
+        request: C,
+    ) -> Result<impl Future<Output = Result<C::Reply, Error>> + use<C>, Error> {
+        let deadline =
+            request.deadline().unwrap_or_else(|| Instant::now() + self.limits.request_timeout() + POLL_WAIT);
         let line = self.line(broker).ok_or(NO_LEADER)?;
-        let permit = timeout_at(deadline, line.windows.acquire(&request)).await.map_err(|_| {
+        let permit = timeout_at(deadline, line.windows.acquire(request.window())).await.map_err(|_| {
             let problem = format!("too many calls are waiting for broker {broker}, which leads");
             Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }
         })?;
         let (is_repeatable, (reply_to, outcome)) = (request.is_repeatable(), oneshot::channel());
-        let call = Call { session: session.clone(), term, request };
+        let call = encode_call(session, term, request);
         // The queue holds all that fits into the windows, so this fails only if the connection has ended.
         line.calls.try_send((call, Waiter { reply_to, _permit: permit })).map_err(|_| NO_LEADER)?;
         Ok(async move {
             let why = match timeout_at(deadline, outcome).await {
-                Ok(Ok(outcome)) => return outcome,
+                Ok(Ok(outcome)) => match outcome.map(|(reply, batches)| C::decode_reply(reply, batches))? {
+                    Some(reply) => return Ok(reply),
+                    None => "the leader's reply could not be decoded",
+                },
                 Ok(Err(_)) => "the connection to the leader was lost after the request was sent",
                 Err(_) => "the leader did not answer before the timeout",
             };
@@ -105,13 +108,13 @@ impl Forwarding {
 
     /// Sends a request that needs no leader to those of `brokers` that are connected. Yields the replies that come
     /// within `wait`, and leaves out errors.
-    pub fn ask(
+    pub fn ask<C: Call>(
         &self,
         brokers: Vec<BrokerId>,
         session: &Session,
-        request: &Request,
+        request: &C,
         wait: Duration,
-    ) -> impl Stream<Item = (BrokerId, Reply)> + Send {
+    ) -> impl Stream<Item = (BrokerId, C::Reply)> + Send {
         let ask_one = |broker| async move {
             let sent = self.send(Leader { broker, term: Term(0) }, session, request.clone()).await;
             Some((broker, sent.ok()?.await.ok()?))
@@ -136,7 +139,7 @@ async fn run(
     let (calls, queue) = mpsc::channel(CALLS_MAX_COUNT);
     let (unsent, sent) = (Unsent(queue), Sent::default());
     let line = Arc::new(Line { windows: Windows::new(), calls });
-    lock(&forwarding.lines).insert(peer, Arc::clone(&line));
+    forwarding.lines.lock().insert(peer, Arc::clone(&line));
     let sending = async {
         send_calls(&mut writer, unsent, &sent, &either_stops).await?;
         line.windows.changes_answered().await;
@@ -168,10 +171,11 @@ async fn send_calls(
             () = either_stops.cancelled(), if !unsent.0.is_closed() => unsent.0.close(),
         }
         let mut parts = Vec::new();
-        for (call, waiter) in calls.drain(..) {
+        for (mut call, waiter) in calls.drain(..) {
             id += 1;
-            lock(sent).insert(id, waiter);
-            parts.extend(encode_call(id, call).encode());
+            call.head.id = id;
+            sent.lock().insert(id, waiter);
+            parts.extend(call.encode());
         }
         writer.write(&parts).await?;
     }
@@ -188,7 +192,8 @@ async fn receive_responses(
             either_stops.cancel();
             continue;
         }
-        let waiter = lock(sent).remove(&frame.head.id).ok_or(DecodeError::Invalid("the id of a response"))?;
+        let waiter =
+            sent.lock().remove(&frame.head.id).ok_or(DecodeError::Invalid("the id of a response"))?;
         let outcome = decode_response(frame).ok_or(DecodeError::Invalid("the outcome of a call"))?;
         let _ = waiter.reply_to.send(outcome); // the client may have gone
     }

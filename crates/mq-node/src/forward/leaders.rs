@@ -2,21 +2,22 @@
 //!
 //! A broker with a working replica knows the leader from its view. Any other broker asks those that have replicas.
 
-use super::request::{Outcome, Reply, Request};
-use super::{Caller, Forwarding, lock};
+use super::calls::{FindLeader, GetBounds};
+use super::{Call, Caller, Forwarding, Leader};
 use crate::local::Local;
 use crate::partition::{Bounds, ResolvedPartition};
-use crate::refusals::{NO_LEADER, WRONG_REPLY};
+use crate::refusals::NO_LEADER;
 use crate::routing;
 use futures::StreamExt;
+use mq_engine::PartitionView;
 use mq_engine::api::Error;
 use mq_engine::controller::{Assignment, ReportedHealth};
-use mq_engine::{PartitionView, groups};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{BrokerId, ErrorReason, Offset, QuorumId, ReplicaId, Term};
+use mq_types::{BrokerId, ErrorReason, Offset, QuorumId, ReplicaId};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -27,28 +28,11 @@ const FIND_WAIT: Duration = Duration::from_millis(500);
 /// The pause after a first refusal. It doubles up to `PAUSE_MAX`, and ends early when the local view changes.
 const PAUSE_MIN: Duration = Duration::from_millis(4);
 const PAUSE_MAX: Duration = Duration::from_millis(64);
-/// How long a change of a group still waits for a leader that was replaced. One that has handed over answers by then.
-const REPLACED_WAIT: Duration = Duration::from_millis(500);
 /// The leaders of this many quorums are remembered, deleted ones included.
 const QUORUMS_MAX_COUNT: usize = 1 << 18;
 /// When there are too many quorums, those are forgotten that were not used for this long. No batch is on its way for
 /// so long, so their terms are no longer needed.
 const UNUSED_FOR: Duration = Duration::from_secs(600);
-
-/// The broker that leads a quorum in a term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Leader {
-    /// The broker.
-    pub broker: BrokerId,
-    /// The term.
-    pub term: Term,
-}
-
-impl Leader {
-    pub(super) fn of(view: &PartitionView) -> Option<Leader> {
-        view.leader.map(|leader| Leader { broker: leader.broker(), term: view.term })
-    }
-}
 
 /// The newest leader that this broker has heard of, for each quorum that its clients use. The term of a quorum never
 /// goes back here: the order of pipelined batches depends on that.
@@ -65,7 +49,7 @@ struct Known {
 impl Leaders {
     /// Notes a leader, and returns the newest one.
     fn learn(&self, quorum: QuorumId, leader: Leader) -> Leader {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         if all.len() >= QUORUMS_MAX_COUNT && !all.contains_key(&quorum) {
             all.retain(|_, known| known.heard_at.elapsed() < UNUSED_FOR);
         }
@@ -78,13 +62,12 @@ impl Leaders {
         known.leader
     }
 
-    /// Learns from the outcome of a request to `leader`. Only an append proves that it leads: a deposed leader that
-    /// has not noticed yet still answers reads.
-    pub(crate) fn note(&self, quorum: QuorumId, leader: Leader, outcome: &Outcome) {
+    /// Learns from the outcome of a request to `leader`.
+    pub(crate) fn note<C: Call>(&self, quorum: QuorumId, leader: Leader, outcome: &Result<C::Reply, Error>) {
         match outcome {
-            Ok(Reply::Produced(_)) => _ = self.learn(quorum, leader),
+            Ok(_) if C::PROVES_LEADER => _ = self.learn(quorum, leader),
             Err(error) if is_not_leading(error) => {
-                lock(&self.0).entry(quorum).and_modify(|known| known.has_refused |= known.leader == leader);
+                self.0.lock().entry(quorum).and_modify(|known| known.has_refused |= known.leader == leader);
             }
             _ => {}
         }
@@ -108,10 +91,7 @@ impl Router {
         caller: &Caller,
         partition: &ResolvedPartition,
     ) -> Result<Bounds, Error> {
-        match self.call_leader(caller, Request::Bounds { partition: partition.clone(), known: None }).await? {
-            Reply::Bounds(bounds) => Ok(bounds),
-            _ => Err(WRONG_REPLY),
-        }
+        self.call_leader(caller, GetBounds { partition: partition.clone(), known: None }).await
     }
 
     /// Has the leader of a request's quorum carry it out. While the leader is changing, tries again for
@@ -119,15 +99,16 @@ impl Router {
     ///
     /// Each idle consumer of a queue waits in this future. So it boxes what a pull at this broker does not need, and is no
     /// `async fn`, which would hold the request twice.
-    pub(crate) fn call_leader(&self, caller: &Caller, mut request: Request) -> impl Future<Output = Outcome> {
+    pub(crate) fn call_leader<C: Call>(
+        &self,
+        caller: &Caller,
+        mut request: C,
+    ) -> impl Future<Output = Result<C::Reply, Error>> {
         let quorum = request.quorum();
         async move {
-            let deadline = match &request {
-                Request::Produce(append) => append.deadline,
-                _ => caller
-                    .waits_until
-                    .unwrap_or_else(|| Instant::now() + self.local.replicas.limits.leaders_wait()),
-            };
+            let deadline = request.deadline().or(caller.waits_until);
+            let deadline =
+                deadline.unwrap_or_else(|| Instant::now() + self.local.replicas.limits.leaders_wait());
             let mut pause = PAUSE_MIN;
             loop {
                 self.local.replicas.check_running()?;
@@ -136,10 +117,7 @@ impl Router {
                     Err(error) if caller.follows_leader() && is_not_leading(&error) => {}
                     outcome => return outcome,
                 }
-                // The member's lease has been running out since it sent the heartbeat, so the next leader answers at once.
-                if let Request::Group { request: groups::Request::Heartbeat(heartbeat), .. } = &mut request {
-                    heartbeat.max_wait_ms = 0;
-                }
+                request.before_retry();
                 // An attempt at the last moment would turn a certain refusal into an unknown outcome.
                 if Instant::now() + 2 * pause >= deadline {
                     return Err(NO_LEADER);
@@ -150,30 +128,32 @@ impl Router {
         }
     }
 
-    async fn try_leader(&self, caller: &Caller, quorum: QuorumId, request: &Request) -> Outcome {
+    async fn try_leader<C: Call>(
+        &self,
+        caller: &Caller,
+        quorum: QuorumId,
+        request: &C,
+    ) -> Result<C::Reply, Error> {
         let changed = self.local.replicas.views.leader_changed(quorum);
         let leader = self.leader_for(caller, quorum, request.partition()).await?;
         let outcome = if leader.broker != self.local.replicas.broker {
             Box::pin(self.forward_to(leader, caller, request, changed)).await
-        } else if let Request::Queue { partition, request } = request {
-            self.local.queues.call(partition, request.clone()).await.map(Reply::Queue)
         } else {
-            Box::pin(self.local.execute(request.clone(), leader.term)).await
+            request.clone().serve(&self.local, leader.term).await
         };
-        self.forwarding.leaders.note(quorum, leader, &outcome);
+        self.forwarding.leaders.note::<C>(quorum, leader, &outcome);
         outcome
     }
 
     /// Calls another broker. `changed` completes when this broker sees another leader.
-    async fn forward_to(
+    async fn forward_to<C: Call>(
         &self,
         leader: Leader,
         caller: &Caller,
-        request: &Request,
+        request: &C,
         changed: impl Future<Output = ()>,
-    ) -> Outcome {
-        let (is_repeatable, is_of_group) = (request.is_repeatable(), request.quorum().is_coordinator());
-        let is_pull = matches!(request, Request::Queue { request, .. } if request.is_pull());
+    ) -> Result<C::Reply, Error> {
+        let (is_repeatable, wait) = (request.is_repeatable(), request.wait_for_replaced());
         let answered = async {
             let outcome = Box::pin(self.forwarding.send(leader, &caller.session, request.clone())).await?;
             outcome.await
@@ -181,18 +161,15 @@ impl Router {
         // A leader whose disk hangs does not notice that it was replaced.
         let replaced = async {
             changed.await;
-            if is_repeatable {
-                return NO_LEADER;
+            let Some((wait, why)) = wait.filter(|_| !is_repeatable) else { return NO_LEADER };
+            if !wait.is_zero() {
+                sleep(wait).await;
             }
-            if is_pull {
-                return Error::OutcomeUnknown { why: "the leader was replaced before it answered a pull" };
-            }
-            sleep(REPLACED_WAIT).await;
-            Error::OutcomeUnknown { why: "the coordinator's leader was replaced before it answered" }
+            Error::OutcomeUnknown { why }
         };
         tokio::select! {
             outcome = answered => outcome,
-            error = replaced, if is_repeatable || is_of_group || is_pull => Err(error),
+            error = replaced, if is_repeatable || wait.is_some() => Err(error),
         }
     }
 
@@ -232,7 +209,7 @@ impl Router {
     async fn find_leader(&self, caller: &Caller, quorum: QuorumId, brokers: Vec<BrokerId>) -> Option<Leader> {
         let leaders = &self.forwarding.leaders;
         let usable = || {
-            let known = lock(&leaders.0).get(&quorum).copied();
+            let known = leaders.0.lock().get(&quorum).copied();
             known.filter(|known| !known.has_refused && self.forwarding.is_connected(known.leader.broker))
         };
         if let Some(known) = usable().filter(|known| known.heard_at.elapsed() < FRESH_FOR)
@@ -242,10 +219,9 @@ impl Router {
         }
         // A single replica may be behind. In a majority, one has seen the latest election.
         let mut missing_count = brokers.len() / 2 + 1;
-        let request = Request::FindLeader(quorum);
+        let request = FindLeader(quorum);
         let mut replies = pin!(self.forwarding.ask(brokers, &caller.session, &request, FIND_WAIT));
-        while let Some((_, reply)) = replies.next().await {
-            let Reply::Leader(leader) = reply else { continue };
+        while let Some((_, leader)) = replies.next().await {
             leaders.learn(quorum, leader);
             missing_count -= 1;
             if missing_count == 0 {

@@ -1,21 +1,23 @@
 //! Lets any broker answer any call: what needs the leader is forwarded to it, in one hop.
 //!
-//! Reading order: `request` (what can be asked), `leaders` (whom to ask, and when to ask again), `calling` and
+//! Reading order: `call` and `calls` (what can be asked), `leaders` (whom to ask, and when to ask again), `calling` and
 //! `serving` (the two ends of a connection), `windows` (their limits), `watches` (readers that wait), `codec`.
 
+mod call;
 mod calling;
+pub mod calls;
 mod codec;
+mod leader;
 mod leaders;
-mod request;
 mod serving;
 mod watches;
 mod windows;
 
-pub use crate::refusals::WRONG_REPLY;
+pub use call::Call;
 pub(crate) use calling::call;
+pub use leader::Leader;
 pub(crate) use leaders::Router;
-pub use leaders::{Leader, is_not_leading};
-pub use request::{Outcome, Reply, Request};
+pub use leaders::is_not_leading;
 pub(crate) use serving::serve;
 
 use crate::options::Limits;
@@ -24,9 +26,10 @@ use crate::refusals::acquire;
 use mq_auth::Session;
 use mq_engine::api::Error;
 use mq_engine::fetch::Isolation;
-use mq_types::{BrokerId, Term};
+use mq_types::BrokerId;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 
@@ -69,15 +72,6 @@ impl Caller {
     pub fn without_waiting(&self) -> Caller {
         Caller { waits_until: Some(Instant::now()), ..self.clone() }
     }
-}
-
-/// A request on its way to another broker.
-#[derive(Debug)]
-pub(crate) struct Call {
-    session: Session,
-    /// The term in which the caller takes the other broker for the leader.
-    term: Term,
-    request: Request,
 }
 
 /// What a broker needs to call others, and to be called.
@@ -128,8 +122,4 @@ impl Forwarding {
     pub(crate) async fn finished(&self) {
         self.unfinished.closed().await;
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

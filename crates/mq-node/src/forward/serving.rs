@@ -3,15 +3,23 @@
 //! A stopping broker says so, and keeps the connection open until the caller says that it has all responses. Simply
 //! closing it would leave the outcome of calls on the way unknown, and could destroy the last responses.
 
-use super::codec::{decode_call, encode_response};
+use super::call::WireRequest;
+use super::calls::{
+    AwaitRevision, ChangeMetadata, DeleteRecords, Fetch, FindLeader, FindOffset, GetBounds, Group, Mark,
+    MeasureDisk, Queue, ReadCopy, Tails, TransferLeader,
+};
+use super::codec::{decode_call, encode_response, unknown_call};
 use super::windows::{CALLS_MAX_COUNT, Windows};
-use super::{Call, FRAMES_PER_WRITE_MAX_COUNT, Outcome, Reply, Request, Router, lock};
+use super::{Call, FRAMES_PER_WRITE_MAX_COUNT, Router};
 use crate::append::Append;
-use crate::partition::WhenFull;
+use crate::local::ReportRequest;
+use crate::partition::ResolvedPartition;
 use crate::peers::{Connection, FrameReader, FrameWriter, PeerError};
 use mq_auth::Session;
+use mq_engine::api::Error;
+use mq_peer::wire::call::{Connections, DirectReply};
 use mq_peer::{FRAME_BYTES_MAX, Frame, wire};
-use mq_types::{BrokerId, Term};
+use mq_types::{Batch, BrokerId, Term};
 use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -32,13 +40,20 @@ struct Responder {
 
 impl Responder {
     /// Responds from a task that ends with `tasks`.
-    fn spawn(self, tasks: &mut JoinSet<()>, outcome: impl Future<Output = Outcome> + Send + 'static) {
+    fn spawn<C: Call>(
+        self,
+        tasks: &mut JoinSet<()>,
+        outcome: impl Future<Output = Result<C::Reply, Error>> + Send + 'static,
+    ) {
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             let mut permits = [Some(self.permit), None];
             let outcome = outcome.await.and_then(|reply| {
-                permits[1] = self.windows.admit_reply(&reply, self.is_repeatable)?;
-                Ok(reply)
+                if let Some(bytes) = C::reply_bytes(&reply) {
+                    permits[1] = Some(self.windows.admit_reply(bytes, self.is_repeatable)?);
+                }
+                let mut batches = Vec::new();
+                Ok((C::encode_reply(reply, &mut batches), batches))
             });
             // Errors are counted only by the broker that tells the client.
             let outcome = outcome.inspect_err(|error| {
@@ -52,7 +67,7 @@ impl Responder {
 /// Answers the calls of `peer` until the connection fails.
 pub(crate) async fn serve(router: Arc<Router>, peer: BrokerId, connection: Connection) -> PeerError {
     let Connection { mut reader, mut writer } = connection;
-    let served = Arc::clone(lock(&router.forwarding.served).entry(peer).or_default());
+    let served = Arc::clone(router.forwarding.served.lock().entry(peer).or_default());
     let _served = served.lock().await;
     let (responses, unwritten) = mpsc::channel(FRAMES_PER_WRITE_MAX_COUNT);
     let (pipeline, batches) = mpsc::channel(CALLS_MAX_COUNT);
@@ -78,37 +93,108 @@ async fn receive_calls(
             drop(unfinished);
             return Err(reader.closed().await);
         }
-        let id = frame.head.id;
-        let Call { session, term, request } =
-            match decode_call(frame, &router.local.replicas.images.current()) {
-                Ok(call) => call,
-                Err(error) => {
-                    responses
-                        .send((encode_response(id, Err(error)), [None, None]))
-                        .await
-                        .map_err(|_| PeerError::Closed)?;
-                    continue;
-                }
-            };
-        // Only a caller that ignores its own windows has to wait here.
-        let permit = windows.acquire(&request).await;
-        let (windows, is_repeatable) = (Arc::clone(&windows), request.is_repeatable());
-        let responder =
-            Responder { id, session, permit, windows, is_repeatable, responses: responses.clone() };
-        match request {
-            Request::Produce(append) if append.when_full == WhenFull::Wait => {
-                pipeline.send((append, term, responder)).await.map_err(|_| PeerError::Closed)?;
+        let Frame { head, batches } = frame;
+        let (id, term, tasks) = (head.id, Term(head.term), &mut tasks);
+        let started = match decode_call(head, &router.local.replicas.images.current()) {
+            Ok((session, partition, request)) => {
+                let connection = Serving { node: router, windows: &windows, pipeline, responses };
+                Received { connection, id, term, session, partition, batches }.start(request, tasks).await
             }
-            // Not in a task of its own, where it could overtake the reply before it.
-            request @ Request::DirectReply(_) => {
-                let outcome = Box::pin(router.local.execute(request, term)).await;
-                responder.spawn(&mut tasks, std::future::ready(outcome));
-            }
-            request => {
-                let router = Arc::clone(router);
-                responder.spawn(&mut tasks, async move { router.local.execute(request, term).await });
-            }
+            Err(error) => Err(error),
+        };
+        if let Err(error) = started {
+            let refusal = (encode_response(id, Err(error)), [None, None]);
+            responses.send(refusal).await.map_err(|_| PeerError::Closed)?;
         }
+    }
+}
+
+/// What the calls of one connection share.
+#[derive(Clone, Copy)]
+struct Serving<'a> {
+    node: &'a Arc<Router>,
+    windows: &'a Arc<Windows>,
+    pipeline: &'a mpsc::Sender<(Append, Term, Responder)>,
+    responses: &'a mpsc::Sender<Unwritten>,
+}
+
+/// All of a call but its request.
+struct Received<'a> {
+    connection: Serving<'a>,
+    id: u64,
+    term: Term,
+    session: Session,
+    partition: Option<ResolvedPartition>,
+    batches: Vec<Batch>,
+}
+
+impl Received<'_> {
+    /// Begins to carry out the request.
+    ///
+    /// # Errors
+    /// This broker does not understand the request.
+    async fn start(self, request: WireRequest, tasks: &mut JoinSet<()>) -> Result<(), Error> {
+        match request {
+            WireRequest::Produce(message) => self.append(message, tasks).await,
+            WireRequest::DirectReply(message) => self.serve_in_order::<DirectReply>(message, tasks).await,
+            WireRequest::Fetch(message) => self.spawn::<Fetch>(message, tasks).await,
+            WireRequest::GetBounds(message) => self.spawn::<GetBounds>(message, tasks).await,
+            WireRequest::FindOffset(message) => self.spawn::<FindOffset>(message, tasks).await,
+            WireRequest::ReadCopy(message) => self.spawn::<ReadCopy>(message, tasks).await,
+            WireRequest::DeleteRecords(message) => self.spawn::<DeleteRecords>(message, tasks).await,
+            WireRequest::TransferLeader(message) => self.spawn::<TransferLeader>(message, tasks).await,
+            WireRequest::ChangeMetadata(message) => self.spawn::<ChangeMetadata>(message, tasks).await,
+            WireRequest::AwaitRevision(message) => self.spawn::<AwaitRevision>(message, tasks).await,
+            WireRequest::FindLeader(message) => self.spawn::<FindLeader>(message, tasks).await,
+            WireRequest::Report(message) => self.spawn::<ReportRequest>(message, tasks).await,
+            WireRequest::Group(message) => self.spawn::<Group>(message, tasks).await,
+            WireRequest::Tails(message) => self.spawn::<Tails>(message, tasks).await,
+            WireRequest::Mark(message) => self.spawn::<Mark>(message, tasks).await,
+            WireRequest::Queue(message) => self.spawn::<Queue>(message, tasks).await,
+            WireRequest::Connections(message) => self.spawn::<Connections>(message, tasks).await,
+            WireRequest::DiskUse(message) => self.spawn::<MeasureDisk>(message, tasks).await,
+        }
+    }
+
+    /// Decodes the request, and takes its room.
+    async fn admit<C: Call>(self, message: C::Message) -> Result<(C, Responder), Error> {
+        let Received { connection, id, session, partition, batches, .. } = self;
+        let request = C::decode(message, partition, batches).ok_or_else(unknown_call)?;
+        let (windows, responses) = (Arc::clone(connection.windows), connection.responses.clone());
+        // Only a caller that ignores its own windows has to wait here.
+        let permit = windows.acquire(request.window()).await;
+        let is_repeatable = request.is_repeatable();
+        Ok((request, Responder { id, session, permit, windows, is_repeatable, responses }))
+    }
+
+    async fn spawn<C: Call>(self, message: C::Message, tasks: &mut JoinSet<()>) -> Result<(), Error> {
+        let (node, term) = (Arc::clone(self.connection.node), self.term);
+        let (request, responder) = self.admit::<C>(message).await?;
+        responder.spawn::<C>(tasks, async move { request.serve(&node.local, term).await });
+        Ok(())
+    }
+
+    /// Serves a request before the next one is read. In a task of its own, it could overtake the one before it.
+    async fn serve_in_order<C: Call>(
+        self,
+        message: C::Message,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<(), Error> {
+        let (node, term) = (self.connection.node, self.term);
+        let (request, responder) = self.admit::<C>(message).await?;
+        let outcome = request.serve(&node.local, term).await;
+        responder.spawn::<C>(tasks, std::future::ready(outcome));
+        Ok(())
+    }
+
+    async fn append(self, message: wire::call::Produce, tasks: &mut JoinSet<()>) -> Result<(), Error> {
+        if !message.pipelined {
+            return self.spawn::<Append>(message, tasks).await;
+        }
+        let (pipeline, term) = (self.connection.pipeline, self.term);
+        let (append, responder) = self.admit::<Append>(message).await?;
+        let _ = pipeline.send((append, term, responder)).await; // the pipeline ends only with the connection
+        Ok(())
     }
 }
 
@@ -121,7 +207,7 @@ async fn append_pipelined(
     loop {
         let (append, term, responder) = batches.recv().await.ok_or(PeerError::Closed)?;
         let submitted = router.local.appends.append(append, term).await;
-        responder.spawn(&mut tasks, async move { submitted?.await.map(Reply::Produced) });
+        responder.spawn::<Append>(&mut tasks, async move { submitted?.await });
     }
 }
 

@@ -3,12 +3,13 @@
 //! All readers of a partition share one long poll at its leader. So a reader that waits for a thousand partitions, and
 //! is woken by one of them, costs no calls for the others.
 
-use super::request::{Reply, Request};
-use super::{Caller, Router, lock};
+use super::calls::GetBounds;
+use super::{Caller, Router};
 use crate::partition::{Bounds, ResolvedPartition};
 use mq_types::QuorumId;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -29,12 +30,12 @@ struct Watch {
 impl Watches {
     /// The leader's latest answer, if the partition is followed.
     pub(crate) fn bounds(&self, quorum: QuorumId) -> Option<Bounds> {
-        lock(&self.0).get(&quorum).and_then(|watch| *watch.bounds.borrow())
+        self.0.lock().get(&quorum).and_then(|watch| *watch.bounds.borrow())
     }
 
     /// Tells the readers of the leader's answer. Returns false, and ends the watch, if there is none or nobody needs it.
     fn publish(&self, quorum: QuorumId, bounds: Option<Bounds>) -> bool {
-        let mut watches = lock(&self.0);
+        let mut watches = self.0.lock();
         let watch = &watches[&quorum];
         let goes_on =
             bounds.is_some() && (watch.bounds.receiver_count() > 0 || watch.wanted_at.elapsed() < LINGER);
@@ -55,7 +56,7 @@ impl Router {
         partition: &ResolvedPartition,
     ) -> watch::Receiver<Option<Bounds>> {
         let now = Instant::now();
-        let mut watches = lock(&self.forwarding.watches.0);
+        let mut watches = self.forwarding.watches.0.lock();
         let watch = watches.entry(partition.quorum).or_insert_with(|| {
             tokio::spawn(Arc::clone(self).poll_leader(caller.without_waiting(), partition.clone()));
             Watch { bounds: watch::Sender::new(None), wanted_at: now }
@@ -67,11 +68,8 @@ impl Router {
     async fn poll_leader(self: Arc<Self>, caller: Caller, partition: ResolvedPartition) {
         let mut known = None;
         loop {
-            let polled = self.call_leader(&caller, Request::Bounds { partition: partition.clone(), known });
-            known = match self.local.replicas.stopping.run_until_cancelled(polled).await {
-                Some(Ok(Reply::Bounds(bounds))) => Some(bounds),
-                _ => None,
-            };
+            let polled = self.call_leader(&caller, GetBounds { partition: partition.clone(), known });
+            known = self.local.replicas.stopping.run_until_cancelled(polled).await.and_then(Result::ok);
             if !self.forwarding.watches.publish(partition.quorum, known) {
                 return;
             }

@@ -3,8 +3,7 @@
 //! The caller waits for room before it sends, so the serving broker can always read on. Each kind of call has a window
 //! of its own: batches that wait for the leader's memory, or long polls, hold up nothing else.
 
-use super::request::{Reply, Request};
-use crate::group_requests::{GROUP_REQUEST_BYTES_MIN, group_request_bytes};
+use crate::group_requests::GROUP_REQUEST_BYTES_MIN;
 use crate::refusals::RETRY_SOON_MS;
 use mq_engine::api::Error;
 use std::sync::Arc;
@@ -44,6 +43,29 @@ pub(super) const CALLS_MAX_COUNT: usize = (PRODUCE_BYTES_MAX / PRODUCE_BYTES_MIN
     + DIRECT_REPLY_BYTES_MAX / DIRECT_REPLY_BYTES_MIN
     + QUICK_CALLS_MAX_COUNT) as usize;
 
+/// The window that a call takes room in; with the size of the call, if the window counts bytes.
+#[derive(Clone, Copy, Debug)]
+pub enum Window {
+    /// Batches.
+    Produce(usize),
+    /// Direct replies to AMQP's clients.
+    DirectReply(usize),
+    /// Reads of records.
+    Fetch,
+    /// Long polls and pulls.
+    Poll,
+    /// Heartbeats, joins and syncs of members.
+    Heartbeat(u32),
+    /// Other changes of groups, and requests of queues that are no pulls.
+    GroupChange(u32),
+    /// Reads of groups.
+    GroupRead,
+    /// Calls that wait for a quorum or a disk. A stopping broker waits for their answers.
+    Slow,
+    /// Calls that are answered from memory, and change nothing.
+    Quick,
+}
+
 /// The windows of one end of a connection.
 pub(super) struct Windows {
     produce_bytes: Arc<Semaphore>,
@@ -75,43 +97,23 @@ impl Windows {
         }
     }
 
-    /// Waits until there is room for this request.
-    pub(super) async fn acquire(&self, request: &Request) -> OwnedSemaphorePermit {
-        let (window, size) = match request {
-            Request::Produce(append) => {
-                let bytes = u32::try_from(append.batch.len_bytes()).unwrap_or(u32::MAX);
-                (&self.produce_bytes, bytes.clamp(PRODUCE_BYTES_MIN, PRODUCE_BYTES_MAX))
+    /// Waits until there is room for a call.
+    pub(super) async fn acquire(&self, window: Window) -> OwnedSemaphorePermit {
+        let within = |bytes: usize, min, max| u32::try_from(bytes).unwrap_or(u32::MAX).clamp(min, max);
+        let (window, size) = match window {
+            Window::Produce(bytes) => {
+                (&self.produce_bytes, within(bytes, PRODUCE_BYTES_MIN, PRODUCE_BYTES_MAX))
             }
-            Request::DirectReply(call) => {
-                let bytes = u32::try_from(prost::Message::encoded_len(call)).unwrap_or(u32::MAX);
-                (&self.direct_reply_bytes, bytes.clamp(DIRECT_REPLY_BYTES_MIN, DIRECT_REPLY_BYTES_MAX))
+            Window::DirectReply(bytes) => {
+                (&self.direct_reply_bytes, within(bytes, DIRECT_REPLY_BYTES_MIN, DIRECT_REPLY_BYTES_MAX))
             }
-            Request::Fetch { .. } | Request::ReadCopy { .. } => (&self.fetches, 1),
-            Request::Bounds { known: Some(_), .. } => (&self.polls, 1),
-            Request::Queue { request, .. } if request.is_pull() => (&self.polls, 1),
-            Request::Queue { request, .. } => (
-                &self.group_change_bytes,
-                crate::queue_requests::request_bytes(request, GROUP_CHANGE_BYTES_MAX),
-            ),
-            Request::Group { request, .. } if request.is_sign_of_life() => {
-                (&self.heartbeat_bytes, group_request_bytes(request, HEARTBEAT_BYTES_MAX))
-            }
-            Request::Group { request, .. } if request.only_reads() => (&self.group_reads, 1),
-            Request::Group { request, .. } => {
-                (&self.group_change_bytes, group_request_bytes(request, GROUP_CHANGE_BYTES_MAX))
-            }
-            Request::FindOffset { .. }
-            | Request::Tails(_)
-            | Request::Connections(_)
-            | Request::DiskUse
-            | Request::Mark { .. }
-            | Request::DeleteRecords { .. }
-            | Request::TransferLeader { .. }
-            | Request::ChangeMetadata(_)
-            | Request::AwaitRevision(_) => (&self.slow_calls, 1),
-            Request::Bounds { known: None, .. } | Request::FindLeader(_) | Request::Report(_) => {
-                (&self.quick_calls, 1)
-            }
+            Window::Fetch => (&self.fetches, 1),
+            Window::Poll => (&self.polls, 1),
+            Window::Heartbeat(bytes) => (&self.heartbeat_bytes, bytes.min(HEARTBEAT_BYTES_MAX)),
+            Window::GroupChange(bytes) => (&self.group_change_bytes, bytes.min(GROUP_CHANGE_BYTES_MAX)),
+            Window::GroupRead => (&self.group_reads, 1),
+            Window::Slow => (&self.slow_calls, 1),
+            Window::Quick => (&self.quick_calls, 1),
         };
         Arc::clone(window).acquire_many_owned(size).await.expect("the semaphore is never closed")
     }
@@ -122,15 +124,13 @@ impl Windows {
     /// There is none. The error is sent instead of the reply, and is no refusal if the request must not be repeated.
     pub(super) fn admit_reply(
         &self,
-        reply: &Reply,
+        bytes: usize,
         is_repeatable: bool,
-    ) -> Result<Option<OwnedSemaphorePermit>, Error> {
-        let Reply::Group(reply) = reply else { return Ok(None) };
-        let bytes =
-            reply.encoded_len().saturating_sub(GROUP_REQUEST_BYTES_MIN as usize).min(GROUP_REPLY_BYTES_MAX);
+    ) -> Result<OwnedSemaphorePermit, Error> {
+        let bytes = bytes.saturating_sub(GROUP_REQUEST_BYTES_MIN as usize).min(GROUP_REPLY_BYTES_MAX);
         let why = "too many replies of the coordinator wait to be sent to this broker";
         match Arc::clone(&self.group_reply_bytes).try_acquire_many_owned(bytes as u32) {
-            Ok(permit) => Ok(Some(permit)),
+            Ok(permit) => Ok(permit),
             Err(_) if is_repeatable => {
                 Err(Error::Overloaded { problem: why.to_owned(), retry_after_ms: RETRY_SOON_MS })
             }

@@ -1,6 +1,7 @@
 //! Calls to a peer that hangs, goes away or stops. The test is the other end of the socket.
 
 use super::*;
+use crate::forward::calls::{ChangeMetadata, FindLeader};
 use crate::forward::codec::encode_response;
 use crate::options::Limits;
 use mq_engine::controller;
@@ -10,9 +11,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 const PEER: Leader = Leader { broker: BrokerId(2), term: Term(7) };
-const READ: Request = Request::FindLeader(QuorumId(1_024));
-const CHANGE: Request =
-    Request::ChangeMetadata(controller::Request::RestoreTopic { topic_id: TopicId([1; 16]) });
+const READ: FindLeader = FindLeader(QuorumId(1_024));
+const CHANGE: ChangeMetadata =
+    ChangeMetadata(controller::Request::RestoreTopic { topic_id: TopicId([1; 16]) });
 
 fn session() -> Session {
     Session::anonymous(([127, 0, 0, 1], 9).into(), "test")
@@ -47,7 +48,8 @@ async fn when_the_connection_ends_only_a_change_that_was_sent_has_an_unknown_out
     assert_eq!(next_call(&mut peer).await.id, 2);
     let unsent = forwarding.send(PEER, &session(), CHANGE).await.unwrap();
     task.abort();
-    let reasons = [change.await, read.await, unsent.await].map(|outcome| outcome.unwrap_err().reason());
+    let reasons =
+        [change.await.err(), read.await.err(), unsent.await.err()].map(|error| error.unwrap().reason());
     assert_eq!(reasons, [ErrorReason::OutcomeUnknown, ErrorReason::NoLeader, ErrorReason::NoLeader]);
     assert_eq!(forwarding.send(PEER, &session(), CHANGE).await.err(), Some(NO_LEADER));
 }

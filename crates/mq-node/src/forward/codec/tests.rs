@@ -2,14 +2,11 @@
 
 use super::*;
 use crate::finding::{Finding, Severity};
-use crate::forward::Reply;
-use crate::local::BrokerReport;
+use crate::local::{BrokerReport, ReportRequest};
 use crate::tests::{replica_on, view};
-use mq_engine::controller::Image;
 use mq_engine::{MemberView, PartitionView};
-use mq_peer::Frame;
+use mq_types::QuorumId;
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{ErrorReason, QuorumId};
 
 #[test]
 fn a_report_arrives_as_it_was_sent() {
@@ -37,8 +34,9 @@ fn a_report_arrives_as_it_was_sent() {
     let [code, subject, message] = ["A", "b", "c"].map(str::to_owned);
     let finding = Finding { code, subject, message, severity: Severity::Warning, since_ms: Some(6) };
     let sent = BrokerReport { views: [(QuorumId(1_024), view)].into(), findings: vec![finding] };
-    let received = decode_response(encode_response(1, Ok(Reply::Report(sent.clone()))));
-    assert!(matches!(&received, Some(Ok(Reply::Report(report))) if *report == sent), "{received:?}");
+    let reply = ReportRequest::encode_reply(sent.clone(), &mut Vec::new());
+    let (reply, batches) = decode_response(encode_response(1, Ok((reply, Vec::new())))).unwrap().unwrap();
+    assert_eq!(ReportRequest::decode_reply(reply, batches), Some(sent));
 }
 
 #[test]
@@ -46,9 +44,7 @@ fn a_topic_that_only_the_caller_knows_is_worth_another_try_and_an_unknown_reques
     let partition = wire::call::Partition { topic_id: vec![1; 16], partition: 0 };
     let image = Image { revision: mq_types::Index(5), ..Image::default() };
     let reasons = [Some(partition), None].map(|partition| {
-        decode_call(Frame::new(wire::Call { partition, ..wire::Call::default() }), &image)
-            .unwrap_err()
-            .reason()
+        decode_call(wire::Call { partition, ..wire::Call::default() }, &image).unwrap_err().reason()
     });
     assert_eq!(reasons, [ErrorReason::NoLeader, ErrorReason::Unimplemented]);
 }
