@@ -1,6 +1,6 @@
 //! Gathers the acks of one read into few requests, and knows which of those are not answered yet.
 
-use crate::ledger::Origin;
+use crate::deliveries::Origin;
 use crate::refusal::is_deleted;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;

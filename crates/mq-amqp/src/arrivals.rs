@@ -3,12 +3,12 @@
 //! A large message takes its permit of the request budget when its header comes. All unfinished messages of a connection
 //! fit into the connection's share, or it could wait for memory that only its own later frames would free.
 
-use crate::connection::Client;
-use crate::refusal::{Ending, FRAME_ERROR, PRECONDITION_FAILED, RESOURCE_ERROR, UNEXPECTED_FRAME};
+use crate::client::Client;
+use crate::refusal::{Ending, Ends};
 use bytes::{Bytes, BytesMut};
 use mq_amqp_wire::Properties;
 use mq_exchanges::Message;
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{FRAME_ERROR, PRECONDITION_FAILED, RESOURCE_ERROR, Refusal, UNEXPECTED_FRAME};
 use mq_port::{RequestPermit, StatePermit};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,17 +1,17 @@
 //! What a channel remembers, the methods that only change that, and its end.
 
 use crate::acks::Acks;
-use crate::connection::Client;
+use crate::client::Client;
 use crate::consumer::Consumer;
-use crate::ledger::{Ledger, Source};
+use crate::deliveries::{Source, UnackedDeliveries};
 use crate::prefetch::Prefetch;
-use crate::refusal::{CHANNEL_ERROR, NOT_FOUND, NOT_IMPLEMENTED, PRECONDITION_FAILED, unexpected};
+use crate::refusal::unexpected;
 use crate::transaction::{Transaction, not_transactional};
 use futures::future::{join, join_all};
 use mq_amqp_wire::Method;
 use mq_broker::SharedCredit;
 use mq_broker::queues::Verdict;
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{CHANNEL_ERROR, NOT_FOUND, NOT_IMPLEMENTED, PRECONDITION_FAILED, Refusal};
 use mq_port::StatePermit;
 use mq_types::TopicId;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 /// An open channel. What few channels use is boxed or lazy, so that 2,047 of them take less than 1 MiB.
 pub(crate) struct Channel {
-    pub(crate) ledger: Arc<Ledger>,
+    pub(crate) deliveries: Arc<UnackedDeliveries>,
     /// By their tags. Boxed, because a node of the map has room for eleven, and most channels have one.
     pub(crate) consumers: BTreeMap<String, Box<Consumer>>,
     /// The tag of the latest consumer of direct replies, which may have ended.
@@ -45,7 +45,7 @@ pub(crate) struct Channel {
 impl Channel {
     pub(crate) fn new(number: u16, client: Arc<Client>, memory: StatePermit) -> Channel {
         Channel {
-            ledger: Arc::new(Ledger::new(number, client)),
+            deliveries: Arc::new(UnackedDeliveries::new(number, client)),
             consumers: BTreeMap::new(),
             reply_tag: None,
             holders: BTreeMap::new(),
@@ -64,7 +64,7 @@ impl Channel {
         Ok(match *request {
             Method::ChannelOpen => return Err(CHANNEL_ERROR.because("second 'channel.open' seen")),
             Method::ChannelFlow { active } => {
-                if self.ledger.set_flowing(active) {
+                if self.deliveries.set_flowing(active) {
                     self.update_credit();
                 }
                 Some(Method::ChannelFlowOk { active })
@@ -89,7 +89,7 @@ impl Channel {
                 if !requeue {
                     return Err(NOT_IMPLEMENTED.because("requeue=false"));
                 }
-                self.ledger.recover(Verdict::Return, acks);
+                self.deliveries.recover(Verdict::Return, acks);
                 matches!(request, Method::BasicRecover { .. }).then_some(Method::BasicRecoverOk)
             }
             Method::ConfirmSelect { .. } if self.transaction.is_some() => {
@@ -105,12 +105,12 @@ impl Channel {
             }
             Method::TxSelect => {
                 self.transaction.get_or_insert_default();
-                self.ledger.select_transactions();
+                self.deliveries.select_transactions();
                 Some(Method::TxSelectOk)
             }
             Method::TxRollback => {
                 *self.transaction.as_deref_mut().ok_or_else(not_transactional)? = Transaction::default();
-                self.ledger.roll_back();
+                self.deliveries.roll_back();
                 Some(Method::TxRollbackOk)
             }
             // Clients answer the broker's `basic.cancel`, although it asks them not to.
@@ -131,14 +131,15 @@ impl Channel {
     /// consumers would cost the square of their number.
     pub(crate) fn update_credit(&self) {
         for consumer in self.consumers.values() {
-            consumer.allow(self.ledger.is_flowing(), self.prefetch.of_running(consumer.wishes.prefetch));
+            consumer
+                .allow(self.deliveries.is_flowing(), self.prefetch.of_running(consumer.requested.prefetch));
         }
     }
 
     /// Ends holders that hold nothing, and fails if the client has kept a delivery for too long.
     pub(crate) fn tick(&mut self) -> Result<(), Refusal> {
         self.holders.retain(|_, source| Arc::strong_count(source) > 1);
-        self.ledger.check_in_time()
+        self.deliveries.check_in_time()
     }
 
     /// Ends the consumers, and gives back what the client has not acknowledged.
@@ -153,7 +154,7 @@ impl Channel {
         }
         self.holders.clear();
         // Closed without a cancel before: that would let a successor begin while earlier messages are still locked.
-        let mut sources = self.ledger.take_sources();
+        let mut sources = self.deliveries.take_sources();
         for source in &consumed {
             sources.remove(&Source::address(source));
         }

@@ -2,7 +2,7 @@
 //!
 //! A channel is closed only after [`Confirms::until_done`], so no confirm reaches a later channel with its number.
 
-use crate::connection::Client;
+use crate::client::Client;
 use crate::memory::CONFIRMER_BYTES;
 use mq_amqp_wire::Method;
 use mq_broker::api::Error;
@@ -162,7 +162,7 @@ impl Client {
 
     /// Sends `connection.blocked` or `connection.unblocked` if the broker's state is not what the client has heard.
     pub(crate) fn tell_blocked(&self) {
-        let is_blocked = self.terms.hears_blocked && self.host.is_blocked();
+        let is_blocked = self.negotiated.accepts_blocked && self.host.is_blocked();
         if self.is_told_blocked.swap(is_blocked, Ordering::Relaxed) != is_blocked {
             let blocked = Method::ConnectionBlocked { reason: "low on disk".to_owned() };
             self.outbox.send(0, if is_blocked { &blocked } else { &Method::ConnectionUnblocked });

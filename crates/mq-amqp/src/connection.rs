@@ -1,16 +1,16 @@
-//! One connection from its first byte to its last, and what all its tasks share.
+//! One connection from its first byte to its last.
 
+use crate::client::Client;
 use crate::dispatcher::Dispatcher;
-use crate::handshake::{Terms, shake_hands};
+use crate::handshake::shake_hands;
 use crate::input::Input;
-use crate::memory::Memory;
 use crate::outbox::Outbox;
-use crate::refusal::{CONNECTION_FORCED, Ending};
+use crate::refusal::{Ending, Ends};
 use crate::server::Server;
-use mq_broker::BrokerSession;
 use mq_broker::tls::{self, Accepted, Port, Stream};
 use mq_exchanges::VirtualHost;
-use mq_port::{CallBudget, Connection, Place, Pool};
+use mq_exchanges::refusal::CONNECTION_FORCED;
+use mq_port::{CallBudget, Connection, Place};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -25,27 +25,6 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long the client gets for each step of closing. Closing on unread frames would destroy unsent ones.
 const LINGER_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A client that has logged in and opened a virtual host.
-pub(crate) struct Client {
-    pub(crate) pool: Arc<Pool>,
-    pub(crate) connection: Arc<Connection>,
-    pub(crate) budget: CallBudget,
-    pub(crate) memory: Memory,
-    pub(crate) broker: BrokerSession,
-    pub(crate) host: VirtualHost,
-    pub(crate) terms: Terms,
-    pub(crate) outbox: Arc<Outbox>,
-    /// Whether the client was told that the broker is blocked.
-    pub(crate) is_told_blocked: AtomicBool,
-}
-
-impl Client {
-    /// A queue as texts name it.
-    pub(crate) fn describe(&self, queue: &str) -> String {
-        format!("queue '{queue}' in vhost '{}'", self.terms.virtual_host)
-    }
-}
-
 /// Both directions of a connection.
 struct Socket {
     input: Input<ReadHalf<Stream>>,
@@ -57,7 +36,7 @@ struct Socket {
 /// Serves a connection until it ends.
 pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::TcpStream) {
     let (pool, connection) = (&server.pool, &place.connection);
-    let complain = |why: &str| {
+    let warn = |why: &str| {
         // Quoted, because the texts have names in them that the client has chosen.
         pool.warn(&format!("the AMQP client at {} is disconnected: {why:?}", connection.session.address));
     };
@@ -65,7 +44,7 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
     let stream = match in_time(&server, connection, opening).await {
         Ok(Accepted::Allowed(stream)) => stream,
         Ok(Accepted::NeedsTls(_)) => {
-            return complain("it does not speak TLS, which this port needs; use amqps://");
+            return warn("it does not speak TLS, which this port needs; use amqps://");
         }
         Err(_) => return,
     };
@@ -74,8 +53,8 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
     let handshake =
         Box::pin(shake_hands(&server, connection, certificate, &mut socket.input, &socket.outbox));
     let ending = match in_time(&server, connection, handshake).await {
-        Ok((broker, terms)) => {
-            let host = VirtualHost::open(&server.exchanges, &broker, &terms.virtual_host);
+        Ok((broker, negotiated)) => {
+            let host = VirtualHost::open(&server.exchanges, &broker, &negotiated.virtual_host);
             let client = Client {
                 pool: Arc::clone(pool),
                 connection: Arc::clone(connection),
@@ -83,7 +62,7 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
                 memory: server.budgets.open_accounts(broker.authority().user_with_share(broker.session())),
                 broker: host.session().clone(),
                 host,
-                terms,
+                negotiated,
                 outbox: Arc::clone(&socket.outbox),
                 is_told_blocked: AtomicBool::new(false),
             };
@@ -91,7 +70,7 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
         }
         Err(ending) => ending,
     };
-    ending.complaint().map(complain);
+    ending.warning().map(warn);
     match connection.close_reason() {
         Some(_) => socket.close(&ending).await,
         None => _ = connection.close.run_until_cancelled(socket.close(&ending)).await,
@@ -139,7 +118,7 @@ async fn exchange(server: &Server, client: Arc<Client>, socket: &mut Socket) -> 
             CONNECTION_FORCED.ends("broker forced connection closure with reason 'shutdown'")
         }
     };
-    if ending.farewell().is_none() {
+    if ending.close_method().is_none() {
         socket.writer.abort_all();
         socket.outbox.discard();
     }
@@ -158,8 +137,8 @@ impl Socket {
 
     async fn close(mut self, ending: &Ending) {
         self.outbox.beat_after(None);
-        if let Some(farewell) = ending.farewell() {
-            self.outbox.send(0, &farewell);
+        if let Some(close_method) = ending.close_method() {
+            self.outbox.send(0, &close_method);
         }
         match ending {
             // Clients that find the socket closed before they have answered report that, and not the reason.

@@ -1,7 +1,7 @@
 //! A consumer: a task that reads the records of a queue or a stream, and puts them into the outbox.
 
-use crate::connection::Client;
-use crate::ledger::{Ledger, Occasion, Source, overhead_bytes};
+use crate::client::Client;
+use crate::deliveries::{DeliveryKind, Source, UnackedDeliveries, overhead_bytes};
 use crate::memory::DELIVERY_BYTES;
 use crate::outbox::Charge;
 use crate::stream::StreamReader;
@@ -24,7 +24,7 @@ const NO_ACK_CREDIT: Credit = Credit { records: 4_096, bytes: 4 << 20 };
 
 /// What the client has asked for.
 #[derive(Clone)]
-pub(crate) struct Wishes {
+pub(crate) struct ConsumeArguments {
     pub(crate) tag: String,
     pub(crate) queue: String,
     pub(crate) no_ack: bool,
@@ -33,7 +33,7 @@ pub(crate) struct Wishes {
     pub(crate) is_for_replies: bool,
 }
 
-impl Wishes {
+impl ConsumeArguments {
     /// How many deliveries the client may have without acknowledging them.
     pub(crate) fn held_max(&self) -> u16 {
         held_max(self.prefetch)
@@ -75,7 +75,7 @@ pub(crate) struct Ended {
 
 /// The channel's side of a consumer.
 pub(crate) struct Consumer {
-    pub(crate) wishes: Wishes,
+    pub(crate) requested: ConsumeArguments,
     /// `None` for a stream, and for replies.
     source: Option<Arc<Source>>,
     /// Closed when the task has ended.
@@ -85,8 +85,8 @@ pub(crate) struct Consumer {
 
 /// The task's side.
 pub(crate) struct Task {
-    pub(crate) ledger: Arc<Ledger>,
-    pub(crate) wishes: Wishes,
+    pub(crate) deliveries: Arc<UnackedDeliveries>,
+    pub(crate) requested: ConsumeArguments,
     turns: Arc<Semaphore>,
     _ended: oneshot::Sender<()>,
 }
@@ -94,23 +94,23 @@ pub(crate) struct Task {
 impl Consumer {
     /// Starts the consumer's task.
     pub(crate) fn start(
-        ledger: Arc<Ledger>,
+        deliveries: Arc<UnackedDeliveries>,
         feed: Feed,
-        wishes: Wishes,
+        requested: ConsumeArguments,
         tasks: &mut JoinSet<Option<Ended>>,
     ) -> Consumer {
         let ((ends, ended), stop) = (oneshot::channel(), CancellationToken::new());
         let source = if let Feed::Queue(source) = &feed { Some(Arc::clone(source)) } else { None };
         let turns = Arc::new(Semaphore::new(UNWRITTEN_PULLS_MAX_COUNT));
-        let task = Task { ledger, wishes: wishes.clone(), turns, _ended: ends };
+        let task = Task { deliveries, requested: requested.clone(), turns, _ended: ends };
         tasks.spawn(task.run(feed, stop.clone()));
-        Consumer { wishes, source, ended, stop }
+        Consumer { requested, source, ended, stop }
     }
 
     /// Lets the consumer go on with this prefetch, or pauses it.
     pub(crate) fn allow(&self, is_flowing: bool, prefetch: u16) {
         if let Some(source) = &self.source {
-            source.subscription.set_credit(credit(is_flowing, self.wishes.no_ack, prefetch));
+            source.subscription.set_credit(credit(is_flowing, self.requested.no_ack, prefetch));
         }
     }
 
@@ -153,8 +153,8 @@ impl Task {
                 ended?
             }
         };
-        let Wishes { tag, queue, .. } = self.wishes;
-        Some(Ended { channel: self.ledger.channel, tag, queue, error, stop })
+        let ConsumeArguments { tag, queue, .. } = self.requested;
+        Some(Ended { channel: self.deliveries.channel, tag, queue, error, stop })
     }
 
     /// Delivers until the subscription fails. If this is cancelled, `in_hand` has what is locked and not sent.
@@ -180,31 +180,31 @@ impl Task {
         let (count, unacknowledged) = self.wait_for_room(locked.deliveries.len()).await;
         let deliveries = locked.deliveries[..count].to_vec();
         let part = Locked { from: locked.from.clone(), deliveries, ..*locked };
-        let (records, memory) = read(&self.ledger.client, source, &part, &self.wishes.tag).await;
-        let (occasion, charge) =
-            (Occasion::Consumer(&self.wishes.tag), Charge { _memory: memory, _turn: Some(turn) });
-        self.ledger.send_locked(occasion, (source, &part), &records, unacknowledged, charge);
+        let (records, memory) = read(&self.deliveries.client, source, &part, &self.requested.tag).await;
+        let (kind, charge) =
+            (DeliveryKind::Consumer(&self.requested.tag), Charge { _memory: memory, _turn: Some(turn) });
+        self.deliveries.send_locked(kind, (source, &part), &records, unacknowledged, charge);
         locked.deliveries.drain(..count);
     }
 
     /// Waits until the client has read enough, and is within its quota.
     pub(crate) async fn next_turn(&self) -> OwnedSemaphorePermit {
         let turn = Arc::clone(&self.turns).acquire_owned().await.expect("the semaphore is never closed");
-        self.ledger.client.broker.wait_for_quota(Meter::BytesOut).await;
+        self.deliveries.client.broker.wait_for_quota(Meter::BytesOut).await;
         turn
     }
 
     /// Waits until the channel is not paused, and may have more deliveries. Returns how many, from 1 to `wanted_count`,
     /// and their memory if the client acknowledges them.
     pub(crate) async fn wait_for_room(&self, wanted_count: usize) -> (usize, Option<StatePermit>) {
-        let Client { memory, pool, .. } = &*self.ledger.client;
+        let Client { memory, pool, .. } = &*self.deliveries.client;
         loop {
-            self.ledger.until_flowing().await;
-            if self.wishes.no_ack {
+            self.deliveries.until_flowing().await;
+            if self.requested.no_ack {
                 return (wanted_count, None);
             }
             let permit = memory.for_deliveries(wanted_count, pool).await;
-            if self.ledger.is_flowing() {
+            if self.deliveries.is_flowing() {
                 return (permit.size_bytes() / DELIVERY_BYTES, Some(permit));
             }
         }

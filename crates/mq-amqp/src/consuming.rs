@@ -1,11 +1,11 @@
 //! `basic.consume`, `basic.cancel` and `basic.get`.
 
 use crate::channel::Channel;
-use crate::connection::Client;
-use crate::consumer::{Consumer, Ended, Feed, Wishes, credit, held_max, read};
-use crate::ledger::{Occasion, Source};
+use crate::client::Client;
+use crate::consumer::{ConsumeArguments, Consumer, Ended, Feed, credit, held_max, read};
+use crate::deliveries::{DeliveryKind, Source};
 use crate::outbox::Charge;
-use crate::refusal::{NOT_ALLOWED, NOT_IMPLEMENTED, PRECONDITION_FAILED, of_consumer, unexpected};
+use crate::refusal::{of_consumer, unexpected};
 use crate::replies::{DIRECT_REPLY_TO, declare_reply_queue};
 use crate::stream::StreamReader;
 use mq_amqp_wire::{Method, Table, Value};
@@ -14,7 +14,7 @@ use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::Role;
 use mq_exchanges::AmqpQueue;
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{NOT_ALLOWED, NOT_IMPLEMENTED, PRECONDITION_FAILED, Refusal};
 use mq_port::{FollowedPartitions, StatePermit};
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -49,20 +49,25 @@ impl Channel {
             None if is_for_replies => declare_reply_queue(client).await?,
             None => self.queue_name(&queue)?,
         };
-        let mut wishes =
-            Wishes { tag: tag.clone(), queue, no_ack, prefetch: self.prefetch.of_new(), is_for_replies };
+        let mut requested = ConsumeArguments {
+            tag: tag.clone(),
+            queue,
+            no_ack,
+            prefetch: self.prefetch.of_new(),
+            is_for_replies,
+        };
         let feed = match address {
-            Some(address) => Feed::Replies(address, client.memory.for_consumer(1, wishes.names_bytes())?),
-            None => self.open_feed(client, &wishes, exclusive, &arguments).await?,
+            Some(address) => Feed::Replies(address, client.memory.for_consumer(1, requested.names_bytes())?),
+            None => self.open_feed(client, &requested, exclusive, &arguments).await?,
         };
         // A stream locks nothing, so it cannot draw on the shared credit.
         if let Feed::Stream(_) = feed {
-            wishes.prefetch = wishes.held_max().min(held_max(self.shared_prefetch));
+            requested.prefetch = requested.held_max().min(held_max(self.shared_prefetch));
         }
         if !no_wait {
-            client.outbox.send(self.ledger.channel, &Method::BasicConsumeOk { consumer_tag: tag });
+            client.outbox.send(self.deliveries.channel, &Method::BasicConsumeOk { consumer_tag: tag });
         }
-        self.add_consumer(Consumer::start(Arc::clone(&self.ledger), feed, wishes, tasks));
+        self.add_consumer(Consumer::start(Arc::clone(&self.deliveries), feed, requested, tasks));
         Ok(())
     }
 
@@ -70,14 +75,14 @@ impl Channel {
         let had_common_prefetch = self.prefetch.of_all().is_some();
         match self.prefetch.consumer_begins() {
             Some(prefetch) => {
-                self.consumers.values_mut().for_each(|running| running.wishes.prefetch = prefetch);
+                self.consumers.values_mut().for_each(|running| running.requested.prefetch = prefetch);
             }
             None if had_common_prefetch => self.update_credit(),
             None => {}
         }
-        consumer.allow(self.ledger.is_flowing(), consumer.wishes.prefetch);
-        let tag = consumer.wishes.tag.clone();
-        if consumer.wishes.is_for_replies {
+        consumer.allow(self.deliveries.is_flowing(), consumer.requested.prefetch);
+        let tag = consumer.requested.tag.clone();
+        if consumer.requested.is_for_replies {
             self.reply_tag = Some(tag.clone());
         }
         self.consumers.insert(tag, Box::new(consumer));
@@ -86,28 +91,29 @@ impl Channel {
     async fn open_feed(
         &self,
         client: &Client,
-        wishes: &Wishes,
+        requested: &ConsumeArguments,
         is_exclusive: bool,
         arguments: &Table,
     ) -> Result<Feed, Refusal> {
-        let queue = client.host.queue(&wishes.queue).await?;
+        let queue = client.host.queue(&requested.queue).await?;
         client.host.check_consumer(&queue, is_exclusive, arguments)?;
-        let memory = client.memory.for_consumer(queue.queue.topic.partitions.len(), wishes.names_bytes())?;
+        let memory =
+            client.memory.for_consumer(queue.queue.topic.partitions.len(), requested.names_bytes())?;
         if queue.is_stream {
             return Ok(Feed::Stream(Box::new(StreamReader::open(client, &queue, arguments, memory).await?)));
         }
         let options = SubscribeOptions {
             // Known to the leader before the client has its answer, or a message that cannot wait would be dropped.
-            credit: credit(self.ledger.is_flowing(), wishes.no_ack, wishes.prefetch),
+            credit: credit(self.deliveries.is_flowing(), requested.no_ack, requested.prefetch),
             lock_ms: lock_ms(arguments)?,
             role: if is_exclusive { Role::Exclusive } else { Role::Subscriber },
-            label: wishes.tag.clone(),
+            label: requested.tag.clone(),
             priority: priority(&queue, arguments),
-            is_auto_ack: wishes.no_ack,
-            shared_credit: (!wishes.no_ack).then(|| self.shared_credit.clone()),
+            is_auto_ack: requested.no_ack,
+            shared_credit: (!requested.no_ack).then(|| self.shared_credit.clone()),
         };
         let source = subscribe(client, queue, options, memory).await;
-        Ok(Feed::Queue(source.map_err(|error| of_consumer(&error, &client.describe(&wishes.queue)))?))
+        Ok(Feed::Queue(source.map_err(|error| of_consumer(&error, &client.describe(&requested.queue)))?))
     }
 
     /// Ends a consumer's deliveries. Those that the client has got can still be acknowledged.
@@ -160,13 +166,13 @@ impl Channel {
         if let Some(locked) = source.subscription.get().await? {
             let (records, memory) = read(client, source, &locked, "").await;
             if !records.is_empty() {
-                let left = Occasion::Get(locked.ready_count.try_into().unwrap_or(u32::MAX));
+                let left = DeliveryKind::Get(locked.ready_count.try_into().unwrap_or(u32::MAX));
                 let charge = Charge { _memory: memory, _turn: None };
-                self.ledger.send_locked(left, (source, &locked), &records, unacknowledged, charge);
+                self.deliveries.send_locked(left, (source, &locked), &records, unacknowledged, charge);
                 return Ok(());
             }
         }
-        client.outbox.send(self.ledger.channel, &Method::BasicGetEmpty);
+        client.outbox.send(self.deliveries.channel, &Method::BasicGetEmpty);
         Ok(())
     }
 

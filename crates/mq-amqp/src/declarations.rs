@@ -1,7 +1,7 @@
 //! The methods about exchanges, queues and bindings.
 
 use crate::channel::Channel;
-use crate::connection::Client;
+use crate::client::Client;
 use crate::refusal::unexpected;
 use crate::replies::DIRECT_REPLY_TO;
 use mq_amqp_wire::Method;

@@ -6,19 +6,21 @@
 use crate::acks::Acks;
 use crate::arrivals::Arrivals;
 use crate::channel::Channel;
+use crate::client::Client;
 use crate::confirms::Confirms;
-use crate::connection::Client;
 use crate::consumer::Ended;
 use crate::declarations;
 use crate::input::Input;
 use crate::memory::{CHANNEL_BYTES, table_bytes, table_of};
-use crate::refusal::{BASIC_PUBLISH, CHANNEL_ERROR, Ending, INTERNAL_ERROR, MethodId, UPDATE_SECRET};
-use crate::refusal::{NO_METHOD, NOT_ALLOWED, NOT_IMPLEMENTED, is_deleted, is_soft, of_consumer, unexpected};
+use crate::refusal::{
+    BASIC_PUBLISH, Ending, Ends, MethodId, NO_METHOD, UPDATE_SECRET, is_deleted, is_soft, of_consumer,
+    unexpected,
+};
 use futures::future::{OptionFuture, join_all};
 use mq_amqp_wire::{Frame, Method, Payload};
 use mq_broker::auth::Meter;
 use mq_broker::queues::Verdict;
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{CHANNEL_ERROR, INTERNAL_ERROR, NOT_ALLOWED, NOT_IMPLEMENTED, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -210,7 +212,7 @@ impl Dispatcher {
     async fn handle_method(&mut self, number: u16, method: Method) -> Result<Result<(), Refusal>, Ending> {
         let Some(channel) = self.channels.get(&number) else { return Ok(self.open_channel(number, &method)) };
         let mut settle =
-            |tag, multiple, verdict| channel.ledger.settle(tag, multiple, verdict, &mut self.acks);
+            |tag, multiple, verdict| channel.deliveries.settle(tag, multiple, verdict, &mut self.acks);
         Ok(match method {
             Method::BasicAck { delivery_tag, multiple } => settle(delivery_tag, multiple, Verdict::Accept),
             Method::BasicNack { delivery_tag, multiple, requeue } => {
@@ -229,7 +231,7 @@ impl Dispatcher {
     }
 
     fn open_channel(&mut self, number: u16, method: &Method) -> Result<(), Refusal> {
-        let most = self.client.terms.channels_max;
+        let most = self.client.negotiated.channels_max;
         match method {
             _ if number == 0 => Err(unexpected(method)),
             Method::ChannelOpen if number > most => Err(NOT_ALLOWED
@@ -349,14 +351,16 @@ impl Dispatcher {
             return self.refuse(number, of_consumer(&error, &self.client.describe(&queue)), NO_METHOD).await;
         }
         channel.consumers.remove(&tag);
-        if self.client.terms.hears_cancel {
+        if self.client.negotiated.accepts_cancel {
             self.client.outbox.send(number, &Method::BasicCancel { consumer_tag: tag, no_wait: true });
         }
         self.until_answers_are_read().await
     }
 
     async fn check_deadlines(&mut self, silent_since: Instant) -> Result<(), Ending> {
-        if let Some(heartbeat) = self.client.terms.heartbeat.filter(|it| silent_since.elapsed() > 2 * *it) {
+        if let Some(heartbeat) =
+            self.client.negotiated.heartbeat.filter(|it| silent_since.elapsed() > 2 * *it)
+        {
             return Err(Ending::Dropped(format!(
                 "it has missed two heartbeats of {} s",
                 heartbeat.as_secs()

@@ -1,8 +1,9 @@
 //! The beginning of a connection: the protocol's version, the login, the limits, and the virtual host.
 
+use crate::client::Negotiated;
 use crate::input::Input;
 use crate::outbox::Outbox;
-use crate::refusal::{ACCESS_REFUSED, COMMAND_INVALID, Ending, NOT_ALLOWED};
+use crate::refusal::{Ending, Ends};
 use crate::server::Server;
 use bytes::Bytes;
 use mq_amqp_wire::{FRAME_BYTES_MIN, Frame, Method, PROTOCOL_HEADER, Payload, Table, Value};
@@ -10,6 +11,7 @@ use mq_broker::BrokerSession;
 use mq_broker::access::Mode;
 use mq_broker::auth::{Credentials, Meter};
 use mq_broker::tls::{self, Certificate};
+use mq_exchanges::refusal::{ACCESS_REFUSED, COMMAND_INVALID, NOT_ALLOWED};
 use mq_port::Connection;
 use std::time::Duration;
 use tokio::io::AsyncRead;
@@ -32,18 +34,6 @@ const CAPABILITIES: [&str; 9] = [
     "direct_reply_to",
 ];
 
-/// What the client and the broker have agreed on.
-pub(crate) struct Terms {
-    pub(crate) virtual_host: String,
-    pub(crate) channels_max: u16,
-    pub(crate) frame_bytes_max: u32,
-    pub(crate) heartbeat: Option<Duration>,
-    /// Whether the client understands a `basic.cancel` from the broker.
-    pub(crate) hears_cancel: bool,
-    /// Whether it understands `connection.blocked`.
-    pub(crate) hears_blocked: bool,
-}
-
 /// Leads a new connection up to `connection.open-ok`. Returns the broker as this client may call it.
 pub(crate) async fn shake_hands(
     server: &Server,
@@ -51,13 +41,13 @@ pub(crate) async fn shake_hands(
     certificate: Option<Certificate>,
     input: &mut Input<impl AsyncRead + Unpin>,
     outbox: &Outbox,
-) -> Result<(BrokerSession, Terms), Ending> {
+) -> Result<(BrokerSession, Negotiated), Ending> {
     check_header(input.protocol_header().await?, outbox)?;
     outbox.send(0, &start(certificate.is_some()));
     let Method::ConnectionStartOk { properties, mechanism, response, .. } = next_method(input).await? else {
         return Err(COMMAND_INVALID.ends("expected 'connection.start-ok'"));
     };
-    let (hears_cancel, hears_blocked) = (
+    let (accepts_cancel, accepts_blocked) = (
         has_capability(&properties, "consumer_cancel_notify"),
         has_capability(&properties, "connection.blocked"),
     );
@@ -95,7 +85,14 @@ pub(crate) async fn shake_hands(
     input.frame_bytes_max = frame_bytes_max;
     Ok((
         broker,
-        Terms { virtual_host, channels_max, frame_bytes_max, heartbeat, hears_cancel, hears_blocked },
+        Negotiated {
+            virtual_host,
+            channels_max,
+            frame_bytes_max,
+            heartbeat,
+            accepts_cancel,
+            accepts_blocked,
+        },
     ))
 }
 

@@ -4,30 +4,31 @@
 //! tasks, all on one thread:
 //!
 //! ```text
-//! socket --> dispatcher --publishes--> confirmers -> outbox --> writer --> socket
-//!               |  '--starts--> consumers --> ledger --^
-//!               '--acks, by delivery tag--------^
+//! socket --> dispatcher --publishes--> confirmers ----> outbox --> writer --> socket
+//!               |  '--starts--> consumers --> deliveries --^
+//!               '--acks, by delivery tag-----------^
 //! ```
 //!
 //! Only the writer waits for the client to read, so a client that is behind with its deliveries is still heard.
 //!
-//! Reading order: `server`, `connection` (from the first byte to the last), `handshake`, `input`, `outbox`, `dispatcher`
+//! Reading order: `server`, `connection` (from the first byte to the last), `handshake`, `client`, `input`, `outbox`, `dispatcher`
 //! (which function handles which method), `channel`, `declarations`, `arrivals` and `publishing` and `confirms` (messages
-//! in), `consuming` and `consumer` and `stream` and `replies` (messages out), `prefetch`, `ledger` and `acks`, `transaction`,
+//! in), `consuming` and `consumer` and `stream` and `replies` (messages out), `prefetch`, `deliveries` and `acks`, `transaction`,
 //! `memory` (what all this may hold), `refusal`.
 
 mod acks;
 mod arrivals;
 mod channel;
+mod client;
 mod confirms;
 mod connection;
 mod consumer;
 mod consuming;
 mod declarations;
+mod deliveries;
 mod dispatcher;
 mod handshake;
 mod input;
-mod ledger;
 mod memory;
 mod outbox;
 mod prefetch;

@@ -10,10 +10,9 @@
 //! Besides, a connection holds at most 1 MiB: its reserves in these budgets (256 KiB), its `input` (256), its `outbox`
 //! (256), small `arrivals` (128), one small decoded table (32), and its tasks and TLS.
 
-use crate::refusal::{PRECONDITION_FAILED, RESOURCE_ERROR};
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::Broker;
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{PRECONDITION_FAILED, RESOURCE_ERROR, Refusal};
 use mq_port::{Account, Pool, Shortage, StateBudget, StateLimits, StatePermit};
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -27,7 +26,7 @@ const CONSUMER_BYTES: usize = 8 << 10;
 const NAME_COPIES_COUNT: usize = 6;
 /// The task that waits for the outcomes of a channel's messages, with its queue.
 pub(crate) const CONFIRMER_BYTES: usize = 6 << 10;
-/// An unacknowledged delivery, in the ledger and in its subscription.
+/// An unacknowledged delivery, in its channel and in its subscription.
 pub(crate) const DELIVERY_BYTES: usize = 384;
 /// A decoded table of up to this size is not counted. A connection has one at a time.
 const UNCOUNTED_TABLE_BYTES_MAX: usize = 32 << 10;

@@ -6,8 +6,8 @@
 use bytes::BytesMut;
 use mq_amqp_wire::{Method, write_heartbeat, write_method};
 use mq_port::{ResponsePermit, StatePermit};
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
@@ -91,11 +91,11 @@ impl Outbox {
 
     /// Drops what is waiting, so that others get its memory.
     pub(crate) fn discard(&self) {
-        *self.lock() = Waiting::default();
+        *self.waiting.lock() = Waiting::default();
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.lock().uncharged_bytes > UNCHARGED_BYTES_MAX
+        self.waiting.lock().uncharged_bytes > UNCHARGED_BYTES_MAX
     }
 
     pub(crate) async fn until_not_full(&self) {
@@ -129,17 +129,13 @@ impl Outbox {
     }
 
     fn take(&self) -> Waiting {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         let empty = Waiting { silence_max: waiting.silence_max, ..Waiting::default() };
         std::mem::replace(&mut waiting, empty)
     }
 
     fn change(&self, change: impl FnOnce(&mut Waiting)) {
-        change(&mut self.lock());
+        change(&mut self.waiting.lock());
         self.filled.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

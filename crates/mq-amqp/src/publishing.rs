@@ -1,16 +1,16 @@
 //! Hands a message that has arrived to the broker, or returns it.
 
 use crate::arrivals::Arrival;
+use crate::client::Client;
 use crate::confirms::Pending;
-use crate::connection::Client;
 use crate::dispatcher::Dispatcher;
 use crate::memory::table_bytes;
 use crate::outbox::Charge;
-use crate::refusal::{Ending, PRECONDITION_FAILED};
+use crate::refusal::Ending;
 use crate::replies::DIRECT_REPLY_TO;
 use mq_amqp_wire::{Method, write_content, write_method};
 use mq_exchanges::Message;
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_port::RequestPermit;
 
 /// About what a message takes besides its properties and its body, until it is stored.
@@ -103,7 +103,7 @@ pub(crate) async fn send_return(
     let returned = Method::BasicReturn { code: NO_ROUTE, text: "NO_ROUTE".to_owned(), exchange, routing_key };
     client.outbox.send_charged(charge, |out| {
         write_method(out, channel, &returned);
-        write_content(out, channel, &properties, &body, client.terms.frame_bytes_max);
+        write_content(out, channel, &properties, &body, client.negotiated.frame_bytes_max);
     });
     Ok(())
 }

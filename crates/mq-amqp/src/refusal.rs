@@ -1,29 +1,13 @@
-//! AMQP's reply codes, and the ways in which a connection ends. Texts follow RabbitMQ's, because clients show them, and
-//! some programs compare them.
+//! The ways in which a connection or a consumer ends. The reply codes are in `mq-exchanges`.
 
 use mq_amqp_wire::{DecodeError, Method};
 use mq_broker::api::Error;
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{
+    ACCESS_REFUSED, COMMAND_INVALID, CONNECTION_FORCED, Code, FRAME_ERROR, INTERNAL_ERROR, NOT_FOUND,
+    RESOURCE_ERROR, Refusal, SYNTAX_ERROR,
+};
 use mq_types::ErrorReason;
 use std::fmt::Display;
-
-/// A reply code with its name.
-#[derive(Clone, Copy)]
-pub(crate) struct Code(u16, &'static str);
-
-pub(crate) const CONNECTION_FORCED: Code = Code(320, "CONNECTION_FORCED");
-pub(crate) const ACCESS_REFUSED: Code = Code(403, "ACCESS_REFUSED");
-pub(crate) const NOT_FOUND: Code = Code(404, "NOT_FOUND");
-pub(crate) const PRECONDITION_FAILED: Code = Code(406, "PRECONDITION_FAILED");
-pub(crate) const FRAME_ERROR: Code = Code(501, "FRAME_ERROR");
-pub(crate) const SYNTAX_ERROR: Code = Code(502, "SYNTAX_ERROR");
-pub(crate) const COMMAND_INVALID: Code = Code(503, "COMMAND_INVALID");
-pub(crate) const CHANNEL_ERROR: Code = Code(504, "CHANNEL_ERROR");
-pub(crate) const UNEXPECTED_FRAME: Code = Code(505, "UNEXPECTED_FRAME");
-pub(crate) const RESOURCE_ERROR: Code = Code(506, "RESOURCE_ERROR");
-pub(crate) const NOT_ALLOWED: Code = Code(530, "NOT_ALLOWED");
-pub(crate) const NOT_IMPLEMENTED: Code = Code(540, "NOT_IMPLEMENTED");
-pub(crate) const INTERNAL_ERROR: Code = Code(541, "INTERNAL_ERROR");
 
 /// The class and number of the method that is refused.
 pub(crate) type MethodId = (u16, u16);
@@ -33,13 +17,14 @@ pub(crate) const UPDATE_SECRET: MethodId = (10, 70);
 pub(crate) const BASIC_PUBLISH: MethodId = (60, 40);
 pub(crate) const TX_COMMIT: MethodId = (90, 20);
 
-impl Code {
-    pub(crate) fn because(self, why: impl Display) -> Refusal {
-        Refusal { code: self.0, text: format!("{} - {why}", self.1) }
-    }
-
+/// For the reply codes.
+pub(crate) trait Ends {
     /// Ends the connection, whatever the code.
-    pub(crate) fn ends(self, why: impl Display) -> Ending {
+    fn ends(self, why: impl Display) -> Ending;
+}
+
+impl Ends for Code {
+    fn ends(self, why: impl Display) -> Ending {
         Ending::Refused(self.because(why), NO_METHOD)
     }
 }
@@ -86,7 +71,7 @@ pub(crate) enum Ending {
 
 impl Ending {
     /// What the client is sent last.
-    pub(crate) fn farewell(&self) -> Option<Method> {
+    pub(crate) fn close_method(&self) -> Option<Method> {
         match *self {
             Ending::Asked => Some(Method::ConnectionCloseOk),
             Ending::Refused(Refusal { code, ref text }, (class, method)) => {
@@ -97,9 +82,9 @@ impl Ending {
     }
 
     /// What the log should say, if anything.
-    pub(crate) fn complaint(&self) -> Option<&str> {
+    pub(crate) fn warning(&self) -> Option<&str> {
         match self {
-            Ending::Refused(refusal, _) if refusal.code != CONNECTION_FORCED.0 => Some(&refusal.text),
+            Ending::Refused(refusal, _) if !refusal.is(CONNECTION_FORCED) => Some(&refusal.text),
             Ending::Dropped(why) => Some(why),
             _ => None,
         }

@@ -1,14 +1,13 @@
 //! Direct reply-to: a client consumes replies without declaring a queue.
 
 use crate::channel::Channel;
-use crate::connection::Client;
+use crate::client::Client;
 use crate::consumer::Task;
-use crate::ledger::{Occasion, Outgoing};
+use crate::deliveries::{DeliveryKind, Outgoing};
 use crate::outbox::Charge;
-use crate::refusal::PRECONDITION_FAILED;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_exchanges::{QueueDeclaration, ReplyAddress};
 use mq_port::COPIES;
 
@@ -20,8 +19,8 @@ const SEND_BYTES: usize = 64 << 10;
 impl Channel {
     /// The address behind [`DIRECT_REPLY_TO`].
     pub(crate) fn reply_address(&self) -> Option<&str> {
-        let wishes = &self.consumers.get(self.reply_tag.as_ref()?)?.wishes;
-        wishes.is_for_replies.then_some(wishes.queue.as_str())
+        let requested = &self.consumers.get(self.reply_tag.as_ref()?)?.requested;
+        requested.is_for_replies.then_some(requested.queue.as_str())
     }
 
     /// Checks that the channel may begin to consume replies.
@@ -52,8 +51,8 @@ impl Task {
                 Ok(size_bytes) => size_bytes.max(SEND_BYTES),
                 Err(error) => return error,
             };
-            self.ledger.until_flowing().await;
-            let client = &self.ledger.client;
+            self.deliveries.until_flowing().await;
+            let client = &self.deliveries.client;
             let mut memory = client.budget.acquire(size_bytes * COPIES).await;
             let (replies, size_bytes) = address.take(size_bytes);
             memory.shrink(size_bytes);
@@ -61,7 +60,13 @@ impl Task {
             let outgoing =
                 replies.into_iter().map(|message| Outgoing { message, is_redelivered: false, held: None });
             let charge = Charge { _memory: memory, _turn: Some(turn) };
-            self.ledger.send(Occasion::Consumer(&self.wishes.tag), outgoing, size_bytes, None, charge);
+            self.deliveries.send(
+                DeliveryKind::Consumer(&self.requested.tag),
+                outgoing,
+                size_bytes,
+                None,
+                charge,
+            );
         }
     }
 }

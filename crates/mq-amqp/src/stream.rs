@@ -1,18 +1,18 @@
 //! Consumers of a queue with `x-queue-type=stream`, which read its topic as a log. Nothing is locked, and an ack only
 //! makes room in the prefetch.
 
-use crate::connection::Client;
+use crate::client::Client;
 use crate::consumer::Task;
-use crate::ledger::{Held, Occasion, Outgoing, overhead_bytes};
+use crate::deliveries::{DeliveryKind, Held, Outgoing, overhead_bytes};
 use crate::outbox::Charge;
-use crate::refusal::{PRECONDITION_FAILED, of_consumer};
+use crate::refusal::of_consumer;
 use bytes::Bytes;
 use mq_amqp_wire::{Table, Value};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::cursor::{Cursor, Start};
 use mq_broker::{BrokerSession, Isolation, ResolvedPartition};
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_exchanges::{AmqpQueue, Message, age_ms};
 use mq_port::{COPIES, FollowedPartitions, StatePermit};
 use mq_types::Offset;
@@ -113,7 +113,7 @@ impl StreamReader {
 
     /// Delivers until reading fails for good.
     pub(crate) async fn deliver(mut self: Box<Self>, task: &Task) -> Error {
-        let places = Arc::new(Semaphore::new(task.wishes.held_max().into()));
+        let places = Arc::new(Semaphore::new(task.requested.held_max().into()));
         loop {
             if let Err(error) = self.deliver_some(task, &places).await
                 && let Err(error) = self.cursor.recover(error).await
@@ -126,12 +126,12 @@ impl StreamReader {
     async fn deliver_some(&mut self, task: &Task, places: &Arc<Semaphore>) -> Result<(), Error> {
         drop(places.acquire().await);
         let turn = task.next_turn().await;
-        let wanted_count = match task.wishes.no_ack {
+        let wanted_count = match task.requested.no_ack {
             true => usize::MAX,
             false => places.available_permits().clamp(1, HELD_PER_READ_MAX_COUNT),
         };
         let (room_count, unacknowledged) = task.wait_for_room(wanted_count).await;
-        let mut memory = task.ledger.client.budget.acquire(READ_BYTES * COPIES).await;
+        let mut memory = task.deliveries.client.budget.acquire(READ_BYTES * COPIES).await;
         let Cursor { partition, next } = &mut self.cursor;
         let mut fetched = self.broker.fetch_records(partition, *next, READ_BYTES).await?;
         let (mut outgoing, mut size_bytes, mut read_bytes) = (Vec::new(), 0, 0);
@@ -142,7 +142,7 @@ impl StreamReader {
         {
             let (next, next_bytes) = (
                 outgoing_of(&record, task, self.stamp, place),
-                size_of_record(&record) + overhead_bytes(&task.wishes.tag, &task.wishes.queue),
+                size_of_record(&record) + overhead_bytes(&task.requested.tag, &task.requested.queue),
             );
             read_bytes += next_bytes;
             if self.filter.as_ref().is_none_or(|filter| filter.takes(&next.message)) {
@@ -159,8 +159,8 @@ impl StreamReader {
         self.broker.charge(Meter::BytesOut, read_bytes);
         memory.shrink(size_bytes);
         let charge = Charge { _memory: memory, _turn: Some(turn) };
-        let occasion = Occasion::Consumer(&task.wishes.tag);
-        task.ledger.send(occasion, outgoing.into_iter(), size_bytes, unacknowledged, charge);
+        let kind = DeliveryKind::Consumer(&task.requested.tag);
+        task.deliveries.send(kind, outgoing.into_iter(), size_bytes, unacknowledged, charge);
         Ok(())
     }
 }
@@ -171,9 +171,9 @@ fn size_of_record(record: &Record) -> usize {
 }
 
 fn outgoing_of(record: &Record, task: &Task, stamp: Option<i64>, place: OwnedSemaphorePermit) -> Outgoing {
-    let mut message = Message::of_record(record, &task.wishes.queue, stamp);
+    let mut message = Message::of_record(record, &task.requested.queue, stamp);
     message.properties.headers.get_or_insert_default().set(OFFSET_NAME, Value::I64(record.offset.0 as i64));
-    let held = (!task.wishes.no_ack).then_some(Held::Place { _permit: place });
+    let held = (!task.requested.no_ack).then_some(Held::Place { _permit: place });
     Outgoing { message, is_redelivered: false, held }
 }
 

@@ -4,21 +4,21 @@
 //! acknowledges a job and publishes the result may do the job twice, but cannot lose it.
 
 use crate::acks::Acks;
-use crate::connection::Client;
+use crate::client::Client;
+use crate::deliveries::UnackedDeliveries;
 use crate::dispatcher::Dispatcher;
-use crate::ledger::Ledger;
 use crate::memory::table_bytes;
 use crate::publishing::{MESSAGE_OVERHEAD_BYTES, send_return};
-use crate::refusal::{Ending, PRECONDITION_FAILED, TX_COMMIT};
+use crate::refusal::{Ending, TX_COMMIT};
 use bytes::Bytes;
 use mq_amqp_wire::{Method, Properties};
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_exchanges::{Message, Published, Routed};
 use mq_port::StatePermit;
 use std::sync::Arc;
 use tokio::sync::SetOnce;
 
-/// The messages of a channel's open transaction. Its acks are in the [`Ledger`].
+/// The messages of a channel's open transaction. Its acks are in the [`UnackedDeliveries`].
 #[derive(Default)]
 pub(crate) struct Transaction {
     messages: Vec<Uncommitted>,
@@ -99,10 +99,10 @@ impl Dispatcher {
             }
             published.push((queued, memory));
         }
-        let (ledger, outcome) = (Arc::clone(&channel.ledger), Arc::new(SetOnce::new()));
+        let (deliveries, outcome) = (Arc::clone(&channel.deliveries), Arc::new(SetOnce::new()));
         transaction.commit = Some(Arc::clone(&outcome));
         self.commits.spawn(async move {
-            let _ = outcome.set(complete(&ledger, published).await);
+            let _ = outcome.set(complete(&deliveries, published).await);
             number
         });
         Ok(())
@@ -128,23 +128,26 @@ impl Dispatcher {
 }
 
 /// Waits for a commit's messages, then sends its acks, and answers when those are durable too.
-async fn complete(ledger: &Ledger, published: Vec<(Published, StatePermit)>) -> Result<(), Refusal> {
+async fn complete(
+    deliveries: &UnackedDeliveries,
+    published: Vec<(Published, StatePermit)>,
+) -> Result<(), Refusal> {
     let partial = || PRECONDITION_FAILED.because("partial tx completion");
     let mut is_stored = true;
     for (published, _memory) in published {
-        is_stored &= ledger.client.outcome(&published).await.is_ok();
+        is_stored &= deliveries.client.outcome(&published).await.is_ok();
     }
     if !is_stored {
         return Err(partial());
     }
     let mut acks = Acks::default();
-    ledger.commit(&mut acks);
+    deliveries.commit(&mut acks);
     acks.send();
     acks.until_answered().await;
     if acks.has_failed() {
         return Err(partial());
     }
-    ledger.client.outbox.send(ledger.channel, &Method::TxCommitOk);
+    deliveries.client.outbox.send(deliveries.channel, &Method::TxCommitOk);
     Ok(())
 }
 

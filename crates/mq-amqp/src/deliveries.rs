@@ -1,20 +1,20 @@
 //! The deliveries of a channel: gives each its tag, and remembers its lock until the client acknowledges it.
 
 use crate::acks::Acks;
-use crate::connection::Client;
+use crate::client::Client;
 use crate::memory::DELIVERY_BYTES;
 use crate::outbox::Charge;
-use crate::refusal::PRECONDITION_FAILED;
 use mq_amqp_wire::{Method, Table, Value, write_content, write_method};
 use mq_broker::queues::{Ack, Delivery, Token, Verdict};
 use mq_broker::{Locked, QueuePartition, Subscription};
-use mq_exchanges::refusal::Refusal;
+use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_exchanges::{AmqpQueue, Message};
 use mq_port::{FollowedPartitions, StatePermit};
 use mq_types::batch::Record;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
@@ -68,7 +68,7 @@ pub(crate) struct Outgoing {
 
 /// Why messages are sent.
 #[derive(Clone, Copy)]
-pub(crate) enum Occasion<'a> {
+pub(crate) enum DeliveryKind<'a> {
     /// For the consumer with this tag.
     Consumer(&'a str),
     /// For `basic.get`, which has left so many in the queue.
@@ -76,7 +76,7 @@ pub(crate) enum Occasion<'a> {
 }
 
 /// The deliveries of one channel.
-pub(crate) struct Ledger {
+pub(crate) struct UnackedDeliveries {
     pub(crate) channel: u16,
     pub(crate) client: Arc<Client>,
     entries: Mutex<Entries>,
@@ -120,10 +120,10 @@ impl Entries {
     }
 }
 
-impl Ledger {
-    pub(crate) fn new(channel: u16, client: Arc<Client>) -> Ledger {
+impl UnackedDeliveries {
+    pub(crate) fn new(channel: u16, client: Arc<Client>) -> UnackedDeliveries {
         let (entries, resumed) = Default::default();
-        Ledger { channel, client, entries, is_flowing: AtomicBool::new(true), resumed }
+        UnackedDeliveries { channel, client, entries, is_flowing: AtomicBool::new(true), resumed }
     }
 
     pub(crate) fn is_flowing(&self) -> bool {
@@ -153,7 +153,7 @@ impl Ledger {
     /// the records are settled.
     pub(crate) fn send_locked(
         &self,
-        occasion: Occasion<'_>,
+        kind: DeliveryKind<'_>,
         (source, locked): (&Arc<Source>, &Locked),
         records: &[(Delivery, Record)],
         unacknowledged: Option<StatePermit>,
@@ -171,12 +171,12 @@ impl Ledger {
             let held = (!no_ack).then(|| Held::Lock(Arc::clone(&origin), delivery.token));
             Outgoing { message, is_redelivered: delivery.is_redelivered, held }
         });
-        self.send(occasion, outgoing, locked.size_bytes(), unacknowledged, charge);
+        self.send(kind, outgoing, locked.size_bytes(), unacknowledged, charge);
         if no_ack {
             let tokens = records.iter().map(|(delivery, _)| delivery.token).collect();
             drop(source.subscription.acknowledge(from, Ack::new(Verdict::Accept, tokens)));
         } else {
-            let check_at = &mut self.lock().check_at;
+            let check_at = &mut self.entries.lock().check_at;
             *check_at = Some(check_at.map_or(expires_at, |at| at.min(expires_at)));
         }
     }
@@ -184,22 +184,22 @@ impl Ledger {
     /// Sends messages that have about `size_bytes` together. `unacknowledged` is the memory of those that are held.
     pub(crate) fn send(
         &self,
-        occasion: Occasion<'_>,
+        kind: DeliveryKind<'_>,
         outgoing: impl ExactSizeIterator<Item = Outgoing>,
         size_bytes: usize,
         unacknowledged: Option<StatePermit>,
         charge: Charge,
     ) {
         // Locked throughout, so that tags go out in their order.
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         self.client.outbox.send_charged(charge, |out| {
             out.reserve(size_bytes + outgoing.len() * DELIVERY_OVERHEAD_BYTES);
             for Outgoing { message, is_redelivered: redelivered, held } in outgoing {
                 entries.last_tag += 1;
                 let (delivery_tag, Message { exchange, routing_key, properties, body }) =
                     (entries.last_tag, message);
-                let method = match occasion {
-                    Occasion::Consumer(tag) => {
+                let method = match kind {
+                    DeliveryKind::Consumer(tag) => {
                         let consumer_tag = tag.to_owned();
                         Method::BasicDeliver {
                             consumer_tag,
@@ -209,12 +209,12 @@ impl Ledger {
                             routing_key,
                         }
                     }
-                    Occasion::Get(messages) => {
+                    DeliveryKind::Get(messages) => {
                         Method::BasicGetOk { delivery_tag, redelivered, exchange, routing_key, messages }
                     }
                 };
                 write_method(out, self.channel, &method);
-                write_content(out, self.channel, &properties, &body, self.client.terms.frame_bytes_max);
+                write_content(out, self.channel, &properties, &body, self.client.negotiated.frame_bytes_max);
                 entries.held.extend(held.map(|held| (delivery_tag, held)));
             }
         });
@@ -236,7 +236,7 @@ impl Ledger {
         verdict: Verdict,
         acks: &mut Acks,
     ) -> Result<(), Refusal> {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         let Entries { held, uncommitted, .. } = &mut *entries;
         let mut add = |(tag, held): (u64, Held)| match uncommitted {
             Some(uncommitted) => uncommitted.push(Judged { tag, held, verdict }),
@@ -255,19 +255,19 @@ impl Ledger {
 
     /// Gives back all deliveries without a verdict. That is no part of a transaction.
     pub(crate) fn recover(&self, verdict: Verdict, acks: &mut Acks) {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         std::mem::take(&mut entries.held).into_values().for_each(|held| held.settle(verdict, acks));
         entries.release_memory();
     }
 
-    /// From now on, verdicts wait for [`Ledger::commit`].
+    /// From now on, verdicts wait for [`UnackedDeliveries::commit`].
     pub(crate) fn select_transactions(&self) {
-        self.lock().uncommitted.get_or_insert_default();
+        self.entries.lock().uncommitted.get_or_insert_default();
     }
 
     /// Passes on the verdicts of the open transaction.
     pub(crate) fn commit(&self, acks: &mut Acks) {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         for Judged { held, verdict, .. } in entries.uncommitted.iter_mut().flat_map(std::mem::take) {
             held.settle(verdict, acks);
         }
@@ -276,13 +276,13 @@ impl Ledger {
 
     /// Forgets the verdicts of the open transaction. Their deliveries stay with the client.
     pub(crate) fn roll_back(&self) {
-        let Entries { held, uncommitted, .. } = &mut *self.lock();
+        let Entries { held, uncommitted, .. } = &mut *self.entries.lock();
         held.extend(uncommitted.iter_mut().flat_map(std::mem::take).map(|it| (it.tag, it.held)));
     }
 
     /// Fails if a lock has expired. Its record goes to other consumers, and closing the channel is how AMQP says so.
     pub(crate) fn check_in_time(&self) -> Result<(), Refusal> {
-        let (mut entries, now) = (self.lock(), Instant::now());
+        let (mut entries, now) = (self.entries.lock(), Instant::now());
         if entries.check_at.is_none_or(|at| at > now) {
             return Ok(());
         }
@@ -300,15 +300,11 @@ impl Ledger {
 
     /// Forgets all deliveries. Returns what holds their locks, by [`Source::address`].
     pub(crate) fn take_sources(&self) -> BTreeMap<usize, Arc<Source>> {
-        let (entries, mut sources) = (std::mem::take(&mut *self.lock()), BTreeMap::new());
+        let (entries, mut sources) = (std::mem::take(&mut *self.entries.lock()), BTreeMap::new());
         for Origin { source, .. } in entries.origins() {
             sources.entry(Source::address(source)).or_insert_with(|| Arc::clone(source));
         }
         sources
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,0 +1,43 @@
+//! What all tasks of an open connection share.
+
+use crate::memory::Memory;
+use crate::outbox::Outbox;
+use mq_broker::BrokerSession;
+use mq_exchanges::VirtualHost;
+use mq_port::{CallBudget, Connection, Pool};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+/// What the client and the broker have agreed on.
+pub(crate) struct Negotiated {
+    pub(crate) virtual_host: String,
+    pub(crate) channels_max: u16,
+    pub(crate) frame_bytes_max: u32,
+    pub(crate) heartbeat: Option<Duration>,
+    /// Whether the client understands a `basic.cancel` from the broker.
+    pub(crate) accepts_cancel: bool,
+    /// Whether it understands `connection.blocked`.
+    pub(crate) accepts_blocked: bool,
+}
+
+/// A client that has logged in and opened a virtual host.
+pub(crate) struct Client {
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) connection: Arc<Connection>,
+    pub(crate) budget: CallBudget,
+    pub(crate) memory: Memory,
+    pub(crate) broker: BrokerSession,
+    pub(crate) host: VirtualHost,
+    pub(crate) negotiated: Negotiated,
+    pub(crate) outbox: Arc<Outbox>,
+    /// Whether the client was told that the broker is blocked.
+    pub(crate) is_told_blocked: AtomicBool,
+}
+
+impl Client {
+    /// A queue as texts name it.
+    pub(crate) fn describe(&self, queue: &str) -> String {
+        format!("queue '{queue}' in vhost '{}'", self.negotiated.virtual_host)
+    }
+}
