@@ -10,6 +10,7 @@ use mq_broker::{
     Broker, Credit, Options, QueueDefaults, QueuePartition, SharedCredit, SubscribeOptions, Subscription,
     WhenFull,
 };
+use mq_exchanges::{Exchanges, QueueDeclaration, VirtualHost};
 use mq_types::Compression;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::partitioner::murmur2;
@@ -72,6 +73,31 @@ async fn dead_letters_move_to_their_topic_and_metrics_count_them() {
         series.map(|(name, value)| format!("mq_queue_{name}{{topic=\"jobs\",group=\"workers\"}} {value}\n"));
     wait_until("the metrics show it", || lines.iter().all(|line| broker.metrics().encode().contains(line)))
         .await;
+    stop(&broker).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_waits_in_its_queue_until_the_exchanges_start() {
+    let directory = running::directory();
+    let broker = running::start(directory.path()).await;
+    let host = VirtualHost::open(&Exchanges::start(&broker), &client(&broker), "/");
+    let to_failed = [("x-dead-letter-exchange", "".into()), ("x-dead-letter-routing-key", "failed".into())];
+    let jobs = QueueDeclaration { arguments: to_failed.into_iter().collect(), ..QueueDeclaration::default() };
+    host.declare_queue("failed", Some(QueueDeclaration::default())).await.unwrap();
+    host.declare_queue("jobs", Some(jobs)).await.unwrap();
+    stop(&broker).await;
+
+    let broker = running::start(directory.path()).await;
+    let [jobs, failed] = ["jobs", "failed"]
+        .map(|name| client(&broker).queues().find(name, "amqp").unwrap().partition(0).unwrap());
+    produce(&broker, "jobs", 0, &["bad"]).await;
+    ack(&broker, &jobs, Verdict::Reject, &pull(&broker, &jobs, 1).await).await;
+    // Time for a wrong broker to discard the dead letter.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(client(&broker).queues().describe(&jobs).await.unwrap().dead_count, 1);
+
+    Exchanges::start(&broker);
+    assert_eq!(pull(&broker, &failed, 1).await[0].1, "bad");
     stop(&broker).await;
 }
 
