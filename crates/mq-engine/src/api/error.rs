@@ -251,6 +251,21 @@ pub enum Error {
         /// The high watermark: the offset after the last committed record.
         high_watermark: Offset,
     },
+    /// The reader has records that an operator has given up, and other records have their offsets.
+    #[error(
+        "the log was cut at offset {cut} by a recovery or a repair, and has new records before offset {asked}; read on \
+         from offset {cut}"
+    )]
+    LogCut {
+        /// The offset in the request.
+        asked: i64,
+        /// The first offset whose record the reader has not seen.
+        cut: Offset,
+        /// The log start.
+        log_start: Offset,
+        /// The high watermark.
+        high_watermark: Offset,
+    },
     /// The offset may be committed, but is not readable on this broker yet.
     #[error("offset {asked} is not readable yet; try again in {retry_after_ms} ms")]
     OffsetNotAvailable {

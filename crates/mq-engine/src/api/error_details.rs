@@ -44,7 +44,7 @@ impl Error {
             Error::FencedProducer { .. } | Error::FencedTransaction { .. } => ErrorReason::FencedEpoch,
             Error::TransactionNotOpen { .. } => ErrorReason::TransactionNotOpen,
             Error::UnexpectedNextOffset { .. } => ErrorReason::UnexpectedNextOffset,
-            Error::OffsetOutOfRange { .. } => ErrorReason::OffsetOutOfRange,
+            Error::OffsetOutOfRange { .. } | Error::LogCut { .. } => ErrorReason::OffsetOutOfRange,
             Error::OffsetNotAvailable { .. } => ErrorReason::OffsetNotAvailable,
             Error::PartlyAppended { .. } => ErrorReason::PartlyAppended,
             Error::UnknownGroup { .. } => ErrorReason::UnknownGroup,
@@ -133,7 +133,8 @@ impl Error {
             }
             Error::FencedProducer { current_epoch, .. } => vec![("current_epoch", current_epoch.to_string())],
             Error::UnexpectedNextOffset { next_offset, .. } => vec![("next_offset", next_offset.to_string())],
-            Error::OffsetOutOfRange { log_start, high_watermark, .. } => vec![
+            Error::OffsetOutOfRange { log_start, high_watermark, .. }
+            | Error::LogCut { log_start, high_watermark, .. } => vec![
                 ("log_start_offset", log_start.to_string()),
                 ("high_watermark", high_watermark.to_string()),
             ],

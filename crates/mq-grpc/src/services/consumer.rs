@@ -4,7 +4,7 @@ use super::convert::{failed_partition, from_ms, isolation, offset_spec, partitio
 use super::cursor;
 use super::deadline::time_left;
 use super::record::FRAMING_BYTES;
-use super::{fetch_stream, read};
+use super::{cuts, fetch_stream, read};
 use crate::status::{item_error, rejection_status, status};
 use crate::transport::calls::Call;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -48,6 +48,8 @@ pub(crate) struct PartitionRequest {
     pub(crate) to: TopicPartition,
     pub(crate) start: OffsetSpec,
     pub(crate) bytes_max: usize,
+    /// The epoch of the reader's last record, or 0. `None` for a group, which its coordinator moves back to a cut.
+    pub(crate) leader_epoch: Option<i32>,
 }
 
 /// A partition of a fetch, with the cursor that reads it, or the error that prevents reading.
@@ -244,8 +246,8 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
             Ok(cursor) => {
                 let mut cursor = cursor.clone();
                 from = cursor.next;
-                let read = cursor::read(&mut cursor, broker, limits.format, asked.bytes_max.min(left)).await;
-                read.map(|read| (read.fetched, cursor))
+                let read = read_checked(&mut cursor, broker, asked, limits.format, left);
+                read.await.map(|fetched| (fetched, cursor))
             }
             Err(error) => Err(error.clone()),
         };
@@ -286,6 +288,20 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
     pass
 }
 
+/// Reads one partition, and refuses a reader whose position lies beyond a cut of the log.
+async fn read_checked(
+    cursor: &mut Cursor,
+    broker: &BrokerSession,
+    asked: &PartitionRequest,
+    format: v1::BatchFormat,
+    left_bytes: usize,
+) -> Result<v1::FetchedPartition, Error> {
+    let position = (cursor.next, asked.leader_epoch.unwrap_or(0));
+    let mut fetched = cursor::read(cursor, broker, format, asked.bytes_max.min(left_bytes)).await?.fetched;
+    cuts::check(broker, &cursor.partition, position, &mut fetched).await?;
+    Ok(fetched)
+}
+
 async fn list_one(broker: &BrokerSession, to: TopicPartition, spec: OffsetSpec) -> v1::PartitionOffset {
     let found = async {
         let partition = broker.resolve(&to)?;
@@ -314,9 +330,11 @@ pub(crate) fn partition_request(
     item: v1::FetchPartition,
     bytes_max: usize,
 ) -> Result<PartitionRequest, Error> {
+    let (to, start) = (partition(item.topic_partition)?, offset_spec(item.start)?);
     Ok(PartitionRequest {
-        to: partition(item.topic_partition)?,
-        start: offset_spec(item.start)?,
+        to,
+        start,
+        leader_epoch: Some(if matches!(start, OffsetSpec::Offset(_)) { item.leader_epoch } else { 0 }),
         bytes_max: bytes("partitions.max_bytes", item.max_bytes, bytes_max)?.min(bytes_max),
     })
 }

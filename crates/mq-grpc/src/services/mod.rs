@@ -11,6 +11,7 @@ mod consume;
 pub(crate) mod consumer;
 mod convert;
 mod cursor;
+mod cuts;
 pub(crate) mod deadline;
 pub(crate) mod describe;
 mod disks;

@@ -6,6 +6,7 @@
 
 use super::consumer::{Consumer, PartitionRequest, format};
 use super::cursor;
+use super::cuts;
 use crate::transport::calls::Call;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
@@ -219,7 +220,12 @@ impl PartitionReader {
         }
         let from = cursor.next;
         let read = cursor::read_with_permit(cursor, call, format, self.asked.bytes_max);
-        let (response, permit) = read.await?;
+        let (mut response, permit) = read.await?;
+        if let Some(epoch) = &mut self.asked.leader_epoch {
+            let checked = cuts::check(&call.broker, &cursor.partition, (from, *epoch), &mut response).await;
+            checked.inspect_err(|_| cursor.next = from)?;
+            *epoch = response.leader_epoch;
+        }
         Ok((response.next_offset > from).then_some((response, permit)))
     }
 

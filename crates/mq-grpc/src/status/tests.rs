@@ -45,6 +45,7 @@ fn every_error() -> Vec<Error> {
         Error::TransactionNotOpen { producer_id: 7, problem: "it has ended" },
         Error::UnexpectedNextOffset { expected: Offset(1), next_offset: Offset(2) },
         Error::OffsetOutOfRange { asked: -1, log_start: Offset(1), high_watermark: Offset(2) },
+        Error::LogCut { asked: 2, cut: Offset(1), log_start: Offset(0), high_watermark: Offset(3) },
         Error::OffsetNotAvailable { asked: Offset(1), retry_after_ms: 100 },
         Error::PartlyAppended { appended: 1, failed: 1 },
         Error::UnknownGroup { group: "g".to_owned() },
@@ -98,6 +99,7 @@ fn assert_one_of_each(all: &[Error]) {
             | Error::TransactionNotOpen { .. }
             | Error::UnexpectedNextOffset { .. }
             | Error::OffsetOutOfRange { .. }
+            | Error::LogCut { .. }
             | Error::OffsetNotAvailable { .. }
             | Error::PartlyAppended { .. }
             | Error::UnknownGroup { .. }

@@ -1,8 +1,9 @@
 //! Fetch: the long poll over many partitions.
 
+use crate::forward::{create, move_leader};
 use crate::running::{
     Running, assert_refused, at_anchor, at_offset, from, item_reason, partition_of, record, start,
-    start_with, values, within,
+    start_three, start_with, values, within,
 };
 use mq_proto::v1;
 use mq_types::batch::next_batch;
@@ -355,4 +356,40 @@ async fn another_partition_is_added_if_512_bytes_are_left_and_it_fits() {
         );
     }
     running.stop().await;
+}
+
+#[tokio::test]
+async fn a_reader_is_told_if_records_of_a_later_epoch_have_the_offsets_that_it_has_read() {
+    let brokers = start_three().await;
+    let (partition, old_leader) = create(&brokers, "orders", 3).await;
+    let at =
+        |offset, leader_epoch| v1::FetchPartition { leader_epoch, ..from("orders", 0, at_offset(offset)) };
+    let old_epoch = fetch(&brokers[old_leader], asking(vec![at(0, 0)])).await[0].leader_epoch;
+    let new_leader = (old_leader + 1) % 3;
+    move_leader(&brokers[0], &partition, new_leader).await;
+    let leader = &brokers[new_leader];
+    leader.append("orders", 0, &["b", "c"]).await;
+    let read = async |asked| {
+        let request = v1::FetchRequest { max_wait_ms: FOR_EVER, ..asking(vec![asked]) };
+        fetch(leader, request).await.remove(0)
+    };
+
+    let after_election = read(at(1, old_epoch)).await;
+    assert_eq!(values(&after_election.records), ["b", "c"]);
+    for epoch in [0, after_election.leader_epoch] {
+        assert_eq!(values(&read(at(2, epoch)).await.records), ["c"]);
+    }
+
+    // The position of a reader that has got a record at offset 1 from the old leader.
+    let start = v1::FetchStart { partitions: vec![at(2, old_epoch)], ..Default::default() };
+    let request = v1::FetchStreamRequest { action: Some(v1::fetch_stream_request::Action::Start(start)) };
+    let mut stream = leader.consumer().fetch_stream(tokio_stream::once(request)).await.unwrap().into_inner();
+    let streamed = within(stream.message()).await.unwrap().unwrap().fetched.unwrap();
+    drop(stream);
+    for refused in [read(at(2, old_epoch)).await, streamed] {
+        assert_eq!(item_reason(refused.error.as_ref()), v1::ErrorReason::OffsetOutOfRange);
+        assert_eq!((refused.records.len(), refused.next_offset), (0, 2));
+        assert!(refused.error.unwrap().message.contains("cut at offset 1"));
+    }
+    futures::future::join_all(brokers.into_iter().map(Running::stop)).await;
 }

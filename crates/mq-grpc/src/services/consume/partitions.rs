@@ -282,8 +282,10 @@ impl Partitions {
         for (key, start) in std::mem::take(&mut self.changes) {
             let to = by_id(key);
             match start.zip(self.held.get(&key)) {
-                Some((start, held)) => readers
-                    .seek(PartitionRequest { to, start, bytes_max: held.bytes_max }, held.correlation_id)?,
+                Some((start, held)) => readers.seek(
+                    PartitionRequest { to, start, bytes_max: held.bytes_max, leader_epoch: None },
+                    held.correlation_id,
+                )?,
                 None => readers.remove(&to),
             }
         }

@@ -10,8 +10,15 @@ fn a_reset_that_a_seek_has_overtaken_is_reported_but_not_followed() {
     let assigned = vec![HeldPartition { partition, ..Default::default() }];
     partitions.reconcile(&Assignment { partitions: assigned, revoking: Vec::new() }, &mut Vec::new());
     partitions.held.get_mut(&partition).unwrap().state = State::Resetting { from_offset: 1 };
-    partitions
-        .seek(&PartitionRequest { to: by_id(partition), start: OffsetSpec::Offset(5), bytes_max: 1 }, 7);
+    partitions.seek(
+        &PartitionRequest {
+            to: by_id(partition),
+            start: OffsetSpec::Offset(5),
+            bytes_max: 1,
+            leader_epoch: None,
+        },
+        7,
+    );
     let (_, resets) =
         partitions.begin_reading(vec![PartitionOffset { partition, offset: 9, ..Default::default() }]);
     assert!(matches!(resets[..], [v1::OffsetReset { from_offset: 1, to_offset: 9, correlation_id: 0, .. }]));
