@@ -9,10 +9,12 @@ use bytes::Bytes;
 use mq_amqp_wire::{FRAME_BYTES_MIN, Frame, Method, PROTOCOL_HEADER, Payload, Table, Value};
 use mq_broker::BrokerSession;
 use mq_broker::access::Mode;
-use mq_broker::auth::{Credentials, Meter};
+use mq_broker::auth::{Credentials, sasl};
 use mq_broker::tls::{self, Certificate};
 use mq_exchanges::refusal::{ACCESS_REFUSED, COMMAND_INVALID, NOT_ALLOWED};
-use mq_port::Connection;
+use mq_port::{Connection, Login};
+use mq_types::ErrorReason;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncRead;
 
@@ -37,7 +39,7 @@ const CAPABILITIES: [&str; 9] = [
 /// Leads a new connection up to `connection.open-ok`. Returns the broker as this client may call it.
 pub(crate) async fn shake_hands(
     server: &Server,
-    connection: &Connection,
+    connection: &Arc<Connection>,
     certificate: Option<Certificate>,
     input: &mut Input<impl AsyncRead + Unpin>,
     outbox: &Outbox,
@@ -55,13 +57,7 @@ pub(crate) async fn shake_hands(
     connection.note_client_name(|| text("connection_name").or_else(|| text("product")));
     // A decoded table may be forty times as large as its frame, and the client decides how long the handshake takes.
     drop(properties);
-    let broker = log_in(server, connection, &mechanism, response, certificate).await.map_err(|why| {
-        ACCESS_REFUSED
-            .ends(format_args!("Login was refused using authentication mechanism {mechanism}. {why}"))
-    })?;
-    connection.admit(&broker).map_err(|error| NOT_ALLOWED.ends(error))?;
-    broker.wait_for_quota(Meter::Connections).await;
-    broker.charge(Meter::Connections, 1);
+    let broker = log_in(server, connection, &mechanism, response, certificate).await?;
 
     let (channel_max, frame_max, heartbeat) = (CHANNELS_MAX, FRAME_BYTES_MAX, HEARTBEAT_SECONDS);
     outbox.send(0, &Method::ConnectionTune { channel_max, frame_max, heartbeat });
@@ -155,36 +151,34 @@ fn agree(name: &str, wanted: u32, least: u32, most: u32) -> Result<u32, Ending> 
 
 async fn log_in(
     server: &Server,
-    connection: &Connection,
+    connection: &Arc<Connection>,
     mechanism: &str,
     response: Bytes,
     certificate: Option<Certificate>,
-) -> Result<BrokerSession, String> {
+) -> Result<BrokerSession, Ending> {
+    let refused = |why: &str| {
+        ACCESS_REFUSED
+            .ends(format_args!("Login was refused using authentication mechanism {mechanism}. {why}"))
+    };
     let credentials = match (mechanism, certificate) {
-        ("PLAIN", _) => plain(&response),
+        ("PLAIN", _) => str::from_utf8(&response)
+            .ok()
+            .and_then(sasl::plain)
+            .map(|(user, secret)| Credentials::from_password_or_token(user, secret)),
         ("AMQPLAIN", _) => amqplain(response),
         ("EXTERNAL", Some(certificate)) => Some(Credentials::from_certificate(certificate)),
-        _ => return Err("This mechanism is not offered.".to_owned()),
+        _ => return Err(refused("This mechanism is not offered.")),
     };
-    let credentials = credentials.ok_or("The response is malformed.")?;
-    let mut broker = server.pool.broker.with_session(connection.session.clone());
-    let authority = server.pool.broker.authority();
+    let credentials = credentials.ok_or_else(|| refused("The response is malformed."))?;
+    let mut login = Login::new(&server.pool.broker, Arc::clone(connection));
     // Clients cannot connect without credentials, and send guest/guest. An open cluster does not look at them.
-    if authority.mode() != Mode::Open {
-        broker = broker.logged_in(authority.log_in(&connection.session, credentials).await);
+    if server.pool.broker.authority().mode() != Mode::Open {
+        login.log_in(credentials).await;
     }
-    if let Err(error) = authority.admit_call(broker.session(), "connection.open") {
-        broker.count_rejection(&error);
-        return Err(error.to_string());
-    }
-    Ok(broker)
-}
-
-/// Nobody may act as another user, so an authorisation identity must be empty or the user's own.
-fn plain(response: &[u8]) -> Option<Credentials> {
-    let parts = Vec::from_iter(str::from_utf8(response).ok()?.splitn(4, '\0'));
-    let [acts_as, user, password] = parts[..] else { return None };
-    (acts_as.is_empty() || acts_as == user).then(|| Credentials::from_password_or_token(user, password))
+    login.admit("connection.open").cloned().map_err(|error| match error.reason() {
+        ErrorReason::Overloaded => NOT_ALLOWED.ends(error),
+        _ => refused(&error.to_string()),
+    })
 }
 
 fn amqplain(response: Bytes) -> Option<Credentials> {

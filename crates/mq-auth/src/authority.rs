@@ -4,13 +4,14 @@
 
 use crate::audit::{Audit, Outcome};
 use crate::certificate_rules::CertificateRules;
+use crate::key_set::OidcOptions;
 use crate::lockout::Lockout;
 use crate::password::Hasher;
 use crate::permission::Permission;
 use crate::policy::{Policy, Rights};
 use crate::quota::Usages;
 use crate::session::{Principal, Proof, Session};
-use crate::token::{OidcOptions, Tokens};
+use crate::token::Tokens;
 use arc_swap::ArcSwap;
 use mq_engine::access::{ADMIN_ROLE, Access, Mode, Operation, Rule};
 use mq_engine::api::Error;

@@ -4,7 +4,6 @@
 use crate::authority::Authority;
 use crate::lock;
 use crate::login::Credentials;
-use crate::quota::Meter;
 use crate::session::Session;
 use mq_tls::Certificate;
 use ring::digest::{Digest, SHA256, digest};
@@ -57,8 +56,7 @@ impl ConnectionLogins {
         };
         let session = authority.log_in(&self.client, credentials).await;
         if !lock(&self.remembered).iter().any(|(_, known)| known.user() == session.user()) {
-            authority.wait_for_quota(&session, Meter::Connections).await;
-            authority.charge(&session, Meter::Connections, 1);
+            authority.charge_connection(&session).await;
         }
         let mut remembered = lock(&self.remembered);
         remembered.retain(|(known, _)| known.as_ref() != hash.as_ref());

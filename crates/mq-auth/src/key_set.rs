@@ -1,7 +1,6 @@
 //! The public keys with which an OpenID Connect provider signs its tokens: a JWK set, from a file or a URL.
 
 use crate::download::{DOCUMENT_BYTES_MAX, download};
-use crate::token::OidcOptions;
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
@@ -9,6 +8,7 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, sig
 use ring::signature as algorithms;
 use serde::Deserialize;
 use std::io::Read;
+use std::path::PathBuf;
 
 /// A token that names no key is tried with each.
 const KEYS_MAX: usize = 64;
@@ -20,6 +20,42 @@ static RING: CryptoProvider = CryptoProvider {
     verifier_factory: |algorithm, key| Ok(Box::new(Verifier(*algorithm, key.clone()))),
     key_utils: KeyUtils::new_unimplemented(),
 };
+
+/// The provider whose tokens are accepted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OidcOptions {
+    /// What a token's `iss` must be.
+    pub issuer: String,
+    /// What a token's `audience_claim` must be, or contain.
+    pub audience: String,
+    /// The claim that says for whom a token is: `aud`, unless the provider's tokens lack that.
+    pub audience_claim: String,
+    /// The file or the URL of the provider's keys; empty: the URL that the issuer's discovery document names.
+    pub keys: String,
+    /// The authorities for the provider's HTTPS; `None`: those of the system.
+    pub ca_file: Option<PathBuf>,
+    /// The claim with the user's name.
+    pub user_claim: String,
+    /// Put before that name, so that an account "admin" at the provider is not this cluster's administrator.
+    pub user_prefix: String,
+    /// The claim with the user's roles; empty: none. A dot leads into an object.
+    pub roles_claim: String,
+}
+
+impl OidcOptions {
+    /// Whether `keys` names a file.
+    pub fn has_keys_file(&self) -> bool {
+        !self.keys.is_empty() && !self.keys.contains("://")
+    }
+
+    /// Checks that keys may be fetched from a URL. Whoever can change them on their way can log in as anybody.
+    ///
+    /// # Errors
+    /// What is expected.
+    pub fn check_url(url: &str) -> Result<(), String> {
+        crate::download::check_url(url).map(drop)
+    }
+}
 
 /// One public key.
 #[derive(Debug)]

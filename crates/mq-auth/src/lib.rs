@@ -30,12 +30,12 @@ pub use audit::{AUDIT_TARGET, AuditedChange, audit_cluster_change};
 pub use authority::{Authority, Options};
 pub use certificate_rules::{CertificateRules, InvalidRule};
 pub use connection::ConnectionLogins;
+pub use key_set::OidcOptions;
 pub use login::Credentials;
 pub use password::{Hash, Password, yield_to_clients};
 pub use permission::{Need, Permission};
 pub use quota::Meter;
 pub use session::Session;
-pub use token::OidcOptions;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -115,6 +115,12 @@ impl Authority {
         .await;
     }
 
+    /// Charges a login as a new connection of its user, after waiting until the quota allows one.
+    pub async fn charge_connection(&self, session: &Session) {
+        self.wait_for_quota(session, Meter::Connections).await;
+        self.charge(session, Meter::Connections, 1);
+    }
+
     /// Waits until what the client's user has used so far is paid for. A new connection begins with this where a request is
     /// carried out before its pause, or a client could skip each pause by reconnecting. Later use does not prolong the
     /// wait, so busy connections of the user cannot keep a new one waiting for ever.

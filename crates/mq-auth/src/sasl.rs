@@ -8,7 +8,7 @@ use crate::authority::Authority;
 use crate::lock;
 use crate::lockout::Pair;
 use crate::login::{Credentials, Rejected, Shown, stored_keys};
-use crate::password::{Hash, Password};
+use crate::password::Hash;
 use crate::policy::Policy;
 use crate::session::{Login, Proof, Session};
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
@@ -75,7 +75,9 @@ pub async fn begin(
     let shown = match (mechanism, text, transport.mechanisms().contains(&mechanism), transport) {
         (_, _, false, _) => Some(Shown::Unusable("this SASL mechanism is not offered on this connection")),
         (_, None, _, _) => None,
-        ("PLAIN", Some(text), _, _) => plain(text),
+        ("PLAIN", Some(text), _, _) => {
+            plain(text).map(|(user, password)| Credentials::from_password(user, password).0)
+        }
         ("OAUTHBEARER", Some(text), _, _) => bearer(text),
         ("EXTERNAL", _, _, Transport::Tls(certificate)) => certificate.map(Shown::Certificate),
         (_, Some(text), _, _) => {
@@ -91,11 +93,11 @@ pub async fn begin(
     Step::Done(authority.log_in(client, credentials).await, String::new())
 }
 
-/// Nobody may act as another user, so an authorisation identity must be empty or the user's own.
-fn plain(text: &str) -> Option<Shown> {
+/// The user and the password in a message of PLAIN. Nobody may act as another user, so an authorisation identity must be
+/// empty or the user's own.
+pub fn plain(text: &str) -> Option<(&str, &str)> {
     let [acts_as, user, password] = Vec::from_iter(text.splitn(4, '\0'))[..] else { return None };
-    let password = Password(password.into());
-    (acts_as.is_empty() || acts_as == user).then(|| Shown::Password { user: user.to_owned(), password })
+    (acts_as.is_empty() || acts_as == user).then_some((user, password))
 }
 
 fn bearer(text: &str) -> Option<Shown> {

@@ -1,7 +1,7 @@
 //! Tokens of an OpenID Connect provider: JWTs that are signed with one of its present keys.
 
 use crate::authority::Authority;
-use crate::key_set::{self, Key};
+use crate::key_set::{self, Key, OidcOptions};
 use crate::lock;
 use crate::session::{Login, Proof, Token};
 use arc_swap::ArcSwap;
@@ -9,7 +9,6 @@ use jsonwebtoken::errors::{Error as TokenError, ErrorKind};
 use jsonwebtoken::{Header, Validation};
 use mq_engine::access::{check_role_name, check_user_name};
 use serde_json::Value;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -28,42 +27,6 @@ const KEYS_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 const NOT_BEFORE_LEEWAY_SECONDS: u64 = 60;
 /// Further roles of a token would make each check slower. They cannot be left out: one may have a rule that denies.
 const TOKEN_ROLES_MAX: usize = 256;
-
-/// The provider whose tokens are accepted.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OidcOptions {
-    /// What a token's `iss` must be.
-    pub issuer: String,
-    /// What a token's `audience_claim` must be, or contain.
-    pub audience: String,
-    /// The claim that says for whom a token is: `aud`, unless the provider's tokens lack that.
-    pub audience_claim: String,
-    /// The file or the URL of the provider's keys; empty: the URL that the issuer's discovery document names.
-    pub keys: String,
-    /// The authorities for the provider's HTTPS; `None`: those of the system.
-    pub ca_file: Option<PathBuf>,
-    /// The claim with the user's name.
-    pub user_claim: String,
-    /// Put before that name, so that an account "admin" at the provider is not this cluster's administrator.
-    pub user_prefix: String,
-    /// The claim with the user's roles; empty: none. A dot leads into an object.
-    pub roles_claim: String,
-}
-
-impl OidcOptions {
-    /// Whether `keys` names a file.
-    pub fn has_keys_file(&self) -> bool {
-        !self.keys.is_empty() && !self.keys.contains("://")
-    }
-
-    /// Checks that keys may be fetched from a URL. Whoever can change them on their way can log in as anybody.
-    ///
-    /// # Errors
-    /// What is expected.
-    pub fn check_url(url: &str) -> Result<(), String> {
-        crate::download::check_url(url).map(drop)
-    }
-}
 
 pub(crate) struct Tokens {
     options: OidcOptions,

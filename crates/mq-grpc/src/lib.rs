@@ -1,7 +1,7 @@
 //! The gRPC front end: translates requests into calls of the broker, and limits what clients can make it hold in
 //! memory.
 //!
-//! `server` combines two halves: `services` (one file per service) and `transport` (connections, and the memory for
+//! `server` combines two halves: `services` (one file per service) and `transport` (logins, and the memory for
 //! requests and responses). `status` is the only place where an error becomes a gRPC status. Between calls, the
 //! services keep nothing but a counter that spreads records without keys over the partitions.
 

@@ -11,14 +11,16 @@ use crate::services::producer::Producer;
 use crate::services::queue::Queue;
 use crate::services::transaction::Transactions;
 use crate::transport::calls::{Call, Calls};
-use crate::transport::connections::{Connections, connection_of};
 use crate::transport::guard::Guarded;
-use crate::transport::listeners::Listeners;
 use crate::transport::logins::{HEALTH_CHECK, Logins};
 use crate::transport::request_body;
 use futures::future::BoxFuture;
 use http::{HeaderName, Method};
-use mq_port::{FrontEnd, HttpGuard, HttpOptions, Pool, RequestBudget};
+use mq_broker::tls::Port;
+use mq_port::{
+    FrontEnd, HttpClient, HttpGuard, HttpListeners, HttpOptions, HttpProtocol, Pool, RequestBudget,
+    serve_http,
+};
 use mq_proto::v1::access_service_server::AccessServiceServer;
 use mq_proto::v1::admin_service_server::AdminServiceServer;
 use mq_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -37,6 +39,13 @@ use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tower::ServiceBuilder;
+
+const PROTOCOL: HttpProtocol = HttpProtocol {
+    name: "grpc",
+    port: Port::Grpc,
+    wrong_port: "the gRPC port: it speaks neither gRPC nor HTTP; Kafka's clients use kafka.listen, AMQP's amqp.listen, \
+                 brokers peer.listen, and TLS needs tls.dir",
+};
 
 /// The gRPC front end. When it stops, health becomes NOT_SERVING, long polls are answered, and streams end with
 /// UNAVAILABLE.
@@ -94,10 +103,10 @@ impl Grpc {
             .prepare();
         let request_budget = pool.request_budget.clone();
         let (calls_max, budget_of_calls) = (limits.calls_max_count, Arc::clone(&pool.response_budget));
-        let connections = Connections::new(pool);
         let guard = Arc::new(HttpGuard::new("grpc", http));
         let cors = guard.cors([Method::POST]).expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
         let calls = ServiceBuilder::new()
+            .map_request(|request: http::Request<hyper::body::Incoming>| request.map(tonic::body::Body::new))
             .layer_fn(|inner| Guarded { inner, guard: Arc::clone(&guard), broker: broker.clone() })
             .layer_fn(|inner| Calls::new(inner, calls_max, Arc::clone(&budget_of_calls), broker.clone()))
             .layer(cors)
@@ -120,7 +129,7 @@ impl Grpc {
             stop_serving(reporter).await;
             stopping.cancel();
         };
-        connections.serve(Listeners { ports, socket, held }, calls, stopped).await;
+        serve_http(pool, PROTOCOL, HttpListeners { ports, socket, held }, calls, stopped).await;
     }
 }
 
@@ -132,7 +141,7 @@ fn meter(
     if request.uri().path() == HEALTH_CHECK {
         return request;
     }
-    let connection = Arc::clone(connection_of(&request));
+    let connection = Arc::clone(&HttpClient::of(&request).connection);
     let broker = Call::of(request.extensions()).broker;
     let holds_permits = request.uri().path().ends_with("/ProduceStream");
     request.map(|body| request_body::meter(body, budget.clone(), connection, holds_permits, broker))

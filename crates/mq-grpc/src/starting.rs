@@ -3,13 +3,13 @@
 
 use crate::services::describe;
 use crate::status::status;
-use crate::transport::listeners::check_owner;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use mq_broker::StartProgress;
 use mq_broker::api::Error;
+use mq_port::check_owner;
 use mq_proto::v1::{CheckHealthRequest, CheckHealthResponse};
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;

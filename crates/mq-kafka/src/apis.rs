@@ -12,6 +12,7 @@ mod fetch;
 mod fetch_session;
 mod group_configs;
 mod groups;
+mod membership;
 mod metadata;
 mod offsets;
 pub(crate) mod produce;
@@ -28,8 +29,8 @@ mod topics;
 mod transactions;
 mod users;
 
-pub(crate) use consumer_group::Membership;
 pub(crate) use fetch_session::FetchSession;
+pub(crate) use membership::Membership;
 pub(crate) use share_session::ShareSession;
 
 use crate::call::Call;

@@ -1,7 +1,7 @@
 //! One request of a client: who has sent it, the memory that it may take, and how it names topics and groups.
 
 use crate::apis::{FetchSession, Membership, ShareSession};
-use crate::connection::Fault;
+use crate::fault::Fault;
 use crate::frames::Reply;
 use crate::refusal::Refusal;
 use crate::refused_batches::RefusedBatches;
@@ -18,6 +18,7 @@ use mq_types::TopicId;
 use mq_types::name::check_topic_name;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Requests with so few elements (topics, partitions, …) need none of the memory that all connections share.
@@ -30,6 +31,8 @@ const ELEMENT_BYTES: usize = 256;
 const SMALL_RESPONSE_BYTES: usize = 64 << 10;
 /// When a request has gathered so much for its response, its other parts are refused for now.
 const GATHERED_BYTES_MAX: usize = 8 << 20;
+/// The longest pause for a quota. After 30 s, clients give up on a connection.
+pub(crate) const QUOTA_PAUSE_MAX: Duration = Duration::from_secs(20);
 
 /// What the requests of one connection share.
 pub(crate) struct Client {
@@ -237,4 +240,9 @@ pub(crate) type FoundTopic = Result<Arc<Topic>, Refusal>;
 pub(crate) fn partition_of(topic: &FoundTopic, number: i32) -> Result<ResolvedPartition, Refusal> {
     let topic = topic.as_ref().map_err(Refusal::clone)?;
     Ok(ResolvedPartition::of(topic, number.into())?)
+}
+
+/// A time as Kafka's messages have it.
+pub(crate) fn whole_ms(span: Duration) -> i32 {
+    i32::try_from(span.as_millis()).unwrap_or(i32::MAX)
 }

@@ -5,7 +5,8 @@
 //! when it is.
 
 use crate::apis::{self, produce};
-use crate::call::{Call, Client};
+use crate::call::{Call, Client, QUOTA_PAUSE_MAX};
+use crate::fault::Fault;
 use crate::frames::{PendingReply, Reply, read_frame, write_replies};
 use crate::login::Login;
 use crate::server::Server;
@@ -13,7 +14,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use mq_broker::auth::Meter;
 use mq_broker::tls::{Accepted, Port, Stream};
-use mq_kafka_wire::{self as wire, DecodeError, Frame, RequestHeader};
+use mq_kafka_wire::{self as wire, Frame, RequestHeader};
 use mq_port::Place;
 use std::pin::pin;
 use std::sync::Arc;
@@ -33,44 +34,6 @@ const CLOSE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long the client gets to close its side. Closing on unread requests would destroy unsent responses.
 const LINGER_TIME_MAX: Duration = Duration::from_millis(250);
-/// The longest pause for a quota. After 30 s, clients give up on a connection.
-pub(crate) const QUOTA_PAUSE_MAX: Duration = Duration::from_secs(20);
-
-/// Why a connection is closed: what the client has sent cannot be answered with an error code.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Fault {
-    /// The connection has ended, as all do in the end.
-    #[error(transparent)]
-    Ended(#[from] io::Error),
-    #[error("it does not speak TLS, which this port needs; set security.protocol to SSL or SASL_SSL")]
-    NeedsTls,
-    #[error(
-        "it speaks TLS, and this broker has no certificates; set tls.dir here, or security.protocol there"
-    )]
-    UnexpectedTls,
-    #[error("it speaks HTTP or gRPC, and this port is for Kafka's protocol")]
-    Http,
-    #[error("it speaks AMQP, and this port is for Kafka's protocol; AMQP's clients use amqp.listen")]
-    Amqp,
-    #[error(
-        "a request has {size_bytes} bytes, and {max_bytes} are allowed (limits.request_bytes_max, after a login)"
-    )]
-    TooLarge { size_bytes: usize, max_bytes: usize },
-    #[error("a request was begun, and the rest did not arrive in time")]
-    Slow,
-    #[error("it does not read its responses")]
-    NotReading,
-    #[error("there is no memory for a large response (limits.responses_bytes_max)")]
-    NoMemory,
-    #[error("its records with acks=0 are refused: {0}")]
-    Unacknowledged(String),
-    #[error(transparent)]
-    Malformed(#[from] DecodeError),
-    #[error("it has sent version {version} of request {key}, which ApiVersions does not offer")]
-    Unsupported { key: i16, version: i16 },
-    #[error("{0}")]
-    NotLoggedIn(String),
-}
 
 /// Serves a connection of the listener with this number until it ends.
 pub(crate) async fn serve(server: Arc<Server>, listener: usize, place: Place, socket: std::net::TcpStream) {

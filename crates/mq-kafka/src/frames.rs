@@ -1,6 +1,6 @@
 //! Reads frames from a client within the budget for requests, and writes replies in the order of the requests.
 
-use crate::connection::Fault;
+use crate::fault::Fault;
 use bytes::{BufMut, Bytes};
 use futures::future::{BoxFuture, poll_immediate};
 use mq_kafka_wire::Frame;

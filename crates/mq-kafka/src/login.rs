@@ -1,11 +1,11 @@
 //! Who the client of a connection is: the user of its certificate, or of its last SASL exchange.
 
-use crate::connection::Fault;
+use crate::fault::Fault;
 use bytes::Bytes;
 use mq_broker::auth::sasl::{self, Scram, Step, Transport};
 use mq_broker::auth::{Credentials, Meter};
 use mq_broker::tls::{self, Stream};
-use mq_broker::{Broker, BrokerSession, Session};
+use mq_broker::{Broker, BrokerSession};
 use mq_kafka_wire::{ErrorCode, Frame, RequestHeader, read_request, write_bare, write_response};
 use mq_kafka_wire::{sasl_authenticate, sasl_handshake};
 use mq_port::Connection;
@@ -19,7 +19,8 @@ const RENEWAL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The login of one connection.
 pub(crate) struct Login {
-    broker: BrokerSession,
+    broker: Broker,
+    client: mq_port::Login,
     connection: Arc<Connection>,
     transport: Transport,
     phase: Phase,
@@ -44,7 +45,8 @@ impl Login {
     pub(crate) async fn begin(broker: &Broker, connection: &Arc<Connection>, stream: &mut Stream) -> Login {
         let certificate = tls::certificate_of(stream);
         let mut login = Login {
-            broker: broker.with_session(connection.session.clone()),
+            broker: broker.clone(),
+            client: mq_port::Login::new(broker, Arc::clone(connection)),
             connection: Arc::clone(connection),
             transport: match stream {
                 Stream::Left(_) => Transport::Plain,
@@ -55,29 +57,22 @@ impl Login {
             renew_by: None,
         };
         if let Some(certificate) = certificate {
-            let credentials = Credentials::from_certificate(certificate);
-            login.adopt(Box::pin(broker.authority().log_in(&connection.session, credentials)).await).await;
+            login.client.log_in(Credentials::from_certificate(certificate)).await;
+            login.wait_for_earlier_requests().await;
         }
         login
     }
 
     /// The broker as this client may call it for one request. As in Kafka, the request may outlast the client's token.
     pub(crate) fn admit(&self, api: &str) -> Result<BrokerSession, Fault> {
-        let admitted = self.broker.authority().admit_call(self.broker.session(), api);
-        if let Err(error) = admitted.and_then(|()| self.connection.admit(&self.broker)) {
-            self.broker.count_rejection(&error);
-            return Err(Fault::NotLoggedIn(error.to_string()));
-        }
-        Ok(self.broker.clone().logged_in(self.broker.session().for_admitted_request()))
+        let broker = self.client.admit(api).map_err(|error| Fault::NotLoggedIn(error.to_string()))?;
+        Ok(broker.clone().logged_in(broker.session().for_admitted_request()))
     }
 
-    /// Completes when a client that was let in is not logged in any more, so that it cannot keep its connection.
+    /// Completes when a client that was let in is not logged in any more, and has had its time to renew an expired login.
     pub(crate) async fn until_ended(&mut self) -> Fault {
-        if !self.connection.is_admitted() {
-            std::future::pending::<()>().await;
-        }
-        let error = self.broker.until_session_ends().await;
-        if self.broker.session().expires_at_ms().is_some_and(|at_ms| at_ms <= mq_broker::wall_ms()) {
+        let error = self.client.until_ended().await;
+        if self.client.session().expires_at_ms().is_some_and(|at_ms| at_ms <= mq_broker::wall_ms()) {
             sleep_until(*self.renew_by.get_or_insert_with(|| Instant::now() + RENEWAL_TIME_MAX)).await;
         }
         Fault::NotLoggedIn(error.to_string())
@@ -122,7 +117,7 @@ impl Login {
         let response = match self.step(&auth_bytes).await {
             Ok(auth_bytes) => {
                 let left_ms = |at_ms: i64| at_ms.saturating_sub(mq_broker::wall_ms()).max(1);
-                let session_lifetime_ms = self.broker.session().expires_at_ms().map_or(0, left_ms);
+                let session_lifetime_ms = self.client.session().expires_at_ms().map_or(0, left_ms);
                 sasl_authenticate::Response { auth_bytes, session_lifetime_ms, ..Default::default() }
             }
             Err(why) => {
@@ -159,19 +154,14 @@ impl Login {
         if let Some(why) = session.login_error() {
             return Err(why.to_owned());
         }
-        self.adopt(session).await;
+        self.client.adopt(session).await;
+        self.renew_by = None;
+        self.wait_for_earlier_requests().await;
         Ok(last.into())
     }
 
-    async fn adopt(&mut self, session: Session) {
-        self.broker = self.broker.clone().logged_in(session);
-        self.renew_by = None;
-        self.broker.wait_for_quota(Meter::Connections).await;
-        self.broker.charge(Meter::Connections, 1);
-        if self.broker.session().logged_in_user().is_some() {
-            // Clients do not repeat a login that has failed. The first request meets the refusal, and ends the connection.
-            _ = self.connection.admit(&self.broker);
-        }
-        self.broker.wait_for_earlier_use(Meter::Requests).await;
+    /// A request is carried out before its pause, so a client could skip each pause by reconnecting.
+    async fn wait_for_earlier_requests(&self) {
+        self.broker.authority().wait_for_earlier_use(self.client.session(), Meter::Requests).await;
     }
 }

@@ -121,11 +121,17 @@ impl Connection {
         LongPoll(self)
     }
 
-    /// Notes that a call of this client has got past the login. The connection takes of the share of its first user.
+    /// Lets a call in if its client is logged in and within its share. A refusal is counted.
+    pub(crate) fn admit(&self, client: &BrokerSession, call: &str) -> Result<(), Error> {
+        let admitted = client.authority().admit_call(client.session(), call);
+        admitted.and_then(|()| self.note_login(client)).inspect_err(|error| client.count_rejection(error))
+    }
+
+    /// Notes that this client has got past the login. The connection takes of the share of its first user.
     ///
     /// # Errors
     /// The user has its share of the broker's connections. This one stays a stranger.
-    pub fn admit(&self, client: &BrokerSession) -> Result<(), Error> {
+    pub(crate) fn note_login(&self, client: &BrokerSession) -> Result<(), Error> {
         if let Some(listed) = &self.listed {
             listed.note_login(client.session());
         }

@@ -1,15 +1,21 @@
 //! What the ports for clients share, whatever their protocol: a limit on connections, the threads that serve them, and
 //! the memory for requests and responses. So a further protocol does not raise what clients can make a broker hold.
 //!
-//! Reading order: `front_end`, `limits`, `listeners`, `pool` (admits connections), `connection`, `request_budget`,
-//! `response_budget`, `state_budget`, `workers`.
-//! `http_guard` stands alone: it keeps web pages away from the ports that speak HTTP.
+//! Reading order: `front_end`, `limits`, `listeners`, `pool` (admits connections), `connection`, `login`,
+//! `request_budget`, `response_budget`, `state_budget`, `workers`.
+//! For protocols on HTTP: `http_server`, `http_listeners`, `http_client` (who has sent a request), and `http_guard`,
+//! which keeps web pages away.
 
 mod connection;
 mod front_end;
+mod handshake_stream;
+mod http_client;
 mod http_guard;
+mod http_listeners;
+mod http_server;
 mod limits;
 mod listeners;
+mod login;
 mod pool;
 mod request_budget;
 mod response_budget;
@@ -18,8 +24,12 @@ mod workers;
 
 pub use connection::Connection;
 pub use front_end::{FrontEnd, serve};
+pub use http_client::HttpClient;
 pub use http_guard::{HttpGuard, HttpOptions, HttpRefusal, Protection};
+pub use http_listeners::{HttpListeners, check_owner};
+pub use http_server::{HttpProtocol, serve_http};
 pub use limits::{ENVELOPE_BYTES, Limits};
+pub use login::Login;
 pub use pool::{Place, Pool};
 pub use request_budget::{RequestBudget, RequestPermit};
 pub use response_budget::{

@@ -42,6 +42,8 @@ pub struct Pool {
     pub request_budget: RequestBudget,
     /// The memory for responses.
     pub response_budget: Arc<ResponseBudget>,
+    /// The flow-control windows of HTTP/2, in bytes.
+    pub(crate) windows: Arc<Semaphore>,
     permits: Arc<Semaphore>,
     local_permits: Arc<Semaphore>,
     /// Connections that may be strangers, the oldest first.
@@ -88,6 +90,7 @@ impl Pool {
             )),
             permits: Arc::new(Semaphore::new(limits.connections_max_count)),
             local_permits: Arc::new(Semaphore::new(LOCAL_CONNECTIONS_MAX_COUNT)),
+            windows: Arc::new(Semaphore::new(limits.windows_bytes_max.min(Semaphore::MAX_PERMITS))),
             newcomers: Mutex::default(),
             logged_at: Mutex::default(),
             workers: Workers::start("clients", limits.threads_count, || {}),

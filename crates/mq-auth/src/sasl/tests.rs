@@ -1,6 +1,7 @@
 //! SCRAM byte for byte, against the example of RFC 7677.
 
 use super::*;
+use crate::password::Password;
 use mq_engine::access::{Access, PasswordKeys, User};
 use std::sync::Arc;
 

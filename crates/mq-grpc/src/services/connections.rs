@@ -6,7 +6,7 @@ use super::describe;
 use crate::status::{invalid, status};
 use crate::transport::calls::Call;
 use mq_broker::{BrokerSession, ClientConnection, ConnectionFilter, ConnectionId, SelectedConnections};
-use mq_port::Connection;
+use mq_port::HttpClient;
 use mq_proto::v1;
 use std::sync::Arc;
 use tonic::{Request, Status};
@@ -37,7 +37,7 @@ pub(super) async fn close(
     request: Request<v1::CloseConnectionsRequest>,
 ) -> Result<v1::CloseConnectionsResponse, Status> {
     let broker = Call::of(request.extensions()).broker;
-    let own = request.extensions().get::<Arc<Connection>>().and_then(|connection| connection.id());
+    let own = request.extensions().get::<Arc<HttpClient>>().and_then(|client| client.connection.id());
     let request = request.into_inner();
     let filter = filter(&broker, request.filter)?;
     let closed =

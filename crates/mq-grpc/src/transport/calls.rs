@@ -1,7 +1,6 @@
 //! The layer that all calls pass. It limits how many calls are open, and gives each call a handle of the broker and a
 //! budget for its responses. All calls are treated alike.
 
-use super::connections::connection_of;
 use super::response_body;
 use crate::services::deadline::time_left;
 use crate::status::{add_reason, rejection_status};
@@ -12,7 +11,7 @@ use http::{Extensions, Request, Response};
 use mq_broker::access::Mode;
 use mq_broker::api::Error;
 use mq_broker::{Broker, BrokerSession};
-use mq_port::{CallBudget, Connection, RETRY_AFTER_MS, ResponseBudget};
+use mq_port::{CallBudget, Connection, HttpClient, RETRY_AFTER_MS, ResponseBudget};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -104,7 +103,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let connection = Arc::clone(connection_of(&request));
+        let connection = Arc::clone(&HttpClient::of(&request).connection);
         let headers = request.headers();
         connection
             .note_client_name(|| headers.get(CLIENT_ID).or_else(|| headers.get(USER_AGENT))?.to_str().ok());

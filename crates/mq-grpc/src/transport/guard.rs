@@ -1,13 +1,11 @@
 //! The outermost layer: refuses requests of foreign web pages, requests that are no gRPC calls, and those with too many
 //! headers. A refused request is not read, and takes none of the permits of calls.
 
-use super::connections::connection_of;
 use futures::future::Either;
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use mq_broker::Broker;
-use mq_broker::access::Mode;
-use mq_port::{HttpGuard, HttpRefusal, Protection};
+use mq_port::{HttpClient, HttpGuard, HttpRefusal};
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::sync::Arc;
@@ -22,28 +20,12 @@ const WEB_ENDINGS: [&[u8]; 4] = [b"-web", b"-web+proto", b"-web-text", b"-web-te
 /// An open call keeps its headers, and each takes about 100 bytes of memory however short it is.
 const HEADERS_MAX_COUNT: usize = 256;
 
-/// Whether a request's connection has TLS, as each request carries it.
-#[derive(Clone, Copy)]
-pub(crate) struct HasTls(pub(crate) bool);
-
 /// Passes on calls and preflights that the [`HttpGuard`] allows.
 #[derive(Clone)]
 pub(crate) struct Guarded<S> {
     pub(crate) inner: S,
     pub(crate) guard: Arc<HttpGuard>,
     pub(crate) broker: Broker,
-}
-
-impl<S> Guarded<S> {
-    fn protection(&self, request: &Request<Body>) -> Protection {
-        // The socket needs no login in any mode, and a browser reaches it through a tunnel such as `ssh -L`.
-        let is_socket = connection_of(request).session.is_local();
-        match request.extensions().get() {
-            Some(HasTls(true)) => Protection::Tls,
-            _ if !is_socket && self.broker.authority().mode() == Mode::Enforce => Protection::Login,
-            _ => Protection::None,
-        }
-    }
 }
 
 impl<S> Service<Request<Body>> for Guarded<S>
@@ -59,7 +41,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let refused = match self.guard.check(&request, self.protection(&request)) {
+        let refused = match self.guard.check(&request, HttpClient::of(&request).protection(&self.broker)) {
             Ok(()) => refuse_if_no_call(&request).or_else(|| refuse_if_too_many_headers(&request)),
             Err(refusal) => Some(forbidden(&refusal)),
         };

@@ -3,15 +3,12 @@
 //! A call without a login ends here, whatever it asks for: reflection and unknown calls too. The request is not read.
 
 use super::calls::Call;
-use super::connections::connection_of;
-use crate::status::rejection_status;
+use crate::status::status;
 use futures::future::BoxFuture;
-use http::header::AUTHORIZATION;
-use http::{HeaderValue, Request, Response};
-use mq_broker::api::Error;
-use mq_broker::auth::{ConnectionLogins, Meter};
+use http::{Request, Response};
+use mq_broker::auth::Meter;
+use mq_port::HttpClient;
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tonic::Status;
@@ -22,12 +19,6 @@ use tower::Service;
 pub(crate) const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 /// How long a stranger may keep such a call open.
 const PUBLIC_CALL_TIME_MAX: Duration = Duration::from_secs(1);
-const NEEDS_TLS: &str =
-    "this port needs TLS; connect with the certificate of the cluster's CA (mqctl --ca FILE)";
-
-/// How the calls of a connection log in, as each request carries it. `None`: the client should have used TLS.
-#[derive(Clone)]
-pub(crate) struct Client(pub(crate) Option<Arc<ConnectionLogins>>);
 
 /// Gives each call the session of its credentials.
 #[derive(Clone)]
@@ -52,7 +43,7 @@ where
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let unready = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, unready);
-        let may_connect = matches!(request.extensions().get(), Some(Client(Some(_))));
+        let may_connect = !HttpClient::of(&request).lacks_tls();
         let is_public = self.public_health_checks && request.uri().path() == HEALTH_CHECK && may_connect;
         Box::pin(async move {
             if is_public {
@@ -71,17 +62,8 @@ where
 }
 
 async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
-    // Removed, so that nothing further on can print it.
-    let authorization = request.headers_mut().remove(AUTHORIZATION);
     let Call { broker, budget } = request.extensions_mut().remove().expect("the layer of calls comes first");
-    let Some(Client(Some(logins))) = request.extensions_mut().remove() else {
-        return Err(rejection_status(&broker, &Error::Unauthenticated { why: NEEDS_TLS.to_owned() }));
-    };
-    let session = logins.session(broker.authority(), authorization.as_ref().map(HeaderValue::as_bytes)).await;
-    let admitted = broker.authority().admit_call(&session, request.uri().path());
-    let broker = broker.logged_in(session);
-    admitted.map_err(|error| rejection_status(&broker, &error))?;
-    connection_of(request).admit(&broker).map_err(|error| rejection_status(&broker, &error))?;
+    let broker = HttpClient::log_in(request, broker).await.map_err(|error| status(&error))?;
     if request.uri().path().ends_with("/Produce") {
         broker.wait_for_quota(Meter::BytesIn).await;
     }

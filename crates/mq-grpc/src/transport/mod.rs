@@ -1,10 +1,7 @@
-//! The layer between sockets and services: HTTP connections, and bodies that hold to the budgets of `mq-port`.
+//! The layers between the HTTP server of `mq-port` and the services, and bodies that hold to its budgets.
 
 pub(crate) mod calls;
-pub(crate) mod connections;
 pub(crate) mod guard;
-mod handshake_stream;
-pub(crate) mod listeners;
 pub(crate) mod logins;
 pub(crate) mod request_body;
 pub(crate) mod response_body;

@@ -5,9 +5,7 @@
 //! For `read_committed` the broker leaves out the batches of aborted transactions, so no response lists any.
 
 use super::fetch_session::{Cursor, FetchSession};
-use super::produce::whole_ms;
-use crate::call::{Call, isolation, partition_of};
-use crate::connection::QUOTA_PAUSE_MAX;
+use crate::call::{Call, QUOTA_PAUSE_MAX, isolation, partition_of, whole_ms};
 use crate::refusal::Refusal;
 use bytes::Bytes;
 use futures::StreamExt;

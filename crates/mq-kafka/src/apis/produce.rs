@@ -1,8 +1,8 @@
 //! Produce: appends batches, after a transaction's coordinator has confirmed them if they belong to one.
 
 use super::transactions::producer;
-use crate::call::{Call, FoundTopic, partition_of};
-use crate::connection::{Fault, QUOTA_PAUSE_MAX};
+use crate::call::{Call, FoundTopic, QUOTA_PAUSE_MAX, partition_of, whole_ms};
+use crate::fault::Fault;
 use crate::frames::PendingReply;
 use crate::refusal::Refusal;
 use crate::refused_batches::SentBatch;
@@ -39,7 +39,7 @@ const TIMEOUT_MS_MIN: u64 = 1_000;
 const PINNED_FACTOR_MAX_COUNT: usize = 16;
 
 /// What all batches of a request are appended with.
-struct Terms {
+struct AppendOptions {
     acks: Acks,
     timeout: Duration,
     request_bytes: usize,
@@ -64,24 +64,24 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
     if request.acks == 0 {
         call.broker.wait_for_quota(Meter::BytesIn).await; // nobody would hear of a refusal
     }
-    let mut terms = terms(&call, &request, request_bytes);
-    let pause = call.broker.charge(Meter::BytesIn, if terms.is_ok() { request_bytes } else { 0 });
+    let mut options = append_options(&call, &request, request_bytes);
+    let pause = call.broker.charge(Meter::BytesIn, if options.is_ok() { request_bytes } else { 0 });
     let found =
         Vec::from_iter(request.topic_data.iter().map(|data| call.topic_by(&data.name, data.topic_id)));
     if let Some(id) = &request.transactional_id
-        && let Ok(plain) = terms
+        && let Ok(plain) = options
     {
-        terms = Box::pin(enlist(&call, id, &request, &found))
+        options = Box::pin(enlist(&call, id, &request, &found))
             .await
-            .map(|transaction| Terms { transaction, ..plain });
+            .map(|transaction| AppendOptions { transaction, ..plain });
     }
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for (data, topic) in request.topic_data.into_iter().zip(found) {
         let mut batches = Vec::with_capacity(data.partition_data.len());
         for data in data.partition_data {
             let identity = identity_of(data.records.as_ref());
-            let submitted = match (&terms, partition_of(&topic, data.index)) {
-                (Ok(terms), Ok(partition)) => submit_batch(&call, partition, data.records, terms).await,
+            let submitted = match (&options, partition_of(&topic, data.index)) {
+                (Ok(options), Ok(partition)) => submit_batch(&call, partition, data.records, options).await,
                 (Err(refusal), _) => Err(refusal.clone()),
                 (_, Err(refusal)) => Err(refusal),
             };
@@ -100,8 +100,10 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
         for (mut response, batches) in topics {
             for (index, identity, submitted) in batches {
                 let resolved = submitted.as_ref().ok().map(|it| Arc::clone(&it.partition.topic));
-                let answer = match (&terms, submitted) {
-                    (Ok(terms), Ok(submitted)) => respond(&call, terms, submitted, &mut errors_left).await,
+                let answer = match (&options, submitted) {
+                    (Ok(options), Ok(submitted)) => {
+                        respond(&call, options, submitted, &mut errors_left).await
+                    }
                     (Err(refusal), _) => refused(refusal.clone()),
                     (_, Err(refusal)) => refused(refusal),
                 };
@@ -121,7 +123,7 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
     Ok((reply, pause))
 }
 
-fn terms(call: &Call, request: &Request, request_bytes: usize) -> Result<Terms, Refusal> {
+fn append_options(call: &Call, request: &Request, request_bytes: usize) -> Result<AppendOptions, Refusal> {
     let acks = match request.acks {
         0 => Acks::None,
         // 1 is the default of older clients, whose users have not chosen to lose records.
@@ -142,7 +144,7 @@ fn terms(call: &Call, request: &Request, request_bytes: usize) -> Result<Terms, 
     }
     let timeout_ms = u64::try_from(request.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
     let timeout = Duration::from_millis(timeout_ms.min(call.limits().produce_timeout_ms_max));
-    Ok(Terms { acks, timeout, request_bytes, image: OnceLock::new(), transaction: None })
+    Ok(AppendOptions { acks, timeout, request_bytes, image: OnceLock::new(), transaction: None })
 }
 
 /// Has the coordinator confirm the partitions that the request may write to. `None`: there are none. This is done for
@@ -196,12 +198,12 @@ async fn submit_batch(
     call: &Call,
     partition: ResolvedPartition,
     records: Option<Records>,
-    terms: &Terms,
+    options: &AppendOptions,
 ) -> Result<Submitted, Refusal> {
-    let batch = decode_batch(records, terms.request_bytes).inspect_err(|refusal| {
+    let batch = decode_batch(records, options.request_bytes).inspect_err(|refusal| {
         call.broker.count_rejection(&Error::CorruptBatch { problem: refusal.message.clone() });
     })?;
-    let queued = hand_over(call, &call.broker, &partition, &batch, terms).await;
+    let queued = queue_batch(call, &call.broker, &partition, &batch, options).await;
     // The broker has decompressed the batch to check it. Thousands in one request must not keep the thread to themselves.
     if batch.compression().is_ok_and(|compression| compression != Compression::None) {
         tokio::task::yield_now().await;
@@ -211,12 +213,12 @@ async fn submit_batch(
 
 /// A client that can reach the leader is sent there. If this broker forwarded, a batch could overtake one that it has
 /// refused while the leader was changing.
-async fn hand_over(
+async fn queue_batch(
     call: &Call,
     broker: &BrokerSession,
     partition: &ResolvedPartition,
     batch: &Batch,
-    terms: &Terms,
+    options: &AppendOptions,
 ) -> Result<QueuedBatch, Error> {
     let produce = async |broker: &BrokerSession| {
         let (topic, topic_id) = (partition.topic.name.clone(), Some(partition.topic.id));
@@ -224,18 +226,18 @@ async fn hand_over(
         let produce = Produce {
             to,
             batch: batch.clone(),
-            acks: terms.acks,
+            acks: options.acks,
             expected_next_offset: None,
-            timeout: terms.timeout,
+            timeout: options.timeout,
         };
-        match &terms.transaction {
+        match &options.transaction {
             Some(transaction) => broker.transactions().produce(transaction, produce).await,
             None => broker.produce(produce, WhenFull::Wait).await,
         }
     };
     match produce(&broker.without_forwarding()).await {
         Err(Error::NotLeader { leader, .. })
-            if terms.acks == Acks::None || !has_listener(call, terms, leader) =>
+            if options.acks == Acks::None || !has_listener(call, options, leader) =>
         {
             Box::pin(produce(broker)).await
         }
@@ -243,8 +245,8 @@ async fn hand_over(
     }
 }
 
-fn has_listener(call: &Call, terms: &Terms, broker: BrokerId) -> bool {
-    let image = terms.image.get_or_init(|| call.broker.image());
+fn has_listener(call: &Call, options: &AppendOptions, broker: BrokerId) -> bool {
+    let image = options.image.get_or_init(|| call.broker.image());
     image.brokers.get(&broker).is_some_and(|info| info.kafka_endpoints.len() > call.client.listener)
 }
 
@@ -286,7 +288,7 @@ fn note_answer(call: &Call, batch: SentBatch<'_>, code: ErrorCode) {
 /// `errors_left` is how many more faulty records the response may name.
 async fn respond(
     call: &Call,
-    terms: &Terms,
+    options: &AppendOptions,
     submitted: Submitted,
     errors_left: &mut usize,
 ) -> PartitionProduceResponse {
@@ -296,7 +298,7 @@ async fn respond(
     let outcome = match async { queued?.outcome().await }.await {
         Ok(produced) => Ok(produced),
         Err(error) if matches!(error.reason(), DuplicateSequence | OutOfOrderSequence | UnknownProducer) => {
-            Box::pin(resume(call, terms, &partition, &batch, error)).await
+            Box::pin(resume(call, options, &partition, &batch, error)).await
         }
         Err(error) => {
             record_errors = records_without_key(&batch, &error, RECORD_ERRORS_MAX_COUNT.min(*errors_left));
@@ -350,7 +352,7 @@ async fn append_time_ms(call: &Call, partition: &ResolvedPartition, offset: i64)
 /// clients do not survive UNKNOWN_PRODUCER_ID. All earlier batches of the connection have been answered by now.
 async fn resume(
     call: &Call,
-    terms: &Terms,
+    options: &AppendOptions,
     partition: &ResolvedPartition,
     batch: &Batch,
     error: Error,
@@ -368,14 +370,14 @@ async fn resume(
     };
     // By KIP-890 each transaction begins at sequence 0, so this one would lack its beginning.
     let is_torn =
-        terms.transaction.is_some() && call.header.version >= KIP_890_VERSION && identity.base_sequence > 0;
-    if is_torn || !terms.image.get_or_init(|| call.broker.image()).has(RESUMING_PRODUCERS) {
+        options.transaction.is_some() && call.header.version >= KIP_890_VERSION && identity.base_sequence > 0;
+    if is_torn || !options.image.get_or_init(|| call.broker.image()).has(RESUMING_PRODUCERS) {
         return Err(match is_out_of_order(&error) && !is_known {
             true => Refusal::new(ErrorCode::UNKNOWN_PRODUCER_ID, error.to_string()),
             false => refusal_of(error),
         });
     }
-    let queued = hand_over(call, &call.broker.resuming(offer), partition, batch, terms).await;
+    let queued = queue_batch(call, &call.broker.resuming(offer), partition, batch, options).await;
     async { queued?.outcome().await }.await.map_err(|error| match is_out_of_order(&error) {
         true if offer != Offer::Overdue => try_again(error),
         _ => refusal_of(error),
@@ -389,8 +391,4 @@ fn refusal_of(error: Error) -> Refusal {
         _ => return error.into(),
     };
     Refusal::new(code, error.to_string())
-}
-
-pub(super) fn whole_ms(span: Duration) -> i32 {
-    i32::try_from(span.as_millis()).unwrap_or(i32::MAX)
 }

@@ -4,10 +4,8 @@
 //! locked records alone, so a record that comes again does not bring its neighbours. A fetch ends with its first records.
 
 use super::fetch::{ERROR_PAUSE, LEADERS_WAIT, wait_for_quota};
-use super::produce::whole_ms;
 use super::share_session::{FIRST_EPOCH, LAST_EPOCH, PartitionKey, ShareSession, key_of};
-use crate::call::Call;
-use crate::connection::QUOTA_PAUSE_MAX;
+use crate::call::{Call, QUOTA_PAUSE_MAX, whole_ms};
 use crate::refusal::{Refusal, status_of};
 use bytes::Bytes;
 use mq_broker::access::Operation;

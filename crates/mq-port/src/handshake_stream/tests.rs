@@ -1,12 +1,14 @@
 //! The socket that notices the first bytes of a protocol.
 
 use super::HandshakeStream;
-use crate::tests::LONG;
 use std::pin::Pin;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+
+const LONG: Duration = Duration::from_secs(60);
 
 async fn connected() -> (TcpStream, HandshakeStream<TcpStream>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");

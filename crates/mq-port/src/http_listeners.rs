@@ -1,11 +1,12 @@
-//! The gRPC port and the socket in the data directory: from a new connection to a stream that HTTP can be spoken on.
+//! The ports and the socket in the data directory: from a new connection to a stream that HTTP can be spoken on.
 
-use super::logins::Client;
+use crate::connection::Connection;
+use crate::http_client::HttpClient;
+use crate::pool::Pool;
 use futures::future::select_all;
 use mq_broker::Session;
 use mq_broker::auth::ConnectionLogins;
 use mq_broker::tls::{self, Accepted, Port};
-use mq_port::Pool;
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream as StdUnixStream;
@@ -17,11 +18,13 @@ use tokio_util::either::Either;
 pub(crate) type Stream = Either<tls::Stream, UnixStream>;
 
 /// Where clients connect.
-pub(crate) struct Listeners {
-    pub(crate) ports: Vec<TcpListener>,
-    pub(crate) socket: Option<UnixListener>,
+pub struct HttpListeners {
+    /// At least one.
+    pub ports: Vec<TcpListener>,
+    /// Here root and the user of this process are administrators without a login.
+    pub socket: Option<UnixListener>,
     /// Connections to the port that were accepted while the broker started. Nothing was read from them.
-    pub(crate) held: Vec<(TcpStream, SocketAddr)>,
+    pub held: Vec<(TcpStream, SocketAddr)>,
 }
 
 /// A new connection. It belongs to no runtime yet.
@@ -30,11 +33,11 @@ pub(crate) enum Incoming {
     Socket(StdUnixStream),
 }
 
-impl Listeners {
+impl HttpListeners {
     /// The next connection, and the session of its calls that have no credentials. The future can be dropped.
-    pub(crate) async fn accept(&mut self) -> io::Result<(Incoming, Session)> {
+    pub(crate) async fn accept(&mut self, name: &'static str) -> io::Result<(Incoming, Session)> {
         if let Some((stream, address)) = self.held.pop() {
-            return on_port(stream, address);
+            return on_port(stream, address, name);
         }
         let on_socket = async {
             let Some(socket) = &self.socket else { return std::future::pending().await };
@@ -43,7 +46,7 @@ impl Listeners {
         tokio::select! {
             (accepted, ..) = select_all(self.ports.iter().map(|port| Box::pin(port.accept()))) => {
                 let (stream, address) = accepted?;
-                on_port(stream, address)
+                on_port(stream, address, name)
             }
             accepted = on_socket => {
                 let (stream, _) = accepted?;
@@ -54,15 +57,18 @@ impl Listeners {
     }
 }
 
-fn on_port(stream: TcpStream, address: SocketAddr) -> io::Result<(Incoming, Session)> {
+fn on_port(stream: TcpStream, address: SocketAddr, name: &'static str) -> io::Result<(Incoming, Session)> {
     // With Nagle's algorithm, a small response would wait until the previous one is acknowledged.
     stream.set_nodelay(true)?;
-    Ok((Incoming::Port(stream.into_std()?), Session::anonymous(address, "grpc")))
+    Ok((Incoming::Port(stream.into_std()?), Session::anonymous(address, name)))
 }
 
 /// Refuses a client of the socket that is neither root nor the broker's user. The mode of the socket's file says the
 /// same, but is set only after the file is made.
-pub(crate) fn check_owner(stream: &UnixStream) -> io::Result<()> {
+///
+/// # Errors
+/// Who the client is instead.
+pub fn check_owner(stream: &UnixStream) -> io::Result<()> {
     let uid = stream.peer_cred()?.uid();
     if uid != 0 && uid != rustix::process::geteuid().as_raw() {
         return Err(io::Error::other(format!("user {uid} is neither root nor the user of this broker")));
@@ -72,18 +78,21 @@ pub(crate) fn check_owner(stream: &UnixStream) -> io::Result<()> {
 
 impl Incoming {
     /// Makes the handshake of TLS, if there is one. The result belongs to the caller's runtime.
-    pub(crate) async fn open(self, pool: &Pool, session: &Session) -> io::Result<(Stream, Client)> {
-        let client =
-            |certificate| Client(Some(Arc::new(ConnectionLogins::new(session.clone(), certificate))));
-        Ok(match self {
-            Incoming::Socket(socket) => (Either::Right(UnixStream::from_std(socket)?), client(None)),
-            Incoming::Port(socket) => match pool.open(Port::Grpc, socket, session).await? {
-                Accepted::Allowed(stream) => {
-                    let certificate = tls::certificate_of(&stream);
-                    (Either::Left(stream), client(certificate))
-                }
-                Accepted::NeedsTls(socket) => (Either::Left(Either::Left(socket)), Client(None)),
+    pub(crate) async fn open(
+        self,
+        pool: &Pool,
+        port: Port,
+        connection: Arc<Connection>,
+    ) -> io::Result<(Stream, HttpClient)> {
+        let logins = |certificate| Some(ConnectionLogins::new(connection.session.clone(), certificate));
+        let (logins, stream) = match self {
+            Incoming::Socket(socket) => (logins(None), Either::Right(UnixStream::from_std(socket)?)),
+            Incoming::Port(socket) => match pool.open(port, socket, &connection.session).await? {
+                Accepted::Allowed(stream) => (logins(tls::certificate_of(&stream)), Either::Left(stream)),
+                Accepted::NeedsTls(socket) => (None, Either::Left(Either::Left(socket))),
             },
-        })
+        };
+        let has_tls = matches!(stream, Either::Left(Either::Right(_)));
+        Ok((stream, HttpClient { connection, logins, has_tls }))
     }
 }

@@ -17,7 +17,7 @@ const DISCARDED_BYTES: usize = 16 << 10;
 
 /// A socket that notices when its client has sent the first bytes of a protocol. If they do not come in time, the
 /// connection is closed.
-pub(super) struct HandshakeStream<S> {
+pub(crate) struct HandshakeStream<S> {
     stream: S,
     /// How many of these bytes are still to come.
     left_bytes: usize,
@@ -27,7 +27,7 @@ pub(super) struct HandshakeStream<S> {
 }
 
 impl<S> HandshakeStream<S> {
-    pub(super) fn new(stream: S, handshake_done: CancellationToken) -> HandshakeStream<S> {
+    pub(crate) fn new(stream: S, handshake_done: CancellationToken) -> HandshakeStream<S> {
         HandshakeStream { stream, left_bytes: PREFACE_BYTES, handshake_done, linger: None }
     }
 }

@@ -1,0 +1,209 @@
+//! The HTTP connections of a server: how much each client may send ahead, and when a connection is closed.
+//!
+//! In HTTP/2 a client may send as many bytes ahead as its flow-control window allows, whether anybody reads them or
+//! not. All windows therefore come out of one budget. A new connection gets a part of what is left: a large window
+//! while few connections are open, a small one when there are many.
+
+use crate::connection::Connection;
+use crate::handshake_stream::HandshakeStream;
+use crate::http_listeners::{HttpListeners, Incoming};
+use crate::pool::Pool;
+use http::{Request, Response};
+use hyper::body::{Body, Incoming as RequestBody};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use hyper_util::service::TowerToHyperService;
+use mq_broker::tls::Port;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
+use tower::{BoxError, Service};
+
+/// How long a stranger's calls may go on after it was asked to leave. They may be waiting to log in.
+const STRANGER_PATIENCE: Duration = Duration::from_secs(30);
+/// The largest frame that clients may send, in bytes. With HTTP/2's default of 16 KiB, throughput is half as high.
+const FRAME_BYTES_MAX: u32 = 256 << 10;
+/// The least frame size that HTTP/2 allows, in bytes.
+const FRAME_BYTES_MIN: u32 = 16 << 10;
+/// The largest flow-control window of one stream, in bytes.
+const STREAM_WINDOW_BYTES_MAX: u32 = 16 << 20;
+/// The largest flow-control window of one connection, in bytes.
+const CONNECTION_WINDOW_BYTES_MAX: u32 = 32 << 20;
+/// HTTP/2's own window, which cannot be made smaller, in bytes.
+const WINDOW_BYTES_MIN: u32 = (64 << 10) - 1;
+/// A new connection's window takes at most the free budget for windows divided by this number.
+const WINDOW_PART: usize = 8;
+/// Header lists beyond this are refused, in bytes. A token that names 200 groups has 10 to 20 KiB.
+const HEADER_LIST_BYTES_MAX: u32 = 32 << 10;
+/// The size of each buffer of an HTTP/1 connection, in bytes.
+const HTTP1_BUFFER_BYTES_MAX: usize = 64 << 10;
+/// How much of one stream's responses HTTP/2 buffers beyond the message that is being sent, in bytes.
+const SEND_BUFFER_BYTES_MAX: usize = 64 << 10;
+/// Streams that we reset after a client's error, before the connection is closed.
+const LOCAL_ERROR_RESETS_MAX_COUNT: usize = 100;
+/// Streams reset by the client before we accepted them, before the connection is closed; at least as many as may be open.
+/// While the broker stalls, a well-behaved client resets each call whose deadline passes, and may begin another.
+const PENDING_ACCEPT_RESETS_MAX_COUNT: usize = 512;
+/// A connection without traffic is pinged this often.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
+/// A connection that does not acknowledge a ping in this time is closed.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A protocol on top of HTTP.
+#[derive(Clone, Copy, Debug)]
+pub struct HttpProtocol {
+    /// The listener's name in sessions, e.g. `grpc`.
+    pub name: &'static str,
+    /// Decides what TLS offers.
+    pub port: Port,
+    /// The log's words for a client that speaks no HTTP, after "is disconnected from".
+    pub wrong_port: &'static str,
+}
+
+/// Serves HTTP/2 and HTTP/1 until `stopped` is ready. Then accepts no more connections, and returns when the last one has
+/// ended. Each request carries its [`HttpClient`](crate::HttpClient). Dropping the future closes all connections.
+pub async fn serve_http<S, B>(
+    pool: Arc<Pool>,
+    protocol: HttpProtocol,
+    mut listeners: HttpListeners,
+    service: S,
+    stopped: impl Future<Output = ()>,
+) where
+    S: Service<Request<RequestBody>, Response = Response<B>, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send + 'static,
+    B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
+{
+    let stopping = CancellationToken::new();
+    let mut open = JoinSet::new();
+    let mut stopped = pin!(stopped);
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = &mut stopped => break,
+            Some(_) = open.join_next() => continue,
+            accepted = listeners.accept(protocol.name) => accepted,
+        };
+        let (incoming, session) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                pool.accept_failed(&error).await;
+                continue;
+            }
+        };
+        let Some(place) = pool.admit(session).await else { continue };
+        let ((builder, window), runtime) = (builder(&pool), place.runtime());
+        let serving = Serving {
+            pool: Arc::clone(&pool),
+            protocol,
+            connection: Arc::clone(&place.connection),
+            builder,
+            stopping: stopping.clone(),
+        };
+        let service = service.clone();
+        let serving = async move {
+            let _held = (place, window);
+            serving.connection.close.run_until_cancelled(serving.run(incoming, service)).await;
+        };
+        open.spawn_on(serving, &runtime);
+    }
+    drop(listeners);
+    stopping.cancel();
+    while open.join_next().await.is_some() {}
+}
+
+/// The HTTP settings of a new connection, with the permit for its flow-control window.
+fn builder(pool: &Pool) -> (Builder<TokioExecutor>, Option<OwnedSemaphorePermit>) {
+    let most = u32::try_from(pool.windows.available_permits() / WINDOW_PART).unwrap_or(u32::MAX);
+    let window = most.min(CONNECTION_WINDOW_BYTES_MAX);
+    let taken = Arc::clone(&pool.windows).try_acquire_many_owned(window).ok();
+    let taken = taken.filter(|_| window > WINDOW_BYTES_MIN);
+    let window = if taken.is_some() { window } else { WINDOW_BYTES_MIN };
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder
+        .http1() // grpc-web
+        .timer(TokioTimer::new())
+        .header_read_timeout(pool.limits.handshake_max())
+        .max_buf_size(HTTP1_BUFFER_BYTES_MAX);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .max_frame_size(window.clamp(FRAME_BYTES_MIN, FRAME_BYTES_MAX))
+        .initial_stream_window_size(window.min(STREAM_WINDOW_BYTES_MAX))
+        .initial_connection_window_size(window)
+        .max_concurrent_streams(pool.limits.connection_streams_max_count)
+        .max_header_list_size(HEADER_LIST_BYTES_MAX)
+        .max_send_buf_size(SEND_BUFFER_BYTES_MAX)
+        .max_local_error_reset_streams(LOCAL_ERROR_RESETS_MAX_COUNT)
+        .max_pending_accept_reset_streams(
+            PENDING_ACCEPT_RESETS_MAX_COUNT.max(pool.limits.connection_streams_max_count as usize),
+        )
+        .keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
+    (builder, taken)
+}
+
+/// What is needed to serve one connection.
+struct Serving {
+    pool: Arc<Pool>,
+    connection: Arc<Connection>,
+    builder: Builder<TokioExecutor>,
+    protocol: HttpProtocol,
+    stopping: CancellationToken,
+}
+
+impl Serving {
+    /// Serves the connection until it ends. Errors are the client's mistakes, and nothing here depends on them.
+    async fn run<S, B>(&self, incoming: Incoming, service: S)
+    where
+        S: Service<Request<RequestBody>, Response = Response<B>, Error = Infallible> + Clone + Send + 'static,
+        S::Future: Send + 'static,
+        B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
+    {
+        let deadline = Instant::now() + self.pool.limits.handshake_max();
+        let opened =
+            timeout_at(deadline, incoming.open(&self.pool, self.protocol.port, Arc::clone(&self.connection)));
+        let Some(Ok(Ok((stream, client)))) = self.stopping.run_until_cancelled(opened).await else { return };
+        let client = Arc::new(client);
+        let service = tower::ServiceBuilder::new()
+            .map_request(move |mut request: Request<RequestBody>| {
+                request.extensions_mut().insert(Arc::clone(&client));
+                request
+            })
+            .service(service);
+        let handshake_done = CancellationToken::new();
+        let stream = TokioIo::new(HandshakeStream::new(stream, handshake_done.clone()));
+        let mut served = pin!(self.builder.serve_connection(stream, TowerToHyperService::new(service)));
+        let handshake_is_late = async {
+            if timeout_at(deadline, handshake_done.cancelled()).await.is_ok() {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            ended = &mut served => {
+                if ended.is_err_and(|error| is_another_protocol(&*error)) {
+                    let (address, wrong_port) = (self.connection.session.address, self.protocol.wrong_port);
+                    self.pool.warn(&format!("the client at {address} is disconnected from {wrong_port}"));
+                }
+                return;
+            }
+            () = handshake_is_late => return,
+            () = self.stopping.cancelled() => {}
+            () = self.pool.until_overstayed(&self.connection) => {}
+        }
+        served.as_mut().graceful_shutdown();
+        if timeout(STRANGER_PATIENCE, &mut served).await.is_err() && !self.pool.is_stranger(&self.connection)
+        {
+            let _ = served.await;
+        }
+    }
+}
+
+/// Whether a connection has ended because its first bytes are no HTTP.
+fn is_another_protocol(error: &(dyn std::error::Error + 'static)) -> bool {
+    error.downcast_ref::<hyper::Error>().is_some_and(|error| error.is_parse() && !error.is_parse_too_large())
+}
