@@ -5,16 +5,16 @@
 
 use crate::address::network_of;
 use crate::authority::Authority;
-use crate::lock;
 use crate::session::Session;
 use mq_engine::access::Mode;
 use mq_engine::api::Error;
 use mq_types::ErrorReason;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, RandomState};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -104,7 +104,7 @@ impl Audit {
         let client = self.hasher.hash_one((session.user(), network_of(session.ip())));
         let refusal = self.hasher.hash_one((client, &session.listener, &action, outcome));
         let with_verb = || self.hasher.hash_one((client, action.to_string().split(' ').next()));
-        let Some((count, is_last)) = lock(&self.minute).count(with_verb, refusal) else { return };
+        let Some((count, is_last)) = self.minute.lock().count(with_verb, refusal) else { return };
         let result = if outcome == Outcome::Refused { "refused" } else { "would be refused" };
         write(session, &cut(&action), result, Some(&cut(why)), Some(count));
         if is_last {
@@ -187,7 +187,7 @@ impl Pending {
             return write(&self.session, &self.action, result, why, None);
         };
         let line = BuildHasherDefault::<DefaultHasher>::default().hash_one((change, result));
-        let Some((count, is_last)) = lock(minute).count(|| *client, line) else { return };
+        let Some((count, is_last)) = minute.lock().count(|| *client, line) else { return };
         write(&self.session, &self.action, result, why, Some(count));
         if is_last {
             write_limit(&self.session, "changes");

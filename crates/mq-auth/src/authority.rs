@@ -15,11 +15,12 @@ use crate::token::Tokens;
 use arc_swap::ArcSwap;
 use mq_engine::access::{ADMIN_ROLE, Access, Mode, Operation, Rule};
 use mq_engine::api::Error;
+use parking_lot::Mutex;
 use std::fmt::{self, Display};
 use std::hash::Hash;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 

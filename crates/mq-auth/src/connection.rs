@@ -2,13 +2,12 @@
 //! Checking them costs up to milliseconds, so the results are remembered.
 
 use crate::authority::Authority;
-use crate::lock;
 use crate::login::Credentials;
 use crate::session::Session;
 use mq_tls::Certificate;
+use parking_lot::Mutex;
 use ring::digest::{Digest, SHA256, digest};
 use std::collections::VecDeque;
-use std::sync::Mutex;
 
 /// How many credentials a connection remembers. Then the oldest are forgotten.
 const REMEMBERED_LOGINS_MAX: usize = 64;
@@ -55,10 +54,10 @@ impl ConnectionLogins {
             _ => Credentials::from_authorization(authorization.unwrap_or_default()),
         };
         let session = authority.log_in(&self.client, credentials).await;
-        if !lock(&self.remembered).iter().any(|(_, known)| known.user() == session.user()) {
+        if !self.remembered.lock().iter().any(|(_, known)| known.user() == session.user()) {
             authority.charge_connection(&session).await;
         }
-        let mut remembered = lock(&self.remembered);
+        let mut remembered = self.remembered.lock();
         remembered.retain(|(known, _)| known.as_ref() != hash.as_ref());
         remembered.truncate(REMEMBERED_LOGINS_MAX - 1);
         remembered.push_front((hash, session.clone()));
@@ -66,7 +65,7 @@ impl ConnectionLogins {
     }
 
     fn current(&self, authority: &Authority, hash: &Digest) -> Option<Session> {
-        let remembered = lock(&self.remembered);
+        let remembered = self.remembered.lock();
         let (_, session) = remembered.iter().find(|(known, _)| known.as_ref() == hash.as_ref())?;
         authority.is_current(session).then(|| session.clone())
     }

@@ -37,13 +37,7 @@ pub use permission::{Need, Permission};
 pub use quota::Meter;
 pub use session::Session;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
-
-/// Nothing here leaves its state incomplete under a lock, so the state can be used after a panic.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The wall clock, in ms since the Unix epoch.
 fn now_ms() -> i64 {

@@ -2,7 +2,6 @@
 
 use crate::audit::Outcome;
 use crate::authority::Authority;
-use crate::lock;
 use crate::lockout::{Failure, Pair};
 use crate::password::{Hash, Password};
 use crate::policy::Policy;
@@ -233,12 +232,12 @@ impl Authority {
         let (salt, pair) = (keys.salt.clone(), Pair::new(client.ip(), &keys.salt));
         let lockout = Arc::clone(&self.lockout);
         let checked = async {
-            lock(&lockout).check(&pair)?;
+            lockout.lock().check(&pair)?;
             // Checked again in turn, or a thousand guesses at once would all pass before the first has failed.
             let in_turn = move || {
-                lock(&lockout).check(&pair)?;
+                lockout.lock().check(&pair)?;
                 let is_right = password.matches(&keys);
-                lock(&lockout).note(pair, is_right)
+                lockout.lock().note(pair, is_right)
             };
             self.hasher.run_for(client.ip(), in_turn).await
         };

@@ -4,10 +4,10 @@
 //! waits until the debt is paid. So no request is too large for a quota, and none is refused.
 
 use crate::authority::Authority;
-use crate::lock;
 use crate::session::Session;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -59,14 +59,14 @@ struct Debt {
 impl Usage {
     /// Pays off what the time since the last call has earned, adds `amount`, and returns the pause that is due.
     fn add(&self, amount: f64, per_second: f64) -> Duration {
-        let (mut debt, now) = (lock(&self.debt), Instant::now());
+        let (mut debt, now) = (self.debt.lock(), Instant::now());
         let amount = debt.map_or(0.0, |debt| debt.left_at(now)) + amount;
         *debt = Some(Debt { amount, per_second, since: now });
         Duration::try_from_secs_f64(amount / per_second).unwrap_or(Duration::MAX).saturating_sub(BURST)
     }
 
     fn is_paid(&self) -> bool {
-        lock(&self.debt).is_none_or(|debt| debt.left_at(Instant::now()) == 0.0)
+        self.debt.lock().is_none_or(|debt| debt.left_at(Instant::now()) == 0.0)
     }
 }
 
@@ -78,7 +78,7 @@ impl Debt {
 
 impl Usages {
     fn of(&self, user: &str) -> Arc<[Usage; 4]> {
-        let ByUser { usages, swept_at } = &mut *lock(&self.0);
+        let ByUser { usages, swept_at } = &mut *self.0.lock();
         if let Some(usage) = usages.get(user) {
             return Arc::clone(usage);
         }

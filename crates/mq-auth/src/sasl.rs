@@ -5,7 +5,6 @@
 //! before 2.6.1 puts its own nonce in front of the combined one a second time.
 
 use crate::authority::Authority;
-use crate::lock;
 use crate::lockout::Pair;
 use crate::login::{Credentials, Rejected, Shown, stored_keys};
 use crate::password::Hash;
@@ -136,7 +135,7 @@ impl Scram {
         let is_current = stored_keys(&policy, &self.user, self.hash) == self.keys;
         let signature = self.verify(message).filter(|_| is_current);
         let salt = stored_keys(&policy, &self.user, Hash::Sha256).salt;
-        let (pair, mut lockout) = (Pair::new(self.client.ip(), &salt), lock(&authority.lockout));
+        let (pair, mut lockout) = (Pair::new(self.client.ip(), &salt), authority.lockout.lock());
         let checked = lockout.check(&pair).and_then(|()| lockout.note(pair, signature.is_some()));
         drop(lockout);
         let last =

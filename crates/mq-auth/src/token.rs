@@ -2,14 +2,14 @@
 
 use crate::authority::Authority;
 use crate::key_set::{self, Key, OidcOptions};
-use crate::lock;
 use crate::session::{Login, Proof, Token};
 use arc_swap::ArcSwap;
 use jsonwebtoken::errors::{Error as TokenError, ErrorKind};
 use jsonwebtoken::{Header, Validation};
 use mq_engine::access::{check_role_name, check_user_name};
+use parking_lot::Mutex;
 use serde_json::Value;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -83,10 +83,10 @@ impl Tokens {
                 Err(_) => return Err("the token is malformed, or lacks one of exp and iss"),
             }
         }
-        if self.keys.load().is_empty() && lock(&self.problem).is_some() {
+        if self.keys.load().is_empty() && self.problem.lock().is_some() {
             return Err("this broker cannot read the provider's keys; its log says why");
         }
-        if lock(&self.left_out).is_some() {
+        if self.left_out.lock().is_some() {
             return Err(
                 "the token is not signed with one of the provider's present keys that this broker can use; \
                         its log names one that it cannot",
@@ -184,19 +184,19 @@ impl Authority {
         let loaded = tokio::task::spawn_blocking(move || key_set::load(&options)).await;
         let (keys, loaded) = match loaded.unwrap_or_else(|error| Err(error.to_string())) {
             Ok(key_set::Loaded { keys, left_out }) => {
-                let earlier = std::mem::replace(&mut *lock(&tokens.left_out), left_out.clone());
+                let earlier = std::mem::replace(&mut *tokens.left_out.lock(), left_out.clone());
                 if let Some(warning) = left_out.filter(|it| Some(it) != earlier.as_ref()) {
                     tracing::warn!("the keys of tokens: {warning}");
                 }
-                *lock(&tokens.kept_until) = Instant::now() + KEYS_AGE_MAX;
+                *tokens.kept_until.lock() = Instant::now() + KEYS_AGE_MAX;
                 (Some(keys), Ok(()))
             }
-            Err(problem) => ((*lock(&tokens.kept_until) <= Instant::now()).then(Vec::new), Err(problem)),
+            Err(problem) => ((*tokens.kept_until.lock() <= Instant::now()).then(Vec::new), Err(problem)),
         };
         if keys.is_some_and(|keys| tokens.replace_keys(keys)) {
             self.changes.send_replace(());
         }
-        let earlier = std::mem::replace(&mut *lock(&tokens.problem), loaded.clone().err());
+        let earlier = std::mem::replace(&mut *tokens.problem.lock(), loaded.clone().err());
         match (&loaded, earlier) {
             (Err(problem), None) => tracing::warn!("the keys of tokens cannot be read: {problem}"),
             (Ok(()), Some(_)) => tracing::info!("the keys of tokens can be read again"),
@@ -227,7 +227,7 @@ impl Authority {
 
     /// Why the provider's keys could not be read the last time.
     pub fn token_keys_problem(&self) -> Option<String> {
-        lock(&self.tokens.as_ref()?.problem).clone()
+        self.tokens.as_ref()?.problem.lock().clone()
     }
 }
 
@@ -235,7 +235,7 @@ impl Authority {
 mod tests {
     //! What no other test can wait for.
 
-    use super::{Instant, OidcOptions, lock};
+    use super::{Instant, OidcOptions};
     use crate::{Authority, Options};
 
     #[tokio::test]
@@ -249,7 +249,7 @@ mod tests {
         drop(file);
         authority.load_token_keys().await.unwrap_err();
         assert!(authority.has_token_keys());
-        *lock(&tokens.kept_until) = Instant::now();
+        *tokens.kept_until.lock() = Instant::now();
         authority.load_token_keys().await.unwrap_err();
         assert!(!authority.has_token_keys());
     }

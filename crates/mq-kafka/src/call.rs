@@ -16,8 +16,9 @@ use mq_kafka_wire::{DecodeError, ErrorCode, Request, RequestHeader, Uuid, read_r
 use mq_port::{CallBudget, Connection, Limits, ResponsePermit};
 use mq_types::TopicId;
 use mq_types::name::check_topic_name;
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -55,11 +56,11 @@ pub(crate) struct Kept<T>(Mutex<Option<T>>);
 
 impl<T> Kept<T> {
     pub(crate) fn take(&self) -> Option<T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 
     pub(crate) fn put(&self, value: T) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
+        *self.0.lock() = Some(value);
     }
 }
 
@@ -79,7 +80,7 @@ impl Client {
     }
 
     pub(crate) fn refused_batches(&self) -> MutexGuard<'_, RefusedBatches> {
-        self.refused_batches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.refused_batches.lock()
     }
 }
 
@@ -133,7 +134,7 @@ impl Call {
     pub(crate) async fn encode<R: Request>(&self, response: R::Response) -> Result<Reply, Fault> {
         let frame = write_response::<R>(self.header.version, self.header.correlation_id, &response);
         drop(response);
-        *self.gathered() = Gathered::default();
+        *self.gathered.lock() = Gathered::default();
         let mut permits = self.budget.take_handed_over();
         if permits.is_empty() && frame.remaining() > SMALL_RESPONSE_BYTES {
             let waiting_bytes = frame.remaining().min(WAITING_RESPONSES_BYTES_MAX) as u32;
@@ -182,14 +183,14 @@ impl Call {
 
     /// Notes that the request keeps so much more for its response.
     pub(crate) fn add_gathered(&self, size_bytes: usize) {
-        self.gathered().size_bytes += size_bytes;
+        self.gathered.lock().size_bytes += size_bytes;
     }
 
     /// Takes memory for all that is gathered, before the request waits for another part. Without memory, that part is
     /// refused with `code`: requests that waited for memory while they hold some would block each other.
     pub(crate) fn reserve_gathered(&self, code: ErrorCode) -> Result<(), Refusal> {
         let refusal = || Refusal::new(code, "there is no memory for a larger response; ask for less at once");
-        let mut gathered = self.gathered();
+        let mut gathered = self.gathered.lock();
         if gathered.size_bytes > GATHERED_BYTES_MAX {
             return Err(refusal());
         }
@@ -204,10 +205,6 @@ impl Call {
             }
         }
         Ok(())
-    }
-
-    fn gathered(&self) -> MutexGuard<'_, Gathered> {
-        self.gathered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Who the client is, as the member of a group.

@@ -2,9 +2,10 @@
 
 use mq_broker::api::Error;
 use mq_broker::{BrokerSession, ConnectionId, CountedConnection, ListedConnection, Session};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -65,7 +66,7 @@ pub(crate) struct LongPoll<'connection>(&'connection Connection);
 
 impl Drop for LongPoll<'_> {
     fn drop(&mut self) {
-        let mut long_polls = self.0.long_polls();
+        let mut long_polls = self.0.long_polls.lock();
         long_polls.waiting_count -= 1;
         long_polls.last_ended_at = Some(Instant::now());
     }
@@ -95,20 +96,20 @@ impl Connection {
     /// Notes that a response takes memory from now on.
     pub(crate) fn response_begins(&self) -> ResponseId {
         let id = (Instant::now(), self.responses_begun.fetch_add(1, Ordering::Relaxed));
-        self.responses().insert(id);
+        self.responses.lock().insert(id);
         id
     }
 
     /// Notes that a response was sent, or given up.
     pub(crate) fn response_ended(&self, id: ResponseId) {
-        let known = self.responses().remove(&id);
+        let known = self.responses.lock().remove(&id);
         assert!(known, "a response ends once, after it began: {id:?}");
     }
 
     /// Since when the oldest response that takes memory has waited for its client. The time of a long poll is the broker's.
     pub(crate) fn oldest_response(&self) -> Option<Instant> {
-        let since = self.responses().first().map(|(since, _)| *since)?;
-        let long_polls = self.long_polls();
+        let since = self.responses.lock().first().map(|(since, _)| *since)?;
+        let long_polls = self.long_polls.lock();
         Some(if long_polls.waiting_count > 0 {
             Instant::now()
         } else {
@@ -117,7 +118,7 @@ impl Connection {
     }
 
     pub(crate) fn begin_long_poll(&self) -> LongPoll<'_> {
-        self.long_polls().waiting_count += 1;
+        self.long_polls.lock().waiting_count += 1;
         LongPoll(self)
     }
 
@@ -137,7 +138,7 @@ impl Connection {
         }
         if let Some(counted) = self.counted.as_ref().filter(|_| !self.is_admitted()) {
             let user = client.authority().user_with_share(client.session());
-            counted.lock().unwrap_or_else(PoisonError::into_inner).charge(user)?;
+            counted.lock().charge(user)?;
         }
         self.is_admitted.store(true, Ordering::Relaxed);
         Ok(())
@@ -176,13 +177,5 @@ impl Connection {
         if self.rejected_calls.fetch_add(1, Ordering::Relaxed) >= REJECTED_CALLS_MAX_COUNT {
             self.close.cancel();
         }
-    }
-
-    fn long_polls(&self) -> MutexGuard<'_, LongPolls> {
-        self.long_polls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn responses(&self) -> MutexGuard<'_, BTreeSet<ResponseId>> {
-        self.responses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -12,9 +12,10 @@
 use futures::FutureExt;
 use http::header::{CONTENT_TYPE, HOST, ORIGIN, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
+use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tower::{Layer, ServiceExt, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
@@ -150,7 +151,7 @@ impl HttpGuard {
 
     /// Browsers and Prometheus do not show the text of a refusal, so the operator must find it in the log.
     fn log(&self, refusal: &HttpRefusal) {
-        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned_at = self.warned_at.lock();
         let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
         if is_due {
             *warned_at = Some(Instant::now());

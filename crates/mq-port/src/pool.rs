@@ -11,8 +11,9 @@ use crate::workers::{WorkerSlot, Workers};
 use mq_broker::access::Mode;
 use mq_broker::tls::{self, Accepted, Port, Stream};
 use mq_broker::{Broker, Session};
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -121,7 +122,7 @@ impl Pool {
             Some(self.broker.list_connection(connection.session.clone(), connection.close.clone()));
         let connection = Arc::new(connection);
         self.response_budget.add(&connection);
-        let mut newcomers = self.newcomers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newcomers = self.newcomers.lock();
         if newcomers.len() >= 2 * (self.limits.connections_max_count + LOCAL_CONNECTIONS_MAX_COUNT) {
             newcomers.retain(|weak| weak.upgrade().is_some_and(|it| !it.is_admitted()));
         }
@@ -186,7 +187,7 @@ impl Pool {
 
     /// Logs a line about a connection that is refused. Many may be refused in a short time, but only a few are logged.
     pub fn warn(&self, line: &str) {
-        let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged_at = self.logged_at.lock();
         if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= REFUSAL_LOG_INTERVAL) {
             *logged_at = Some(Instant::now());
             tracing::warn!("{line}");
@@ -214,7 +215,7 @@ impl Pool {
         if self.broker.authority().mode() != Mode::Enforce {
             return None;
         }
-        let newcomers = self.newcomers.lock().unwrap_or_else(PoisonError::into_inner);
+        let newcomers = self.newcomers.lock();
         let open = newcomers.iter().filter_map(Weak::upgrade);
         let mut strangers = Vec::from_iter(open.filter(|it| !it.is_admitted() && !it.close.is_cancelled()));
         let chosen = mq_broker::auth::choose_eviction(strangers.iter().map(|it| it.session.address.ip()))?;

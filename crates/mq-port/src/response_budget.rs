@@ -7,7 +7,8 @@
 
 use crate::connection::{Connection, ResponseId};
 use mq_broker::api::Error;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -65,7 +66,7 @@ impl ResponseBudget {
 
     /// Adds a connection to those that may be closed when the budget is used up.
     pub fn add(&self, connection: &Arc<Connection>) {
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections.lock();
         if connections.len() == connections.capacity() {
             connections.retain(|connection| connection.strong_count() > 0);
         }
@@ -76,7 +77,7 @@ impl ResponseBudget {
     /// of the budget is free.
     fn close_stalled(&self) {
         let now = Instant::now();
-        let connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let connections = self.connections.lock().clone();
         let mut stalled: Vec<_> = connections
             .iter()
             .filter_map(Weak::upgrade)
@@ -201,7 +202,7 @@ impl CallBudget {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<ResponsePermit>> {
-        self.handed_over.lock().unwrap_or_else(PoisonError::into_inner)
+        self.handed_over.lock()
     }
 }
 

@@ -5,8 +5,9 @@
 //! fail all modest ones. Beyond that, the accounts of a user have one [share](mq_broker::shares) together.
 
 use mq_broker::shares::{Warning, is_near, room};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The sizes of a [`StateBudget`].
 #[derive(Clone, Copy, Debug)]
@@ -86,7 +87,7 @@ impl StateBudget {
 
     /// A warning if the budget is nearly used up. `what` names that which it counts.
     pub fn warning(&self, subject: &str, what: &str, advice: &str) -> Option<Warning> {
-        let (usage, bytes_max) = (self.usage(), self.limits.bytes_max);
+        let (usage, bytes_max) = (self.usage.lock(), self.limits.bytes_max);
         is_near(usage.used_bytes, bytes_max).then(|| {
             let text = format!("{what} take {} of {bytes_max} bytes", usage.used_bytes);
             Warning::new(subject, &text, usage.by_user.iter().map(|(user, held)| (&**user, *held)), advice)
@@ -94,7 +95,7 @@ impl StateBudget {
     }
 
     fn add(&self, user: Option<&Arc<str>>, size_bytes: usize) -> Result<(), Shortage> {
-        let (mut usage, bytes_max) = (self.usage(), self.limits.bytes_max);
+        let (mut usage, bytes_max) = (self.usage.lock(), self.limits.bytes_max);
         let free_bytes = bytes_max - usage.used_bytes;
         if size_bytes > free_bytes {
             return Err(Shortage::Budget(bytes_max));
@@ -111,17 +112,13 @@ impl StateBudget {
     }
 
     fn remove(&self, user: Option<&Arc<str>>, size_bytes: usize) {
-        let mut usage = self.usage();
+        let mut usage = self.usage.lock();
         usage.used_bytes -= size_bytes;
         let Some(user) = user else { return };
         match usage.by_user.get_mut(user) {
             Some(held_bytes) if *held_bytes > size_bytes => *held_bytes -= size_bytes,
             _ => _ = usage.by_user.remove(user),
         }
-    }
-
-    fn usage(&self) -> MutexGuard<'_, Usage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What an account that has so many bytes takes of the budget.
@@ -175,7 +172,7 @@ impl Account {
     }
 
     fn lock(&self) -> MutexGuard<'_, usize> {
-        self.0.used_bytes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.used_bytes.lock()
     }
 }
 
@@ -230,7 +227,7 @@ mod tests {
         assert_eq!(modest.take(4).unwrap_err(), Shortage::Budget(100));
         assert!(modest.take(3).is_ok());
         drop((share, rest, reserve));
-        assert_eq!(budget.usage().used_bytes, 0);
+        assert_eq!(budget.usage.lock().used_bytes, 0);
         assert_eq!(*greedy.lock(), 0);
     }
 
@@ -245,7 +242,7 @@ mod tests {
         assert!(budget.warning("", "they", "wait").unwrap().message.contains("\"eve\", with 90"));
         permits.push(of_bob.take(19).unwrap());
         drop(permits);
-        assert!(budget.usage().by_user.is_empty());
+        assert!(budget.usage.lock().by_user.is_empty());
     }
 
     #[test]

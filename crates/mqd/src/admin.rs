@@ -20,9 +20,10 @@ use mq_broker::auth::{AuditedChange, ConnectionLogins, Permission, choose_evicti
 use mq_broker::tls::{self, Accepted, Port, Stream, Tls};
 use mq_broker::{Broker, Session, StartProgress};
 use mq_port::{HttpGuard, HttpOptions, Protection};
+use parking_lot::Mutex;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -111,7 +112,7 @@ impl Admin {
     }
 
     fn warn_of_wrong_port(&self, client: SocketAddr) {
-        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned_at = self.warned_at.lock();
         if warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) {
             *warned_at = Some(Instant::now());
             tracing::warn!(

@@ -4,9 +4,10 @@
 use crate::config::{LogFormat, LogLevel};
 use crate::printable_log::{PrintableFields, PrintableJson};
 use mq_broker::auth::AUDIT_TARGET;
+use parking_lot::Mutex;
 use std::fs::File;
 use std::io::{IsTerminal, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tracing_subscriber::filter::{LevelFilter, Targets, filter_fn};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
@@ -23,12 +24,12 @@ pub(crate) struct LogLevelHandle {
 impl LogLevelHandle {
     /// The present level.
     pub(crate) fn level(&self) -> LogLevel {
-        self.level.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.level.lock().clone()
     }
 
     /// Changes the level from now on.
     pub(crate) fn set(&self, level: LogLevel) {
-        let mut current = self.level.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.level.lock();
         // This fails only if the log has ended already, and then the level does not matter.
         if self.filter.reload(targets(&level)).is_ok() {
             *current = level;

@@ -18,8 +18,9 @@ use mq_proto::v1;
 use mq_proto::v1::producer_service_server::ProducerService;
 use mq_types::batch::ProducerIdentity;
 use mq_types::{Batch, BrokerId, Compression, ErrorReason, Offset, TopicId, partitioner};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -176,7 +177,7 @@ impl Producer {
 
     /// Counts a request that has records without keys. Returns how many the topic had before.
     fn count_keyless(&self, topic: TopicId) -> u32 {
-        let mut counts = self.keyless_counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.keyless_counts.lock();
         if counts.len() >= KEYLESS_TOPICS_MAX {
             counts.clear();
         }

@@ -68,7 +68,7 @@ fn connections_that_have_ended_are_forgotten() {
     for _ in 0..1_000 {
         connect(&budget);
     }
-    let known = budget.connections.lock().expect("nobody has panicked");
+    let known = budget.connections.lock();
     assert!(known.len() < 20, "{} are known", known.len());
     assert_eq!(known.iter().filter_map(std::sync::Weak::upgrade).count(), 1);
 }
