@@ -41,7 +41,7 @@ pub use group_lag::{GroupStatus, PartitionLag};
 pub use mq_auth::{self as auth, Session};
 pub use mq_engine::fetch::Isolation;
 pub use mq_engine::partition::RESUMING_PRODUCERS;
-pub use mq_engine::{PartitionView, access, api, controller, groups, queues, shares};
+pub use mq_engine::{PartitionView, access, api, client, controller, groups, queues, shares};
 pub use mq_node::health::{Finding, Severity, StartProgress};
 pub use mq_node::{
     Bounds, CompactionOptions, ConfiguredFiles, DataDirError, FatalError, FatalHook, Fetched, FetchedRecords,

@@ -1,26 +1,24 @@
-//! Carries out what coordinators have decided about transactions: takes the marker to each partition and group.
+//! Ends the transactions that coordinators have decided, each with a [`Finisher`].
 //!
 //! The broker that a producer has called does that before it answers. If it fails, or the transaction has timed out, the
-//! leader of the coordinator does. Every step may be repeated, so the two need not know of each other.
+//! leader of the coordinator does.
 
 use crate::api::Error;
 use crate::broker::{Inner, RETRY_SOON_MS};
 use crate::forward::{Caller, calls};
+use futures::StreamExt;
 use futures::future::join_all;
-use futures::{StreamExt, stream};
+use futures::stream::FuturesUnordered;
 use mq_auth::Session;
+use mq_engine::client::finisher::{self, ATTEMPT_MS_MAX, Finisher};
 use mq_engine::groups::{Action, Ending, Reply, TransactionDescription, TransactionPage};
 use mq_types::QuorumId;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// How often the leader of a coordinator looks for transactions that are overdue.
 const OVERDUE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long one attempt to end a transaction may take. A partition without a leader must not hold up other transactions.
-const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
-/// How many markers of one transaction are on their way at once.
-const MARKERS_MAX_COUNT: usize = 256;
 /// How often a request is sent that waits for the transaction before.
 const ATTEMPTS_MAX_COUNT: usize = 2;
 
@@ -106,25 +104,23 @@ impl Inner {
         }
     }
 
-    /// Tries all partitions and groups, even if one fails: each marker lets some readers go on.
     async fn finish(&self, caller: &Caller, ending: &Ending) -> Result<(), Error> {
-        let Ending { id, marker, quorums, groups } = ending;
-        let finishing = async {
-            let in_partitions = stream::iter(0..quorums.len()).map(|at| async move {
-                let request = calls::Mark { quorum: QuorumId(quorums[at]), marker: *marker };
-                self.call_leader(caller, request).await.map(drop)
-            });
-            let in_groups = stream::iter(0..groups.len()).map(|at| async move {
-                self.call_group(caller, Action::Mark(*marker).on(&groups[at])).await.map(drop)
-            });
-            let (in_partitions, in_groups): (Vec<_>, Vec<_>) = tokio::join!(
-                in_partitions.buffer_unordered(MARKERS_MAX_COUNT).collect(),
-                in_groups.buffer_unordered(MARKERS_MAX_COUNT).collect()
-            );
-            in_partitions.into_iter().chain(in_groups).collect::<Result<(), Error>>()?;
-            self.call_group(caller, Action::Complete(*marker).on(id)).await.map(drop)
+        let send = |request| async move {
+            match request {
+                finisher::Request::Mark(quorum, marker) => {
+                    self.call_leader(caller, calls::Mark { quorum, marker }).await.map(drop)
+                }
+                finisher::Request::Coordinator(request) => self.call_group(caller, *request).await.map(drop),
+            }
         };
-        let late = Error::OutcomeUnknown { why: "a partition or a group has not taken its marker in time" };
-        timeout(ATTEMPT_TIME_MAX, finishing).await.unwrap_or(Err(late))
+        let (mut finisher, mut in_flight) = (Finisher::new(ending.clone()), FuturesUnordered::new());
+        let deadline = Instant::now() + Duration::from_millis(ATTEMPT_MS_MAX);
+        loop {
+            in_flight.extend(std::iter::from_fn(|| finisher.next_request()).map(&send));
+            let Ok(Some(outcome)) = timeout_at(deadline, in_flight.next()).await else {
+                return finisher.outcome();
+            };
+            finisher.answered(outcome);
+        }
     }
 }

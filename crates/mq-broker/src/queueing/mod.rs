@@ -15,6 +15,7 @@ mod subscription;
 
 pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
 pub(crate) use maintenance::Maintenance;
+pub use mq_engine::client::credit::Credit;
 pub use mq_engine::client::publisher::Oversize;
 pub use publisher::Receipt;
 pub(crate) use publisher::publish;
@@ -31,9 +32,6 @@ use mq_engine::queues::{ConsumerId, Delivery, LOCK_SECRETS, Operation, Pull, Pul
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-/// The most bytes of records that one pull locks, unless a single record is larger.
-pub(crate) const PULL_BYTES_MAX: u64 = 1 << 20;
 
 /// A queue that exists.
 #[derive(Clone, Debug)]
@@ -68,15 +66,6 @@ pub struct Locked {
     pub ready_count: u64,
 }
 
-/// How much a consumer may hold. The last record may exceed the bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Credit {
-    /// Records.
-    pub records: u64,
-    /// Bytes of their keys, values and headers.
-    pub bytes: u64,
-}
-
 /// The configs with which a queue is created by its first consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueueDefaults {
@@ -84,26 +73,6 @@ pub enum QueueDefaults {
     Native,
     /// As Kafka's share groups behave.
     ShareGroup,
-}
-
-impl Credit {
-    /// No limit but those of the partitions.
-    pub const UNLIMITED: Credit = Credit { records: u64::MAX, bytes: u64::MAX };
-    /// No records.
-    pub const NONE: Credit = Credit { records: 0, bytes: 0 };
-
-    /// What is left after so many records and bytes.
-    pub(crate) fn less(self, (records, bytes): (u64, u64)) -> Credit {
-        let left =
-            Credit { records: self.records.saturating_sub(records), bytes: self.bytes.saturating_sub(bytes) };
-        if left.records == 0 || left.bytes == 0 { Credit::NONE } else { left }
-    }
-
-    /// A pull for this much.
-    pub(crate) fn pull(self, wait_ms: u32, lock_ms: u32) -> Pull {
-        let records_max = u32::try_from(self.records).unwrap_or(u32::MAX);
-        Pull { records_max, bytes_max: self.bytes.min(PULL_BYTES_MAX), wait_ms, lock_ms, ..Pull::default() }
-    }
 }
 
 impl ResolvedQueue {

@@ -1,34 +1,27 @@
 //! A consumer of queues, on the broker that its client is connected to.
 //!
-//! Each partition has a *feed*, whose task pulls while the consumer has credit and takes what was pulled. Otherwise the
-//! task only keeps the consumer's lease, and names its locks to a new leader. So a client may be as slow as its locks
-//! allow.
+//! [`Consumer`] has the rules. Here are its tasks, and the records that wait for the client.
 
 mod feed;
 mod shared_credit;
 
 pub use shared_credit::SharedCredit;
 
-use super::{Credit, Locked, PULL_BYTES_MAX, QueuePartition, ResolvedQueue, is_passing, lock};
+use super::{Credit, Locked, QueuePartition, ResolvedQueue, lock};
 use crate::BrokerSession;
 use crate::api::Error;
 use crate::broker::NO_LEADER;
 use feed::Feed;
 use futures::future::join_all;
-use mq_engine::queues::{Ack, ConsumerId, Delivery, Prefetch, Role, Token, Verdict};
+use mq_engine::client::consumer::{AckResult, Consumer};
+use mq_engine::queues::{Ack, ConsumerId, Delivery, Role, Token, Verdict};
 use mq_types::batch::Record;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-/// By how many records a consumer without acks may lag before limits of length and time apply to those that wait.
-const AUTO_ACK_PREFETCH: Credit = Credit { records: 65_536, ..Credit::UNLIMITED };
-/// A consumer that has not asked for records for so long is stalled, in ms. It is shorter than the time between two
-/// renewals of a lease, so the first renewal says it.
-const STALL_MS: u64 = 2_500;
 
 /// How a consumer takes part in its queues.
 #[derive(Clone, Debug)]
@@ -74,8 +67,6 @@ struct Shared {
     session: BrokerSession,
     id: ConsumerId,
     label: String,
-    lock_ms: u32,
-    priority: i32,
     runtime: Handle,
     started_at: Instant,
     state: Mutex<State>,
@@ -88,60 +79,22 @@ struct Shared {
 }
 
 struct State {
-    role: Role,
-    credit: Credit,
-    /// How often `credit` or the shared limit has changed.
-    revision: u64,
-    is_auto_ack: bool,
-    is_finishing: bool,
+    consumer: Consumer<oneshot::Sender<AckResult>>,
     /// `None` also when the consumer has ended.
     shared_credit: Option<SharedCredit>,
-    /// When a pull for records has last ended, or the credit has changed.
-    asked_at_ms: u64,
-    /// The records and bytes that are held, or that pulls in flight may bring.
-    used: (u64, u64),
-    /// How many pulls for records are in flight.
-    taking_count: usize,
     /// By the queue's id and the partition.
     feeds: BTreeMap<(u64, u32), Arc<Feed>>,
     pulled: VecDeque<Locked>,
-    failure: Option<Error>,
 }
 
 impl State {
-    fn shared_records_max(&self) -> Option<u64> {
-        self.shared_credit.as_ref().and_then(SharedCredit::records_max)
+    /// Whether the client has taken all that was pulled, and the shared limit has room.
+    fn can_take(&self) -> bool {
+        self.pulled.is_empty() && !self.shared_credit.as_ref().is_some_and(SharedCredit::is_used_up)
     }
 
-    /// What the leaders are told.
-    fn prefetch(&self) -> Prefetch {
-        let credit =
-            if self.is_auto_ack && self.credit != Credit::NONE { AUTO_ACK_PREFETCH } else { self.credit };
-        let records = credit.records.min(self.shared_records_max().unwrap_or(u64::MAX));
-        Prefetch { records, bytes: credit.bytes, revision: self.revision, is_stalled: false }
-    }
-
-    fn has_credit(&self) -> bool {
-        self.credit.less(self.used) != Credit::NONE
-            && !self.shared_credit.as_ref().is_some_and(SharedCredit::is_used_up)
-    }
-
-    /// Sets aside the credit for one pull; `None`: there is none.
-    fn reserve(&mut self) -> Option<Credit> {
-        let left = self.credit.less(self.used);
-        let wanted_count = left.records.min(PULL_BYTES_MAX);
-        let records = self.shared_credit.as_ref().map_or(wanted_count, |shared| shared.reserve(wanted_count));
-        let credit = (records > 0).then_some(Credit { records, bytes: left.bytes.min(PULL_BYTES_MAX) })?;
-        self.used = (self.used.0 + credit.records, self.used.1 + credit.bytes);
-        Some(credit)
-    }
-
-    /// A part of the consumer that has used so many records and bytes of the credit uses `after`.
-    fn change_use(&mut self, before: (u64, u64), after: (u64, u64)) {
-        self.used = (self.used.0 + after.0 - before.0, self.used.1 + after.1 - before.1);
-        if let Some(shared) = self.shared_credit.as_ref().filter(|_| before.0 != after.0) {
-            shared.change_use(before.0, after.0);
-        }
+    fn read_shared_limit(&mut self) {
+        self.consumer.shared_records_max = self.shared_credit.as_ref().and_then(SharedCredit::records_max);
     }
 }
 
@@ -153,27 +106,21 @@ impl Subscription {
         options: SubscribeOptions,
     ) -> Result<Subscription, Error> {
         let SubscribeOptions { credit, lock_ms, role, label, priority, is_auto_ack, shared_credit } = options;
+        let mut consumer = Consumer::new(role, credit);
+        consumer.lock_ms = lock_ms;
+        consumer.priority = priority;
+        consumer.is_auto_ack = is_auto_ack;
         let state = State {
-            role,
-            credit,
-            revision: 0,
-            is_auto_ack,
-            is_finishing: false,
+            consumer,
             shared_credit: shared_credit.clone(),
-            asked_at_ms: 0,
-            used: (0, 0),
-            taking_count: 0,
             feeds: BTreeMap::new(),
             pulled: VecDeque::new(),
-            failure: None,
         };
         let label = String::from_iter(label.chars().filter(|it| !it.is_control()).take(100));
         let shared = Arc::new(Shared {
             id: session.inner().new_consumer_id(),
             label: format!("{label} {}", session.session()).trim().to_owned(),
             session,
-            lock_ms,
-            priority,
             runtime: Handle::current(),
             started_at: Instant::now(),
             state: Mutex::new(state),
@@ -182,6 +129,7 @@ impl Subscription {
             closed: CancellationToken::new(),
         });
         shared_credit.inspect(|credit| credit.join(&shared));
+        lock(&shared.state).read_shared_limit();
         let subscription = Subscription { shared: Arc::clone(&shared) };
         let feeds = Vec::from_iter(
             queues.iter().flat_map(ResolvedQueue::partitions).filter_map(|of| shared.add_feed(of)),
@@ -191,7 +139,7 @@ impl Subscription {
             greeted
                 .into_iter()
                 .filter_map(Result::err)
-                .find(|error| !is_passing(error))
+                .find(|error| !error.reason().is_transient())
                 .map_or(Ok(()), Err)?;
         }
         feeds.into_iter().for_each(|feed| feed.spawn(&shared));
@@ -205,7 +153,7 @@ impl Subscription {
     pub async fn next(&self) -> Result<Locked, Error> {
         let next = |state: &mut State| match state.pulled.pop_front() {
             Some(locked) => Some(Ok(locked)),
-            None => state.failure.clone().filter(|_| !self.shared.cancelled.is_cancelled()).map(Err),
+            None => state.consumer.failure.clone().filter(|_| !self.shared.cancelled.is_cancelled()).map(Err),
         };
         let next = self.shared.wait_for(next).await;
         self.shared.changed.notify_waiters();
@@ -237,8 +185,8 @@ impl Subscription {
     /// Changes how much the consumer may hold. A pull may still bring as much as was allowed before, until its leader has
     /// heard of the change.
     pub fn set_credit(&self, credit: Credit) {
-        if lock(&self.shared.state).credit != credit {
-            self.shared.revise_credit(|state| state.credit = credit);
+        if lock(&self.shared.state).consumer.credit() != credit {
+            self.shared.revise_credit(Some(credit));
         }
     }
 
@@ -272,7 +220,7 @@ impl Subscription {
 
     /// The same as [`Subscription::cancel`], but a single consumer's successor waits until this one holds nothing.
     pub async fn finish(&self) {
-        self.shared.change(|state| state.is_finishing = true);
+        self.shared.change(|state| state.consumer.is_finishing = true);
         self.cancel().await;
     }
 
@@ -308,40 +256,34 @@ impl Shared {
     /// `None`: the consumer has this feed already.
     fn add_feed(&self, of: QueuePartition) -> Option<Arc<Feed>> {
         let (key, mut state) = ((of.queue.id, of.partition), lock(&self.state));
-        let feed = (!state.feeds.contains_key(&key)).then(|| Arc::new(Feed::new(of, self)))?;
-        state.feeds.insert(key, Arc::clone(&feed));
-        Some(feed)
+        if state.feeds.contains_key(&key) {
+            return None;
+        }
+        let id = state.consumer.add_feed(self.id, self.label.clone(), of.queue.config().backoff_ms_first > 0);
+        Some(Arc::clone(state.feeds.entry(key).or_insert(Arc::new(Feed::new(of, id)))))
     }
 
+    /// Changes the state, keeps the shared limit in step, and wakes those who wait.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let result = change(&mut lock(&self.state));
+        let mut state = lock(&self.state);
+        let before = state.consumer.used_count();
+        let result = change(&mut state);
+        let after = state.consumer.used_count();
+        if let Some(shared) = state.shared_credit.as_ref().filter(|_| before != after) {
+            shared.change_use(before, after);
+        }
+        drop(state);
         self.changed.notify_waiters();
         result
     }
 
-    /// Changes the credit, and tells the leaders.
-    fn revise_credit(self: &Arc<Self>, change: impl FnOnce(&mut State)) {
+    /// Tells the leaders of a new credit, or with `None` of a new shared limit.
+    fn revise_credit(self: &Arc<Self>, credit: Option<Credit>) {
         self.change(|state| {
-            change(state);
-            state.revision += 1;
-            state.asked_at_ms = self.now_ms();
+            state.read_shared_limit();
+            state.consumer.revise_credit(credit.unwrap_or(state.consumer.credit()), self.now_ms());
         });
         self.feeds().into_iter().for_each(|feed| feed.tell_prefetch(self));
-    }
-
-    /// What a pull that asks for nothing tells the leaders.
-    fn idle_prefetch(&self) -> Prefetch {
-        let state = lock(&self.state);
-        let has_room = state.pulled.is_empty() && state.has_credit();
-        Prefetch {
-            is_stalled: !has_room && self.now_ms() >= state.asked_at_ms + STALL_MS,
-            ..state.prefetch()
-        }
-    }
-
-    /// Whether the consumer ends through no fault of its client.
-    fn is_interrupted(&self) -> bool {
-        self.session.inner().is_stop_expected() || lock(&self.state).failure.as_ref().is_some_and(is_passing)
     }
 
     /// Waits until `take` finds something in the state.
@@ -358,7 +300,8 @@ impl Shared {
     }
 
     async fn flush(self: &Arc<Self>) {
-        let busy = self.feeds().into_iter().filter(|feed| feed.is_acknowledging());
+        let busy =
+            self.feeds().into_iter().filter(|feed| lock(&self.state).consumer.is_acknowledging(feed.id));
         join_all(busy.map(|feed| feed.acknowledge(self, Ack::default()))).await;
     }
 
@@ -377,13 +320,13 @@ impl Shared {
         // would let a single consumer's successor overtake the records that are given back.
         self.flush().await;
         self.change(|state| {
-            state.role = if state.role == Role::Gone { Role::Gone } else { role };
+            state.consumer.role = if state.consumer.role == Role::Gone { Role::Gone } else { role };
             if let Some(shared) = state.shared_credit.take_if(|_| role == Role::Gone) {
-                shared.leave(self.id, state.used.0);
+                shared.leave(self.id, state.consumer.used_count());
             }
         });
-        let left =
-            join_all(feeds.values().filter(|feed| feed.has_pulled()).map(|feed| feed.announce(self))).await;
+        let known = feeds.values().filter(|feed| lock(&self.state).consumer.holder(feed.id).has_pulled());
+        let left = join_all(known.map(|feed| feed.announce(self))).await;
         left.into_iter()
             .map(|pulled| pulled.map_or(u32::MAX, |pulled| pulled.subscribers_count))
             .max()

@@ -64,11 +64,15 @@ impl Membership {
         self.next_at_ms
     }
 
+    /// The client has released partitions: the next heartbeat replaces the one on its way, and waits for no pause.
+    pub fn beat_now(&mut self) {
+        self.next_at_ms = 0;
+    }
+
     /// The next heartbeat, which may be repeated until it is answered. `owned` lists the partitions that the client has
     /// not released.
     pub fn heartbeat(&mut self, now_ms: u64, owned: impl FnOnce() -> Vec<TopicPartition>) -> Heartbeat {
         self.sent_at_ms = now_ms;
-        self.next_at_ms = now_ms;
         // After a late reply, as in a failover, holding this heartbeat too would pause the records.
         let may_hold = self.lease_ends_ms.saturating_sub(now_ms) > u64::from(self.hold_ms) * 2;
         let owned = || if planted!("released_while_it_is_read") { Vec::new() } else { owned() };

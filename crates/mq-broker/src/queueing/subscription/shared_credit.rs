@@ -49,7 +49,7 @@ impl SharedCredit {
             state.members.clone()
         };
         self.0.freed.notify_one();
-        members.values().filter_map(Weak::upgrade).for_each(|member| member.revise_credit(|_| {}));
+        members.values().filter_map(Weak::upgrade).for_each(|member| member.revise_credit(None));
     }
 
     pub(super) fn join(&self, member: &Arc<Shared>) {

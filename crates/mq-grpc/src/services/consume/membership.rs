@@ -1,17 +1,14 @@
-//! Keeps the member of a Consume stream in its group.
-//!
-//! One heartbeat is always on its way. The coordinator holds it until the member's partitions change, so a rebalance
-//! waits for no interval. Each answer renews the *lease*: the time for which no other member can get the partitions.
+//! Sends the heartbeats of the member of a Consume stream. [`rules::Membership`] says what they say, and when.
 
 use crate::services::group::messages::not_negative;
 use crate::status::rejected;
 use futures::future::BoxFuture;
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
+use mq_broker::client::membership as rules;
 use mq_broker::cursor::RETRY_PAUSE;
 use mq_broker::groups::{
-    Assignment, Heartbeat, HeartbeatReply, Leave, Owned, Profile, Reply, Request, Subscription,
-    TopicPartition,
+    Assignment, Heartbeat, HeartbeatReply, Profile, Reply, Request, Subscription, TopicPartition,
 };
 use mq_proto::v1;
 use mq_types::ErrorReason;
@@ -19,12 +16,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use uuid::Uuid;
 
-/// How long joining may take. The first group of a cluster waits until the coordinators are created.
-const JOIN_WAIT_MAX: Duration = Duration::from_secs(20);
-/// For how long a coordinator that is missing or overloaded is hidden from the client. Longer than a failover.
-const STALL_MAX: Duration = Duration::from_secs(5);
-/// The least time between two heartbeats without a change. A busy coordinator may answer without holding them.
-const HEARTBEAT_PAUSE_MIN: Duration = Duration::from_millis(100);
+const STALL_MAX: Duration = Duration::from_millis(rules::STALL_MS_MAX);
 pub(super) const WRONG_REPLY: Error =
     Error::Internal { what: "the coordinator has answered another request" };
 
@@ -73,26 +65,14 @@ impl Member {
     }
 }
 
-/// A heartbeat that is on its way.
-struct InFlight {
-    reply: BoxFuture<'static, Result<HeartbeatReply, Error>>,
-    sent_at: Instant,
-    subscription: Option<Subscription>,
-}
-
 pub(super) struct Membership {
     member: Member,
-    session: u64,
-    profile: Profile,
-    /// The subscription, until the coordinator has confirmed it.
-    subscription: Option<Subscription>,
+    rules: rules::Membership,
+    /// The time 0 of `rules`.
+    started_at: Instant,
     /// Completes when the client may no longer read what it has subscribed to.
     refusal: BoxFuture<'static, Error>,
-    assignment: Assignment,
-    in_flight: Option<InFlight>,
-    next_at: Instant,
-    lease_ends_at: Instant,
-    hold_ms: u32,
+    in_flight: Option<BoxFuture<'static, Result<HeartbeatReply, Error>>>,
 }
 
 impl Membership {
@@ -115,18 +95,25 @@ impl Membership {
             if subscribe.member_id.is_empty() { Uuid::new_v4().to_string() } else { subscribe.member_id };
         let member = Member { broker: broker.clone(), group: subscribe.group, id, epoch: 0 };
         let subscription = subscription(subscribe.topics, subscribe.topic_pattern);
-        Ok(Membership {
-            refusal: Box::pin(member.clone().until_refused(subscription.clone())),
-            member,
+        let join = Heartbeat {
+            group: member.group.clone(),
+            member: member.id.clone(),
             session: Uuid::new_v4().as_u64_pair().1,
             profile,
-            subscription: Some(subscription),
-            assignment: Assignment::default(),
+            subscription: Some(subscription.clone()),
+            ..Heartbeat::default()
+        };
+        Ok(Membership {
+            refusal: Box::pin(member.clone().until_refused(subscription)),
+            member,
+            rules: rules::Membership::new(join),
+            started_at: Instant::now(),
             in_flight: None,
-            next_at: Instant::now(),
-            lease_ends_at: Instant::now(),
-            hold_ms: 0,
         })
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.started_at.elapsed().as_millis() as u64
     }
 
     pub(super) fn member(&self) -> &Member {
@@ -134,95 +121,63 @@ impl Membership {
     }
 
     pub(super) fn assignment(&self) -> &Assignment {
-        &self.assignment
+        self.rules.assignment()
     }
 
-    /// Whether records may be sent. A broker that is cut off cannot know that another member has the partitions.
     pub(super) fn has_lease(&self) -> bool {
-        Instant::now() < self.lease_ends_at
+        self.rules.has_lease(self.now_ms())
     }
 
     /// Changes the subscription with the next heartbeat.
     pub(super) fn subscribe(&mut self, subscription: Subscription) {
         self.refusal = Box::pin(self.member.clone().until_refused(subscription.clone()));
-        self.subscription = Some(subscription);
+        self.rules.subscribe(subscription);
     }
 
     /// Replaces the held heartbeat, so that the coordinator hears of a release at once.
     pub(super) fn beat_now(&mut self) {
-        (self.in_flight, self.next_at) = (None, Instant::now());
+        self.in_flight = None;
+        self.rules.beat_now();
     }
 
     /// Waits for the answer to a heartbeat. If the future is dropped, the next call waits for the same one.
     ///
     /// # Errors
     /// The member is not in the group, its client is no longer allowed to be, or the coordinator cannot be reached from
-    /// here. A third of the session timeout is left after the lease, in which the client can reach it through another
-    /// broker.
+    /// here.
     pub(super) async fn answered(
         &mut self,
         owned: impl FnOnce() -> Vec<TopicPartition>,
     ) -> Result<(), Error> {
         if self.in_flight.is_none() {
-            sleep_until(self.next_at).await;
-            self.in_flight = Some(self.send(owned));
+            sleep_until(self.started_at + Duration::from_millis(self.rules.next_heartbeat_ms())).await;
+            let now_ms = self.now_ms();
+            let heartbeat = self.rules.heartbeat(now_ms, owned);
+            let wait = Duration::from_millis(self.rules.gives_up_at_ms() - now_ms);
+            self.in_flight = Some(Box::pin(self.member.clone().heartbeat(heartbeat, wait)));
         }
         let reply = tokio::select! {
             biased;
             error = &mut self.refusal => Err(error),
-            reply = &mut self.in_flight.as_mut().expect("a heartbeat was sent").reply => reply,
+            reply = self.in_flight.as_mut().expect("a heartbeat was sent") => reply,
         };
-        let InFlight { sent_at, subscription, .. } = self.in_flight.take().expect("a heartbeat was sent");
+        self.in_flight = None;
         if self.member.epoch != 0
             && reply.as_ref().is_err_and(|error| error.reason() == ErrorReason::Forbidden)
         {
             tokio::spawn(self.leave(false)); // its partitions would lie idle until its session expires
         }
-        let reply = reply?;
-        self.subscription.take_if(|wanted| subscription.as_ref() == Some(wanted));
-        self.next_at = if reply.epoch == self.member.epoch { sent_at + HEARTBEAT_PAUSE_MIN } else { sent_at };
-        self.member.epoch = reply.epoch;
-        self.lease_ends_at = sent_at + Duration::from_millis(reply.lease_ms.into());
-        self.hold_ms = reply.interval_ms;
-        if let Some(assignment) = reply.assignment {
-            self.assignment = assignment;
-        }
+        self.rules.answered(reply?);
+        self.member.epoch = self.rules.epoch();
         Ok(())
-    }
-
-    fn send(&self, owned: impl FnOnce() -> Vec<TopicPartition>) -> InFlight {
-        let sent_at = Instant::now();
-        let lease_left = self.lease_ends_at.saturating_duration_since(sent_at);
-        // After a late answer, as in a failover, holding this heartbeat too would pause the records.
-        let may_hold = lease_left > Duration::from_millis(self.hold_ms.into()) * 2;
-        let heartbeat = Heartbeat {
-            subscription: self.subscription.clone(),
-            owned: (!self.assignment.revoking.is_empty()).then(|| Owned { partitions: owned() }),
-            max_wait_ms: if may_hold { self.hold_ms } else { 0 },
-            ..self.heartbeat()
-        };
-        let wait = if self.member.epoch == 0 { JOIN_WAIT_MAX } else { lease_left.max(STALL_MAX) };
-        let reply = Box::pin(self.member.clone().heartbeat(heartbeat, wait));
-        InFlight { reply, sent_at, subscription: self.subscription.clone() }
     }
 
     /// Leaves the group. No heartbeat may follow: it would join again.
     pub(super) fn leave(&mut self, coming_back: bool) -> impl Future<Output = Result<(), Error>> + use<> {
-        let heartbeat = Heartbeat { leave: Some(Leave { coming_back }), ..self.heartbeat() };
+        let heartbeat = self.rules.leave(coming_back);
         (self.in_flight, self.member.epoch) = (None, 0);
         let member = self.member.clone();
         async move { member.heartbeat(heartbeat, STALL_MAX).await.map(drop) }
-    }
-
-    fn heartbeat(&self) -> Heartbeat {
-        Heartbeat {
-            group: self.member.group.clone(),
-            member: self.member.id.clone(),
-            epoch: self.member.epoch,
-            session: self.session,
-            profile: self.profile.clone(),
-            ..Heartbeat::default()
-        }
     }
 }
 
@@ -231,7 +186,7 @@ impl Membership {
 impl Drop for Membership {
     fn drop(&mut self) {
         if self.member.epoch != 0
-            && !self.profile.instance.is_empty()
+            && self.rules.is_static()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             runtime.spawn(self.leave(true));

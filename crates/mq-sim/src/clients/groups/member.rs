@@ -147,7 +147,8 @@ impl Member {
         if self.held.values().any(is_due) {
             self.remember();
             self.held.retain(|_, held| !is_due(held));
-            self.awaited = None; // so that the coordinator hears of the release at once
+            self.awaited = None;
+            self.membership.beat_now();
             self.record_reads(context);
         }
     }
