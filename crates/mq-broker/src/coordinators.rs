@@ -5,13 +5,14 @@
 //! copy that is still on its way to an old leader cannot overtake the client's next request.
 
 use crate::api::Error;
-use crate::broker::{Inner, NO_LEADER, WhenFull, acquire};
 use crate::classic_members::decode_members;
-use crate::forward::{Caller, calls};
+use crate::metadata::change_metadata;
+use crate::shared_limits::charged_user;
 use futures::future::try_join_all;
 use mq_engine::controller;
 use mq_engine::groups::{self, GroupPage};
-use mq_node::{group_request_bytes, is_large_join};
+use mq_node::forward::{Caller, calls};
+use mq_node::{NO_LEADER, Node, WhenFull, acquire, group_request_bytes, is_large_join};
 use mq_types::name::check_group_name;
 use mq_types::{ErrorReason, QuorumId};
 use std::sync::Arc;
@@ -25,8 +26,9 @@ const IN_FLIGHT_BYTES_MAX: u32 = 32 << 20;
 /// This is half of the window in which they are forwarded, so heartbeats get past them.
 const LARGE_JOINS_BYTES_MAX: u32 = 8 << 20;
 
-/// What the calls to coordinators share.
+/// Calls the coordinators of groups and transactions.
 pub(crate) struct Coordinators {
+    node: Arc<Node>,
     /// For the large joins and syncs of this broker's clients.
     sent_join_bytes: Semaphore,
     description_bytes: Arc<Semaphore>,
@@ -34,26 +36,23 @@ pub(crate) struct Coordinators {
     creating: Mutex<()>,
 }
 
-impl Default for Coordinators {
-    fn default() -> Coordinators {
+impl Coordinators {
+    pub(crate) fn new(node: Arc<Node>) -> Coordinators {
         Coordinators {
+            node,
             sent_join_bytes: Semaphore::new(LARGE_JOINS_BYTES_MAX as usize),
             description_bytes: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize)),
             creating: Mutex::default(),
         }
     }
-}
 
-impl Coordinators {
     /// Takes the memory for the description of a group, which waits for all brokers while its lag is measured.
     pub(crate) async fn admit_description(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Error> {
         let problem = || format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of groups may wait for their lag");
         let bytes = bytes.min(IN_FLIGHT_BYTES_MAX as usize) as u32;
         acquire(&self.description_bytes, bytes, WhenFull::Refuse, problem).await
     }
-}
 
-impl Inner {
     pub(crate) async fn call_group(
         &self,
         caller: &Caller,
@@ -67,7 +66,7 @@ impl Inner {
         let group = request.group().unwrap_or_default();
         check_group_name(group)
             .map_err(|error| Error::InvalidRequest { field: "group", problem: error.to_string() })?;
-        let quorum = match self.images.current().coordinator_of(group) {
+        let quorum = match self.node.images.current().coordinator_of(group) {
             Some(quorum) => quorum,
             // Boxed, so that the futures of all later calls are small.
             None => Box::pin(self.missing_coordinator(caller, group, &request)).await?,
@@ -77,12 +76,12 @@ impl Inner {
         let reply = self.call_coordinator(caller, quorum, request).await?;
         // Front ends leave out the offsets of deleted topics. A topic that is new must not be taken for one of them.
         if let (true, groups::Reply::Offsets(found)) = (wants_all, &reply) {
-            let image = self.images.current();
+            let image = self.node.images.current();
             let committed = found.offsets.iter().map(|offset| offset.position.partition);
             let mut topics =
                 committed.chain(found.unstable.iter().copied()).map(groups::TopicPartition::topic);
             if topics.any(|topic| !image.topics.contains_key(&topic)) {
-                Box::pin(self.confirmed_image(caller)).await?;
+                Box::pin(self.node.confirmed_image(caller)).await?;
             }
         }
         Ok(reply)
@@ -98,14 +97,14 @@ impl Inner {
         let _turn = match is_large_join(&request) {
             true => {
                 let bytes = group_request_bytes(&request, LARGE_JOINS_BYTES_MAX);
-                self.coordinators.sent_join_bytes.acquire_many(bytes).await.ok()
+                self.sent_join_bytes.acquire_many(bytes).await.ok()
             }
             false => None,
         };
-        let charged_to = self.charged_user(caller).unwrap_or_default().to_owned();
+        let charged_to = charged_user(&self.node, caller).unwrap_or_default().to_owned();
         let outcome = tokio::select! {
-            outcome = self.call_leader(caller, calls::Group { quorum, charged_to, request }) => outcome,
-            () = self.stopping.cancelled(), if may_be_held => Err(NO_LEADER),
+            outcome = self.node.call_leader(caller, calls::Group { quorum, charged_to, request }) => outcome,
+            () = self.node.stopping.cancelled(), if may_be_held => Err(NO_LEADER),
         };
         let mut reply = outcome?;
         let described = match &mut reply {
@@ -113,7 +112,7 @@ impl Inner {
             groups::Reply::Groups(page) => page.groups.as_mut_slice(),
             _ => return Ok(reply),
         };
-        let image = self.images.current();
+        let image = self.node.images.current();
         described.iter_mut().for_each(|group| decode_members(&image, group));
         Ok(reply)
     }
@@ -134,18 +133,18 @@ impl Inner {
         };
         if creates {
             self.create_coordinators(caller).await?;
-            return self.images.current().coordinator_of(group).ok_or(NO_LEADER);
+            return self.node.images.current().coordinator_of(group).ok_or(NO_LEADER);
         }
-        let found = self.confirmed_image(caller).await?.coordinator_of(group);
+        let found = self.node.confirmed_image(caller).await?.coordinator_of(group);
         found.ok_or_else(|| Error::UnknownGroup { group: group.to_owned() })
     }
 
     async fn create_coordinators(&self, caller: &Caller) -> Result<(), Error> {
-        let deadline = caller.waits_until.unwrap_or_else(|| Instant::now() + self.limits.leaders_wait());
-        let _creating =
-            timeout_at(deadline, self.coordinators.creating.lock()).await.map_err(|_| NO_LEADER)?;
-        while self.images.current().coordinators_topic.is_none() {
-            let Err(error) = self.change_metadata(caller, controller::Request::CreateCoordinators).await
+        let deadline = caller.waits_until.unwrap_or_else(|| Instant::now() + self.node.limits.leaders_wait());
+        let _creating = timeout_at(deadline, self.creating.lock()).await.map_err(|_| NO_LEADER)?;
+        while self.node.images.current().coordinators_topic.is_none() {
+            let Err(error) =
+                change_metadata(&self.node, caller, controller::Request::CreateCoordinators).await
             else {
                 break;
             };
@@ -161,9 +160,9 @@ impl Inner {
     }
 
     async fn list_groups(&self, caller: &Caller, list: &groups::List) -> Result<GroupPage, Error> {
-        let mut image = self.images.current();
+        let mut image = self.node.images.current();
         if image.coordinators_topic.is_none() {
-            image = self.confirmed_image(caller).await?;
+            image = self.node.confirmed_image(caller).await?;
         }
         let page_of = |quorum| async move {
             self.call_coordinator(caller, quorum, groups::Request::List(list.clone())).await?.try_into()

@@ -6,9 +6,10 @@
 mod group;
 mod quorum;
 
-use crate::health::{CONTROLLER, Finding, Severity, broker_subject, partition_subject};
-use crate::survey::{REPORT_WAIT, Survey};
+use crate::survey::Survey;
 use mq_engine::controller::{Drain, PartitionInfo, Topic};
+use mq_node::REPORT_WAIT;
+use mq_node::health::{CONTROLLER, Finding, Severity, broker_subject, partition_subject};
 use mq_types::{BrokerId, FindingCode};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

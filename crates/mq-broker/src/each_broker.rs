@@ -1,12 +1,12 @@
 //! Asks each broker for its part of an answer, and names those whose part is missing.
 
 use crate::api::Error;
-use crate::broker::Inner;
-use crate::forward::{Call, Leader};
-use crate::survey::REPORT_WAIT;
+use crate::survey::Surveyor;
 use futures::future::join_all;
 use mq_auth::Session;
 use mq_engine::controller::Feature;
+use mq_node::REPORT_WAIT;
+use mq_node::forward::{Call, Leader};
 use mq_types::{BrokerId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::timeout;
@@ -20,16 +20,16 @@ pub struct Answers<T> {
     pub unanswered: BTreeMap<BrokerId, String>,
 }
 
-impl Inner {
+impl Surveyor {
     /// The one broker that a client has named, or else all.
     ///
     /// # Errors
     /// There is no such broker.
     pub(crate) fn brokers_to_ask(&self, named: Option<BrokerId>) -> Result<BTreeSet<BrokerId>, Error> {
         // Without a controller, the image does not learn of new brokers.
-        let mut all = BTreeSet::from_iter(self.forwarding.connected());
-        all.extend(self.images.current().brokers.keys());
-        all.insert(self.meta.broker_id);
+        let mut all = BTreeSet::from_iter(self.node.forwarding.connected());
+        all.extend(self.node.images.current().brokers.keys());
+        all.insert(self.node.meta.broker_id);
         match named {
             None => Ok(all),
             Some(broker) if all.contains(&broker) => Ok(BTreeSet::from([broker])),
@@ -45,13 +45,13 @@ impl Inner {
         mut requests: BTreeMap<BrokerId, C>,
         own_reply: impl Future<Output = Result<C::Reply, Error>>,
     ) -> Answers<(BrokerId, C::Reply)> {
-        let is_asked = requests.remove(&self.meta.broker_id).is_some();
+        let is_asked = requests.remove(&self.node.meta.broker_id).is_some();
         let own = async {
             if !is_asked {
                 return None;
             }
             let reply = in_time(async { own_reply.await.map_err(|error| error.to_string()) }).await;
-            Some((self.meta.broker_id, reply))
+            Some((self.node.meta.broker_id, reply))
         };
         let others = requests.into_iter().map(|(broker, request)| async move {
             (broker, in_time(self.ask_other(session, feature, broker, request)).await)
@@ -74,17 +74,18 @@ impl Inner {
         broker: BrokerId,
         request: C,
     ) -> Result<C::Reply, String> {
-        if !self.forwarding.is_connected(broker) {
-            return Err(format!("broker {} cannot reach it", self.meta.broker_id));
+        if !self.node.forwarding.is_connected(broker) {
+            return Err(format!("broker {} cannot reach it", self.node.meta.broker_id));
         }
-        self.images.current().require(feature).map_err(|error| match error {
+        self.node.images.current().require(feature).map_err(|error| match error {
             Error::InvalidRequest { problem, .. } => problem,
             error => error.to_string(),
         })?;
-        let outcome = match self.forwarding.send(Leader { broker, term: Term(0) }, session, request).await {
-            Ok(outcome) => outcome.await,
-            Err(error) => Err(error),
-        };
+        let outcome =
+            match self.node.forwarding.send(Leader { broker, term: Term(0) }, session, request).await {
+                Ok(outcome) => outcome.await,
+                Err(error) => Err(error),
+            };
         // The errors of forwarding speak of a leader.
         outcome.map_err(|error| match error {
             Error::Remote { message, .. } => message,

@@ -19,7 +19,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) async fn create_first_administrator(broker: &Broker, file: &Path) -> Result<(), StartError> {
     let failed = |problem: String| StartError::FirstAdministrator { path: file.to_owned(), problem };
     let session = broker.with_session(Session::local("configuration"));
-    while broker.inner.images.current().access.users.is_empty() {
+    while broker.parts.node.images.current().access.users.is_empty() {
         let password = Password::read(file).map_err(|error| failed(error.to_string()))?;
         // Programs that are running must not be cut off by surprise, so rules bind only where they do anyway.
         let mode = if broker.authority().mode() == Mode::Enforce { Mode::Enforce } else { Mode::Observe };

@@ -3,14 +3,13 @@
 //! Each broker is asked once for all offsets, and answers for the partitions that it leads. The log is read only for an
 //! offset that lags, and only the first time.
 
-use crate::broker::{Bounds, Inner, ResolvedPartition};
-use crate::forward::calls;
-use crate::survey::REPORT_WAIT;
+use crate::survey::Surveyor;
 use futures::StreamExt;
 use mq_auth::Session;
 use mq_engine::controller::Image;
 use mq_engine::groups::{self, GroupDescription};
-use mq_node::{Position, Tail};
+use mq_node::forward::calls;
+use mq_node::{Bounds, Position, REPORT_WAIT, ResolvedPartition, Tail};
 use mq_types::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -98,7 +97,7 @@ impl GroupStatus {
     }
 }
 
-impl Inner {
+impl Surveyor {
     /// Fills in the bounds and the lag. The bounds are newer than the offsets, so a busy group never seems to be ahead.
     pub(crate) async fn measure_lag(&self, session: &Session, groups: &mut [GroupStatus]) {
         let positions = BTreeSet::from_iter(
@@ -121,10 +120,11 @@ impl Inner {
         if positions.is_empty() {
             return BTreeMap::new();
         }
-        let _permit = self.surveys.acquire().await;
+        let _permit = self.permits.acquire().await;
         let request = calls::Tails(positions.clone());
-        let others = self.forwarding.ask(self.forwarding.connected(), session, &request, REPORT_WAIT);
-        let (mut tails, replies) = tokio::join!(self.tails(positions), others.collect::<Vec<_>>());
+        let others =
+            self.node.forwarding.ask(self.node.forwarding.connected(), session, &request, REPORT_WAIT);
+        let (mut tails, replies) = tokio::join!(self.node.tails(positions), others.collect::<Vec<_>>());
         for (_, reported) in replies {
             for (position, tail) in reported {
                 // A leader of an earlier term is deposed, whether it knows that or not.

@@ -1,8 +1,8 @@
 //! The finding about a transaction at which the readers of a partition stop. `session/held_back` gathers its facts.
 
-use crate::broker::{Bounds, ResolvedPartition};
-use crate::health::{Finding, Severity};
 use mq_engine::groups::{TransactionInfo, TransactionPhase};
+use mq_node::health::{Finding, Severity};
+use mq_node::{Bounds, ResolvedPartition};
 use mq_types::FindingCode;
 
 /// A transaction that has held readers back for less than this is ordinary traffic, in ms.

@@ -1,8 +1,12 @@
 //! The broker that front ends call: sessions and their permissions, topics, groups, queues and transactions.
 //!
-//! Reading order: [`BrokerSession`] (what a client can call), [`Broker`], `start`, `produce`, `coordinators` and
-//! `group_lag` (consumer groups), `queueing` and `amqp` (queues), `survey` and `diagnosis`, `shutdown`. The shards, the
-//! disk and the other brokers are in `mq-node`, and the rules of the log, of replication and of topics in `mq-engine`.
+//! Reading order:
+//! 1. `session`: what a client can call, and the permission that each call needs. [`cursor`] is for readers.
+//! 2. `broker` (the parts), `start` and `shutdown`.
+//! 3. The parts: `coordinators`, `transactions` with `orphans`, `producer_ids`, `queueing` with [`amqp`], and `survey`
+//!    with `group_lag` and `diagnosis`.
+//!
+//! The shards, the disk and the other brokers are in `mq-node`, and the rules in `mq-engine`.
 
 pub mod amqp;
 mod audit;
@@ -32,10 +36,7 @@ mod stop_check;
 mod survey;
 mod transactions;
 
-use mq_node::{forward, routing, timestamp_index};
-use {mq_node as clock, mq_node as events, mq_node as unsent_records, mq_node as views};
-
-pub use broker::{Broker, Produce, Settings};
+pub use broker::{Broker, Settings};
 pub use each_broker::Answers;
 pub use group_lag::{GroupStatus, PartitionLag};
 pub use mq_auth::{self as auth, Session};
@@ -51,7 +52,7 @@ pub use mq_node::{
 pub use mq_peer::{BROKERS_MAX, Objection, RecoveryPlan};
 pub use mq_tls as tls;
 pub use open_connections::{ConnectionId, ListedConnection, PROTOCOLS};
-pub use produce::QueuedBatch;
+pub use produce::{Produce, QueuedBatch};
 pub use queueing::{
     Credit, DeadLetterRoute, DeadLetterTarget, Locked, Oversize, QueueDefaults, QueuePartition, Receipt,
     ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,

@@ -1,13 +1,12 @@
 //! Changes of the cluster metadata: what the broker checks and charges before the node takes them to the controller.
 
 use crate::api::Error;
-use crate::broker::Inner;
+use crate::shared_limits::charged_user;
 use mq_engine::controller::{Reply, Request};
+use mq_node::Node;
 use mq_node::forward::Caller;
 
-impl Inner {
-    pub(crate) async fn change_metadata(&self, caller: &Caller, request: Request) -> Result<Reply, Error> {
-        crate::amqp::check_added_partitions(&self.images.current(), &request)?;
-        self.node.change_metadata(caller, self.charged_user(caller), request).await
-    }
+pub(crate) async fn change_metadata(node: &Node, caller: &Caller, request: Request) -> Result<Reply, Error> {
+    crate::amqp::check_added_partitions(&node.images.current(), &request)?;
+    node.change_metadata(caller, charged_user(node, caller), request).await
 }

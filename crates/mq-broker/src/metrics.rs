@@ -4,10 +4,12 @@ mod groups;
 mod partitions;
 mod queues;
 
-pub(crate) use mq_node::Metrics;
+pub(crate) use groups::LagMeter;
 
-use mq_node::Views;
+use crate::api::Error;
+use mq_auth::Session;
 use mq_node::routing::Images;
+use mq_node::{Metrics, Views};
 use prometheus_client::collector::Collector;
 use prometheus_client::metrics::counter::Counter;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use std::sync::Arc;
 /// The values that cannot be read from the views.
 #[derive(Default)]
 pub(crate) struct Measured {
-    groups: groups::GroupMetrics,
+    pub(crate) groups: groups::GroupMetrics,
     /// AMQP's messages that no queue has got, and that were not returned.
     pub(crate) unroutable: Counter,
 }
@@ -38,4 +40,11 @@ impl Measured {
         let partitions = partitions::Partitions { views, images, partitions_max };
         vec![Box::new(queues), Box::new(partitions), Box::new(self.groups.clone())]
     }
+}
+
+/// Counts a failed call. At level debug, the log says whose call it was and why it failed.
+pub(crate) fn count_error(session: &Session, metrics: &Metrics, error: &Error) {
+    metrics.count_error(error.reason());
+    // Recorded as a string, which the log escapes: errors quote what clients sent.
+    tracing::debug!(client = %session, error = error.to_string(), "a call failed");
 }

@@ -1,6 +1,5 @@
 //! The open connections of this broker's clients, for operators to list and close. The ports keep the list.
 
-use crate::broker::Broker;
 use mq_auth::Session;
 use mq_peer::wire::{call, response};
 use mq_types::BrokerId;
@@ -69,13 +68,6 @@ pub struct ListedConnection {
     entry: Arc<Entry>,
 }
 
-impl Broker {
-    /// Lists a new connection. An operator who closes it cancels `close`.
-    pub fn list_connection(&self, session: Session, close: CancellationToken) -> ListedConnection {
-        self.inner.open_connections.add(self.inner.meta.broker_id, session, close)
-    }
-}
-
 impl Default for OpenConnections {
     /// The first number is random. Otherwise an id from before a restart would close another client's connection.
     fn default() -> OpenConnections {
@@ -85,7 +77,12 @@ impl Default for OpenConnections {
 }
 
 impl OpenConnections {
-    fn add(&self, broker: BrokerId, session: Session, close: CancellationToken) -> ListedConnection {
+    pub(crate) fn add(
+        &self,
+        broker: BrokerId,
+        session: Session,
+        close: CancellationToken,
+    ) -> ListedConnection {
         let entry = Arc::new(Entry {
             session,
             opened_at: Instant::now(),

@@ -5,13 +5,14 @@
 //! partition knows only the producer id, and not the transactional id that chooses the coordinator.
 
 use crate::api::{self, Error, ProducerState};
-use crate::broker::{Inner, OffsetSpec, ResolvedPartition};
-use crate::forward::Caller;
+use crate::transactions::Transactions;
 use mq_auth::Session;
 use mq_engine::groups::{
     Action, Marker, Producer, Reply, TransactionDescription, TransactionPage, orphan_outcome_in_group,
     orphan_outcome_in_partition,
 };
+use mq_node::forward::Caller;
+use mq_node::{OffsetSpec, ResolvedPartition};
 use mq_types::{ErrorReason, Offset, QuorumId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +33,7 @@ enum Open {
 /// Transactional ids, without their partitions, by the producer ids that they know.
 type Owners = BTreeMap<i64, TransactionDescription>;
 
-impl Inner {
+impl Transactions {
     /// Ends orphans, for ever.
     pub(crate) async fn end_orphans(self: Arc<Self>) {
         let caller = Caller::new(Session::local("transactions"));
@@ -59,7 +60,7 @@ impl Inner {
 
     async fn open_here(&self) -> Vec<Open> {
         let mut open = Vec::new();
-        for (quorum, view) in self.views.all() {
+        for (quorum, view) in self.node.views.all() {
             if !view.serving {
                 continue;
             }
@@ -69,6 +70,7 @@ impl Inner {
             // Never forwarded: an older broker does not know this request.
             if quorum.is_coordinator()
                 && let Ok(Reply::Endings(page)) = self
+                    .node
                     .call_coordinator_here(quorum, String::new(), Action::ListStaged(()).on(""), view.term)
                     .await
             {
@@ -88,7 +90,7 @@ impl Inner {
         for open in due {
             let producers = match open {
                 Open::Records { quorum, .. } => {
-                    match self.submit_and_wait(quorum, api::Request::Producers { quorum }).await {
+                    match self.node.submit_and_wait(quorum, api::Request::Producers { quorum }).await {
                         Ok(api::Reply::Producers(all)) => {
                             Vec::from_iter(all.into_iter().filter(|it| it.open_from.is_some()))
                         }
@@ -125,15 +127,16 @@ impl Inner {
 
     /// Fails unless every coordinator answers, since a producer that none of them knows is aborted.
     async fn owners(&self, caller: &Caller, producer_ids: &BTreeSet<i64>) -> Result<Owners, Error> {
-        let mut image = self.images.current();
+        let mut image = self.node.images.current();
         if image.coordinators_topic.is_none() {
-            image = self.confirmed_image(caller).await?;
+            image = self.node.confirmed_image(caller).await?;
         }
         let mut owners = Owners::new();
         for quorum in Vec::from_iter(image.coordinators()) {
             let mut after = String::new();
             loop {
-                let listed = self.call_coordinator(caller, quorum, Action::List(()).on(&after)).await?;
+                let listed =
+                    self.coordinators.call_coordinator(caller, quorum, Action::List(()).on(&after)).await?;
                 let page: TransactionPage = listed.try_into()?;
                 let Some(last) = page.transactions.last() else { break };
                 after.clone_from(&last.id);
@@ -153,19 +156,21 @@ impl Inner {
         producers: Vec<ProducerState>,
         owners: &Owners,
     ) -> Result<(), Error> {
-        let image = self.images.current();
+        let image = self.node.images.current();
         let Some((topic, info)) = image.partition(quorum) else { return Ok(()) };
         let partition = ResolvedPartition { topic: Arc::clone(topic), partition: info.id.0, quorum };
         for seen in producers {
             let owner = match owners.get(&seen.id) {
-                Some(owner) => match self.call_group(caller, Action::Describe(()).on(&owner.id)).await? {
-                    Reply::Transactions(mut page) => page.transactions.pop(),
-                    _ => return Err(Error::WRONG_REPLY),
-                },
+                Some(owner) => {
+                    match self.coordinators.call_group(caller, Action::Describe(()).on(&owner.id)).await? {
+                        Reply::Transactions(mut page) => page.transactions.pop(),
+                        _ => return Err(Error::WRONG_REPLY),
+                    }
+                }
                 None => None,
             };
             let first = OffsetSpec::Offset(seen.open_from.map_or(0, Offset::as_i64));
-            let first_ms = match self.find_offset_here(&partition, first).await {
+            let first_ms = match self.node.find_offset_here(&partition, first).await {
                 Ok(found) => found.appended_at_ms,
                 Err(error)
                     if matches!(error.reason(), ErrorReason::OffsetOutOfRange | ErrorReason::CorruptLog) =>
@@ -177,7 +182,7 @@ impl Inner {
             let producer = Producer { id: seen.id, epoch: seen.epoch.into() };
             let outcome = orphan_outcome_in_partition(owner.as_ref(), partition.key(), producer, first_ms);
             let Some(is_commit) = outcome else { continue };
-            self.submit_and_wait(quorum, api::Request::EndOrphan { quorum, seen, is_commit }).await?;
+            self.node.submit_and_wait(quorum, api::Request::EndOrphan { quorum, seen, is_commit }).await?;
             tracing::warn!(
                 topic = topic.name,
                 partition = partition.partition,
@@ -199,7 +204,7 @@ impl Inner {
         let owner = owners.get(&staged.producer.id).map(|owner| &owner.info);
         let Some(is_commit) = orphan_outcome_in_group(owner, staged) else { return Ok(()) };
         // If the transaction has ended by itself meanwhile, the group ignores a second marker of its number.
-        self.call_group(caller, Action::Mark(Marker { is_commit, ..staged }).on(group)).await?;
+        self.coordinators.call_group(caller, Action::Mark(Marker { is_commit, ..staged }).on(group)).await?;
         tracing::info!(
             group,
             producer_id = staged.producer.id,

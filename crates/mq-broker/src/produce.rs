@@ -1,14 +1,16 @@
 //! Accepts the batches of clients, and counts their failures. The node takes them to their leaders.
 
+use crate::amqp::check_user_ids;
+use crate::api;
 use crate::api::{Error, Produced};
-use crate::broker::{Inner, Produce};
 use futures::future::BoxFuture;
 use mq_auth::Session;
 use mq_node::forward::Caller;
-use mq_node::{Append, Metrics, WhenFull, deadline_after, routing};
+use mq_node::{Append, Metrics, Node, TopicPartition, WhenFull, deadline_after, routing};
 use mq_types::Offset;
-use mq_types::batch::Provenance;
+use mq_types::batch::{Batch, Provenance};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A coordinator's confirmation of a batch's transaction.
 #[derive(Clone, Copy)]
@@ -16,6 +18,22 @@ pub(crate) struct Confirmed {
     pub(crate) number: i32,
     /// See [`Provenance::confirmed_after`].
     pub(crate) after: Option<Offset>,
+}
+
+/// A batch to append, as a front end hands it over: the topic is named, and the batch is not validated yet.
+#[derive(Debug)]
+pub struct Produce {
+    /// The partition to append to.
+    pub to: TopicPartition,
+    /// The batch as the client sent it.
+    pub batch: Batch,
+    /// When to acknowledge the batch.
+    pub acks: api::Acks,
+    /// Append only if this is the partition's next offset.
+    pub expected_next_offset: Option<Offset>,
+    /// The time limit for the whole call; more than a day counts as a day. If there is no room for the batch by then,
+    /// the call fails with OVERLOADED. If there is room but no acknowledgement, it fails with OUTCOME_UNKNOWN.
+    pub timeout: Duration,
 }
 
 /// A batch that the broker has accepted. [`QueuedBatch::outcome`] waits for the acknowledgement. A batch that is not
@@ -36,37 +54,26 @@ impl QueuedBatch {
     pub async fn outcome(self) -> Result<Produced, Error> {
         self.outcome
             .await
-            .inspect_err(|error| crate::session::count_error(&self.session, &self.metrics, error))
+            .inspect_err(|error| crate::metrics::count_error(&self.session, &self.metrics, error))
     }
 }
 
-impl Inner {
-    pub(crate) async fn produce(
-        self: &Arc<Self>,
-        caller: &Caller,
-        produce: Produce,
-        when_full: WhenFull,
-        confirmed: Option<Confirmed>,
-    ) -> Result<QueuedBatch, Error> {
-        let Produce { to, batch, acks, expected_next_offset, timeout } = produce;
-        let deadline = deadline_after(timeout);
-        self.check_running()?;
-        let partition = routing::resolve(&self.images.current(), &to)?;
-        self.check_user_ids(&caller.session, &partition.topic, &batch)?;
-        let transaction = confirmed.map(|it| it.number);
-        let provenance =
-            Provenance { offer: caller.offer, confirmed_after: confirmed.and_then(|it| it.after) };
-        let append = Append {
-            partition,
-            batch,
-            acks,
-            expected_next_offset,
-            deadline,
-            when_full,
-            transaction,
-            provenance,
-        };
-        let outcome = self.node.append(caller, append).await?;
-        Ok(QueuedBatch { outcome, session: caller.session.clone(), metrics: Arc::clone(&self.metrics) })
-    }
+pub(crate) async fn queue_batch(
+    node: &Arc<Node>,
+    caller: &Caller,
+    produce: Produce,
+    when_full: WhenFull,
+    confirmed: Option<Confirmed>,
+) -> Result<QueuedBatch, Error> {
+    let Produce { to, batch, acks, expected_next_offset, timeout } = produce;
+    let deadline = deadline_after(timeout);
+    node.check_running()?;
+    let partition = routing::resolve(&node.images.current(), &to)?;
+    check_user_ids(node, &caller.session, &partition.topic, &batch)?;
+    let transaction = confirmed.map(|it| it.number);
+    let provenance = Provenance { offer: caller.offer, confirmed_after: confirmed.and_then(|it| it.after) };
+    let append =
+        Append { partition, batch, acks, expected_next_offset, deadline, when_full, transaction, provenance };
+    let outcome = node.append(caller, append).await?;
+    Ok(QueuedBatch { outcome, session: caller.session.clone(), metrics: Arc::clone(&node.metrics) })
 }

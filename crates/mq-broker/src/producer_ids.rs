@@ -2,12 +2,14 @@
 //! left of a block when the process ends is never used.
 
 use crate::api::Error;
-use crate::broker::{Inner, NO_LEADER};
-use crate::forward::{Caller, calls};
 use mq_engine::controller;
+use mq_node::forward::{Caller, calls};
+use mq_node::{NO_LEADER, Node};
 use mq_types::ErrorReason;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// An older block is replaced before it is used. A partition that has lost its producers to corruption refuses the ids
@@ -18,19 +20,29 @@ const REPLACEMENT_WAIT: Duration = Duration::from_millis(500);
 
 /// The ids that are left, and when the controller was last asked.
 #[derive(Default)]
-pub(crate) struct Block {
+struct Block {
     ids: Range<i64>,
     asked_at: Option<Instant>,
 }
 
-impl Inner {
+/// The producer ids that this broker has yet to give out.
+pub(crate) struct ProducerIds {
+    node: Arc<Node>,
+    block: Mutex<Block>,
+}
+
+impl ProducerIds {
+    pub(crate) fn new(node: Arc<Node>) -> ProducerIds {
+        ProducerIds { node, block: Mutex::default() }
+    }
+
     pub(crate) async fn new_producer_id(&self, caller: &Caller) -> Result<i64, Error> {
-        self.check_running()?;
-        let deadline = caller.waits_until.unwrap_or_else(|| Instant::now() + self.limits.leaders_wait());
+        self.node.check_running()?;
+        let deadline = caller.waits_until.unwrap_or_else(|| Instant::now() + self.node.limits.leaders_wait());
         // Clients do not look for the controller's leader.
         let caller = Caller { only_leader: None, waits_until: Some(deadline), ..caller.clone() };
         // Held while the controller is asked, so that a wave of producers takes one block and not one each.
-        let mut block = timeout_at(deadline, self.producer_ids.lock()).await.map_err(|_| NO_LEADER)?;
+        let mut block = timeout_at(deadline, self.block.lock()).await.map_err(|_| NO_LEADER)?;
         if block.ids.is_empty() {
             *block =
                 Block { ids: self.allocate_producer_ids(&caller).await?, asked_at: Some(Instant::now()) };
@@ -45,7 +57,10 @@ impl Inner {
     }
 
     async fn allocate_producer_ids(&self, caller: &Caller) -> Result<Range<i64>, Error> {
-        match self.call_leader(caller, calls::ChangeMetadata(controller::Request::AllocateProducerIds)).await
+        match self
+            .node
+            .call_leader(caller, calls::ChangeMetadata(controller::Request::AllocateProducerIds))
+            .await
         {
             Ok((reply, _)) => reply.try_into(),
             // A block that nobody has received does no harm, so the client may simply try again.

@@ -1,15 +1,15 @@
 //! What each broker knows of its own replicas and problems. `survey` puts the reports together.
 
-use crate::broker::Inner;
+use crate::survey::Surveyor;
 use futures::StreamExt;
 use mq_auth::Session;
-pub(crate) use mq_node::{BrokerReport, ReportRequest};
+use mq_node::{BrokerReport, ReportRequest};
 use mq_types::BrokerId;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-impl Inner {
+impl Surveyor {
     /// The reports of this broker, and of the connected ones that answer within `wait`.
     pub(crate) async fn reports(
         &self,
@@ -19,11 +19,12 @@ impl Inner {
     ) -> BTreeMap<BrokerId, BrokerReport> {
         let mut reports = BTreeMap::new();
         let asked = request.clone();
-        let mut replies = pin!(self.forwarding.ask(self.forwarding.connected(), session, &asked, wait));
+        let mut replies =
+            pin!(self.node.forwarding.ask(self.node.forwarding.connected(), session, &asked, wait));
         while let Some((broker, report)) = replies.next().await {
             reports.insert(broker, report);
         }
-        reports.insert(self.meta.broker_id, self.report(&request));
+        reports.insert(self.node.meta.broker_id, self.node.report(&request));
         reports
     }
 }

@@ -26,6 +26,7 @@ mod timestamps;
 mod transactions;
 
 pub use access::AccessCalls;
+pub(crate) use amqp_rules::judge;
 pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
 pub use diagnosis::DiagnosisCalls;
 pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
@@ -38,37 +39,32 @@ pub use timestamps::FoundRecord;
 pub use transactions::{Enlisted, TransactionCalls};
 
 use crate::api::Error;
-use crate::audit::{self, audited};
-use crate::broker::{Bounds, Broker, Fetched, FoundOffset, Inner, OffsetSpec, Produce};
-use crate::broker::{ResolvedPartition, TopicPartition, WhenFull};
-use crate::forward::{Call, Caller};
-use crate::metrics::Metrics;
-use crate::produce::QueuedBatch;
-use crate::routing;
+use crate::audit::{self, audit_metadata_change, audited, begin_audit};
+use crate::broker::{Broker, Parts};
+use crate::metadata::change_metadata;
+use crate::metrics::count_error;
+use crate::produce::{Produce, QueuedBatch, queue_batch};
 use crate::shutdown::EndOnDrop;
-use crate::unsent_records::FetchedRecords;
 use mq_auth::{Authority, Permission, Session};
 use mq_engine::PartitionView;
 use mq_engine::access::Operation::{Delete, Describe, Read, Write};
 use mq_engine::controller::{self, ActingUser, ConfigEntry, Image, Topic, TopicConfig};
 use mq_engine::fetch::Isolation;
 use mq_engine::queues::ConsumerId;
+use mq_node::forward::{Call, Caller};
+use mq_node::{
+    Bounds, Fetched, FetchedRecords, FoundOffset, Node, OffsetSpec, ResolvedPartition, TopicPartition,
+    WhenFull, routing,
+};
 use mq_types::{BrokerId, Index, Offset, QuorumId, TopicId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Counts a failed call. At level debug, the log says whose call it was and why it failed.
-pub(crate) fn count_error(session: &Session, metrics: &Metrics, error: &Error) {
-    metrics.count_error(error.reason());
-    // Recorded as a string, which the log escapes: errors quote what clients sent.
-    tracing::debug!(client = %session, error = error.to_string(), "a call failed");
-}
-
 /// A broker as the client of one session calls it. Clones are handles of the same broker, like those of [`Broker`].
 #[derive(Clone)]
 pub struct BrokerSession {
-    inner: Arc<Inner>,
+    pub(crate) parts: Arc<Parts>,
     caller: Caller,
     /// The AMQP connection that calls, as its exclusive queues name it.
     owner: Option<ConsumerId>,
@@ -79,7 +75,7 @@ impl Broker {
     /// The handle for the calls of this session.
     pub fn with_session(&self, session: Session) -> BrokerSession {
         BrokerSession {
-            inner: Arc::clone(&self.inner),
+            parts: Arc::clone(&self.parts),
             caller: Caller::new(session),
             owner: None,
             _end: Arc::clone(&self.end),
@@ -97,7 +93,7 @@ impl BrokerSession {
     /// with NOT_LEADER and the leader's address, or with NO_LEADER.
     #[must_use]
     pub fn without_forwarding(&self) -> BrokerSession {
-        self.only_led_by(self.inner.meta.broker_id)
+        self.only_led_by(self.node().meta.broker_id)
     }
 
     /// A handle whose calls go to whichever broker leads.
@@ -121,7 +117,7 @@ impl BrokerSession {
     #[must_use]
     pub fn waiting_for_leaders(&self, wait: Duration) -> BrokerSession {
         let mut handle = self.clone();
-        handle.caller.waits_until = Some(Instant::now() + wait.min(self.inner.limits.leaders_wait()));
+        handle.caller.waits_until = Some(Instant::now() + wait.min(self.node().limits.leaders_wait()));
         handle
     }
 
@@ -149,23 +145,23 @@ impl BrokerSession {
 
     /// See [`Broker::is_ready`].
     pub fn is_ready(&self) -> bool {
-        self.inner.is_ready()
+        self.node().is_ready()
     }
 
     /// The cluster metadata as this broker knows it now, without the topics that the client may not describe. Leaving
     /// them out takes time in proportion to all topics.
     pub fn image(&self) -> Arc<Image> {
-        self.permissions().visible(self.inner.images.current())
+        self.permissions().visible(self.node().images.current())
     }
 
     /// The revision of [`BrokerSession::image`].
     pub fn revision(&self) -> Index {
-        self.inner.images.current().revision
+        self.node().images.current().revision
     }
 
     /// Waits for an image with a revision above `seen`.
     pub async fn revision_after(&self, seen: Index) {
-        self.inner.images.after(seen).await;
+        self.node().images.after(seen).await;
     }
 
     /// The topic that has this name now. A failure is not counted among the errors in the metrics.
@@ -174,7 +170,7 @@ impl BrokerSession {
     /// There is no such topic.
     pub fn topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
         self.permissions().authorize_topic(Describe, name)?;
-        let found = self.inner.images.current().topic(name).cloned();
+        let found = self.node().images.current().topic(name).cloned();
         found.ok_or_else(|| Error::UnknownTopic { topic: name.to_owned() })
     }
 
@@ -192,7 +188,7 @@ impl BrokerSession {
     /// As for [`BrokerSession::resolve`].
     pub fn resolve_without_metrics(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
         self.permissions().authorize_named(Describe, to)?;
-        routing::resolve(&self.inner.images.current(), to)
+        routing::resolve(&self.node().images.current(), to)
     }
 
     /// The same as [`BrokerSession::resolve_without_metrics`], so that no batch is built for a client that may not write.
@@ -214,7 +210,7 @@ impl BrokerSession {
     /// As for [`BrokerSession::resolve`].
     pub fn resolve_quorum(&self, to: &TopicPartition) -> Result<ResolvedPartition, Error> {
         self.require(Permission::cluster(Describe))?;
-        let image = self.inner.images.current();
+        let image = self.node().images.current();
         let resolved = self.count_if_error(routing::resolve_quorum(&image, to))?;
         if image.is_exclusive(&resolved.topic) {
             self.count_if_error(self.permissions().authorize_named(Describe, to))?;
@@ -224,7 +220,7 @@ impl BrokerSession {
 
     /// The newest published view of a partition. `None`: this broker holds no replica of it.
     pub fn view(&self, quorum: QuorumId) -> Option<PartitionView> {
-        self.inner.views.view(quorum)
+        self.node().views.view(quorum)
     }
 
     /// Hands a batch to the partition's leader. [`WhenFull`] says whether it keeps its order, or waits for a new leader.
@@ -233,7 +229,7 @@ impl BrokerSession {
     /// Nothing was appended, and nothing will be.
     pub async fn produce(&self, produce: Produce, when_full: WhenFull) -> Result<QueuedBatch, Error> {
         self.count_if_error(self.permissions().authorize_named(Write, &produce.to))?;
-        self.count_if_error(self.inner.produce(&self.caller, produce, when_full, None).await)
+        self.count_if_error(queue_batch(self.node(), &self.caller, produce, when_full, None).await)
     }
 
     /// An id for an idempotent producer, which no broker of the cluster has given out before. Never 0.
@@ -242,7 +238,7 @@ impl BrokerSession {
     /// This broker has no ids left, and the controller has no leader.
     pub async fn new_producer_id(&self) -> Result<i64, Error> {
         self.count_if_error(self.authority().authorize_producer(self.session()))?;
-        self.count_if_error(self.inner.new_producer_id(&self.caller).await)
+        self.count_if_error(self.parts.producer_ids.new_producer_id(&self.caller).await)
     }
 
     /// Reads committed batches from offset `from` on. Does not wait for new ones: at the high watermark the result is
@@ -257,7 +253,7 @@ impl BrokerSession {
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
         self.count_if_error(self.permissions().authorize_partition(Read, partition))?;
-        self.count_if_error(self.inner.fetch(&self.caller, partition, from, bytes_max).await)
+        self.count_if_error(self.node().fetch(&self.caller, partition, from, bytes_max).await)
     }
 
     /// The same as [`BrokerSession::fetch`], for readers of single records. If a response has no room for all records,
@@ -272,12 +268,12 @@ impl BrokerSession {
         bytes_max: usize,
     ) -> Result<FetchedRecords, Error> {
         self.count_if_error(self.permissions().authorize_partition(Read, partition))?;
-        self.count_if_error(self.inner.fetch_records(&self.caller, partition, from, bytes_max).await)
+        self.count_if_error(self.node().fetch_records(&self.caller, partition, from, bytes_max).await)
     }
 
     /// Keeps records for the reader's next call, as long as there is memory for them.
     pub fn keep_records(&self, partition: &ResolvedPartition, records: FetchedRecords) {
-        self.inner.unsent_records.keep((partition.quorum, self.isolation()), records);
+        self.node().unsent_records.keep((partition.quorum, self.isolation()), records);
     }
 
     /// Where the partition begins and ends, as its leader says.
@@ -286,7 +282,7 @@ impl BrokerSession {
     /// The topic was deleted, or the partition has no leader.
     pub async fn bounds(&self, partition: &ResolvedPartition) -> Result<Bounds, Error> {
         self.count_if_error(self.permissions().authorize_partition(Describe, partition))?;
-        self.count_if_error(self.inner.bounds(&self.caller, partition).await)
+        self.count_if_error(self.node().bounds(&self.caller, partition).await)
     }
 
     /// The partition's bounds, if this broker knows them without asking: it leads, or readers wait here for the leader's
@@ -294,12 +290,12 @@ impl BrokerSession {
     /// client that may not read gets none, so it fetches and is refused even if there is nothing to read.
     pub fn known_bounds(&self, partition: &ResolvedPartition) -> Option<Bounds> {
         let may_read = self.permissions().allows(Permission::topic(Read, &partition.topic.name));
-        self.inner.known_bounds(&self.caller, partition).filter(|_| may_read)
+        self.node().known_bounds(&self.caller, partition).filter(|_| may_read)
     }
 
     /// Follows the leader's bounds for the next seconds, so that [`BrokerSession::known_bounds`] has them.
     pub fn watch_bounds(&self, partition: &ResolvedPartition) {
-        self.inner.watch_bounds(&self.caller, partition);
+        self.node().watch_bounds(&self.caller, partition);
     }
 
     /// Waits until the reader may read beyond `offset`, or the partition's leader, term or log start changes; at most
@@ -317,7 +313,7 @@ impl BrokerSession {
         tokio::select! {
             biased;
             error = self.authority().until_refused(|| self.permissions().authorize_partition(Read, partition)) => Err(error),
-            waited = self.inner.readable_after(&self.caller, partition, offset, wait) => waited,
+            waited = self.node().readable_after(&self.caller, partition, offset, wait) => waited,
         }
     }
 
@@ -332,7 +328,7 @@ impl BrokerSession {
     ) -> Result<FoundOffset, Error> {
         self.count_if_error(self.permissions().authorize_partition(Describe, partition))?;
         let mut found =
-            self.count_if_error(self.inner.look_up_offset(&self.caller, partition, spec).await)?;
+            self.count_if_error(self.node().look_up_offset(&self.caller, partition, spec).await)?;
         if spec == OffsetSpec::Latest {
             found.offset = self.isolation().end(found.last_stable, found.high_watermark);
         }
@@ -351,9 +347,10 @@ impl BrokerSession {
         validate_only: bool,
     ) -> Result<Offset, Error> {
         self.count_if_error(self.permissions().authorize_partition(Delete, partition))?;
-        let audit =
-            self.inner.audit(self.session(), |_| (!validate_only).then(|| audit::trim(partition, before)));
-        let deleted = self.inner.trim(&self.caller, partition, before, validate_only);
+        let audit = begin_audit(self.node(), self.session(), |_| {
+            (!validate_only).then(|| audit::trim(partition, before))
+        });
+        let deleted = self.node().trim(&self.caller, partition, before, validate_only);
         self.count_if_error(audited(audit, deleted).await)
     }
 
@@ -365,8 +362,8 @@ impl BrokerSession {
     /// The controller refused the request, or the outcome is unknown.
     pub async fn change_metadata(&self, request: controller::Request) -> Result<controller::Reply, Error> {
         self.count_if_error(self.permissions().authorize_change(&request))?;
-        let audit = self.inner.audit_metadata_change(self.session(), &request);
-        let reply = audited(audit, self.inner.change_metadata(&self.caller, request)).await;
+        let audit = audit_metadata_change(self.node(), self.session(), &request);
+        let reply = audited(audit, change_metadata(self.node(), &self.caller, request)).await;
         self.count_if_error(reply).map(|reply| self.permissions().hide_exclusive_moves(reply))
     }
 
@@ -377,32 +374,32 @@ impl BrokerSession {
 
     /// All configs of a topic, each with the value in force on this broker.
     pub fn describe_configs(&self, topic: &Topic) -> Vec<ConfigEntry> {
-        TopicConfig::describe(topic, self.inner.settings.segment_bytes_default)
+        TopicConfig::describe(topic, self.parts.settings.segment_bytes_default)
     }
 
     /// The options of this broker that clients may be told.
     pub fn settings(&self) -> &crate::Settings {
-        &self.inner.settings
+        &self.parts.settings
     }
 
     /// The id of this broker.
     pub fn broker_id(&self) -> BrokerId {
-        self.inner.meta.broker_id
+        self.node().meta.broker_id
     }
 
     /// See [`Options::kafka_endpoints`](crate::Options::kafka_endpoints).
     pub fn kafka_endpoints(&self) -> &[String] {
-        &self.inner.kafka_endpoints
+        &self.parts.kafka_endpoints
     }
 
     /// Counts a request that a front end rejected without calling the broker, like any other failure.
     pub fn count_rejection(&self, error: &Error) {
-        count_error(self.session(), &self.inner.metrics, error);
+        count_error(self.session(), &self.node().metrics, error);
     }
 
     /// The broker's authority, which logs clients in.
     pub fn authority(&self) -> &Authority {
-        &self.inner.security.authority
+        &self.node().security.authority
     }
 
     /// What a queue stores of this client.
@@ -415,13 +412,13 @@ impl BrokerSession {
         BrokerSession { owner: Some(owner), ..self.clone() }
     }
 
-    pub(crate) fn inner(&self) -> &Arc<Inner> {
-        &self.inner
+    pub(crate) fn node(&self) -> &Arc<Node> {
+        &self.parts.node
     }
 
     /// What this client may do and see.
     pub fn permissions(&self) -> Permissions<'_> {
-        Permissions { inner: &self.inner, session: self.session(), owner: self.owner }
+        Permissions { node: self.node(), session: self.session(), owner: self.owner }
     }
 
     fn require(&self, permission: Permission<'_>) -> Result<(), Error> {
@@ -429,7 +426,7 @@ impl BrokerSession {
     }
 
     async fn call_leader<C: Call>(&self, request: C) -> Result<C::Reply, Error> {
-        self.count_if_error(self.inner.call_leader(&self.caller, request).await)
+        self.count_if_error(self.node().call_leader(&self.caller, request).await)
     }
 
     pub(crate) fn count_if_error<T>(&self, result: Result<T, Error>) -> Result<T, Error> {

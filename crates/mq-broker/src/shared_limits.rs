@@ -4,13 +4,14 @@
 //! [`mq_engine::shares`].
 
 use crate::api::Error;
-use crate::broker::{Broker, Inner};
-use crate::forward::Caller;
-use crate::health::{Finding, Severity, broker_subject};
 use mq_engine::shares::{SHARES, Warning, is_near, room};
+use mq_node::Node;
+use mq_node::forward::Caller;
+use mq_node::health::{Finding, Severity, broker_subject};
 use mq_types::FindingCode;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// When a client should try again whose user has its share of the connections, in ms.
 const CONNECTION_RETRY_MS: u32 = 1_000;
@@ -40,36 +41,22 @@ pub struct CountedConnection {
     user: Option<String>,
 }
 
-impl Broker {
-    /// The count of the clients' connections, which the ports keep.
-    pub fn connections(&self) -> &Connections {
-        &self.inner.connections
-    }
-
-    /// Adds a limit of a front end to the health check. `warning` gets the subject, and returns one while the limit is near.
-    pub fn watch_limit(&self, warning: impl Fn(&str) -> Option<Warning> + Send + 'static) {
-        lock(&self.inner.watched_limits).push(Box::new(warning));
-    }
-}
-
-impl Inner {
-    /// The user whose share a caller's changes take; `None`: the caller has the whole of each limit.
-    pub(crate) fn charged_user<'caller>(&self, caller: &'caller Caller) -> Option<&'caller str> {
-        self.security.authority.user_with_share(&caller.session).filter(|_| self.images.current().has(SHARES))
-    }
+/// The user whose share a caller's changes take; `None`: the caller has the whole of each limit.
+pub(crate) fn charged_user<'caller>(node: &Node, caller: &'caller Caller) -> Option<&'caller str> {
+    node.security.authority.user_with_share(&caller.session).filter(|_| node.images.current().has(SHARES))
 }
 
 impl Connections {
     /// Counts a new connection, of which `max_count` may be open.
     pub fn open(&self, max_count: usize) -> CountedConnection {
-        let mut counts = lock(&self.0);
+        let mut counts = self.0.lock();
         counts.open_max_count = max_count;
         counts.open += 1;
         CountedConnection { counts: self.clone(), user: None }
     }
 
     fn warning(&self, subject: String) -> Option<Warning> {
-        let counts = lock(&self.0);
+        let counts = self.0.lock();
         is_near(counts.open, counts.open_max_count).then(|| {
             let usage = format!("{} of {} connections are open", counts.open, counts.open_max_count);
             let by_user = counts.by_user.iter().map(|(user, count)| (user.as_str(), *count));
@@ -88,7 +75,7 @@ impl CountedConnection {
         if self.user.is_some() {
             return Ok(());
         }
-        let mut counts = lock(&self.counts.0);
+        let mut counts = self.counts.0.lock();
         let held = user.and_then(|user| counts.by_user.get(user)).copied().unwrap_or(0);
         if let Some(user) = user
             && room(held, counts.open_max_count.saturating_sub(counts.logged_in)) == 0
@@ -110,7 +97,7 @@ impl CountedConnection {
 
 impl Drop for CountedConnection {
     fn drop(&mut self) {
-        let mut counts = lock(&self.counts.0);
+        let mut counts = self.counts.0.lock();
         counts.open -= 1;
         let Some(user) = &self.user else { return };
         counts.logged_in -= 1;
@@ -122,25 +109,17 @@ impl Drop for CountedConnection {
 }
 
 /// The limits that are near: this broker's connections, those of its front ends, and those of the quorums that it leads.
-pub(crate) fn findings(inner: &Inner) -> Vec<Finding> {
-    let by_quorum = inner.views.near_limits.all();
+pub(crate) fn findings(node: &Node, connections: &Connections, watched: &WatchedLimits) -> Vec<Finding> {
+    let by_quorum = node.views.near_limits.all();
     let led =
-        by_quorum.into_iter().filter(|(quorum, _)| inner.views.view(*quorum).is_some_and(|it| it.serving));
-    let broker = broker_subject(inner.meta.broker_id);
-    let watched = Vec::from_iter(lock(&inner.watched_limits).iter().filter_map(|warning| warning(&broker)));
-    let warnings = inner
-        .connections
-        .warning(broker)
-        .into_iter()
-        .chain(watched)
-        .chain(led.flat_map(|(_, warnings)| warnings));
+        by_quorum.into_iter().filter(|(quorum, _)| node.views.view(*quorum).is_some_and(|it| it.serving));
+    let broker = broker_subject(node.meta.broker_id);
+    let watched = Vec::from_iter(watched.lock().iter().filter_map(|warning| warning(&broker)));
+    let warnings =
+        connections.warning(broker).into_iter().chain(watched).chain(led.flat_map(|(_, warnings)| warnings));
     Vec::from_iter(warnings.map(|Warning { subject, message }| {
         Finding::new(Severity::Warning, FindingCode::SharedLimitNear, subject, message)
     }))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

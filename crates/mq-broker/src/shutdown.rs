@@ -1,7 +1,7 @@
 //! Stops a broker, when it is told to or when its last handle is dropped.
 
-use crate::broker::{Broker, Inner};
-use mq_node::StopError;
+use crate::broker::Broker;
+use mq_node::{Node, StopError};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,7 +10,7 @@ impl Broker {
     /// For a program that ends some clients' connections before it calls [`Broker::stop`]: from here on, the records of
     /// consumers that end count no attempt.
     pub fn expect_stop(&self) {
-        self.inner.queues.is_stop_expected.store(true, Ordering::Relaxed);
+        self.parts.queues.is_stop_expected.store(true, Ordering::Relaxed);
     }
 
     /// Stops the broker. It goes on serving until other brokers lead its partitions.
@@ -22,13 +22,13 @@ impl Broker {
     /// Stopping took too long, or the logs could not be closed. Nothing acknowledged is lost by that.
     pub async fn stop(&self, within: Duration) -> Result<(), StopError> {
         self.expect_stop();
-        self.inner.node.stop(within).await
+        self.parts.node.stop(within).await
     }
 }
 
-/// Shared by the handles of a broker, and ends it when the last one is dropped. Background tasks hold `Inner` too, and
+/// Shared by the handles of a broker, and ends it when the last one is dropped. Background tasks hold the node too, and
 /// would keep the broker alive for ever.
-pub(crate) struct EndOnDrop(pub(crate) Arc<Inner>);
+pub(crate) struct EndOnDrop(pub(crate) Arc<Node>);
 
 impl Drop for EndOnDrop {
     fn drop(&mut self) {

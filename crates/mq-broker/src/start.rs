@@ -1,10 +1,14 @@
 //! Starts a broker: its node, and then the tasks that run on top of it.
 
-use crate::broker::{Broker, Inner, Settings};
+use crate::broker::{Broker, Parts, Settings};
+use crate::coordinators::Coordinators;
 use crate::first_administrator::create_first_administrator;
-use crate::metrics::Measured;
-use crate::queueing::Maintenance;
+use crate::metrics::{LagMeter, Measured};
+use crate::producer_ids::ProducerIds;
+use crate::queueing::{Maintenance, Queues};
 use crate::shutdown::EndOnDrop;
+use crate::survey::Surveyor;
+use crate::transactions::Transactions;
 use futures::future::BoxFuture;
 use mq_node::health::StartProgress;
 use mq_node::routing::Images;
@@ -12,7 +16,6 @@ use mq_node::{Options, StartError, Starting, Views};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 
 impl Broker {
     /// Starts a broker without a peer port, which no other broker can reach. See [`Broker::start_listening`].
@@ -63,8 +66,16 @@ async fn start(
         measured.collectors(views, images, options.limits.metrics_partitions_max)
     };
     let starting = Starting::open(&options, peer_port, &progress, &collectors).await?;
-    let inner = Arc::new(Inner {
-        node: Arc::clone(&starting.node),
+    let node = || Arc::clone(&starting.node);
+    let coordinators = Arc::new(Coordinators::new(node()));
+    let producer_ids = Arc::new(ProducerIds::new(node()));
+    let parts = Arc::new(Parts {
+        node: node(),
+        transactions: Arc::new(Transactions { node: node(), coordinators: Arc::clone(&coordinators) }),
+        coordinators,
+        queues: Arc::new(Queues::new(node(), Arc::clone(&producer_ids))),
+        producer_ids,
+        surveyor: Arc::new(Surveyor::new(node())),
         measured,
         settings: Settings {
             segment_bytes_default: options.segment_size_bytes_max,
@@ -73,19 +84,14 @@ async fn start(
             groups: options.groups,
         },
         kafka_endpoints: options.kafka_endpoints.clone(),
-        producer_ids: tokio::sync::Mutex::default(),
-        surveys: Semaphore::new(crate::survey::SURVEYS_MAX),
-        coordinators: Default::default(),
         connections: Default::default(),
         open_connections: Default::default(),
         watched_limits: Default::default(),
-        queues: Default::default(),
-        exchanges: Default::default(),
     });
-    start_tasks(&options, &inner);
-    let broker = Broker { end: Arc::new(EndOnDrop(Arc::clone(&inner))), inner };
+    start_tasks(&options, &parts);
+    let broker = Broker { end: Arc::new(EndOnDrop(node())), parts };
     let joined = async {
-        starting.join(&options, Arc::<Inner>::downgrade(&broker.inner)).await?;
+        starting.join(&options, Arc::<Parts>::downgrade(&broker.parts)).await?;
         let Some(file) = &options.admin_password_file else { return Ok(()) };
         create_first_administrator(&broker, file).await
     };
@@ -97,14 +103,13 @@ async fn start(
     Ok(broker)
 }
 
-fn start_tasks(options: &Options, broker: &Arc<Inner>) {
+fn start_tasks(options: &Options, parts: &Parts) {
+    let (node, surveyor) = (Arc::clone(&parts.node), Arc::clone(&parts.surveyor));
+    let lag = LagMeter { node, surveyor, metrics: parts.measured.groups.clone() };
     let interval = Duration::from_millis(options.group_metrics_interval_ms);
-    tokio::spawn(
-        broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).update_group_metrics(interval)),
-    );
-    tokio::spawn(
-        broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).end_overdue_transactions()),
-    );
-    tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Arc::clone(broker).end_orphans()));
-    tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(Maintenance::run(Arc::clone(broker))));
+    let (stopping, transactions) = (|| parts.node.stopping.clone(), || Arc::clone(&parts.transactions));
+    tokio::spawn(stopping().run_until_cancelled_owned(lag.update_group_metrics(interval)));
+    tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_overdue_transactions()));
+    tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_orphans()));
+    tokio::spawn(stopping().run_until_cancelled_owned(Maintenance::run(Arc::clone(&parts.queues))));
 }

@@ -3,23 +3,21 @@
 //! The image says where replicas should be. Only the replicas know who leads and votes, and only a leader knows who is
 //! in sync. A *survey* asks the brokers for their views, and puts them together.
 
-use crate::broker::Inner;
-use crate::reports::{BrokerReport, ReportRequest};
 use mq_auth::Session;
 use mq_engine::PartitionView;
 use mq_engine::controller::{
     Assignment, Drain, HasMajority, Image, PartitionInfo, ReportedHealth, Survivors,
 };
+use mq_node::{BrokerReport, Node, REPORT_WAIT, ReportRequest};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, Term};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-pub(crate) use mq_node::REPORT_WAIT;
+use tokio::sync::Semaphore;
 
 /// Full surveys that may run at the same time. Each holds the views of up to all partitions.
-pub(crate) const SURVEYS_MAX: usize = 16;
+const SURVEYS_MAX: usize = 16;
 /// The same if only leaders are wanted. Clients look them up just when one of them hangs.
 const LEADERS_WAIT: Duration = Duration::from_millis(250);
 
@@ -94,16 +92,27 @@ pub struct MoveProgress {
     pub done_bytes: u64,
 }
 
-impl Inner {
+/// Asks all brokers, and puts their answers together.
+pub(crate) struct Surveyor {
+    pub(crate) node: Arc<Node>,
+    /// One for each survey of the cluster that may run at the same time.
+    pub(crate) permits: Semaphore,
+}
+
+impl Surveyor {
+    pub(crate) fn new(node: Arc<Node>) -> Surveyor {
+        Surveyor { node, permits: Semaphore::new(SURVEYS_MAX) }
+    }
+
     pub(crate) async fn survey(
         &self,
         session: &Session,
         image: Arc<Image>,
         request: ReportRequest,
     ) -> Survey {
-        let _permit = self.surveys.acquire().await;
+        let _permit = self.permits.acquire().await;
         let reports = self.reports(session, request, REPORT_WAIT).await;
-        let connected = self.peers.statuses().into_iter().filter(|peer| peer.is_connected);
+        let connected = self.node.peers.statuses().into_iter().filter(|peer| peer.is_connected);
         let directories = connected.filter_map(|peer| Some((peer.broker, peer.directory?))).collect();
         Survey { image, reports, directories }
     }
@@ -111,7 +120,7 @@ impl Inner {
     /// Asks other brokers only about the quorums whose leader is not known here.
     pub(crate) async fn survey_leaders(&self, session: &Session, quorums: Vec<QuorumId>) -> Survey {
         let is_unknown =
-            |quorum: &QuorumId| self.views.view(*quorum).is_none_or(|view| view.leader.is_none());
+            |quorum: &QuorumId| self.node.views.view(*quorum).is_none_or(|view| view.leader.is_none());
         let unknown: Vec<_> = quorums.iter().copied().filter(is_unknown).collect();
         let mut reports = match unknown.is_empty() {
             true => BTreeMap::new(),
@@ -119,18 +128,19 @@ impl Inner {
                 self.reports(session, ReportRequest { quorums: unknown, findings: false }, LEADERS_WAIT).await
             }
         };
-        reports.insert(self.meta.broker_id, self.report(&ReportRequest { quorums, findings: false }));
-        Survey { image: self.images.current(), reports, directories: BTreeMap::new() }
+        reports
+            .insert(self.node.meta.broker_id, self.node.report(&ReportRequest { quorums, findings: false }));
+        Survey { image: self.node.images.current(), reports, directories: BTreeMap::new() }
     }
 
     pub(crate) fn broker_states(&self, image: &Image) -> BTreeMap<BrokerId, BrokerState> {
         let mut states: BTreeMap<_, _> =
             image.brokers.keys().map(|id| (*id, BrokerState::default())).collect();
-        let connected = self.peers.statuses().into_iter().filter(|peer| peer.is_connected);
-        for broker in connected.map(|peer| peer.broker).chain([self.meta.broker_id]) {
+        let connected = self.node.peers.statuses().into_iter().filter(|peer| peer.is_connected);
+        for broker in connected.map(|peer| peer.broker).chain([self.node.meta.broker_id]) {
             states.entry(broker).and_modify(|state| state.is_up = true);
         }
-        for member in self.views.view(QuorumId::CONTROLLER).iter().flat_map(|view| view.members.iter()) {
+        for member in self.node.views.view(QuorumId::CONTROLLER).iter().flat_map(|view| view.members.iter()) {
             states
                 .entry(member.replica.broker())
                 .and_modify(|state| state.is_controller_voter |= member.voter);

@@ -4,14 +4,15 @@
 //! leader of the coordinator does.
 
 use crate::api::Error;
-use crate::broker::{Inner, RETRY_SOON_MS};
-use crate::forward::{Caller, calls};
+use crate::coordinators::Coordinators;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use mq_auth::Session;
 use mq_engine::client::finisher::{self, ATTEMPT_MS_MAX, Finisher};
 use mq_engine::groups::{Action, Ending, Reply, TransactionDescription, TransactionPage};
+use mq_node::forward::{Caller, calls};
+use mq_node::{Node, RETRY_SOON_MS};
 use mq_types::QuorumId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +23,17 @@ const OVERDUE_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a request is sent that waits for the transaction before.
 const ATTEMPTS_MAX_COUNT: usize = 2;
 
-impl Inner {
+/// Ends transactions, for their producers and when nobody else does.
+pub(crate) struct Transactions {
+    pub(crate) node: Arc<Node>,
+    pub(crate) coordinators: Arc<Coordinators>,
+}
+
+impl Transactions {
     /// Calls the coordinator of a transactional id, and ends the transaction that the request waits for.
     ///
     /// # Errors
-    /// As for [`Inner::call_group`]; OVERLOADED if markers of an earlier transaction are still missing.
+    /// As for [`Coordinators::call_group`]; OVERLOADED if markers of an earlier transaction are still missing.
     pub(crate) async fn call_transaction(
         &self,
         caller: &Caller,
@@ -36,7 +43,7 @@ impl Inner {
         let caller = &Caller { only_leader: None, ..caller.clone() };
         let mut problem = format!("the last transaction of {id:?} is still ending");
         for _ in 0..ATTEMPTS_MAX_COUNT {
-            let reply = self.call_group(caller, action.clone().on(id)).await?;
+            let reply = self.coordinators.call_group(caller, action.clone().on(id)).await?;
             let Reply::Endings(page) = reply else { return Ok(reply) };
             let Some(ending) = page.endings.first() else { break };
             let finished = Box::pin(self.finish(caller, ending)).await;
@@ -63,7 +70,8 @@ impl Inner {
     ) -> Result<Vec<TransactionDescription>, Error> {
         let (mut after, mut found) = (after.to_owned(), Vec::new());
         while found.len() < count {
-            let listed = self.call_coordinator(caller, quorum, Action::List(()).on(&after)).await?;
+            let listed =
+                self.coordinators.call_coordinator(caller, quorum, Action::List(()).on(&after)).await?;
             let page: TransactionPage = listed.try_into()?;
             let Some(last) = page.transactions.last() else { break };
             after.clone_from(&last.id);
@@ -77,10 +85,10 @@ impl Inner {
         let caller = Caller::new(Session::local("transactions"));
         loop {
             sleep(OVERDUE_INTERVAL).await;
-            let image = self.images.current();
+            let image = self.node.images.current();
             let led = image
                 .coordinators()
-                .filter(|quorum| self.views.view(*quorum).is_some_and(|view| view.serving));
+                .filter(|quorum| self.node.views.view(*quorum).is_some_and(|view| view.serving));
             join_all(led.map(|quorum| self.end_overdue_of(&caller, quorum))).await;
         }
     }
@@ -88,7 +96,7 @@ impl Inner {
     async fn end_overdue_of(&self, caller: &Caller, quorum: QuorumId) {
         let (here, mut after) = (caller.without_waiting(), String::new());
         while let Ok(Reply::Endings(page)) =
-            self.call_coordinator(&here, quorum, Action::Overdue(()).on(&after)).await
+            self.coordinators.call_coordinator(&here, quorum, Action::Overdue(()).on(&after)).await
             && let Some(last) = page.endings.last()
         {
             after.clone_from(&last.id);
@@ -108,9 +116,11 @@ impl Inner {
         let send = |request| async move {
             match request {
                 finisher::Request::Mark(quorum, marker) => {
-                    self.call_leader(caller, calls::Mark { quorum, marker }).await.map(drop)
+                    self.node.call_leader(caller, calls::Mark { quorum, marker }).await.map(drop)
                 }
-                finisher::Request::Coordinator(request) => self.call_group(caller, *request).await.map(drop),
+                finisher::Request::Coordinator(request) => {
+                    self.coordinators.call_group(caller, *request).await.map(drop)
+                }
             }
         };
         let (mut finisher, mut in_flight) = (Finisher::new(ending.clone()), FuturesUnordered::new());

@@ -22,6 +22,7 @@ pub(crate) use sink::AttachedExchanges;
 pub use sink::{AmqpConnections, DeadLetter, DeadLetterSink, QueuedCopies};
 pub(crate) use streams::{check_added_partitions, correct_for_stream};
 pub use trusted::{DirectReply, ReplyMessage, TrustedBroker};
+pub(crate) use user_ids::check_user_ids;
 pub(crate) use user_ids::without_unchecked_user_id;
 pub use user_ids::{AMQP_HEADER, DECODED_BYTES_MAX, PROPERTIES_BYTES_MAX, STAMP_HEADER};
 pub use user_ids::{decode, has_stamp, header, new_stamp};

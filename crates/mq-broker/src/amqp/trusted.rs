@@ -5,20 +5,25 @@
 
 use super::sink::{AmqpConnections, DeadLetterSink};
 use crate::api::Error;
-use crate::broker::{Broker, Inner};
-use crate::forward::{Caller, Leader};
+use crate::broker::Broker;
+use crate::queueing::Queues;
 use crate::{BrokerSession, Oversize, QueuePartition, Receipt, ResolvedQueue};
 use mq_auth::Session;
 use mq_engine::controller::{Image, QueueAction, QueueChange, Topic};
 use mq_engine::queues::{self, ConsumerId, Operation, Summary};
+use mq_node::forward::{Caller, Leader};
 pub use mq_peer::wire::call::{DirectReply, ReplyMessage};
 use mq_types::batch::NewRecord;
 use mq_types::{BrokerId, QuorumId, Term};
+use prometheus_client::metrics::counter::Counter;
 use std::sync::Arc;
 
 /// A broker that checks no permission and charges no quota. The handle does not keep the broker running.
 #[derive(Clone)]
-pub struct TrustedBroker(Arc<Inner>);
+pub struct TrustedBroker {
+    queues: Arc<Queues>,
+    unroutable: Counter,
+}
 
 impl Broker {
     /// Makes what `build` returns the broker's exchanges. Nobody else can get a [`TrustedBroker`].
@@ -29,39 +34,40 @@ impl Broker {
     where
         T: DeadLetterSink + AmqpConnections + 'static,
     {
-        self.inner.exchanges.attach(|| build(TrustedBroker(Arc::clone(&self.inner))))
+        let (queues, unroutable) = (Arc::clone(&self.parts.queues), self.parts.measured.unroutable.clone());
+        self.parts.queues.exchanges.attach(|| build(TrustedBroker { queues, unroutable }))
     }
 }
 
 impl TrustedBroker {
     /// The id of this broker.
     pub fn id(&self) -> BrokerId {
-        self.0.meta.broker_id
+        self.queues.node.meta.broker_id
     }
 
     /// The whole cluster metadata, as this broker knows it now.
     pub fn image(&self) -> Arc<Image> {
-        self.0.images.current()
+        self.queues.node.images.current()
     }
 
     /// Waits until [`TrustedBroker::image`] has all that the controller has committed, or fails without a majority.
     pub async fn catch_up(&self, client: &Session) -> Result<(), Error> {
-        self.0.confirmed_image(&Caller::new(client.clone())).await.map(drop)
+        self.queues.node.confirmed_image(&Caller::new(client.clone())).await.map(drop)
     }
 
     /// Whether another broker can be called now.
     pub fn is_connected(&self, broker: BrokerId) -> bool {
-        self.0.forwarding.is_connected(broker)
+        self.queues.node.forwarding.is_connected(broker)
     }
 
     /// Whether this broker leads the controller.
     pub fn leads_controller(&self) -> bool {
-        self.0.views.view(QuorumId::CONTROLLER).is_some_and(|view| view.serving)
+        self.queues.node.views.view(QuorumId::CONTROLLER).is_some_and(|view| view.serving)
     }
 
     /// A new id for the owner of exclusive queues, and the only handle that may read those.
     pub fn new_owner(&self, client: &BrokerSession) -> (ConsumerId, BrokerSession) {
-        let owner = self.0.new_consumer_id();
+        let owner = self.queues.new_consumer_id();
         (owner, client.owning(owner))
     }
 
@@ -74,17 +80,17 @@ impl TrustedBroker {
         action: QueueAction,
     ) -> Result<(), Error> {
         let change = QueueChange { name: name.to_owned(), host: host.to_owned(), action: Some(action) };
-        self.0.change_queues(&Caller::new(client.clone()), change).await
+        self.queues.change_queues(&Caller::new(client.clone()), change).await
     }
 
     /// Waits a while until the replicas of a new topic on this broker know their leaders.
     pub async fn wait_for_leaders(&self, topics: &[Arc<Topic>]) {
-        self.0.wait_for_leaders(topics).await;
+        self.queues.node.wait_for_leaders(topics).await;
     }
 
     /// The counts of a queue in one partition, with all records that were appended before the call.
     pub async fn summary(&self, client: &Session, of: &QueuePartition) -> Result<Summary, Error> {
-        match self.0.call_queue(&Caller::new(client.clone()), of, Operation::Describe(true)).await? {
+        match self.queues.call_queue(&Caller::new(client.clone()), of, Operation::Describe(true)).await? {
             queues::Reply::Described(summary) => Ok(*summary),
             _ => Err(Error::WRONG_REPLY),
         }
@@ -92,7 +98,7 @@ impl TrustedBroker {
 
     /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.
     pub async fn wait_for_dead_letters(&self, client: &Session, queue: &ResolvedQueue) -> bool {
-        queue.wait_for_dead_letters(&self.0, &Caller::new(client.clone())).await
+        queue.wait_for_dead_letters(&self.queues, &Caller::new(client.clone())).await
     }
 
     /// Queues a record for a partition, behind all earlier ones. Call [`TrustedBroker::wait_for_room`] before.
@@ -103,32 +109,32 @@ impl TrustedBroker {
         record: &NewRecord<'_>,
         oversize: Oversize,
     ) -> Receipt {
-        crate::queueing::publish(&self.0, topic, partition, record, oversize)
+        crate::queueing::publish(&self.queues, topic, partition, record, oversize)
     }
 
     /// Waits while too many bytes are queued.
     pub fn wait_for_room(&self) -> impl Future<Output = ()> {
-        self.0.queues.publisher.wait_for_room()
+        self.queues.publisher.wait_for_room()
     }
 
     /// Whether a caller that cannot wait for room may queue a record.
     pub fn has_reserve(&self) -> bool {
-        self.0.queues.publisher.has_reserve()
+        self.queues.publisher.has_reserve()
     }
 
     /// Whether records wait for room on a full disk.
     pub fn is_blocked(&self) -> bool {
-        self.0.queues.publisher.is_blocked()
+        self.queues.publisher.is_blocked()
     }
 
     /// Counts a message as discarded if its queue was full, and has made no dead letter of it.
     pub fn count_if_refused(&self, receipt: &Receipt) {
-        self.0.queues.discards.count_if_refused(&self.0, receipt);
+        self.queues.discards.count_if_refused(&self.queues, receipt);
     }
 
     /// Counts a message as discarded that has no queue, and is not returned.
     pub fn count_unroutable(&self) {
-        self.0.measured.unroutable.inc();
+        self.unroutable.inc();
     }
 
     /// Sends a direct reply to another broker, behind the earlier ones. The second future says whether its address exists.
@@ -139,7 +145,7 @@ impl TrustedBroker {
         reply: DirectReply,
     ) -> impl Future<Output = bool> + use<> {
         let to = Leader { broker, term: Term(0) };
-        let sent = self.0.forwarding.send(to, client, reply).await;
+        let sent = self.queues.node.forwarding.send(to, client, reply).await;
         async move {
             let Ok(sent) = sent else { return false };
             matches!(sent.await, Ok(true))

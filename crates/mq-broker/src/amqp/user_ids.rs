@@ -5,12 +5,12 @@
 //! earlier record can have, and only records with that stamp keep their `user_id`.
 
 use crate::api::Error;
-use crate::broker::Inner;
 use bytes::Bytes;
 use mq_amqp_wire::Properties;
 use mq_auth::{Permission, Session};
 use mq_engine::access::Operation::Alter;
 use mq_engine::controller::{DeclaredQueue, Feature, Image, Topic, TopicConfig};
+use mq_node::Node;
 use mq_types::batch::{Batch, Record};
 use mq_types::{Compression, Level};
 use std::borrow::Cow;
@@ -59,32 +59,29 @@ fn user_id(record: &Record) -> Option<Bytes> {
     decode(header(record, AMQP_HEADER)?)?.1.user_id
 }
 
-impl Inner {
-    /// Refuses a batch for an AMQP queue that names another user than its producer. An administrator may, to copy messages.
-    pub(crate) fn check_user_ids(
-        &self,
-        session: &Session,
-        topic: &Topic,
-        batch: &Batch,
-    ) -> Result<(), Error> {
-        let Some(user) = session.logged_in_user().filter(|_| has_amqp_queue(topic)) else { return Ok(()) };
-        // Only validation limits the memory of decoded headers. The number of a transaction plays no part in it.
-        if batch.len_bytes() > UNCHECKED_BYTES_MAX || batch.compression() != Ok(Compression::None) {
-            self.validate_and_compress(batch, &TopicConfig::of(topic), Some(0))?;
+/// Refuses a batch for an AMQP queue that names another user than its producer. An administrator may, to copy messages.
+pub(crate) fn check_user_ids(
+    node: &Node,
+    session: &Session,
+    topic: &Topic,
+    batch: &Batch,
+) -> Result<(), Error> {
+    let Some(user) = session.logged_in_user().filter(|_| has_amqp_queue(topic)) else { return Ok(()) };
+    // Only validation limits the memory of decoded headers. The number of a transaction plays no part in it.
+    if batch.len_bytes() > UNCHECKED_BYTES_MAX || batch.compression() != Ok(Compression::None) {
+        node.validate_and_compress(batch, &TopicConfig::of(topic), Some(0))?;
+    }
+    // A batch that cannot be read is refused by its leader.
+    let records =
+        batch.records(node.limits.decompressed_bytes_max).into_iter().flatten().map_while(Result::ok);
+    match records.filter_map(|record| user_id(&record)).find(|claimed| claimed != user.as_bytes()) {
+        Some(claimed) if !node.security.authority.allows(session, Permission::cluster(Alter)) => {
+            let claimed = String::from_utf8_lossy(&claimed);
+            let problem =
+                format!("{AMQP_HEADER} has the user_id {claimed:?}, but the producer is {user:?}; remove it");
+            Err(Error::InvalidRequest { field: "headers", problem })
         }
-        // A batch that cannot be read is refused by its leader.
-        let records =
-            batch.records(self.limits.decompressed_bytes_max).into_iter().flatten().map_while(Result::ok);
-        match records.filter_map(|record| user_id(&record)).find(|claimed| claimed != user.as_bytes()) {
-            Some(claimed) if !self.security.authority.allows(session, Permission::cluster(Alter)) => {
-                let claimed = String::from_utf8_lossy(&claimed);
-                let problem = format!(
-                    "{AMQP_HEADER} has the user_id {claimed:?}, but the producer is {user:?}; remove it"
-                );
-                Err(Error::InvalidRequest { field: "headers", problem })
-            }
-            _ => Ok(()),
-        }
+        _ => Ok(()),
     }
 }
 

@@ -17,33 +17,31 @@ pub(crate) use partitions::{abort, abort_transaction, leader_transfer, trim};
 pub(crate) use queues::records_change;
 
 use crate::api::Error;
-use crate::broker::Inner;
 use metadata::metadata_change;
 use mq_auth::{AuditedChange, Session};
 use mq_engine::access::Mode;
 use mq_engine::controller::{Image, Request};
+use mq_node::Node;
 
-impl Inner {
-    /// Begins the audit line of a change. An open cluster writes none, and neither does an action that is `None`.
-    pub(crate) fn audit(
-        &self,
-        session: &Session,
-        action: impl FnOnce(&Image) -> Option<String>,
-    ) -> AuditedChange {
-        if self.security.authority.mode() == Mode::Open {
-            return AuditedChange::NONE;
-        }
-        action(&self.images.current())
-            .map_or(AuditedChange::NONE, |action| AuditedChange::begin(session, &action))
+/// Begins the audit line of a change. An open cluster writes none, and neither does an action that is `None`.
+pub(crate) fn begin_audit(
+    node: &Node,
+    session: &Session,
+    action: impl FnOnce(&Image) -> Option<String>,
+) -> AuditedChange {
+    if node.security.authority.mode() == Mode::Open {
+        return AuditedChange::NONE;
     }
+    action(&node.images.current())
+        .map_or(AuditedChange::NONE, |action| AuditedChange::begin(session, &action))
+}
 
-    /// Begins the audit line of a request to the controller. A change of access gets one in an open cluster too.
-    pub(crate) fn audit_metadata_change(&self, session: &Session, request: &Request) -> AuditedChange {
-        match request {
-            _ if request.is_validate_only() => AuditedChange::NONE,
-            Request::ChangeAccess { change, .. } => AuditedChange::begin(session, change),
-            _ => self.audit(session, |image| Some(metadata_change(image, request))),
-        }
+/// Begins the audit line of a request to the controller. A change of access gets one in an open cluster too.
+pub(crate) fn audit_metadata_change(node: &Node, session: &Session, request: &Request) -> AuditedChange {
+    match request {
+        _ if request.is_validate_only() => AuditedChange::NONE,
+        Request::ChangeAccess { change, .. } => AuditedChange::begin(session, change),
+        _ => begin_audit(node, session, |image| Some(metadata_change(image, request))),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Changes of one partition in words.
 
 use super::queues::amqp_queue;
-use crate::broker::{OffsetSpec, ResolvedPartition};
+use mq_node::{OffsetSpec, ResolvedPartition};
 use mq_types::BrokerId;
 
 /// A deletion of records.

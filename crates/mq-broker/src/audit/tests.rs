@@ -2,7 +2,6 @@
 
 use super::arguments::LIST_BYTES_MAX;
 use super::*;
-use crate::broker::{OffsetSpec, ResolvedPartition};
 use crate::queueing::{QueuePartition, ResolvedQueue};
 use mq_amqp_wire::{Table, Value};
 use mq_engine::access::{AlterUser, Change, CreateUser, PasswordKeys, Quota, Rules, SetQuota};
@@ -12,6 +11,7 @@ use mq_engine::controller::{
 };
 use mq_engine::groups::{self, PartitionOffset, TopicPartition};
 use mq_engine::queues::{Offsets, Operation};
+use mq_node::{OffsetSpec, ResolvedPartition};
 use mq_types::{BrokerId, Level, PartitionId, QuorumId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,9 +2,9 @@
 
 use super::{PARTITIONS_NAMED_MAX, merge, shorten};
 use crate::group_lag::{GroupStatus, PartitionLag};
-use crate::health::{Finding, Severity};
 use mq_engine::controller::Image;
 use mq_engine::groups::{GroupDescription, GroupKind, HeldPartition, MemberDescription};
+use mq_node::health::{Finding, Severity};
 use mq_types::FindingCode;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -4,11 +4,11 @@
 //! Otherwise they could not be merged. A command in an advice has [`ANY_PARTITION`] for that reason.
 
 use super::ANY_PARTITION;
-use crate::health::{
-    CONTROLLER, Finding, RECOVER, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
-};
 use crate::survey::{QuorumState, ReplicaState, Survey};
 use mq_engine::controller::{Assignment, PartitionInfo, Recovery, ReportedHealth, Topic};
+use mq_node::health::{
+    CONTROLLER, Finding, RECOVER, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
+};
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{BrokerId, FindingCode, Level};
 use std::collections::BTreeSet;

@@ -1,11 +1,11 @@
 //! What is concluded from the reports of three brokers, in states that are hard to hold still in a running cluster.
 
 use super::*;
-use crate::reports::BrokerReport;
 use crate::survey::MoveProgress;
 use crate::tests::{replica_on, view};
 use mq_engine::controller::{Assignment, BrokerInfo, Image, ReplicaInfo, ReportedHealth};
 use mq_engine::{LogEnd, MemberView, PartitionView};
+use mq_node::BrokerReport;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{DirectoryId, Index, Level, Offset, PartitionId, QuorumId, Term, TopicId};
 use std::sync::Arc;

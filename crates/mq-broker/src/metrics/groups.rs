@@ -1,12 +1,13 @@
 //! The metrics of the groups whose coordinators this broker leads. Lag needs the other brokers, so it is measured in
 //! the background, and a scrape never waits.
 
-use crate::broker::Inner;
 use crate::classic_members::decode_members;
 use crate::group_lag::{GroupStatus, PartitionLag};
+use crate::survey::Surveyor;
 use arc_swap::ArcSwap;
 use mq_auth::Session;
 use mq_engine::groups::{self, GroupPage};
+use mq_node::Node;
 use mq_types::QuorumId;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
@@ -84,23 +85,30 @@ impl Collector for GroupMetrics {
     }
 }
 
-impl Inner {
+/// Measures the groups whose coordinators this broker leads.
+pub(crate) struct LagMeter {
+    pub(crate) node: Arc<Node>,
+    pub(crate) surveyor: Arc<Surveyor>,
+    pub(crate) metrics: GroupMetrics,
+}
+
+impl LagMeter {
     /// Measures the groups again and again. Never returns.
-    pub(crate) async fn update_group_metrics(self: Arc<Self>, interval: Duration) {
+    pub(crate) async fn update_group_metrics(self, interval: Duration) {
         let session = Session::anonymous(([127, 0, 0, 1], 0).into(), "metrics");
         loop {
             tokio::time::sleep(interval).await;
             let mut measurement = self.led_groups().await;
-            self.measure_lag(&session, &mut measurement.groups).await;
-            self.measured.groups.0.store(Arc::new(measurement));
+            self.surveyor.measure_lag(&session, &mut measurement.groups).await;
+            self.metrics.0.store(Arc::new(measurement));
         }
     }
 
     /// The groups of the coordinators that this broker leads, as far as they fit into the limits.
     async fn led_groups(&self) -> Measurement {
-        let (image, mut found) = (self.images.current(), Measurement::default());
+        let (image, mut found) = (self.node.images.current(), Measurement::default());
         let (mut series_left, mut partitions_left) =
-            (self.limits.metrics_group_series_max, PARTITIONS_MAX_COUNT);
+            (self.node.limits.metrics_group_series_max, PARTITIONS_MAX_COUNT);
         for quorum in Vec::from_iter(image.coordinators()) {
             let mut next = Some(String::new());
             while let Some(after) = next
@@ -128,9 +136,9 @@ impl Inner {
 
     /// A page of a coordinator's groups; `None`: this broker does not lead it, or no longer.
     async fn led_page(&self, quorum: QuorumId, after: String, with_details: bool) -> Option<GroupPage> {
-        let term = self.views.view(quorum).filter(|view| view.serving)?.term;
+        let term = self.node.views.view(quorum).filter(|view| view.serving)?.term;
         let request = groups::Request::List(groups::List { after, with_details, ..Default::default() });
-        match self.call_coordinator_here(quorum, String::new(), request, term).await {
+        match self.node.call_coordinator_here(quorum, String::new(), request, term).await {
             Ok(groups::Reply::Groups(page)) => Some(page),
             _ => None,
         }

@@ -1,10 +1,10 @@
 //! The gauges of partitions and of their replication. They are read from the views when the metrics are encoded.
 
-use crate::routing::Images;
-use crate::views::Views;
-use crate::{clock, survey};
+use crate::survey;
 use mq_engine::PartitionView;
 use mq_engine::controller::{Image, PartitionInfo};
+use mq_node::routing::Images;
+use mq_node::{Views, wall_ms};
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaHealth;
 use prometheus_client::collector::Collector;
@@ -161,7 +161,7 @@ fn encode_follower_lag<'a>(
     encoder: &mut DescriptorEncoder,
     views: impl Iterator<Item = &'a PartitionView>,
 ) -> fmt::Result {
-    let now_ms = clock::wall_ms();
+    let now_ms = wall_ms();
     let mut lags = BTreeMap::<ByPeer, Lag>::new();
     for view in views.filter(|view| view.serving) {
         for follower in view.members.iter().filter(|member| member.replica != view.replica) {

@@ -1,10 +1,10 @@
 //! The metrics of the queues that this broker leads, summed over their partitions here. They are half a second old at most.
 
-use crate::routing::Images;
-use crate::views::Views;
-use crate::{amqp, clock};
+use crate::amqp;
 use mq_engine::controller::DeclaredQueue;
 use mq_engine::queues::{ACK_AGE_BOUNDS_MS, DiscardCause, Summary};
+use mq_node::routing::Images;
+use mq_node::{Views, wall_ms};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -128,7 +128,7 @@ impl Collector for QueueMetrics {
             encoder.encode_descriptor("queue_oldest_age_seconds", help, None, MetricType::Gauge)?;
         for (labels, summaries) in &queues {
             let oldest_ms = summaries.iter().filter_map(|summary| summary.oldest_appended_at_ms).min();
-            let age_ms = oldest_ms.map_or(0, |at_ms| clock::wall_ms().saturating_sub(at_ms).max(0));
+            let age_ms = oldest_ms.map_or(0, |at_ms| wall_ms().saturating_sub(at_ms).max(0));
             family.encode_family(labels)?.encode_gauge(&(age_ms as f64 / 1e3))?;
         }
         let help = "From the append of a record until its consumer accepts it.";

@@ -2,14 +2,15 @@
 //!
 //! A queue without such a user needs no rights: it is older than level 3, or its client had not logged in.
 
-use super::ResolvedQueue;
 use super::maintenance::find_queue;
+use super::{Queues, ResolvedQueue};
 use crate::amqp::{DeadLetterExchange, Names};
-use crate::broker::Inner;
-use crate::health::{Finding, Severity};
+use crate::session::judge;
 use mq_auth::{Meter, Permission, Session};
 use mq_engine::access::Operation::{Read, Write};
 use mq_engine::controller::{ActingUser, DeclaredQueue, Image, QueueConfig};
+use mq_node::Node;
+use mq_node::health::{Finding, Severity};
 use mq_types::FindingCode;
 use std::fmt;
 use std::time::Duration;
@@ -75,25 +76,25 @@ impl ResolvedQueue {
     /// Calls `check` with each permission that a move of the queue's dead letters needs.
     pub(crate) fn check_dead_letter_rights<E>(
         &self,
-        inner: &Inner,
+        node: &Node,
         image: &Image,
         session: &Session,
         check: impl Fn(Permission<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         match QueueConfig::dead_letter_topic(self.configs()) {
             Some(target) => {
-                inner.judge(session, None, Permission::topic(Read, &self.topic.name), &check)?;
-                inner.judge(session, None, Permission::topic(Write, target), &check)
+                judge(node, session, None, Permission::topic(Read, &self.topic.name), &check)?;
+                judge(node, session, None, Permission::topic(Write, target), &check)
             }
             None => {
-                let names = Names::new(&inner.security.authority, image);
+                let names = Names::new(&node.security.authority, image);
                 self.dead_letter_exchange(image).map_or(Ok(()), |it| it.check_rights(names, check))
             }
         }
     }
 }
 
-impl Inner {
+impl Queues {
     pub(crate) fn dead_letter_route(&self, image: &Image, queue: &ResolvedQueue) -> Option<DeadLetterRoute> {
         let (target, user) = (queue.dead_letter_target(image)?, queue.acting_user());
         let obstacle = user.zip(self.missing_right(image, queue)).map(|(user, permission)| {
@@ -116,11 +117,12 @@ impl Inner {
     /// The first permission that the queue's user lacks for a move. Nothing is audited, since this is asked every second.
     pub(super) fn missing_right(&self, image: &Image, queue: &ResolvedQueue) -> Option<String> {
         let session = Session::acting_for(queue.acting_user()?);
-        let check = |permission: Permission<'_>| match self.security.authority.allows(&session, permission) {
-            true => Ok(()),
-            false => Err(permission.to_string()),
-        };
-        queue.check_dead_letter_rights(self, image, &session, check).err()
+        let check =
+            |permission: Permission<'_>| match self.node.security.authority.allows(&session, permission) {
+                true => Ok(()),
+                false => Err(permission.to_string()),
+            };
+        queue.check_dead_letter_rights(&self.node, image, &session, check).err()
     }
 
     /// Whether the queue's user has the rights for a move that is about to be made. In the mode `observe`, the audit log
@@ -128,8 +130,8 @@ impl Inner {
     pub(super) fn authorize_move(&self, image: &Image, queue: &ResolvedQueue) -> bool {
         let Some(session) = queue.acting_user().map(Session::acting_for) else { return true };
         queue
-            .check_dead_letter_rights(self, image, &session, |it| {
-                self.security.authority.authorize(&session, it)
+            .check_dead_letter_rights(&self.node, image, &session, |it| {
+                self.node.security.authority.authorize(&session, it)
             })
             .is_ok()
     }
@@ -137,7 +139,7 @@ impl Inner {
     /// Counts records as read and as written by a queue's user. Returns the pause that is due.
     pub(super) fn charge_move(&self, user: Option<&ActingUser>, size_bytes: usize) -> Duration {
         let Some(session) = user.map(Session::acting_for) else { return Duration::ZERO };
-        let charge = |meter| self.security.authority.charge(&session, meter, size_bytes);
+        let charge = |meter| self.node.security.authority.charge(&session, meter, size_bytes);
         charge(Meter::BytesOut).max(charge(Meter::BytesIn))
     }
 
@@ -149,6 +151,6 @@ impl Inner {
             let subject = format!("{}/{}", of.queue.topic.name, of.partition);
             Some(Finding::new(Severity::Warning, FindingCode::DeadLettersPaused, subject, obstacle))
         };
-        self.views.queues.with_dead_letters().into_iter().filter_map(finding).collect()
+        self.node.views.queues.with_dead_letters().into_iter().filter_map(finding).collect()
     }
 }

@@ -3,12 +3,9 @@
 //! [`mq_engine::client::dead_letters`] says which of them are settled, and when.
 
 use super::maintenance::{DEAD_LETTERS_WAIT, Maintenance, find_queue};
-use super::{Oversize, QueuePartition, Receipt, ResolvedQueue, publish};
+use super::{Oversize, QueuePartition, Queues, Receipt, ResolvedQueue, publish};
 use crate::amqp::{DeadLetter, DeadLetterExchange, DeadLetterSink, Names, without_unchecked_user_id};
 use crate::api::Error;
-use crate::broker::{Inner, WhenFull};
-use crate::clock;
-use crate::forward::Caller;
 use mq_auth::{Permission, Session};
 use mq_engine::client::copies::with_new_record;
 use mq_engine::client::dead_letters::{CopyOutcomes, DeadLetters, Letter};
@@ -17,6 +14,8 @@ use mq_engine::queues::{
     APPENDED_AT_HEADER, COPY_OF_HEADER, Cause, DEAD_PATH_HEADER, DELIVER_AT_HEADER, DeadPath, Death,
     DiscardCause, Facts, Selection, TTL_HEADER,
 };
+use mq_node::forward::Caller;
+use mq_node::{WhenFull, wall_ms};
 use mq_types::TopicId;
 use mq_types::batch::{Batch, Record};
 use mq_types::partitioner::partition_for_key;
@@ -35,7 +34,7 @@ enum Destination<'a> {
 impl Destination<'_> {
     /// `None`: dead letters stay in this queue.
     async fn of<'a>(
-        inner: &Inner,
+        queues: &Queues,
         image: &'a Image,
         queue: &ResolvedQueue,
     ) -> Option<Result<Destination<'a>, Error>> {
@@ -48,7 +47,7 @@ impl Destination<'_> {
             return Some(Ok(Destination::Topic { topic, leads_on }));
         }
         let exchange = queue.dead_letter_exchange(image)?;
-        Some(Ok(Destination::Exchange(exchange, inner.exchanges.sink(&inner.stopping).await?)))
+        Some(Ok(Destination::Exchange(exchange, queues.exchanges.sink(&queues.node.stopping).await?)))
     }
 
     fn is_at_least_once(&self) -> bool {
@@ -66,13 +65,13 @@ impl Maintenance {
         let quorum = of.resolved().quorum;
         state.begin_pass();
         loop {
-            let image = self.broker.images.current();
+            let image = self.queues.node.images.current();
             let Some(of) = &find_queue(&image, quorum, of.queue.id) else { return Ok(()) };
-            if self.broker.missing_right(&image, &of.queue).is_some() {
+            if self.queues.missing_right(&image, &of.queue).is_some() {
                 return Ok(());
             }
             // A queue over its quota skips its turn. Waiting here would hold up the partition's other queues.
-            let pause_ms = self.broker.charge_move(of.queue.acting_user(), 0).as_millis() as u64;
+            let pause_ms = self.queues.charge_move(of.queue.acting_user(), 0).as_millis() as u64;
             let Some(from) = state.next_read(pause_ms, self.began.elapsed().as_millis() as u64) else {
                 return Ok(());
             };
@@ -83,15 +82,15 @@ impl Maintenance {
             }
             // An exchange discards a dead letter without a route, and its queue may have been declared a moment ago.
             let image = match QueueConfig::dead_letter_topic(of.queue.configs()) {
-                Some(_) => self.broker.images.current(),
-                None => self.broker.confirmed_image(&self.caller).await?,
+                Some(_) => self.queues.node.images.current(),
+                None => self.queues.node.confirmed_image(&self.caller).await?,
             };
-            let Some(destination) = Destination::of(&self.broker, &image, &of.queue).await.transpose()?
+            let Some(destination) = Destination::of(&self.queues, &image, &of.queue).await.transpose()?
             else {
                 return Ok(());
             };
             // The right may have ended during the read, and a record that was written after that must not move.
-            if !self.broker.authorize_move(&image, &of.queue) {
+            if !self.queues.authorize_move(&image, &of.queue) {
                 return Ok(());
             }
             let mut sent = Vec::new();
@@ -104,10 +103,10 @@ impl Maintenance {
                 }
             }
             let settlement = state.settle();
-            self.broker.charge_move(of.queue.acting_user(), settlement.moved_bytes);
+            self.queues.charge_move(of.queue.acting_user(), settlement.moved_bytes);
             self.settle(of, settlement.offsets).await?;
             for cause in settlement.discards {
-                self.broker.queues.discards.add(quorum, of.queue.id, cause);
+                self.queues.discards.add(quorum, of.queue.id, cause);
             }
         }
     }
@@ -152,7 +151,7 @@ impl Maintenance {
             record.key.as_ref().map_or(of.partition % count, |key| partition_for_key(key, count).0);
         let publish_with = |changes: &[(&str, Option<&str>)]| {
             with_new_record(record, changes, |record| {
-                publish(&self.broker, topic, partition, record, Oversize::Compress)
+                publish(&self.queues, topic, partition, record, Oversize::Compress)
             })
         };
         let origin = format!("{}/{}@{offset}", of.queue.topic.name, of.partition);
@@ -183,14 +182,14 @@ impl Maintenance {
 ///
 /// This returns without waiting for them: the caller is a sender, and two full queues may pass dead letters to each other.
 pub(super) async fn dead_letter_refused(
-    broker: &Arc<Inner>,
+    queues: &Arc<Queues>,
     caller: &Caller,
     (topic, partition): (TopicId, u32),
     batch: &Batch,
     stored_count: u32,
     answer: impl FnOnce(bool) + Send + 'static,
 ) {
-    let image = broker.images.current();
+    let image = queues.node.images.current();
     let found = image.topics.get(&topic).and_then(|topic| {
         let exchange = DeadLetterExchange::of(&image, topic).filter(|exchange| exchange.takes_refused)?;
         // A user who has chosen a dead-letter topic does not lend its rights to the exchange.
@@ -204,14 +203,14 @@ pub(super) async fn dead_letter_refused(
     // queue that makes no dead letters of them. So are records that cannot be read.
     let may_move = user.as_ref().map(Session::acting_for).is_none_or(|session| {
         let authorize =
-            |permission: Permission<'_>| broker.security.authority.authorize(&session, permission);
-        exchange.check_rights(Names::new(&broker.security.authority, &image), authorize).is_ok()
+            |permission: Permission<'_>| queues.node.security.authority.authorize(&session, permission);
+        exchange.check_rights(Names::new(&queues.node.security.authority, &image), authorize).is_ok()
     });
     let records = batch.records(usize::MAX).ok().filter(|all| may_move && all.clone().all(|it| it.is_ok()));
     let Some(records) = records else { return answer(false) };
-    let Some(sink) = broker.exchanges.sink(&broker.stopping).await else { return answer(false) };
-    let image = broker.confirmed_image(caller).await.unwrap_or(image);
-    let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: clock::wall_ms() };
+    let Some(sink) = queues.exchanges.sink(&queues.node.stopping).await else { return answer(false) };
+    let image = queues.node.confirmed_image(caller).await.unwrap_or(image);
+    let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: wall_ms() };
     let (mut receipts, mut moved_bytes) = (Vec::new(), 0);
     for record in records.flatten().skip(stored_count as usize) {
         moved_bytes += Facts::of(&record, 0).size_bytes as usize;
@@ -220,7 +219,7 @@ pub(super) async fn dead_letter_refused(
         let copies = match sink.pass_on(letter, WhenFull::Refuse).await {
             Ok(copies) => copies,
             Err(cause) => {
-                broker.queues.discards.add(quorum, queue, cause);
+                queues.discards.add(quorum, queue, cause);
                 continue;
             }
         };
@@ -228,19 +227,19 @@ pub(super) async fn dead_letter_refused(
         for copy in copies {
             match copy.filter(|receipt| receipt.size_error().is_none()) {
                 Some(receipt) => receipts.push(receipt),
-                None => broker.queues.discards.add(quorum, queue, DiscardCause::TargetRefused),
+                None => queues.discards.add(quorum, queue, DiscardCause::TargetRefused),
             }
         }
     }
-    broker.charge_move(user.as_ref(), moved_bytes);
-    let broker = Arc::clone(broker);
+    queues.charge_move(user.as_ref(), moved_bytes);
+    let queues = Arc::clone(queues);
     tokio::spawn(async move {
         let stored = futures::future::join_all(receipts.iter().map(Receipt::outcome));
         let _ = tokio::time::timeout(DEAD_LETTERS_WAIT, stored).await;
         answer(true);
         for receipt in receipts {
             if receipt.outcome_of_dead_letter().await.is_err() {
-                broker.queues.discards.add(quorum, queue, DiscardCause::TargetRefused);
+                queues.discards.add(quorum, queue, DiscardCause::TargetRefused);
             }
         }
     });

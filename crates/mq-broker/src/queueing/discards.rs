@@ -1,12 +1,11 @@
 //! Tells the leaders of queues what this broker has discarded for them, so that each has all counts of its queue.
 
 use super::maintenance::find_queue;
-use super::{Receipt, lock};
-use crate::broker::Inner;
-use crate::forward::Caller;
+use super::{Queues, Receipt, lock};
 use futures::StreamExt;
 use mq_engine::controller::{DeclaredQueue, Feature};
 use mq_engine::queues::{DiscardCause, Discards, Operation};
+use mq_node::forward::Caller;
 use mq_types::{ErrorReason, Level, QuorumId};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -41,33 +40,33 @@ impl UnreportedDiscards {
     }
 
     /// Counts a message as discarded if its AMQP queue was full, and has made no dead letter of it.
-    pub(crate) fn count_if_refused(&self, broker: &Inner, receipt: &Receipt) {
+    pub(crate) fn count_if_refused(&self, queues: &Queues, receipt: &Receipt) {
         if receipt.is_discarded()
-            && let Some((topic, _)) = broker.images.current().partition(receipt.quorum)
+            && let Some((topic, _)) = queues.node.images.current().partition(receipt.quorum)
             && let Some(queue) = topic.queues.get(DeclaredQueue::GROUP)
         {
             self.add(receipt.quorum, queue.id, DiscardCause::Refused);
         }
     }
 
-    pub(super) async fn report(&self, broker: &Inner, caller: &Caller) {
+    pub(super) async fn report(&self, queues: &Queues, caller: &Caller) {
         loop {
             self.has_news.notified().await;
             let counts = std::mem::take(&mut *lock(&self.counts));
-            let report = |(account, count)| self.report_to_leader(broker, caller, account, count);
+            let report = |(account, count)| self.report_to_leader(queues, caller, account, count);
             futures::stream::iter(counts).for_each_concurrent(REPORTS_MAX_COUNT, report).await;
             tokio::time::sleep(REPORT_PAUSE).await;
         }
     }
 
-    async fn report_to_leader(&self, broker: &Inner, caller: &Caller, account: Account, count: u64) {
-        let ((quorum, queue, cause), image) = (account, broker.images.current());
+    async fn report_to_leader(&self, queues: &Queues, caller: &Caller, account: Account, count: u64) {
+        let ((quorum, queue, cause), image) = (account, queues.node.images.current());
         let Some(of) = find_queue(&image, quorum, queue) else { return };
         let operation = Operation::CountDiscards(Discards { cause: cause.into(), count });
         if !image.has(REPORTS_TO_OTHER_BROKERS) {
-            return drop(broker.call_queue_here(&of.resolved(), operation.on(queue)).await);
+            return drop(queues.node.call_queue_here(&of.resolved(), operation.on(queue)).await);
         }
-        let outcome = broker.call_queue(caller, &of, operation).await;
+        let outcome = queues.call_queue(caller, &of, operation).await;
         if outcome
             .is_err_and(|error| matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::Overloaded))
         {

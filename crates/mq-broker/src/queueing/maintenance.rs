@@ -1,10 +1,8 @@
 //! What the broker that leads a queue does unasked: passes dead letters on, appends records again that pin the log, and
 //! deletes queues that are abandoned.
 
-use super::{QueuePartition, ResolvedQueue};
+use super::{QueuePartition, Queues, ResolvedQueue};
 use crate::api::Error;
-use crate::broker::Inner;
-use crate::forward::Caller;
 use mq_auth::Session;
 use mq_engine::client::copies::CopyBatch;
 use mq_engine::client::dead_letters::DeadLetters;
@@ -12,6 +10,7 @@ use mq_engine::controller::{Image, QueueAction, QueueChange};
 use mq_engine::queues::{
     Facts, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, Reply, Selection, Summary,
 };
+use mq_node::forward::Caller;
 use mq_node::may_need_maintenance;
 use mq_types::batch::Record;
 use mq_types::{ErrorReason, QuorumId};
@@ -33,7 +32,7 @@ const STEPS_MAX_COUNT: usize = 32;
 
 /// The task that maintains the queues which this broker leads.
 pub(crate) struct Maintenance {
-    pub(super) broker: Arc<Inner>,
+    pub(super) queues: Arc<Queues>,
     pub(super) caller: Caller,
     /// One permit for each step that may run.
     pub(super) steps: Semaphore,
@@ -42,16 +41,16 @@ pub(crate) struct Maintenance {
 }
 
 impl Maintenance {
-    pub(crate) async fn run(broker: Arc<Inner>) {
+    pub(crate) async fn run(queues: Arc<Queues>) {
         let (caller, steps) = (Caller::new(Session::local("queues")), Semaphore::new(STEPS_MAX_COUNT));
-        let maintenance = Arc::new(Maintenance { broker, caller, steps, began: Instant::now() });
-        let Maintenance { broker, caller, .. } = &*maintenance;
-        tokio::join!(maintenance.maintain_partitions(), broker.queues.discards.report(broker, caller));
+        let maintenance = Arc::new(Maintenance { queues, caller, steps, began: Instant::now() });
+        let Maintenance { queues, caller, .. } = &*maintenance;
+        tokio::join!(maintenance.maintain_partitions(), queues.discards.report(queues, caller));
     }
 
     /// Maintains the queues of each partition one after the other, and those of different partitions side by side.
     async fn maintain_partitions(self: &Arc<Self>) {
-        let (led, mut retries) = (&self.broker.views.queues, interval(RETRY_INTERVAL));
+        let (led, mut retries) = (&self.queues.node.views.queues, interval(RETRY_INTERVAL));
         retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut tasks, mut busy) = (JoinSet::new(), BTreeSet::new());
         // What is known of each partition's dead letters, by queue. A task takes that along, and gives it back.
@@ -64,7 +63,7 @@ impl Maintenance {
                     states.insert(quorum, queues);
                 }
                 _ = retries.tick() => {
-                    self.broker.queues.publisher.forget_deleted(&self.broker.images.current());
+                    self.queues.publisher.forget_deleted(&self.queues.node.images.current());
                     states.retain(|quorum, _| led.has_dead_letters(*quorum));
                     led.repeat_news();
                 }
@@ -74,7 +73,7 @@ impl Maintenance {
                 let maintenance = Arc::clone(self);
                 let mut queues = states.remove(&quorum).unwrap_or_default();
                 tasks.spawn(async move {
-                    for summary in maintenance.broker.views.queues.of(quorum).into_iter().filter(may_need_maintenance) {
+                    for summary in maintenance.queues.node.views.queues.of(quorum).into_iter().filter(may_need_maintenance) {
                         let state = queues.entry(summary.queue).or_default();
                         if let Err(error) = maintenance.maintain_queue(quorum, &summary, state).await {
                             tracing::debug!(%quorum, queue = summary.queue, %error, "a queue's chore has failed for now");
@@ -92,7 +91,7 @@ impl Maintenance {
         summary: &Summary,
         state: &mut DeadLetters,
     ) -> Result<(), Error> {
-        let image = self.broker.images.current();
+        let image = self.queues.node.images.current();
         let Some(of) = find_queue(&image, quorum, summary.queue) else { return Ok(()) };
         let passes_on = of.queue.dead_letter_target(&image).is_some();
         let outcome = match summary.dead_count > 0 && passes_on {
@@ -114,7 +113,7 @@ impl Maintenance {
 
     async fn delete_if_abandoned(&self, queue: &ResolvedQueue, passes_on: bool) -> Result<(), Error> {
         for of in queue.partitions() {
-            match self.broker.call_queue(&self.caller, &of, Operation::Describe(false)).await? {
+            match self.queues.call_queue(&self.caller, &of, Operation::Describe(false)).await? {
                 Reply::Described(summary)
                     if summary.is_abandoned && !(passes_on && summary.dead_count > 0) => {}
                 _ => return Ok(()),
@@ -126,7 +125,7 @@ impl Maintenance {
             "deleting a queue that its consumers have abandoned"
         );
         let action = Some(QueueAction::Delete(queue.id));
-        self.broker
+        self.queues
             .change_queues(
                 &self.caller,
                 QueueChange { name: queue.group.clone(), host: String::new(), action },
@@ -142,9 +141,9 @@ impl Maintenance {
         from: u64,
     ) -> Result<Vec<(Item, Option<Record>)>, Error> {
         let peek = Operation::Peek(Peek { from, items_max: PEEK_ITEMS_MAX, selection: selection.into() });
-        let peeked: Peeked = self.broker.call_queue(&self.caller, of, peek).await?.try_into()?;
+        let peeked: Peeked = self.queues.call_queue(&self.caller, of, peek).await?.try_into()?;
         let (mut reader, mut records, mut size_bytes) =
-            (self.broker.record_reader(&self.caller, of.resolved()), Vec::new(), 0);
+            (self.queues.node.record_reader(&self.caller, of.resolved()), Vec::new(), 0);
         for item in peeked.items {
             // A record that cannot be read must not hold up those behind it.
             let record = match reader.read(item.location, 1).await {
@@ -164,7 +163,7 @@ impl Maintenance {
         match offsets.is_empty() {
             true => Ok(()),
             false => self
-                .broker
+                .queues
                 .call_queue(&self.caller, of, Operation::Cancel(Offsets { offsets }))
                 .await
                 .map(drop),
@@ -183,7 +182,7 @@ impl Maintenance {
                 empty.push(item.offset);
                 continue;
             };
-            let appended_at_ms = match self.broker.appended_at_ms(quorum, item.location).await {
+            let appended_at_ms = match self.queues.node.appended_at_ms(quorum, item.location).await {
                 Err(error) if error.reason() == ErrorReason::CorruptLog => continue,
                 found => found?,
             };
@@ -191,7 +190,7 @@ impl Maintenance {
             copies.push(item.offset, &record, appended_at_ms);
         }
         if let Some((request, size_bytes)) = copies.finish(quorum)? {
-            self.broker.submit_batch(quorum, request, size_bytes).await?;
+            self.queues.node.submit_batch(quorum, request, size_bytes).await?;
         }
         self.settle(of, empty).await
     }
@@ -199,18 +198,18 @@ impl Maintenance {
 
 impl ResolvedQueue {
     /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.
-    pub(crate) async fn wait_for_dead_letters(&self, broker: &Inner, caller: &Caller) -> bool {
+    pub(crate) async fn wait_for_dead_letters(&self, queues: &Queues, caller: &Caller) -> bool {
         let waiting = async {
             for of in self.partitions() {
                 while let Ok(Reply::Described(summary)) =
-                    broker.call_queue(caller, &of, Operation::Describe(false)).await
+                    queues.call_queue(caller, &of, Operation::Describe(false)).await
                     && summary.dead_count > 0
                 {
                     tokio::time::sleep(DEAD_LETTERS_POLL_INTERVAL).await;
                 }
             }
         };
-        self.dead_letter_target(&broker.images.current()).is_none()
+        self.dead_letter_target(&queues.node.images.current()).is_none()
             || tokio::time::timeout(DEAD_LETTERS_WAIT, waiting).await.is_ok()
     }
 }

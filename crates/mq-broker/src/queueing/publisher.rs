@@ -4,13 +4,14 @@
 //! [`mq_engine::client::publisher`], which has the rules.
 
 use super::dead_letters::dead_letter_refused;
-use super::lock;
+use super::{Queues, lock};
 use crate::api::{Acks, Error};
-use crate::broker::{Inner, Produce, TopicPartition, WhenFull};
-use crate::forward::Caller;
+use crate::produce::{Produce, queue_batch};
 use mq_auth::Session;
 use mq_engine::client::publisher::{Batches, FailureContext, Oversize, Shortfall, Step};
 use mq_engine::controller::{Image, Topic, TopicConfig};
+use mq_node::forward::Caller;
+use mq_node::{TopicPartition, WhenFull};
 use mq_types::batch::{Batch, NewRecord};
 use mq_types::{ErrorReason, QuorumId, TopicId};
 use std::collections::HashMap;
@@ -142,7 +143,7 @@ impl Senders {
 /// Queues a record for a partition, behind all earlier ones. A caller with many copies of a record calls
 /// [`Senders::wait_for_room`] before each.
 pub(crate) fn publish(
-    broker: &Arc<Inner>,
+    queues: &Arc<Queues>,
     topic: &Arc<Topic>,
     partition: u32,
     record: &NewRecord<'_>,
@@ -150,7 +151,7 @@ pub(crate) fn publish(
 ) -> Receipt {
     let new = || Arc::new(Sender { topic: topic.id, partition, state: Mutex::default() });
     let quorum = topic.partitions[partition as usize].quorum;
-    let sender = Arc::clone(lock(&broker.queues.publisher.senders).entry(quorum).or_insert_with(new));
+    let sender = Arc::clone(lock(&queues.publisher.senders).entry(quorum).or_insert_with(new));
     let mut state = lock(&sender.state);
     state.limit.take_if(|(of, _)| !Arc::ptr_eq(of, topic));
     let max_bytes = state
@@ -162,16 +163,16 @@ pub(crate) fn publish(
         Err(error) => return Receipt::refused(quorum, error),
     };
     // Counted under the lock, so that the sender cannot subtract these bytes first.
-    broker.queues.publisher.waiting_bytes.fetch_add(queued.added_bytes, Ordering::Relaxed);
+    queues.publisher.waiting_bytes.fetch_add(queued.added_bytes, Ordering::Relaxed);
     if queued.starts_sending {
-        tokio::spawn(Arc::clone(&sender).send_batches(Arc::clone(broker)));
+        tokio::spawn(Arc::clone(&sender).send_batches(Arc::clone(queues)));
     }
     Receipt { quorum, result: queued.reply_to, position: queued.position }
 }
 
 impl Sender {
-    async fn send_batches(self: Arc<Self>, broker: Arc<Inner>) {
-        let (caller, senders) = (Caller::new(Session::local("queues")), &broker.queues.publisher);
+    async fn send_batches(self: Arc<Self>, queues: Arc<Queues>) {
+        let (caller, senders) = (Caller::new(Session::local("queues")), &queues.publisher);
         let mut next = lock(&self.state).batches.pop(None);
         while let Some(queued) = next {
             let (size_bytes, began) = (queued.size_bytes(), Instant::now());
@@ -179,11 +180,13 @@ impl Sender {
             let (whole, mut step) = (append.batch().clone(), append.attempt());
             let outcome = loop {
                 let taken = match step {
-                    Step::GetProducerId => {
-                        broker.new_producer_id(&caller).await.map(|id| append.got_producer_id(id))
-                    }
+                    Step::GetProducerId => queues
+                        .producer_ids
+                        .new_producer_id(&caller)
+                        .await
+                        .map(|id| append.got_producer_id(id)),
                     Step::Produce(batch) => {
-                        self.produce(&broker, &caller, batch).await.map(|()| append.stored())
+                        self.produce(&queues, &caller, batch).await.map(|()| append.stored())
                     }
                     Step::Pause(ms) | Step::WaitForDisk(ms) => {
                         let blocked = usize::from(matches!(step, Step::WaitForDisk(_)));
@@ -196,10 +199,10 @@ impl Sender {
                 };
                 step = taken.unwrap_or_else(|error| {
                     let (now_ms, is_stopping) =
-                        (began.elapsed().as_millis() as u64, broker.check_running().is_err());
+                        (began.elapsed().as_millis() as u64, queues.node.check_running().is_err());
                     append.failed(
                         error,
-                        FailureContext { now_ms, is_stopping, has_lost_owner: self.has_lost_owner(&broker) },
+                        FailureContext { now_ms, is_stopping, has_lost_owner: self.has_lost_owner(&queues) },
                     )
                 });
             };
@@ -213,7 +216,7 @@ impl Sender {
             };
             match full_from {
                 Some(from) => {
-                    dead_letter_refused(&broker, &caller, (self.topic, self.partition), &whole, from, answer)
+                    dead_letter_refused(&queues, &caller, (self.topic, self.partition), &whole, from, answer)
                         .await
                 }
                 None => answer(false),
@@ -224,7 +227,7 @@ impl Sender {
         }
     }
 
-    async fn produce(&self, broker: &Arc<Inner>, caller: &Caller, batch: Batch) -> Result<(), Error> {
+    async fn produce(&self, queues: &Arc<Queues>, caller: &Caller, batch: Batch) -> Result<(), Error> {
         let to = TopicPartition {
             topic: String::new(),
             partition: self.partition.into(),
@@ -237,13 +240,13 @@ impl Sender {
             expected_next_offset: None,
             timeout: ATTEMPT_TIME_MAX,
         };
-        broker.produce(caller, produce, WhenFull::Refuse, None).await?.outcome().await.map(drop)
+        queue_batch(&queues.node, caller, produce, WhenFull::Refuse, None).await?.outcome().await.map(drop)
     }
 
     /// Whether the topic is that of an exclusive queue whose connection has ended.
-    fn has_lost_owner(&self, broker: &Inner) -> bool {
-        let image = broker.images.current();
+    fn has_lost_owner(&self, queues: &Queues) -> bool {
+        let image = queues.node.images.current();
         let owner = image.topics.get(&self.topic).and_then(|topic| image.declared_queue(topic)?.owner);
-        owner.zip(broker.exchanges.connections()).is_some_and(|(owner, known)| known.has_ended(owner))
+        owner.zip(queues.exchanges.connections()).is_some_and(|(owner, known)| known.has_ended(owner))
     }
 }

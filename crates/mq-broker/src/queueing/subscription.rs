@@ -10,11 +10,11 @@ pub use shared_credit::SharedCredit;
 use super::{Credit, Locked, QueuePartition, ResolvedQueue, lock};
 use crate::BrokerSession;
 use crate::api::Error;
-use crate::broker::NO_LEADER;
 use feed::Feed;
 use futures::future::join_all;
 use mq_engine::client::consumer::{AckResult, Consumer};
 use mq_engine::queues::{Ack, ConsumerId, Delivery, Role, Token, Verdict};
+use mq_node::NO_LEADER;
 use mq_types::batch::Record;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -118,7 +118,7 @@ impl Subscription {
         };
         let label = String::from_iter(label.chars().filter(|it| !it.is_control()).take(100));
         let shared = Arc::new(Shared {
-            id: session.inner().new_consumer_id(),
+            id: session.parts.queues.new_consumer_id(),
             label: format!("{label} {}", session.session()).trim().to_owned(),
             session,
             runtime: Handle::current(),

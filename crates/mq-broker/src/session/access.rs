@@ -17,7 +17,7 @@ pub struct AccessCalls<'a> {
 impl AccessCalls<'_> {
     /// The cluster's mode. [`mq_auth::Authority::mode`] is the one in force on this broker.
     pub fn cluster_mode(self) -> Mode {
-        self.client.inner.images.current().access.mode()
+        self.client.node().images.current().access.mode()
     }
 
     /// All users, roles, rules and quotas.
@@ -26,7 +26,7 @@ impl AccessCalls<'_> {
     /// The client is no administrator.
     pub fn all(self) -> Result<Arc<Access>, Error> {
         self.client.count_if_error(self.client.authority().authorize_administrator(self.client.session()))?;
-        Ok(Arc::clone(&self.client.inner.images.current().access))
+        Ok(Arc::clone(&self.client.node().images.current().access))
     }
 
     /// The same as [`AccessCalls::all`], but for everybody while the cluster is open and has no users: there is
@@ -35,7 +35,7 @@ impl AccessCalls<'_> {
     /// # Errors
     /// As for [`AccessCalls::all`].
     pub fn all_to_describe(self) -> Result<Arc<Access>, Error> {
-        let access = Arc::clone(&self.client.inner.images.current().access);
+        let access = Arc::clone(&self.client.node().images.current().access);
         if access.users.is_empty() && self.client.authority().mode() == Mode::Open {
             Ok(access)
         } else {
@@ -68,7 +68,7 @@ impl AccessCalls<'_> {
             }),
             _ => Ok(match resource.host_and_name() {
                 Some((host, name)) => {
-                    let image = self.client.inner.images.current();
+                    let image = self.client.node().images.current();
                     let name =
                         crate::amqp::Names::new(self.client.authority(), &image).for_rules(&host, &name);
                     explain(Permission::amqp(operation, &name))

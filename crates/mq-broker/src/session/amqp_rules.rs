@@ -5,57 +5,54 @@
 use super::Permissions;
 use crate::amqp::{Names, needs_no_rule};
 use crate::api::Error;
-use crate::broker::Inner;
-use crate::health::Finding;
 use mq_auth::{Need, Permission, Session};
 use mq_engine::access::Operation::{self, Create, Delete, Describe, Read, Write};
 use mq_engine::access::{DEFAULT_HOST, Mode};
 use mq_engine::controller::{DeclaredQueue, Image, Reply, Topic};
 use mq_engine::queues::ConsumerId;
+use mq_node::Node;
+use mq_node::health::Finding;
 use mq_types::{BrokerId, ReplicaId};
 use std::ops::Bound;
 
 /// What health and plans call an exclusive queue, for those who may not know its name.
 pub(super) const HIDDEN_NAME: &str = "(exclusive)";
 
-impl Inner {
-    /// Calls `judge` with what a permission comes to, which differs from it if it is for the topic of an AMQP queue.
-    /// `connection`: the AMQP connection that asks.
-    pub(crate) fn judge<T>(
-        &self,
-        session: &Session,
-        connection: Option<ConsumerId>,
-        permission: Permission<'_>,
-        judge: impl FnOnce(Permission<'_>) -> T,
-    ) -> T {
-        let Some((operation, topic)) = permission.on_topic() else { return judge(permission) };
-        // An open cluster looks at rules only to explain them to an administrator, who has logged in or is local.
-        if self.security.authority.mode() == Mode::Open && session.method().is_none() {
-            return judge(permission);
-        }
-        let image = self.images.current();
-        let Some((name, declared)) = Names::new(&self.security.authority, &image).queue_of_topic(topic)
-        else {
-            return judge(permission);
-        };
-        let may_write = || self.security.authority.grants(session, Permission::amqp(Write, &name));
-        let need = match (declared.and_then(|queue| queue.owner), operation) {
-            (None, _) => Need::Rule,
-            (owner, _) if owner == connection && needs_no_rule(name.name()) => Need::NoDenial,
-            (owner, _) if owner == connection => Need::Rule,
-            (_, Write | Create) => Need::Rule,
-            // A producer looks a topic up before it writes.
-            (_, Describe) if may_write() => Need::Rule,
-            _ => Need::Administrator,
-        };
-        judge(Permission::amqp(operation, &name).needing(need))
+/// Calls `judge` with what a permission comes to, which differs from it if it is for the topic of an AMQP queue.
+/// `connection`: the AMQP connection that asks.
+pub(crate) fn judge<T>(
+    node: &Node,
+    session: &Session,
+    connection: Option<ConsumerId>,
+    permission: Permission<'_>,
+    judge: impl FnOnce(Permission<'_>) -> T,
+) -> T {
+    let Some((operation, topic)) = permission.on_topic() else { return judge(permission) };
+    // An open cluster looks at rules only to explain them to an administrator, who has logged in or is local.
+    if node.security.authority.mode() == Mode::Open && session.method().is_none() {
+        return judge(permission);
     }
+    let image = node.images.current();
+    let Some((name, declared)) = Names::new(&node.security.authority, &image).queue_of_topic(topic) else {
+        return judge(permission);
+    };
+    let may_write = || node.security.authority.grants(session, Permission::amqp(Write, &name));
+    let need = match (declared.and_then(|queue| queue.owner), operation) {
+        (None, _) => Need::Rule,
+        (owner, _) if owner == connection && needs_no_rule(name.name()) => Need::NoDenial,
+        (owner, _) if owner == connection => Need::Rule,
+        (_, Write | Create) => Need::Rule,
+        // A producer looks a topic up before it writes.
+        (_, Describe) if may_write() => Need::Rule,
+        _ => Need::Administrator,
+    };
+    judge(Permission::amqp(operation, &name).needing(need))
 }
 
 impl Permissions<'_> {
-    /// See [`Inner::judge`].
-    pub(super) fn judge<T>(self, permission: Permission<'_>, judge: impl FnOnce(Permission<'_>) -> T) -> T {
-        self.inner.judge(self.session, self.owner, permission, judge)
+    /// See [`judge`].
+    pub(super) fn judge<T>(self, permission: Permission<'_>, decide: impl FnOnce(Permission<'_>) -> T) -> T {
+        judge(self.node, self.session, self.owner, permission, decide)
     }
 
     /// Whether lists show this topic to the client.
@@ -68,7 +65,7 @@ impl Permissions<'_> {
     /// instead: whoever may delete the topic may also change the queue. A rule that denies wins all the same.
     pub fn authorize_group_on(self, topic: &str, right: Operation, group: &str) -> Result<(), Error> {
         let may_delete = || {
-            let grants = |delete: Permission<'_>| self.inner.security.authority.grants(self.session, delete);
+            let grants = |delete: Permission<'_>| self.node.security.authority.grants(self.session, delete);
             self.judge(Permission::topic(Delete, topic), grants)
         };
         let is_implied = group == DeclaredQueue::GROUP && (matches!(right, Describe | Read) || may_delete());
@@ -79,9 +76,9 @@ impl Permissions<'_> {
     /// Checks that a member may read the AMQP queues whose topics begin with a prefix. A rule that covers the prefix
     /// may be for another virtual host than theirs.
     pub(super) fn authorize_queues_under(self, prefix: &str) -> Result<(), Error> {
-        let image = self.inner.images.current();
+        let image = self.node.images.current();
         if prefix.is_empty()
-            || Names::new(&self.inner.security.authority, &image)
+            || Names::new(&self.node.security.authority, &image)
                 .virtual_hosts()
                 .all(|host| host == DEFAULT_HOST)
         {
@@ -102,7 +99,7 @@ impl Permissions<'_> {
         if !self.allows(Permission::cluster(Describe)) {
             return Vec::new();
         }
-        let image = self.inner.images.current();
+        let image = self.node.images.current();
         let queues = visible.topology.hosts.values().flat_map(|host| host.queues.values());
         let hidden = queues.filter(|it| it.owner.is_some() && !visible.topics.contains_key(&it.topic()));
         let partitions =
@@ -113,7 +110,7 @@ impl Permissions<'_> {
     /// Takes the names of other connections' exclusive queues out of a plan of moves.
     pub(super) fn hide_exclusive_moves(self, mut reply: Reply) -> Reply {
         if let Reply::Moves(moves) = &mut reply {
-            let image = self.inner.images.current();
+            let image = self.node.images.current();
             for planned in moves.iter_mut().filter(|it| self.hides(&image, &it.topic)) {
                 planned.topic = HIDDEN_NAME.to_owned();
             }
@@ -127,7 +124,7 @@ impl Permissions<'_> {
 
     /// Takes the names of other connections' exclusive queues out of findings. Such a queue has one partition.
     pub(super) fn hide_exclusive_in(self, mut findings: Vec<Finding>) -> Vec<Finding> {
-        let image = self.inner.images.current();
+        let image = self.node.images.current();
         let is_hidden = |name: &&str| self.hides(&image, name);
         for finding in &mut findings {
             hide_names(finding, |partition| partition.strip_suffix("/0").filter(is_hidden));
@@ -153,7 +150,7 @@ fn hide_names(finding: &mut Finding, hidden_topic: impl Fn(&str) -> Option<&str>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::Severity;
+    use mq_node::health::Severity;
     use mq_types::FindingCode;
 
     #[test]

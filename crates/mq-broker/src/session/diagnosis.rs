@@ -3,14 +3,13 @@
 use super::BrokerSession;
 use super::amqp_rules::HIDDEN_NAME;
 use crate::api::Error;
-use crate::broker::ResolvedPartition;
-use crate::health::{Finding, Severity};
-use crate::reports::ReportRequest;
 use crate::stop_check::StopCheck;
 use crate::survey::{BrokerState, Survey};
 use mq_auth::Permission;
 use mq_engine::access::Operation::Describe;
 use mq_engine::controller::Image;
+use mq_node::health::{Finding, Severity};
+use mq_node::{ReportRequest, ResolvedPartition};
 use mq_types::{BrokerId, ErrorReason, FindingCode, QuorumId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ pub struct DiagnosisCalls<'a> {
 impl DiagnosisCalls<'_> {
     /// The brokers of this image as this broker sees them, without asking any.
     pub fn broker_states(self, image: &Image) -> BTreeMap<BrokerId, BrokerState> {
-        let mut states = self.client.inner.broker_states(image);
+        let mut states = self.client.parts.surveyor.broker_states(image);
         for broker in self.client.permissions().brokers_of_hidden_queues(image) {
             states.entry(broker).and_modify(|state| state.replica_count += 1);
         }
@@ -38,14 +37,15 @@ impl DiagnosisCalls<'_> {
     /// Asks all brokers about these quorums. A broker that hangs delays this by a second and a half.
     pub async fn survey(self, quorums: Vec<QuorumId>) -> Survey {
         self.client
-            .inner
+            .parts
+            .surveyor
             .survey(self.client.session(), self.client.image(), ReportRequest { quorums, findings: false })
             .await
     }
 
     /// A quick survey that is good for leaders and terms only. It asks nobody if they are known here.
     pub async fn survey_leaders(self, quorums: Vec<QuorumId>) -> Survey {
-        self.client.inner.survey_leaders(self.client.session(), quorums).await
+        self.client.parts.surveyor.survey_leaders(self.client.session(), quorums).await
     }
 
     /// The problems of the whole cluster, the worst first, and what to do about each.
@@ -54,12 +54,13 @@ impl DiagnosisCalls<'_> {
     /// The client may not describe the cluster. If it may, it sees the names of all topics but exclusive queues.
     pub async fn cluster_health(self) -> Result<Vec<Finding>, Error> {
         self.client.require(Permission::cluster(Describe))?;
-        let image = self.client.inner.images.current();
+        let image = self.client.node().images.current();
         let quorums =
             image.partitions().map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
         let survey = self
             .client
-            .inner
+            .parts
+            .surveyor
             .survey(self.client.session(), image, ReportRequest { quorums, findings: true })
             .await;
         Ok(self.client.permissions().hide_exclusive_in(self.with_held_back(survey.health(), &survey).await))
@@ -67,7 +68,7 @@ impl DiagnosisCalls<'_> {
 
     /// The same as [`crate::Broker::health`], for a client that may describe the cluster.
     pub fn broker_health(self) -> Vec<Finding> {
-        self.client.permissions().hide_exclusive_in(crate::health::check(&self.client.inner))
+        self.client.permissions().hide_exclusive_in(crate::health::check(&self.client.parts))
     }
 
     /// Why a partition is stuck or at risk, since when, and what to do. Empty if it is neither.
@@ -79,8 +80,9 @@ impl DiagnosisCalls<'_> {
         let request = ReportRequest { quorums: vec![partition.quorum, QuorumId::CONTROLLER], findings: true };
         let survey = self
             .client
-            .inner
-            .survey(self.client.session(), self.client.inner.images.current(), request)
+            .parts
+            .surveyor
+            .survey(self.client.session(), self.client.node().images.current(), request)
             .await;
         let findings =
             survey.explain(&partition.topic, &partition.topic.partitions[partition.partition as usize]);
@@ -97,7 +99,7 @@ impl DiagnosisCalls<'_> {
             Err(error) if matches!(error.reason(), ErrorReason::NoLeader | ErrorReason::CorruptLog) => error,
             Err(error) => return Err(error),
         };
-        let image = self.client.inner.images.current();
+        let image = self.client.node().images.current();
         let (topic, info) =
             image.coordinator_of(group).and_then(|quorum| image.partition(quorum)).ok_or(error)?;
         let message = format!(
@@ -121,8 +123,8 @@ impl DiagnosisCalls<'_> {
     /// The client may not describe the cluster, or there is no such broker.
     pub async fn check_stop(self, broker: BrokerId) -> Result<StopCheck, Error> {
         self.client.require(Permission::cluster(Describe))?;
-        let is_confirmed = self.client.inner.confirmed_image(&self.client.caller).await.is_ok();
-        let image = self.client.inner.images.current();
+        let is_confirmed = self.client.node().confirmed_image(&self.client.caller).await.is_ok();
+        let image = self.client.node().images.current();
         if is_confirmed && !image.brokers.contains_key(&broker) {
             return self.client.count_if_error(Err(Error::UnknownBroker { broker: broker.0.into() }));
         }
@@ -130,7 +132,8 @@ impl DiagnosisCalls<'_> {
         let quorums =
             partitions.map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
         let request = ReportRequest { quorums, findings: false };
-        let survey = self.client.inner.survey(self.client.session(), Arc::clone(&image), request).await;
+        let survey =
+            self.client.parts.surveyor.survey(self.client.session(), Arc::clone(&image), request).await;
         Ok(survey.check_stop(broker, is_confirmed, |topic| {
             if self.client.permissions().hides(&image, &topic.name) {
                 HIDDEN_NAME

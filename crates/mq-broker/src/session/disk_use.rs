@@ -4,10 +4,10 @@ use super::DiagnosisCalls;
 use super::amqp_rules::HIDDEN_NAME;
 use crate::api::Error;
 use crate::each_broker::Answers;
-use crate::forward::calls;
 use mq_auth::Permission;
 use mq_engine::access::Operation::Describe;
 use mq_engine::controller::{Feature, Image, Topic};
+use mq_node::forward::calls;
 use mq_peer::wire::response;
 use mq_types::{BrokerId, Level};
 use std::cmp::Reverse;
@@ -75,12 +75,12 @@ impl DiagnosisCalls<'_> {
         largest_count: usize,
     ) -> Result<Answers<DiskUse>, Error> {
         self.client.require(Permission::cluster(Describe))?;
-        let brokers = self.client.count_if_error(self.client.inner.brokers_to_ask(broker))?;
+        let brokers = self.client.count_if_error(self.client.parts.surveyor.brokers_to_ask(broker))?;
         let requests = brokers.into_iter().map(|broker| (broker, calls::MeasureDisk)).collect();
-        let own_reply = self.client.inner.disk_use();
+        let own_reply = self.client.node().disk_use();
         let Answers { items, unanswered } =
-            self.client.inner.ask_each(self.client.session(), DISK_USE, requests, own_reply).await;
-        let image = self.client.inner.images.current();
+            self.client.parts.surveyor.ask_each(self.client.session(), DISK_USE, requests, own_reply).await;
+        let image = self.client.node().images.current();
         let disks = items
             .into_iter()
             .map(|(broker, measured)| self.name_largest(&image, broker, &measured, largest_count));

@@ -2,14 +2,14 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::audit::{audited, group_change};
-use crate::forward::Caller;
+use crate::audit::{audited, begin_audit, group_change};
 use crate::group_lag::GroupStatus;
 use mq_auth::AuditedChange;
 use mq_engine::groups::{
     ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, Profile, RemoveMember,
     Reply, Request, Subscription, SyncAssignment,
 };
+use mq_node::forward::Caller;
 use mq_types::{BrokerId, ErrorReason};
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ impl GroupCalls<'_> {
         };
         let audit = self.audit_group_change(&request);
         let mut reply = self.client.count_if_error(
-            audited(audit, self.client.inner.call_group(&self.client.caller, request)).await,
+            audited(audit, self.client.parts.coordinators.call_group(&self.client.caller, request)).await,
         )?;
         self.client.count_if_error(self.client.permissions().hide_in(&mut reply))?;
         Ok(reply)
@@ -70,8 +70,12 @@ impl GroupCalls<'_> {
         let mut seen = BTreeSet::new();
         heartbeat.subscription.iter_mut().for_each(|to| to.topics.retain(|topic| seen.insert(topic.clone())));
         let (group, member) = (heartbeat.group.clone(), heartbeat.member.clone());
-        let mut reply =
-            self.client.inner.call_group(&self.client.caller, Request::Heartbeat(heartbeat)).await?;
+        let mut reply = self
+            .client
+            .parts
+            .coordinators
+            .call_group(&self.client.caller, Request::Heartbeat(heartbeat))
+            .await?;
         if let Reply::Heartbeat(HeartbeatReply { subscription: Some(subscription), .. }) = &reply
             && let Err(refusal) = self.client.permissions().authorize_member(&group, Some(subscription))
         {
@@ -79,8 +83,12 @@ impl GroupCalls<'_> {
             // whose login has expired goes on with a new one.
             if refusal.reason() == ErrorReason::Forbidden {
                 let remove = RemoveMember { group, member, validate_only: false };
-                let _ =
-                    self.client.inner.call_group(&self.client.caller, Request::RemoveMember(remove)).await;
+                let _ = self
+                    .client
+                    .parts
+                    .coordinators
+                    .call_group(&self.client.caller, Request::RemoveMember(remove))
+                    .await;
             }
             return Err(refusal);
         }
@@ -90,7 +98,8 @@ impl GroupCalls<'_> {
 
     /// Repeats a join or a sync until it is answered. The repetitions are the member's heartbeats meanwhile.
     async fn repeat_while_pending(self, mut request: Request) -> Result<Reply, Error> {
-        let mut reply = self.client.inner.call_group(&self.client.caller, request.clone()).await?;
+        let mut reply =
+            self.client.parts.coordinators.call_group(&self.client.caller, request.clone()).await?;
         if let Request::Join(join) = &mut request {
             join.is_repeat = true;
         }
@@ -98,7 +107,7 @@ impl GroupCalls<'_> {
         let caller = Caller { waits_until: None, ..self.client.caller.clone() };
         while matches!(reply, Reply::Pending(())) {
             self.client.permissions().authorize_group_request(&request)?;
-            reply = self.client.inner.call_group(&caller, request.clone()).await?;
+            reply = self.client.parts.coordinators.call_group(&caller, request.clone()).await?;
         }
         Ok(reply)
     }
@@ -121,7 +130,12 @@ impl GroupCalls<'_> {
     /// The first page with a group that the client may see. The next page begins after the last name in it.
     async fn list_groups(self, mut list: List) -> Result<Reply, Error> {
         loop {
-            let listed = self.client.inner.call_group(&self.client.caller, Request::List(list.clone())).await;
+            let listed = self
+                .client
+                .parts
+                .coordinators
+                .call_group(&self.client.caller, Request::List(list.clone()))
+                .await;
             let mut reply = self.client.count_if_error(listed)?;
             let Reply::Groups(page) = &reply else { return Err(Error::WRONG_REPLY) };
             let next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
@@ -134,7 +148,8 @@ impl GroupCalls<'_> {
     }
 
     fn audit_group_change(self, request: &Request) -> AuditedChange {
-        let audit = self.client.inner.audit(self.client.session(), |image| group_change(image, request));
+        let audit =
+            begin_audit(self.client.node(), self.client.session(), |image| group_change(image, request));
         match request {
             // A consumer that chooses its own partitions commits without a member all day.
             Request::Commit(commit) => audit.once_a_minute(self.client.authority(), &commit.group),
@@ -153,17 +168,21 @@ impl GroupCalls<'_> {
         let mut status = GroupStatus::new(&self.client.image(), group);
         let bytes = reply_bytes + size_of_val(status.partitions.as_slice());
         let _permit =
-            self.client.count_if_error(self.client.inner.coordinators.admit_description(bytes).await)?;
-        self.client.inner.measure_lag(self.client.session(), std::slice::from_mut(&mut status)).await;
+            self.client.count_if_error(self.client.parts.coordinators.admit_description(bytes).await)?;
+        self.client
+            .parts
+            .surveyor
+            .measure_lag(self.client.session(), std::slice::from_mut(&mut status))
+            .await;
         Ok(status)
     }
 
     /// The broker that leads a group's coordinator, if one is known.
     pub async fn coordinator_leader(self, group: &str) -> Option<BrokerId> {
-        let quorum = self.client.inner.images.current().coordinator_of(group)?;
+        let quorum = self.client.node().images.current().coordinator_of(group)?;
         Some(
             self.client
-                .inner
+                .node()
                 .leader_for(&self.client.with_forwarding().caller, quorum, None)
                 .await
                 .ok()?

@@ -5,11 +5,7 @@
 
 use super::DiagnosisCalls;
 use crate::api::Error;
-use crate::broker::{Bounds, ResolvedPartition};
-use crate::clock;
-use crate::forward::Caller;
 use crate::group_lag::{GroupStatus, PartitionLag};
-use crate::health::Finding;
 use crate::held_back::{HeldBack, Holder, SHORT_MS, unfinished_producer_id};
 use crate::survey::Survey;
 use futures::future::join_all;
@@ -17,6 +13,9 @@ use mq_auth::Permission;
 use mq_engine::access::Operation::Describe;
 use mq_engine::fetch::Isolation;
 use mq_engine::groups::TransactionDescription;
+use mq_node::forward::Caller;
+use mq_node::health::Finding;
+use mq_node::{Bounds, ResolvedPartition, wall_ms};
 use mq_types::QuorumId;
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -44,7 +43,7 @@ impl DiagnosisCalls<'_> {
         self.client.count_if_error(self.client.permissions().authorize_partitions(Describe, keys))?;
         let (caller, mut known) = (self.diagnosing(), Vec::new());
         for some in partitions.chunks(LOOKUPS_MAX_COUNT) {
-            let asked = Vec::from_iter(some.iter().map(|it| in_time(self.client.inner.bounds(&caller, it))));
+            let asked = Vec::from_iter(some.iter().map(|it| in_time(self.client.node().bounds(&caller, it))));
             let found = some.iter().zip(join_all(asked).await);
             known.extend(found.filter_map(|(partition, bounds)| Some((partition.clone(), bounds?))));
         }
@@ -80,7 +79,7 @@ impl DiagnosisCalls<'_> {
             }
         }
         let held_back = self.held_back_findings(known, SHORT_MS).await;
-        merged(status.findings(&self.client.image(), clock::wall_ms()), held_back)
+        merged(status.findings(&self.client.image(), wall_ms()), held_back)
     }
 
     /// Whether a group has committed all records before an open transaction. Clients commit the offset after their
@@ -93,7 +92,7 @@ impl DiagnosisCalls<'_> {
         }
         let caller = Caller { isolation: Isolation::Committed, ..self.diagnosing() };
         let gap =
-            in_time(self.client.inner.fetch(&caller, &lag.partition, next.as_i64(), GAP_BYTES_MAX)).await;
+            in_time(self.client.node().fetch(&caller, &lag.partition, next.as_i64(), GAP_BYTES_MAX)).await;
         gap.is_some_and(|gap| {
             let has_records = gap.batches.iter().any(|batch| !batch.attributes().is_control());
             gap.next_offset >= bounds.last_stable && !has_records
@@ -113,10 +112,10 @@ impl DiagnosisCalls<'_> {
         held.sort_by_key(|one| Reverse(one.age_ms));
         let unnamed = held.split_off(held.len().min(NAMED_MAX_COUNT));
         let producer_ids = join_all(Vec::from_iter(held.iter().map(|one| self.producer_holding(one)))).await;
-        let coordinators = Vec::from_iter(self.client.inner.images.current().coordinators());
+        let coordinators = Vec::from_iter(self.client.node().images.current().coordinators());
         let asked = coordinators.into_iter().map(|quorum| self.unfinished_in(quorum, &producer_ids));
         let unfinished = join_all(Vec::from_iter(asked)).await.concat();
-        let now_ms = clock::wall_ms();
+        let now_ms = wall_ms();
         let mut findings = Vec::from_iter(held.iter().zip(&producer_ids).map(|(one, producer_id)| {
             let found = unfinished.iter().find(|it| unfinished_producer_id(&it.info) == *producer_id);
             let holder = found.map(|it| Holder {
@@ -145,7 +144,7 @@ impl DiagnosisCalls<'_> {
         known.retain(|(_, bounds)| is_held_back(bounds));
         let positions =
             known.iter().map(|(partition, bounds)| (partition.quorum, bounds.last_stable)).collect();
-        let tails = self.client.inner.tails_of_all_brokers(self.client.session(), positions).await;
+        let tails = self.client.parts.surveyor.tails_of_all_brokers(self.client.session(), positions).await;
         Vec::from_iter(known.into_iter().filter_map(|(partition, Bounds { last_stable, .. })| {
             let tail = tails.get(&(partition.quorum, last_stable))?;
             let held = HeldBack { partition, bounds: tail.bounds, age_ms: tail.age_ms.unwrap_or(0) };
@@ -155,7 +154,7 @@ impl DiagnosisCalls<'_> {
 
     async fn producer_holding(self, held: &HeldBack) -> Option<i64> {
         let (caller, from) = (self.diagnosing(), held.bounds.last_stable.as_i64());
-        let fetched = in_time(self.client.inner.fetch(&caller, &held.partition, from, 1)).await?;
+        let fetched = in_time(self.client.node().fetch(&caller, &held.partition, from, 1)).await?;
         fetched.batches.first().map(mq_types::Batch::producer_id)
     }
 
@@ -169,7 +168,13 @@ impl DiagnosisCalls<'_> {
             unfinished_producer_id(&it.info).is_some_and(|id| producer_ids.contains(&Some(id)))
         };
         let caller = self.diagnosing();
-        let listed = self.client.inner.transactions_in(&caller, quorum, "", producer_ids.len(), &is_wanted);
+        let listed = self.client.parts.transactions.transactions_in(
+            &caller,
+            quorum,
+            "",
+            producer_ids.len(),
+            &is_wanted,
+        );
         in_time(listed).await.unwrap_or_default()
     }
 

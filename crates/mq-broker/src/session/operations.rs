@@ -2,13 +2,13 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::audit::{self, audited};
-use crate::broker::{NO_LEADER, ResolvedPartition};
-use crate::forward::calls;
-use crate::reports::ReportRequest;
+use crate::audit::{self, audit_metadata_change, audited, begin_audit};
+use crate::metadata::change_metadata;
 use mq_auth::Permission;
 use mq_engine::access::Operation::Alter;
 use mq_engine::controller::{GivenUp, Move, Recovery, Request, Survivors};
+use mq_node::forward::calls;
+use mq_node::{NO_LEADER, ReportRequest, ResolvedPartition};
 use mq_types::{BrokerId, Offset, ReplicaId};
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ impl OperationCalls<'_> {
         validate_only: bool,
     ) -> Result<BrokerId, Error> {
         self.client.require(Permission::cluster(Alter))?;
-        let audit = self.client.inner.audit(self.client.session(), |_| {
+        let audit = begin_audit(self.client.node(), self.client.session(), |_| {
             (!validate_only).then(|| audit::leader_transfer(partition, to))
         });
         let moved = self.client.call_leader(calls::TransferLeader {
@@ -80,8 +80,8 @@ impl OperationCalls<'_> {
         let Survivors { request: recovery, next_offset, given_up } = self.client.count_if_error(found)?;
         let high_watermark = Offset(recovery.cut_offset);
         let request = Request::RecoverPartition { recovery, validate_only: options.validate_only };
-        let audit = self.client.inner.audit_metadata_change(self.client.session(), &request);
-        let reply = audited(audit, self.client.inner.change_metadata(&self.client.caller, request)).await;
+        let audit = audit_metadata_change(self.client.node(), self.client.session(), &request);
+        let reply = audited(audit, change_metadata(self.client.node(), &self.client.caller, request)).await;
         let moves: Vec<Move> = self.client.count_if_error(reply)?.try_into()?;
         let broker = *moves.first().and_then(|only| only.to.first()).ok_or(Error::WRONG_REPLY)?;
         let given_up = given_up.into_iter().map(|(id, why)| (id.broker(), reason(why))).collect();
@@ -90,11 +90,12 @@ impl OperationCalls<'_> {
 
     async fn survivors(self, partition: &ResolvedPartition) -> Result<Survivors, Error> {
         let (quorum, image) =
-            (partition.quorum, self.client.inner.confirmed_image(&self.client.caller).await?);
+            (partition.quorum, self.client.node().confirmed_image(&self.client.caller).await?);
         image.require(Recovery::FEATURE)?;
         let (_, info) = image.partition(quorum).ok_or(NO_LEADER)?;
         let request = ReportRequest { quorums: vec![quorum], findings: false };
-        let survey = self.client.inner.survey(self.client.session(), Arc::clone(&image), request).await;
+        let survey =
+            self.client.parts.surveyor.survey(self.client.session(), Arc::clone(&image), request).await;
         survey
             .survivors(info)
             .map_err(|refused| invalid("topic_partition", format!("{refused}; nothing was given up")))

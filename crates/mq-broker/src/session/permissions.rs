@@ -4,13 +4,13 @@
 //! otherwise the kind of the error would tell whether there is such a topic.
 
 use crate::api::Error;
-use crate::broker::{Inner, ResolvedPartition, TopicPartition};
 use crate::classic_members::redact_members;
 use mq_auth::{Need, Permission, Session};
 use mq_engine::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
 use mq_engine::controller::{self, Image};
 use mq_engine::groups::{self, GroupDescription, PartitionOffset, Subscription};
 use mq_engine::queues::ConsumerId;
+use mq_node::{Node, ResolvedPartition, TopicPartition};
 use mq_types::{ErrorReason, TopicId};
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ const PATTERN_BYTES_MAX: usize = 1_024;
 /// The checks of one client's permissions. A refusal is audited, but not counted among the errors in the metrics.
 #[derive(Clone, Copy)]
 pub struct Permissions<'a> {
-    pub(super) inner: &'a Inner,
+    pub(super) node: &'a Node,
     pub(super) session: &'a Session,
     /// The AMQP connection that asks, as its exclusive queues name it.
     pub(super) owner: Option<ConsumerId>,
@@ -32,12 +32,12 @@ impl Permissions<'_> {
     /// # Errors
     /// As for [`Authority::authorize`](crate::auth::Authority::authorize).
     pub fn authorize(self, permission: Permission<'_>) -> Result<(), Error> {
-        self.judge(permission, |permission| self.inner.security.authority.authorize(self.session, permission))
+        self.judge(permission, |permission| self.node.security.authority.authorize(self.session, permission))
     }
 
     /// Whether the caller has this permission.
     pub fn allows(self, permission: Permission<'_>) -> bool {
-        self.judge(permission, |permission| self.inner.security.authority.allows(self.session, permission))
+        self.judge(permission, |permission| self.node.security.authority.allows(self.session, permission))
     }
 
     pub(super) fn authorize_topic(self, operation: Operation, name: &str) -> Result<(), Error> {
@@ -70,11 +70,11 @@ impl Permissions<'_> {
 
     /// An id that this broker does not know yet may be that of any topic.
     fn authorize_topic_id(self, operation: Operation, id: TopicId) -> Result<(), Error> {
-        match self.inner.images.current().topics.get(&id) {
+        match self.node.images.current().topics.get(&id) {
             Some(topic) => self.authorize_topic_known_as(operation, &topic.name, || id.to_string()),
             None if self.allows(Permission::all_topics(operation)) => Ok(()),
             None => self
-                .inner
+                .node
                 .security
                 .authority
                 .admit(self.session)
@@ -106,7 +106,7 @@ impl Permissions<'_> {
             DeleteTopic { name, topic_id, .. } => self.authorize_name_or_id(Delete, name, *topic_id),
             ConfigureBroker { .. } => self.authorize(Permission::cluster(AlterConfigs)),
             ChangeQueues(_) => Err(Error::Internal { what: "queues have calls of their own" }),
-            ChangeAccess { .. } => self.inner.security.authority.authorize_administrator(self.session),
+            ChangeAccess { .. } => self.node.security.authority.authorize_administrator(self.session),
             ReassignPartition { .. }
             | RecoverPartition { .. }
             | DrainBroker { .. }
@@ -142,7 +142,7 @@ impl Permissions<'_> {
                 on_group(Read)
             }
             Asked::FetchOffsets(_) | Asked::History(_) | Asked::Describe(_) => on_group(Describe),
-            Asked::List(_) => self.inner.security.authority.admit(self.session),
+            Asked::List(_) => self.node.security.authority.admit(self.session),
             Asked::Transaction(_) => Err(Error::Internal { what: "transactions have calls of their own" }),
         }
     }
@@ -218,7 +218,7 @@ impl Permissions<'_> {
         if matches!(reply, Done(())) || self.allows(Permission::all_topics(Describe)) {
             return Ok(());
         }
-        let image = self.inner.images.current();
+        let image = self.node.images.current();
         let shows = |name: &str| self.allows(Permission::topic(Describe, name));
         let shows_id = |id| image.topics.get(&id).is_some_and(|topic| shows(&topic.name));
         let hide_held = |held: &mut groups::Assignment| {
@@ -253,6 +253,6 @@ impl Permissions<'_> {
             Done(()) | Joined(_) | Synced(_) | Pending(()) => {}
             Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) => {}
         }
-        self.inner.security.authority.admit(self.session)
+        self.node.security.authority.admit(self.session)
     }
 }

@@ -1,11 +1,12 @@
 //! The calls of front ends whose clients send records one by one. The broker joins the records into batches.
 
 use super::BrokerSession;
+use crate::amqp::check_user_ids;
 use crate::api::Error;
-use crate::broker::ResolvedPartition;
 use crate::queueing::{Oversize, Receipt, publish};
 use mq_auth::Meter;
 use mq_engine::access::Operation::Write;
+use mq_node::ResolvedPartition;
 use mq_types::Compression;
 use mq_types::batch::{BatchBuilder, NewRecord};
 
@@ -31,11 +32,11 @@ impl Publisher<'_> {
         let size_bytes = batch.size_bytes_with(record);
         if !record.headers.is_empty() && batch.push(record).is_ok() {
             let batch = batch.finish(Compression::None);
-            client.count_if_error(client.inner.check_user_ids(client.session(), &to.topic, &batch))?;
+            client.count_if_error(check_user_ids(client.node(), client.session(), &to.topic, &batch))?;
         }
         client.wait_for_quota(Meter::BytesIn).await;
         client.charge(Meter::BytesIn, size_bytes);
-        client.inner.queues.publisher.wait_for_room().await;
-        Ok(publish(&client.inner, &to.topic, to.partition, record, Oversize::Refuse))
+        client.parts.queues.publisher.wait_for_room().await;
+        Ok(publish(&client.parts.queues, &to.topic, to.partition, record, Oversize::Refuse))
     }
 }

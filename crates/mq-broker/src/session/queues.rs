@@ -4,8 +4,7 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::audit::{audited, records_change};
-use crate::forward::Caller;
+use crate::audit::{audited, begin_audit, records_change};
 use crate::queueing::{
     Credit, DeadLetterRoute, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions,
     Subscription, is_passing,
@@ -17,9 +16,9 @@ use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, D
 use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueChange, QueueConfig};
 use mq_engine::queues::{
     Ack, Acknowledge, Delivery, Item, Operation, PULL_WAIT_MS_MAX, Peek, Peeked, Prefetch, Pull, Pulled,
-    Reply, Role, Tokens,
+    Reply, Role, Summary, Token, Tokens, Verdict,
 };
-use mq_engine::queues::{Summary, Token, Verdict};
+use mq_node::forward::Caller;
 use mq_types::Offset;
 use mq_types::batch::Record;
 use std::collections::BTreeMap;
@@ -48,7 +47,7 @@ impl QueueCalls<'_> {
 
     /// All queues that the client may describe, by topic and group.
     pub fn list(self) -> Vec<ResolvedQueue> {
-        let image = self.client.inner.images.current();
+        let image = self.client.node().images.current();
         let topics =
             image.names.values().map(|id| &image.topics[id]).filter(|topic| !topic.queues.is_empty());
         let topics = topics.filter(|topic| self.client.permissions().lists(&image, topic));
@@ -131,7 +130,7 @@ impl QueueCalls<'_> {
     /// The client may not describe the group.
     pub fn group_configs(self, group: &str) -> Result<BTreeMap<String, String>, Error> {
         self.client.require(Permission::group(Describe, group))?;
-        Ok(self.client.inner.images.current().configs_of_group(group))
+        Ok(self.client.node().images.current().configs_of_group(group))
     }
 
     /// Sets and unsets configs of all queues of a group, also of those that it gets later.
@@ -180,7 +179,7 @@ impl QueueCalls<'_> {
         let mut summary: Box<Summary> = self.call(of, Operation::Describe(false)).await?.try_into()?;
         crate::amqp::correct_for_stream(
             &mut summary,
-            &self.client.inner.images.current(),
+            &self.client.node().images.current(),
             &of.queue.topic,
             &of.queue.group,
         );
@@ -205,7 +204,7 @@ impl QueueCalls<'_> {
         self.authorize_on(of, Read, Alter)?;
         let action = records_change(of, &change)
             .ok_or(Error::Internal { what: "this request does not change a queue" })?;
-        let audit = self.client.inner.audit(self.client.session(), |_| Some(action));
+        let audit = begin_audit(self.client.node(), self.client.session(), |_| Some(action));
         let count: u64 = audited(audit, self.call(of, change)).await?.try_into()?;
         Ok(count)
     }
@@ -224,7 +223,8 @@ impl QueueCalls<'_> {
     /// Releases the records of a client that has gone. They count an attempt, unless this broker stops or their leader
     /// has changed: that may be why it has gone. If this fails, the locks expire.
     pub async fn release_left_behind(self, of: &QueuePartition, tokens: Vec<Token>) {
-        let verdict = if self.client.inner.is_stop_expected() { Verdict::Return } else { Verdict::Release };
+        let verdict =
+            if self.client.parts.queues.is_stop_expected() { Verdict::Return } else { Verdict::Release };
         let _ = self.acknowledge(of, vec![Ack { is_implied: true, ..Ack::new(verdict, tokens) }]).await;
     }
 
@@ -269,7 +269,7 @@ impl QueueCalls<'_> {
                         sleep(FAILURE_PAUSE.min(deadline - Instant::now()) / 4).await;
                     }
                     Ok(_) => {}
-                    Err(error) if is_passing(&error) && self.client.inner.check_running().is_ok() => {
+                    Err(error) if is_passing(&error) && self.client.node().check_running().is_ok() => {
                         sleep(FAILURE_PAUSE).await;
                     }
                     Err(error) => return Err(error),
@@ -344,14 +344,14 @@ impl QueueCalls<'_> {
     pub async fn read_queued(self, of: &QueuePartition, location: u64) -> Result<Option<Record>, Error> {
         self.authorize_on(of, Read, Read)?;
         self.client.count_if_error(
-            self.client.inner.record_reader(&self.client.caller, of.resolved()).read(location, 16).await,
+            self.client.node().record_reader(&self.client.caller, of.resolved()).read(location, 16).await,
         )
     }
 
     /// The records that could be read, each with its offset in the queue, and the tokens of the others.
     pub(crate) async fn read_deliveries(self, locked: &Locked) -> (Vec<(Delivery, Record)>, Vec<Token>) {
         let (mut records, mut unread) = (Vec::with_capacity(locked.deliveries.len()), Vec::new());
-        let mut reader = self.client.inner.record_reader(&self.client.caller, locked.from.resolved());
+        let mut reader = self.client.node().record_reader(&self.client.caller, locked.from.resolved());
         let mut has_failed = self.authorize_on(&locked.from, Read, Read).is_err();
         for (at, delivery) in locked.deliveries.iter().enumerate() {
             let read = if has_failed {
@@ -386,7 +386,8 @@ impl QueueCalls<'_> {
             return std::future::ready(Err(error)).left_future();
         }
         self.client
-            .inner
+            .parts
+            .queues
             .pull(&self.client.caller, from, pull)
             .map(move |pulled| self.client.count_if_error(pulled))
             .right_future()
@@ -400,11 +401,12 @@ impl QueueCalls<'_> {
         action: QueueAction,
     ) -> Result<(), Error> {
         let change = QueueChange { name: name.to_owned(), host: host.to_owned(), action: Some(action) };
-        self.client.count_if_error(self.client.inner.change_queues(&self.client.caller, change).await)
+        self.client.count_if_error(self.client.parts.queues.change_queues(&self.client.caller, change).await)
     }
 
     pub(crate) async fn call(self, of: &QueuePartition, operation: Operation) -> Result<Reply, Error> {
-        self.client.count_if_error(self.client.inner.call_queue(&self.client.caller, of, operation).await)
+        self.client
+            .count_if_error(self.client.parts.queues.call_queue(&self.client.caller, of, operation).await)
     }
 
     fn authorize_on(self, of: &QueuePartition, on_topic: Right, on_group: Right) -> Result<(), Error> {
@@ -422,7 +424,7 @@ impl QueueCalls<'_> {
 
     /// Where the broker moves a queue's dead letters; `None`: they stay in the queue, or are discarded.
     pub fn dead_letter_route(self, queue: &ResolvedQueue) -> Option<DeadLetterRoute> {
-        self.client.inner.dead_letter_route(&self.client.inner.images.current(), queue)
+        self.client.parts.queues.dead_letter_route(&self.client.node().images.current(), queue)
     }
 
     /// The same as [`QueueCalls::configure`] for a queue that exists. Its dead letters then move with this
@@ -438,9 +440,9 @@ impl QueueCalls<'_> {
     ) -> Result<ResolvedQueue, Error> {
         // A new topic is checked as in any change of it.
         if QueueConfig::dead_letter_topic(&set).is_none() {
-            let image = self.client.inner.images.current();
+            let image = self.client.node().images.current();
             let allowed =
-                queue.check_dead_letter_rights(&self.client.inner, &image, self.client.session(), |it| {
+                queue.check_dead_letter_rights(self.client.node(), &image, self.client.session(), |it| {
                     self.client.permissions().authorize(it)
                 });
             self.client.count_if_error(allowed)?;

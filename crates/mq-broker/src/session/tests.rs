@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::tests::logged;
+use mq_node::Metrics;
 
 #[test]
 fn a_failed_call_is_logged_with_its_client_who_cannot_forge_a_line() {

@@ -5,10 +5,10 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::broker::{NO_LEADER, OffsetSpec, ResolvedPartition};
-use crate::timestamp_index::{BoundedRange, UNKNOWN_MS, highest_in_header};
 use mq_auth::Meter;
 use mq_engine::fetch::Isolation;
+use mq_node::timestamp_index::{BoundedRange, UNKNOWN_MS, highest_in_header};
+use mq_node::{NO_LEADER, OffsetSpec, ResolvedPartition};
 use mq_types::Offset;
 use mq_types::batch::Batch;
 use std::cmp::Reverse;
@@ -93,7 +93,7 @@ impl BrokerSession {
     /// All that the reader may see, in order.
     async fn ranges_to_search(&self, partition: &ResolvedPartition) -> Result<Vec<BoundedRange>, Error> {
         let end = self.find_offset(partition, OffsetSpec::Latest).await?;
-        let (views, quorum) = (&self.inner.views, partition.quorum);
+        let (views, quorum) = (&self.node().views, partition.quorum);
         Ok(views.timestamps.ranges(quorum, views.view(quorum).as_ref(), end.log_start..end.offset))
     }
 
@@ -108,7 +108,7 @@ impl BrokerSession {
     ) -> Result<(Vec<Batch>, Range<Offset>), Error> {
         self.wait_for_quota(Meter::BytesOut).await;
         let (caller, start) = (self.reading(Isolation::Uncommitted).caller, left.start);
-        let fetched = match self.inner.fetch(&caller, partition, start.0 as i64, READ_BYTES).await {
+        let fetched = match self.node().fetch(&caller, partition, start.0 as i64, READ_BYTES).await {
             Ok(fetched) if fetched.next_offset > start => fetched,
             Ok(_) => return Err(NO_LEADER), // a new leader that has yet to learn what is committed
             Err(error) => {
@@ -132,7 +132,7 @@ impl BrokerSession {
             read.highest_ms = read.highest_ms.max(highest_ms.unwrap_or(i64::MIN));
         }
         if let Some(view) = self.view(partition.quorum) {
-            self.inner.views.timestamps.learn(partition.quorum, &view, &read, size_bytes);
+            self.node().views.timestamps.learn(partition.quorum, &view, &read, size_bytes);
         }
         Ok((fetched.batches, read.offsets))
     }
@@ -144,7 +144,7 @@ impl BrokerSession {
         offsets: Range<Offset>,
     ) -> Result<impl Iterator<Item = FoundRecord> + use<>, Error> {
         let records = batch
-            .records(self.inner.limits.decompressed_bytes_max)
+            .records(self.node().limits.decompressed_bytes_max)
             .map_err(|error| Error::CorruptLog { offset: batch.base_offset(), what: error.to_string() })?;
         let leader_epoch = batch.leader_epoch();
         let records = records.map_while(Result::ok).filter(move |record| offsets.contains(&record.offset));

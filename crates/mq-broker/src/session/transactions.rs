@@ -2,12 +2,9 @@
 
 use super::BrokerSession;
 use crate::api::{self, Error, ProducerState};
-use crate::audit::{self, audited};
-use crate::broker::{Produce, RETRY_SOON_MS, ResolvedPartition, WhenFull};
-use crate::forward::calls;
+use crate::audit::{self, audited, begin_audit};
 use crate::held_back::unfinished_producer_id;
-use crate::produce::{Confirmed, QueuedBatch};
-use crate::routing;
+use crate::produce::{Confirmed, Produce, QueuedBatch, queue_batch};
 use futures::future::join_all;
 use mq_auth::Permission;
 use mq_engine::access::Operation::{Alter, Describe, Read, Write};
@@ -15,6 +12,8 @@ use mq_engine::groups::{
     Action, Commit, End, Enlist, Init, Marker, Participants, Producer, Reply, StageOffsets,
     TransactionDescription, TransactionInfo, TransactionPhase,
 };
+use mq_node::forward::calls;
+use mq_node::{RETRY_SOON_MS, ResolvedPartition, WhenFull, routing};
 use mq_types::name::check_group_name;
 use mq_types::{Offset, QuorumId};
 use std::collections::BTreeMap;
@@ -48,8 +47,9 @@ impl TransactionCalls<'_> {
     /// The coordinator has refused, or has no leader. OVERLOADED: the last transaction is still ending; call again.
     pub async fn init(self, id: &str, timeout_ms: i32, current: Option<Producer>) -> Result<Producer, Error> {
         self.client.require(Permission::transaction(Write, id))?;
-        let producer_id =
-            self.client.count_if_error(self.client.inner.new_producer_id(&self.client.caller).await)?;
+        let producer_id = self
+            .client
+            .count_if_error(self.client.parts.producer_ids.new_producer_id(&self.client.caller).await)?;
         self.call_transaction(id, Action::Init(Init { producer_id, timeout_ms, current })).await?.try_into()
     }
 
@@ -101,14 +101,15 @@ impl TransactionCalls<'_> {
     ) -> Result<Enlisted, Error> {
         let (mut high_watermarks, mut elsewhere) = (BTreeMap::new(), BTreeMap::new());
         for partition in partitions {
-            match self.client.inner.views.view(partition.quorum) {
+            match self.client.node().views.view(partition.quorum) {
                 Some(view) => _ = high_watermarks.insert(partition.quorum, view.high_watermark),
                 None => _ = elsewhere.insert(partition.quorum, partition),
             }
         }
         let caller = &self.client.caller.without_waiting();
         let found =
-            join_all(Vec::from_iter(elsewhere.values().map(|it| self.client.inner.bounds(caller, it)))).await;
+            join_all(Vec::from_iter(elsewhere.values().map(|it| self.client.node().bounds(caller, it))))
+                .await;
         for (quorum, bounds) in elsewhere.into_keys().zip(found) {
             high_watermarks.insert(quorum, bounds.map_or(Offset(0), |bounds| bounds.high_watermark));
         }
@@ -137,7 +138,8 @@ impl TransactionCalls<'_> {
         let confirmed =
             Confirmed { number: *number, after: transaction.high_watermarks.get(&partition.quorum).copied() };
         self.client.count_if_error(
-            self.client.inner.produce(&self.client.caller, produce, WhenFull::Wait, Some(confirmed)).await,
+            queue_batch(self.client.node(), &self.client.caller, produce, WhenFull::Wait, Some(confirmed))
+                .await,
         )
     }
 
@@ -158,7 +160,8 @@ impl TransactionCalls<'_> {
                 StageOffsets { commit, producer_id: producer.id, number: *number, ticket: Some(ticket) };
             let staged = self
                 .client
-                .inner
+                .parts
+                .coordinators
                 .call_group(&self.client.caller, Action::StageOffsets(stage).on(group))
                 .await;
             let Reply::Ticket(present) = self.client.count_if_error(staged)? else { return Ok(()) };
@@ -199,7 +202,10 @@ impl TransactionCalls<'_> {
         if is_commit && producer.epoch < Producer::EPOCH_MAX {
             return Ok(Producer { epoch: producer.epoch + 1, ..producer });
         }
-        Ok(Producer { id: self.client.inner.new_producer_id(&self.client.caller).await?, epoch: 0 })
+        Ok(Producer {
+            id: self.client.parts.producer_ids.new_producer_id(&self.client.caller).await?,
+            epoch: 0,
+        })
     }
 
     /// A transactional id, if a coordinator knows it.
@@ -255,8 +261,13 @@ impl TransactionCalls<'_> {
         is_wanted: &(dyn Fn(&TransactionDescription) -> bool + Sync),
     ) -> Result<Vec<TransactionDescription>, Error> {
         let (caller, mut all) = (self.client.with_forwarding().caller, Vec::new());
-        for quorum in Vec::from_iter(self.client.inner.images.current().coordinators()) {
-            let found = self.client.inner.transactions_in(&caller, quorum, after, count_max, is_wanted).await;
+        for quorum in Vec::from_iter(self.client.node().images.current().coordinators()) {
+            let found = self
+                .client
+                .parts
+                .transactions
+                .transactions_in(&caller, quorum, after, count_max, is_wanted)
+                .await;
             all.extend(self.client.count_if_error(found)?);
         }
         all.sort_unstable_by(|one, other| one.id.cmp(&other.id));
@@ -276,8 +287,9 @@ impl TransactionCalls<'_> {
         let found = self.describe(id).await?.ok_or_else(unknown);
         let found = self.client.count_if_error(found)?;
         if self.client.count_if_error(needs_abort(&found.info))? && !validate_only {
-            let audit =
-                self.client.inner.audit(self.client.session(), |_| Some(audit::abort_transaction(id)));
+            let audit = begin_audit(self.client.node(), self.client.session(), |_| {
+                Some(audit::abort_transaction(id))
+            });
             audited(audit, Box::pin(self.fence_and_abort(id, found.info.producer))).await?;
         }
         Ok(found)
@@ -302,12 +314,12 @@ impl TransactionCalls<'_> {
     ) -> Result<Vec<ProducerState>, Error> {
         self.client.count_if_error(self.client.permissions().authorize_partition(Read, partition))?;
         let quorum = partition.quorum;
-        self.client.count_if_error(match self.client.inner.views.view(quorum) {
-            Some(_) => routing::check_live(&self.client.inner.images.current(), partition).map(drop),
-            None => self.client.inner.live_view(partition).map(drop),
+        self.client.count_if_error(match self.client.node().views.view(quorum) {
+            Some(_) => routing::check_live(&self.client.node().images.current(), partition).map(drop),
+            None => self.client.node().live_view(partition).map(drop),
         })?;
         match self.client.count_if_error(
-            self.client.inner.submit_and_wait(quorum, api::Request::Producers { quorum }).await,
+            self.client.node().submit_and_wait(quorum, api::Request::Producers { quorum }).await,
         )? {
             api::Reply::Producers(producers) => Ok(producers),
             _ => Err(Error::WRONG_REPLY),
@@ -321,8 +333,9 @@ impl TransactionCalls<'_> {
     /// The transaction is decided as committed, the partition or a coordinator has no leader, or the outcome is unknown.
     pub async fn abort_in(self, partition: &ResolvedPartition, producer: Producer) -> Result<(), Error> {
         self.client.require(Permission::cluster(Alter))?;
-        let audit =
-            self.client.inner.audit(self.client.session(), |_| Some(audit::abort(partition, producer.id)));
+        let audit = begin_audit(self.client.node(), self.client.session(), |_| {
+            Some(audit::abort(partition, producer.id))
+        });
         audited(audit, Box::pin(self.abort_known_and_mark(partition, producer))).await
     }
 
@@ -347,7 +360,9 @@ impl TransactionCalls<'_> {
             problem: "expected 1 to 249 bytes, without control characters or spaces at the ends".to_owned(),
         };
         self.client.count_if_error(check_group_name(id).map_err(invalid))?;
-        self.client.count_if_error(self.client.inner.call_transaction(&self.client.caller, id, action).await)
+        self.client.count_if_error(
+            self.client.parts.transactions.call_transaction(&self.client.caller, id, action).await,
+        )
     }
 }
 

@@ -1,8 +1,8 @@
 //! The findings about groups that need time to pass.
 
 use super::*;
-use crate::broker::{Bounds, ResolvedPartition};
 use mq_engine::controller::Topic;
+use mq_node::{Bounds, ResolvedPartition};
 use mq_types::{Offset, QuorumId, Term, TopicId};
 
 fn code_and_since(finding: Option<Finding>) -> String {

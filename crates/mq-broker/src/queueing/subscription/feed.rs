@@ -2,13 +2,13 @@
 
 use super::{Shared, State};
 use crate::api::Error;
-use crate::broker::NO_LEADER;
 use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue, lock};
 use mq_engine::client::consumer::{AckResult, FeedId};
 use mq_engine::client::credit::PULL_BYTES_MAX;
 use mq_engine::queues::{
     Ack, LEASE_MS, Operation, PREFETCH_CHANGES, PrefetchChange, Presence, Pull, Pulled, Role,
 };
+use mq_node::NO_LEADER;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -122,7 +122,7 @@ impl Feed {
 
     async fn until_lease_is_due(&self, shared: &Shared) {
         let idle_ms = lock(&shared.state).consumer.idle_ms_max(self.id, shared.now_ms());
-        let changed = shared.session.inner().views.leader_changed(self.of.resolved().quorum);
+        let changed = shared.session.node().views.leader_changed(self.of.resolved().quorum);
         let _ = timeout(Duration::from_millis(idle_ms), changed).await;
     }
 
@@ -151,7 +151,7 @@ impl Feed {
     /// at a time, or a client could fill the memory by changing its prefetch.
     pub(super) fn tell_prefetch(self: Arc<Self>, shared: &Arc<Shared>) {
         if !shared.cancelled.is_cancelled()
-            && shared.session.inner().images.current().has(PREFETCH_CHANGES)
+            && shared.session.node().images.current().has(PREFETCH_CHANGES)
             && !self.is_telling_prefetch.swap(true, Ordering::Relaxed)
         {
             shared.runtime.spawn(self.send_prefetches(Arc::clone(shared)));
@@ -190,7 +190,7 @@ impl Feed {
         let _pulling = self.pulling.lock().await;
         // A leader that does not know the consumer is told its locks by the second pull.
         for _ in 0..3 {
-            let is_stopping = shared.session.inner().is_stop_expected();
+            let is_stopping = shared.session.parts.queues.is_stop_expected();
             let pull = lock(&shared.state).consumer.sending(self.id, pull.clone(), is_stopping);
             let role = pull.presence.as_ref().map_or(Role::Holder, Presence::role);
             let pulled = timeout(PULL_TIME_MAX, shared.session.queues().pull_for(&self.of, pull, role)).await;
@@ -214,7 +214,7 @@ impl Feed {
 
     /// Starts feeds for the partitions that the topic has got since.
     fn follow_partitions(&self, shared: &Arc<Shared>) {
-        let (image, known) = (shared.session.inner().images.current(), &self.of.queue);
+        let (image, known) = (shared.session.node().images.current(), &self.of.queue);
         let topic = image
             .topics
             .get(&known.topic.id)
@@ -247,7 +247,7 @@ impl Feed {
                 true => Ok(Vec::new()),
                 false => shared.session.queues().acknowledge(&self.of, acks).await,
             };
-            let may_repeat = lost.is_err() && shared.session.inner().check_running().is_ok();
+            let may_repeat = lost.is_err() && shared.session.node().check_running().is_ok();
             match shared
                 .change(|state| state.consumer.acks_answered(self.id, lost, may_repeat, shared.now_ms()))
             {
@@ -259,5 +259,5 @@ impl Feed {
 }
 
 fn may_retry(shared: &Shared, error: &Error) -> bool {
-    error.reason().is_transient() && shared.session.inner().check_running().is_ok()
+    error.reason().is_transient() && shared.session.node().check_running().is_ok()
 }
