@@ -10,23 +10,10 @@ use mq_types::Offset;
 
 /// What a replica is asked to read.
 #[derive(Clone, Copy, Debug)]
-pub enum CopyRead {
-    /// Whole batches.
-    Batches {
-        /// The first offset.
-        from: Offset,
-        /// How much to read.
-        bytes_max: usize,
-        /// What the reader may see.
-        isolation: Isolation,
-    },
-    /// The term and the append time of a record.
+pub(crate) enum CopyRead {
+    Batches { from: Offset, bytes_max: usize, isolation: Isolation },
     EntryAt(Offset),
-    /// The first record appended at or after a time.
-    FirstSince {
-        /// In ms since the Unix epoch.
-        time_ms: i64,
-    },
+    FirstSince { time_ms: i64 },
 }
 
 /// What a replica has read.

@@ -68,7 +68,6 @@ mod writer;
 pub use append::{Append, deadline_after};
 pub use clock::wall_ms;
 pub use compaction::CompactionOptions;
-pub use copy_reads::CopyRead;
 pub use data_dir::{ConfiguredFiles, DataDirError, Meta};
 pub use events::partition_name;
 pub use group_requests::{group_request_bytes, is_large_join};

@@ -148,11 +148,6 @@ impl Node {
         self.router.confirmed_image(caller).await
     }
 
-    /// Waits for an image that `is_wanted`, but no longer than for any request.
-    pub async fn wait_for_image(&self, is_wanted: impl Fn(&Image) -> bool) {
-        self.replicas.wait_for_image(is_wanted).await;
-    }
-
     /// Waits a while until this broker's partitions of these topics have leaders.
     pub async fn wait_for_leaders(&self, topics: &[Arc<Topic>]) {
         self.replicas.wait_for_leaders(topics).await;
