@@ -46,7 +46,7 @@ pub(crate) async fn serve(server: Arc<Server>, listener: usize, place: Place, so
             Accepted::NeedsTls(socket) => (Stream::Left(socket), Err(Fault::NeedsTls)),
             Accepted::Allowed(mut stream) => {
                 let client = Arc::new(Client::new(Arc::clone(&server), listener, Arc::clone(connection)));
-                let ended = exchange(&client, &mut stream).await;
+                let ended = serve_requests(&client, &mut stream).await;
                 (stream, ended)
             }
         };
@@ -74,7 +74,8 @@ pub(crate) async fn serve(server: Arc<Server>, listener: usize, place: Place, so
     }
 }
 
-async fn exchange(client: &Arc<Client>, stream: &mut Stream) -> Result<(), Fault> {
+/// Reads requests and writes responses side by side, until either ends.
+async fn serve_requests(client: &Arc<Client>, stream: &mut Stream) -> Result<(), Fault> {
     let login = Login::begin(&client.server.pool.broker, &client.connection, stream).await;
     let (input, output) = tokio::io::split(stream);
     let (queue, replies) = mpsc::channel(REQUESTS_IN_FLIGHT_MAX_COUNT);
@@ -107,6 +108,7 @@ async fn answer_requests(
     written
 }
 
+/// Starts each request, and queues its reply for the writer.
 async fn read_requests(
     client: &Arc<Client>,
     mut login: Login,

@@ -13,8 +13,8 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::timeout;
 
 /// The largest frame of a client that has yet to log in. It needs none of the memory that requests share.
-const STRANGER_FRAME_BYTES_MAX: usize = 64 << 10;
-/// Frames up to this size need none of it either, so heartbeats get through while large requests wait.
+const FRAME_BEFORE_LOGIN_BYTES_MAX: usize = 64 << 10;
+/// Frames up to this size need no shared memory, so heartbeats get through while large requests wait.
 const SMALL_FRAME_BYTES: usize = 1 << 10;
 /// How long a frame may hold shared memory while it arrives.
 const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(30);
@@ -46,7 +46,7 @@ pub(crate) async fn read_frame(
     let prefix = input.read_u32().await?;
     let (size_bytes, is_stranger) = (prefix as usize, pool.is_stranger(connection));
     let max_bytes =
-        if is_stranger { STRANGER_FRAME_BYTES_MAX } else { pool.request_budget.message_bytes_max() };
+        if is_stranger { FRAME_BEFORE_LOGIN_BYTES_MAX } else { pool.request_budget.message_bytes_max() };
     if size_bytes > max_bytes {
         return Err(match prefix.to_be_bytes() {
             first if mq_broker::tls::begins_like_tls(&first) => Fault::UnexpectedTls,

@@ -1,4 +1,7 @@
 //! Produce: appends batches, after a transaction's coordinator has confirmed them if they belong to one.
+//!
+//! `submit` queues a request's batches in the broker, and returns a future that gives each its result (`respond`). The
+//! connection reads on meanwhile. `enlist` is for transactions only, and `resume` for producers that were forgotten.
 
 use super::transactions::producer;
 use crate::call::{Call, FoundTopic, QUOTA_PAUSE_MAX, partition_of, whole_ms};
@@ -31,7 +34,7 @@ const MAGIC_AT: usize = 16;
 const KIP_890_VERSION: i16 = 12;
 /// How many faulty records of a batch are named.
 const RECORD_ERRORS_MAX_COUNT: usize = 256;
-/// How many are named in one response. They are many times larger than the compressed batches that they are in.
+/// How many faulty records one response names. The entries are many times larger than the compressed records.
 const RESPONSE_RECORD_ERRORS_MAX_COUNT: usize = 4 * RECORD_ERRORS_MAX_COUNT;
 /// Some clients send a timeout of 0, or less.
 const TIMEOUT_MS_MIN: u64 = 1_000;
@@ -147,7 +150,7 @@ fn append_options(call: &Call, request: &Request, request_bytes: usize) -> Resul
     Ok(AppendOptions { acks, timeout, request_bytes, image: OnceLock::new(), transaction: None })
 }
 
-/// Has the coordinator confirm the partitions that the request may write to. `None`: there are none. This is done for
+/// Asks the coordinator to confirm the partitions that the request may write to. `None`: there are none. This is done for
 /// every request: what a connection remembered could be of a transaction that has ended through another broker.
 async fn enlist(
     call: &Call,
@@ -211,8 +214,8 @@ async fn submit_batch(
     Ok(Submitted { partition, queued, batch })
 }
 
-/// A client that can reach the leader is sent there. If this broker forwarded, a batch could overtake one that it has
-/// refused while the leader was changing.
+/// Queues a batch for its partition. A client that can reach the leader is sent there: a forwarded batch could overtake one
+/// that this broker has refused while the leader was changing.
 async fn queue_batch(
     call: &Call,
     broker: &BrokerSession,
@@ -277,6 +280,7 @@ fn refused(Refusal { code, message }: Refusal) -> PartitionProduceResponse {
     }
 }
 
+/// Remembers a refused batch, so that `resume` lets no later one of its producer overtake it.
 fn note_answer(call: &Call, batch: SentBatch<'_>, code: ErrorCode) {
     if [ErrorCode::NONE, ErrorCode::DUPLICATE_SEQUENCE_NUMBER].contains(&code) {
         call.client.refused_batches().note_stored(batch);
@@ -285,7 +289,7 @@ fn note_answer(call: &Call, batch: SentBatch<'_>, code: ErrorCode) {
     }
 }
 
-/// `errors_left` is how many more faulty records the response may name.
+/// Waits until a batch is committed or refused. `errors_left` is how many more faulty records the response may name.
 async fn respond(
     call: &Call,
     options: &AppendOptions,
@@ -364,15 +368,15 @@ async fn resume(
     let Some(identity) = batch.producer() else { return Err(refusal_of(error)) };
     let sent = SentBatch { topic: &partition.topic.name, partition: partition.partition as i32, identity };
     let offer = call.client.refused_batches().offer(sent, Instant::now());
-    let is_known = error.expected_sequence().is_some_and(|sequence| sequence != 0);
-    let Some(offer) = offer.filter(|offer| !is_known || *offer == Offer::Overdue) else {
+    let knows_producer = error.expected_sequence().is_some_and(|sequence| sequence != 0);
+    let Some(offer) = offer.filter(|offer| !knows_producer || *offer == Offer::Overdue) else {
         return Err(try_again(error));
     };
     // By KIP-890 each transaction begins at sequence 0, so this one would lack its beginning.
-    let is_torn =
+    let lacks_beginning =
         options.transaction.is_some() && call.header.version >= KIP_890_VERSION && identity.base_sequence > 0;
-    if is_torn || !options.image.get_or_init(|| call.broker.image()).has(RESUMING_PRODUCERS) {
-        return Err(match is_out_of_order(&error) && !is_known {
+    if lacks_beginning || !options.image.get_or_init(|| call.broker.image()).has(RESUMING_PRODUCERS) {
+        return Err(match is_out_of_order(&error) && !knows_producer {
             true => Refusal::new(ErrorCode::UNKNOWN_PRODUCER_ID, error.to_string()),
             false => refusal_of(error),
         });
