@@ -2,9 +2,10 @@
 
 use crate::cli::Cli;
 use crate::config::Config;
+use crate::config::declare::Key;
 use crate::config::environment::{PREFIX, variable};
 use crate::config::renamed::RENAMED;
-use crate::config::table::{KEYS, Key};
+use crate::config::table::KEYS;
 use clap::Parser;
 use std::path::Path;
 
@@ -39,7 +40,7 @@ fn page() -> String {
     page += &format!("Sections: {}.\n", Vec::from_iter(links).join(", "));
     for keys in sections {
         page += &format!("\n## {}\n", keys[0].split().0);
-        page.extend(keys.iter().map(entry));
+        page.extend(keys.iter().copied().map(entry));
     }
     page
 }
@@ -59,7 +60,7 @@ fn entry(key: &Key) -> String {
     facts.extend(flags.map(|(flag, ..)| format!("- Flag: `{flag}`")));
     let old_names = RENAMED.iter().filter(|renamed| renamed.new == key.name).map(|renamed| renamed.old);
     facts.extend(old_names.map(|old| format!("- Old name: `{old}`, `{}`", variable(PREFIX, old))));
-    format!("\n### `{}`\n\n{}\n\n{}\n", key.name, escaped(key.meaning), facts.join("\n"))
+    format!("\n### `{}`\n\n{}\n\n{}\n", key.name, escaped(&key.meaning()), facts.join("\n"))
 }
 
 /// Escapes the characters that Markdown would take for emphasis, links, tags or formulas.

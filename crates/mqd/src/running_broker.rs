@@ -47,23 +47,27 @@ impl RunningBroker {
         let files = OpenFileLimits::raise_and_divide(
             limits.connections_max_count,
             threads,
-            !config.seeds.is_empty(),
+            !config.peer.seeds.is_empty(),
         )?;
         limits.connections_max_count = files.connections_max_count;
         // Bind the ports before recovery, which can take long: a port in use is the most frequent reason why a start
         // fails.
-        let (grpc_listener, grpc_address) = bind("grpc.listen", config.grpc_listen).await?;
+        let (grpc_listener, grpc_address) = bind("grpc.listen", config.grpc.listen).await?;
         let exchanges = Arc::default();
         let mut bound = bind_all(config, Arc::clone(&exchanges)).await?;
         let ports = Vec::from_iter(bound.iter().map(|it| (it.name, it.addresses.clone())));
-        let (peer_listener, peer_address) = bind_peer(config, Config::default().peer_listen).await?;
-        let (admin_listener, admin_address) = bind("admin.listen", config.admin_listen).await?;
+        let (peer_listener, peer_address) = bind_peer(config, Config::default().peer.listen).await?;
+        let (admin_listener, admin_address) = bind("admin.listen", config.admin.listen).await?;
         // The admin port already answers during recovery: alive, but not ready.
         let admin_stop = CancellationToken::new();
         let stopping_admin = admin_stop.clone().drop_guard();
         let tls = security.tls.clone();
-        let admin =
-            Arc::new(Admin::new(level_handle, tls, config.public_health_checks, http_options(config)));
+        let admin = Arc::new(Admin::new(
+            level_handle,
+            tls,
+            config.security.public_health_checks,
+            http_options(config),
+        ));
         tokio::spawn(admin::serve(admin_listener, Arc::clone(&admin), admin_stop.clone()));
 
         let begun = Instant::now();
@@ -72,7 +76,7 @@ impl RunningBroker {
         crate::security::warn_of_missing_host(&options);
         let start = Broker::start_reporting(options, peer_listener, admin.progress.clone());
         let (broker, Opened { socket, held }) =
-            slow_start::answer_during(start, &grpc_listener, &admin, &config.data_dir).await;
+            slow_start::answer_during(start, &grpc_listener, &admin, &config.broker.data_dir).await;
         let broker = broker?;
         exchanges.get_or_init(|| mq_exchanges::Exchanges::start(&broker));
         let start_duration = begun.elapsed();
@@ -162,7 +166,7 @@ impl RunningBroker {
 }
 
 fn bind_socket(config: &Config) -> Option<(SocketFile, UnixListener)> {
-    let bound = SocketFile::bind(&config.data_dir).inspect_err(|error| {
+    let bound = SocketFile::bind(&config.broker.data_dir).inspect_err(|error| {
         tracing::warn!(%error, "there is no socket in the data directory, so mqctl --local does not work");
     });
     bound.ok()
@@ -172,8 +176,8 @@ fn bind_socket(config: &Config) -> Option<(SocketFile, UnixListener)> {
 /// did not listen for peers, so configurations of that time give all brokers of a machine the same address.
 async fn bind_peer(config: &Config, default: SocketAddr) -> anyhow::Result<(TcpListener, SocketAddr)> {
     let may_move =
-        config.peer_listen == default && config.seeds.is_empty() && config.peer_advertise.is_empty();
-    match bind("peer.listen", config.peer_listen).await {
+        config.peer.listen == default && config.peer.seeds.is_empty() && config.peer.advertise.is_empty();
+    match bind("peer.listen", config.peer.listen).await {
         Err(error) if may_move => {
             tracing::warn!("{error}. This broker has no peer.seeds, so it takes a free port now");
             bind("peer.listen", SocketAddr::new(default.ip(), 0)).await
@@ -183,8 +187,8 @@ async fn bind_peer(config: &Config, default: SocketAddr) -> anyhow::Result<(TcpL
 }
 
 fn shards(config: &Config) -> u16 {
-    match config.shards {
-        0 => mq_broker::Options::new(&config.data_dir, BrokerId(config.broker_id)).shards,
+    match config.broker.shards {
+        0 => mq_broker::Options::new(&config.broker.data_dir, BrokerId(config.broker.id)).shards,
         shards => u16::try_from(shards).expect("the configuration allows 64"),
     }
 }
@@ -197,50 +201,50 @@ fn broker_options(
     files: OpenFileLimits,
     Security { tls, auth }: Security,
 ) -> mq_broker::Options {
-    let defaults = mq_broker::Options::new(&config.data_dir, BrokerId(config.broker_id));
+    let defaults = mq_broker::Options::new(&config.broker.data_dir, BrokerId(config.broker.id));
     let advertised = |endpoint: &str, bound: SocketAddr| match endpoint {
         "" => bound.to_string(),
         _ => endpoint.to_owned(),
     };
     mq_broker::Options {
         shards: shards(config),
-        grpc_endpoint: advertised(&config.grpc_advertise, grpc_address),
+        grpc_endpoint: advertised(&config.grpc.advertise, grpc_address),
         kafka_endpoints: match config.kafka.advertise.is_empty() {
             true => kafka_addresses.iter().map(SocketAddr::to_string).collect(),
             false => config.kafka.advertise.clone(),
         },
-        peer_endpoint: advertised(&config.peer_advertise, peer_address),
-        seeds: config.seeds.clone(),
-        catch_up_bytes_per_second: config.catch_up_bytes_per_second,
-        rack: config.rack.clone(),
+        peer_endpoint: advertised(&config.peer.advertise, peer_address),
+        seeds: config.peer.seeds.clone(),
+        catch_up_bytes_per_second: config.peer.catch_up_bytes_per_second,
+        rack: config.broker.rack.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         controller: mq_broker::controller::Options {
-            trash_grace_ms: whole_ms(config.trash_grace),
-            partitions_default_count: config.partitions_default_count,
-            replication_factor_default: config.replication_factor_default,
-            rebalance_on_join: config.rebalance_on_join,
-            partitions_per_topic_max: config.topic_partitions_max_count,
-            partitions_per_cluster_max: config.cluster_partitions_max_count,
-            request_bytes_max: config.request_bytes_max,
+            trash_grace_ms: whole_ms(config.retention.trash_grace),
+            partitions_default_count: config.topic_defaults.partitions,
+            replication_factor_default: config.topic_defaults.replication_factor,
+            rebalance_on_join: config.cluster.rebalance_on_join,
+            partitions_per_topic_max: config.limits.topic_partitions_max,
+            partitions_per_cluster_max: config.limits.cluster_partitions_max,
+            request_bytes_max: config.limits.request_bytes_max,
             ..defaults.controller
         },
         groups: mq_broker::groups::Options {
-            session_timeout_ms: whole_ms(config.group_session_timeout) as u32,
-            transaction_timeout_ms_max: whole_ms(config.transaction_timeout_max) as u32,
-            rebalance_timeout_ms: whole_ms(config.group_rebalance_timeout) as u32,
-            retention_ms: Some(whole_ms(config.group_retention)).filter(|ms| *ms > 0),
-            members_max: config.group_members_max_count,
+            session_timeout_ms: whole_ms(config.groups.session_timeout) as u32,
+            transaction_timeout_ms_max: whole_ms(config.groups.transaction_timeout_max) as u32,
+            rebalance_timeout_ms: whole_ms(config.groups.rebalance_timeout) as u32,
+            retention_ms: Some(whole_ms(config.groups.retention)).filter(|ms| *ms > 0),
+            members_max: config.groups.members_max,
             ..defaults.groups
         },
-        retention_interval_ms: whole_ms(config.retention_interval),
-        clock_pause_ms: whole_ms(config.clock_pause),
-        segment_size_bytes_max: config.segment_bytes,
-        preallocate_step_bytes: config.preallocate_bytes,
-        cached_bytes_max: config.cached_bytes,
-        syncfs: config.syncfs,
+        retention_interval_ms: whole_ms(config.retention.interval),
+        clock_pause_ms: whole_ms(config.retention.clock_pause),
+        segment_size_bytes_max: config.log.segment_bytes,
+        preallocate_step_bytes: config.log.preallocate_bytes,
+        cached_bytes_max: config.log.cached_bytes,
+        syncfs: config.log.syncfs,
         compaction: mq_broker::CompactionOptions {
-            key_map_bytes_max: to_usize(config.compaction_key_map_bytes),
-            busy_percent_max: config.compaction_busy_percent,
+            key_map_bytes_max: to_usize(config.compaction.key_map_bytes),
+            busy_percent_max: config.compaction.busy_percent,
         },
         scrub: mq_broker::ScrubOptions {
             bytes_per_second: config.scrub.bytes_per_second,
@@ -249,20 +253,20 @@ fn broker_options(
         limits: broker_limits(config, files),
         auth,
         tls,
-        admin_password_file: path(&config.admin_password_file),
+        admin_password_file: path(&config.security.admin_password_file),
         ..defaults
     }
 }
 
 fn broker_limits(config: &Config, files: OpenFileLimits) -> mq_broker::Limits {
     mq_broker::Limits {
-        produce_inflight_bytes_max: to_usize(config.produce_inflight_bytes_max),
-        partition_inflight_bytes_max: to_usize(config.partition_inflight_bytes_max),
-        decompressed_bytes_max: to_usize(config.decompressed_bytes_max),
-        disk_reserve_bytes: config.disk_reserve_bytes,
-        disk_ballast_bytes: config.disk_ballast_bytes,
+        produce_inflight_bytes_max: to_usize(config.limits.produce_inflight_bytes_max),
+        partition_inflight_bytes_max: to_usize(config.limits.partition_inflight_bytes_max),
+        decompressed_bytes_max: to_usize(config.limits.decompressed_bytes_max),
+        disk_reserve_bytes: config.limits.disk_reserve_bytes,
+        disk_ballast_bytes: config.limits.disk_ballast_bytes,
         log_files_open_max: files.logs_max_count,
-        metrics_group_series_max: config.group_metrics_series_max_count as usize,
+        metrics_group_series_max: config.groups.metrics_series_max as usize,
         ..Default::default()
     }
 }
@@ -270,31 +274,35 @@ fn broker_limits(config: &Config, files: OpenFileLimits) -> mq_broker::Limits {
 fn port_limits(config: &Config) -> mq_port::Limits {
     mq_port::Limits {
         threads_count: mq_port::Limits::default().threads_count,
-        request_bytes_max: to_usize(config.request_bytes_max),
-        response_bytes_max: to_usize(config.response_bytes_max),
-        produce_timeout_ms_max: whole_ms(config.produce_timeout_max),
-        fetch_wait_ms_max: whole_ms(config.fetch_wait_max),
-        produce_stream_window_bytes: to_usize(config.produce_stream_window_bytes),
-        responses_unread_ms_max: whole_ms(config.responses_unread_max),
-        request_partitions_max_count: config.request_partitions_max_count as usize,
-        connection_streams_max_count: config.connection_streams_max_count,
-        connections_max_count: config.connections_max_count as usize,
-        calls_max_count: config.calls_max_count as usize,
-        handshake_ms_max: whole_ms(config.handshake_timeout),
-        windows_bytes_max: to_usize(config.windows_bytes_max),
-        followed_partitions_max_count: config.followed_partitions_max_count as usize,
-        responses_bytes_max: to_usize(config.responses_bytes_max),
+        request_bytes_max: to_usize(config.limits.request_bytes_max),
+        response_bytes_max: to_usize(config.limits.response_bytes_max),
+        produce_timeout_ms_max: whole_ms(config.limits.produce_timeout_max),
+        fetch_wait_ms_max: whole_ms(config.limits.fetch_wait_max),
+        produce_stream_window_bytes: to_usize(config.limits.produce_stream_window_bytes),
+        responses_unread_ms_max: whole_ms(config.limits.responses_unread_max),
+        request_partitions_max_count: config.limits.request_partitions_max as usize,
+        connection_streams_max_count: config.limits.connection_streams_max,
+        connections_max_count: config.limits.connections_max as usize,
+        calls_max_count: config.limits.calls_max as usize,
+        handshake_ms_max: whole_ms(config.limits.handshake_timeout),
+        windows_bytes_max: to_usize(config.limits.windows_bytes_max),
+        followed_partitions_max_count: config.limits.followed_partitions_max as usize,
+        responses_bytes_max: to_usize(config.limits.responses_bytes_max),
     }
 }
 
 fn grpc(config: &Config) -> Grpc {
-    Grpc { public_health_checks: config.public_health_checks, http: http_options(config), ..Grpc::default() }
+    Grpc {
+        public_health_checks: config.security.public_health_checks,
+        http: http_options(config),
+        ..Grpc::default()
+    }
 }
 
 /// The advertised hosts are names of this broker too.
 fn http_options(config: &Config) -> mq_port::HttpOptions {
     let endpoints =
-        [&config.grpc_advertise, &config.peer_advertise].into_iter().chain(&config.kafka.advertise);
+        [&config.grpc.advertise, &config.peer.advertise].into_iter().chain(&config.kafka.advertise);
     let advertised =
         endpoints.filter_map(|endpoint| endpoint.rsplit_once(':')).map(|(host, _)| host.to_owned());
     mq_port::HttpOptions {

@@ -24,17 +24,17 @@ impl Security {
     /// # Errors
     /// A file of certificates cannot be used, or a key has a value that the broker would refuse.
     pub(crate) fn open(config: &Config) -> anyhow::Result<Security> {
-        let tls = path(&config.tls_dir).map(|dir| {
-            let peer_dir = path(&config.tls_peer_dir).unwrap_or_else(|| dir.clone());
-            let (broker_id, allow_plaintext) = (config.broker_id, config.tls_allow_plaintext);
+        let tls = path(&config.tls.dir).map(|dir| {
+            let peer_dir = path(&config.tls.peer_dir).unwrap_or_else(|| dir.clone());
+            let (broker_id, allow_plaintext) = (config.broker.id, config.tls.allow_plaintext);
             Tls::open(tls::Options { dir, peer_dir, broker_id, allow_plaintext }).map(Arc::new)
         });
-        let listeners = [config.grpc_listen, config.admin_listen];
+        let listeners = [config.grpc.listen, config.admin.listen];
         let mut all = listeners.iter().chain(&config.kafka.listen).chain(&config.amqp.listen);
         let is_exposed = all.any(|at| !at.ip().is_loopback());
         let auth = auth::Options {
-            always_enforces: is_exposed && !config.allow_insecure_listeners,
-            certificate_rules: config.tls_user_rules.parse().context("tls.user_rules")?,
+            always_enforces: is_exposed && !config.security.allow_insecure_listeners,
+            certificate_rules: config.tls.user_rules.parse().context("tls.user_rules")?,
             oidc: oidc(config)?,
             virtual_hosts: config.amqp.vhosts.clone(),
         };

@@ -39,14 +39,14 @@ fn configured_files(config: &Config, flags: &Serve) -> Result<ConfiguredFiles, D
     let mut files = Vec::from_iter(flags.config.clone().map(|file| ("--config", file)));
     let keys_file = if config.oidc.keys.contains("://") { "" } else { &config.oidc.keys };
     for (key, text) in [
-        ("audit.file", config.audit_file.as_str()),
-        ("security.admin_password_file", &config.admin_password_file),
+        ("audit.file", config.audit.file.as_str()),
+        ("security.admin_password_file", &config.security.admin_password_file),
         ("oidc.keys", keys_file),
         ("oidc.ca_file", &config.oidc.ca_file),
     ] {
         files.extend(path(text).map(|file| (key, file)));
     }
-    for (key, text) in [("tls.dir", &config.tls_dir), ("tls.peer_dir", &config.tls_peer_dir)] {
+    for (key, text) in [("tls.dir", &config.tls.dir), ("tls.peer_dir", &config.tls.peer_dir)] {
         let Some(directory) = path(text) else { continue };
         // The files are named too, since the directory may be the data directory itself.
         files.extend(
@@ -54,7 +54,7 @@ fn configured_files(config: &Config, flags: &Serve) -> Result<ConfiguredFiles, D
         );
         files.push((key, directory));
     }
-    ConfiguredFiles::find(&config.data_dir, &files)
+    ConfiguredFiles::find(&config.broker.data_dir, &files)
 }
 
 /// Prints to stdout. A closed pipe is no error (`mqd --print-config | head`).
@@ -71,13 +71,13 @@ async fn serve(
 ) -> anyhow::Result<()> {
     // Listen for signals first, so that a stop during recovery is not lost.
     let mut signals = Signals::listen().context("the system gave no signal handlers")?;
-    configured.claim_data_dir(BrokerId(config.broker_id))?;
-    let audit = path(&config.audit_file).map(|path| {
+    configured.claim_data_dir(BrokerId(config.broker.id))?;
+    let audit = path(&config.audit.file).map(|path| {
         configured.create_directory_of(&path)?;
         let opened = File::options().append(true).create(true).mode(0o600).open(&path);
         opened.with_context(|| format!("could not open {} (audit.file)", path.display()))
     });
-    let level_handle = telemetry::start(&config.log_level, config.log_format, audit.transpose()?);
+    let level_handle = telemetry::start(&config.telemetry.level, config.telemetry.format, audit.transpose()?);
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -92,7 +92,7 @@ async fn serve(
     let failure = loop {
         tokio::select! {
             signal = signals.stop() => {
-                tracing::info!(signal, timeout = ?config.stop_timeout, "stopping: answering what is in flight");
+                tracing::info!(signal, timeout = ?config.broker.stop_timeout, "stopping: answering what is in flight");
                 break None;
             }
             () = running.caught_up(), if !is_announced => is_announced = true,
@@ -101,7 +101,7 @@ async fn serve(
         announce(config, &running);
     };
     signals.exit_at_next();
-    let stopped = running.stop(config.stop_timeout).await;
+    let stopped = running.stop(config.broker.stop_timeout).await;
     match failure {
         Some(error) => return Err(error),
         None => stopped?,
@@ -113,14 +113,15 @@ async fn serve(
 /// Reports that the broker is ready, and its addresses: as a line on stdout for people and scripts, or as a log entry
 /// in JSON. Errors are ignored, because nobody has to read stdout.
 fn announce(config: &Config, running: &RunningBroker) {
-    let (version, broker) = (env!("CARGO_PKG_VERSION"), config.broker_id);
-    let (grpc, admin, data) = (running.grpc_address(), running.admin_address(), config.data_dir.display());
+    let (version, broker) = (env!("CARGO_PKG_VERSION"), config.broker.id);
+    let (grpc, admin, data) =
+        (running.grpc_address(), running.admin_address(), config.broker.data_dir.display());
     let (partitions, ms) = (running.partition_count(), running.start_duration().as_millis());
     let ports = running.ports().iter().filter(|(_, addresses)| !addresses.is_empty());
     let ports = Vec::from_iter(ports.map(|(name, addresses)| {
         (*name, Vec::from_iter(addresses.iter().map(ToString::to_string)).join(" "))
     }));
-    match config.log_format {
+    match config.telemetry.format {
         LogFormat::Json => {
             let [kafka, amqp] =
                 ["Kafka", "AMQP"].map(|name| ports.iter().find(|it| it.0 == name).map(|it| it.1.as_str()));
@@ -133,7 +134,7 @@ fn announce(config: &Config, running: &RunningBroker) {
                 many => format!("{many} partitions recovered in {ms} ms"),
             };
             let (with_tls, scheme) =
-                if config.tls_dir.is_empty() { ("", "http") } else { (" (TLS)", "https") };
+                if config.tls.dir.is_empty() { ("", "http") } else { (" (TLS)", "https") };
             let ports =
                 String::from_iter(ports.iter().map(|(name, all)| format!(", {name} {all}{with_tls}")));
             let line = format!(

@@ -3,15 +3,11 @@
 //!
 //! An input has the file first, then the names and values of variables, separated by bytes 0xFF (which no text has).
 
+use crate::config;
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
-
-/// A program's modules cannot be imported, so the source is included. Building the whole broker for this would be slow.
-#[path = "../../../crates/mqd/src/config/mod.rs"]
-#[expect(dead_code, reason = "the program uses all of it")]
-mod config;
 
 /// The longest line about one problem, in bytes.
 const LINE_BYTES_MAX: usize = 2_000;

@@ -5,6 +5,9 @@
 
 pub mod amqp_frames;
 pub mod batch_decoder;
+/// A program's modules cannot be imported, so the source is included.
+#[path = "../../../crates/mqd/src/config/mod.rs"]
+mod config;
 pub mod configuration;
 mod damage;
 mod input;

@@ -6,12 +6,12 @@ impl LoadedConfig {
     /// Checks rules that involve several keys.
     pub(super) fn check(&self, problems: &mut Vec<Problem>) {
         let config = &self.config;
-        let requires_tls = !config.tls_dir.is_empty() && !config.tls_allow_plaintext;
-        let may_be_exposed = requires_tls || config.allow_insecure_listeners;
+        let requires_tls = !config.tls.dir.is_empty() && !config.tls.allow_plaintext;
+        let may_be_exposed = requires_tls || config.security.allow_insecure_listeners;
         let mut listeners = vec![
-            ("grpc.listen", config.grpc_listen),
-            ("peer.listen", config.peer_listen),
-            ("admin.listen", config.admin_listen),
+            ("grpc.listen", config.grpc.listen),
+            ("peer.listen", config.peer.listen),
+            ("admin.listen", config.admin.listen),
         ];
         listeners.extend(config.kafka.listen.iter().map(|address| ("kafka.listen", *address)));
         listeners.extend(config.amqp.listen.iter().map(|address| ("amqp.listen", *address)));
@@ -28,12 +28,12 @@ impl LoadedConfig {
             }
         }
         let unadvertised = [
-            ("grpc", "clients", config.grpc_listen, config.grpc_advertise.is_empty()),
+            ("grpc", "clients", config.grpc.listen, config.grpc.advertise.is_empty()),
             (
                 "peer",
                 "other brokers",
-                config.peer_listen,
-                config.peer_advertise.is_empty() && !config.seeds.is_empty(),
+                config.peer.listen,
+                config.peer.advertise.is_empty() && !config.peer.seeds.is_empty(),
             ),
         ];
         let kafka = config
@@ -55,12 +55,12 @@ impl LoadedConfig {
                 listeners_count,
             });
         }
-        if config.preallocate_bytes > config.segment_bytes {
+        if config.log.preallocate_bytes > config.log.segment_bytes {
             let [configured, _] = self.configured_first(["log.preallocate_bytes", "log.segment_bytes"]);
             problems.push(Problem::PreallocatesTooMuch {
                 at: self.source(configured),
-                preallocate_bytes: config.preallocate_bytes,
-                segment_bytes: config.segment_bytes,
+                preallocate_bytes: config.log.preallocate_bytes,
+                segment_bytes: config.log.segment_bytes,
             });
         }
     }
@@ -68,11 +68,11 @@ impl LoadedConfig {
     /// Finds keys that need another one. An operator who has set such a key believes in a protection that is not there.
     pub(super) fn check_needs(&self, problems: &mut Vec<Problem>) {
         let config = &self.config;
-        let (tls_dir, issuer) = (("tls.dir", &config.tls_dir), ("oidc.issuer", &config.oidc.issuer));
+        let (tls_dir, issuer) = (("tls.dir", &config.tls.dir), ("oidc.issuer", &config.oidc.issuer));
         let audience = ("oidc.audience", &config.oidc.audience);
         let needs = [
-            (("tls.peer_dir", &config.tls_peer_dir), tls_dir),
-            (("tls.user_rules", &config.tls_user_rules), tls_dir),
+            (("tls.peer_dir", &config.tls.peer_dir), tls_dir),
+            (("tls.user_rules", &config.tls.user_rules), tls_dir),
             (("oidc.keys", &config.oidc.keys), issuer),
             (audience, issuer),
             (issuer, audience),

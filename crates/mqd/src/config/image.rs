@@ -13,18 +13,19 @@ impl LoadedConfig {
         let in_file = |key| Some(self.source(key)).filter(|source| matches!(source, Source::File { .. }));
         let has_broker = |directory: &Path| directory.join(META_FILE).exists();
         if let Some(at) = in_file("broker.data_dir")
-            && of_image.data_dir != Config::default().data_dir
-            && has_broker(&of_image.data_dir)
-            && !has_broker(&self.config.data_dir)
+            && of_image.broker.data_dir != Config::default().broker.data_dir
+            && has_broker(&of_image.broker.data_dir)
+            && !has_broker(&self.config.broker.data_dir)
         {
-            let (configured, of_image) = (self.config.data_dir.clone(), of_image.data_dir.clone());
+            let (configured, of_image) =
+                (self.config.broker.data_dir.clone(), of_image.broker.data_dir.clone());
             problems.push(Problem::DataLeftBehind { at, configured, of_image });
         }
         if let Some(at) = in_file("grpc.listen")
-            && !of_image.grpc_listen.ip().is_loopback()
-            && self.config.grpc_listen.ip().is_loopback()
+            && !of_image.grpc.listen.ip().is_loopback()
+            && self.config.grpc.listen.ip().is_loopback()
         {
-            let (configured, of_image) = (self.config.grpc_listen, of_image.grpc_listen);
+            let (configured, of_image) = (self.config.grpc.listen, of_image.grpc.listen);
             self.warnings.push(Warning::LoopbackInImage { at, configured, of_image });
         }
     }

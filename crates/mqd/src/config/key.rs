@@ -1,6 +1,6 @@
 //! The type of a configuration key: how its value is parsed, checked, stored in [`Config`] and printed.
 //!
-//! The keys themselves are listed in `table`.
+//! The keys themselves are declared in `table`.
 
 use super::{Config, LogFormat, LogLevel, web};
 use bytesize::ByteSize;

@@ -16,13 +16,13 @@ pub(crate) fn print(loaded: &LoadedConfig) -> String {
     let mut config = loaded.config.clone();
     let mut text = HEADING.to_owned();
     let mut open_section = "";
-    for key in KEYS {
+    for key in KEYS.iter() {
         let (section, name) = key.split();
         if section != open_section {
             open_section = section;
             write!(text, "\n[{section}]\n").expect("a String takes everything");
         }
-        for line in key.meaning.lines() {
+        for line in key.meaning().lines() {
             writeln!(text, "# {line}").expect("a String takes everything");
         }
         let value = key.field.to_toml(&mut config);

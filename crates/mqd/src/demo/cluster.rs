@@ -42,17 +42,15 @@ impl Cluster {
         let seeds: Vec<_> = ports.iter().map(|(address, _)| address.to_string()).collect();
         let mut starting = JoinSet::new();
         for (broker_id, &(peer_listen, _)) in (1..).zip(&ports) {
-            let config = Config {
-                broker_id,
-                data_dir: directory.join(format!("broker-{broker_id}")),
-                grpc_listen: ANY_PORT,
-                peer_listen,
-                admin_listen: ANY_PORT,
-                seeds: if broker_count == 1 { Vec::new() } else { seeds.clone() },
-                // The temporary directory may be in memory, where a ballast would only waste space.
-                disk_ballast_bytes: 0,
-                ..Config::default()
-            };
+            let mut config = Config::default();
+            config.broker.id = broker_id;
+            config.broker.data_dir = directory.join(format!("broker-{broker_id}"));
+            config.grpc.listen = ANY_PORT;
+            config.admin.listen = ANY_PORT;
+            config.peer.listen = peer_listen;
+            config.peer.seeds = if broker_count == 1 { Vec::new() } else { seeds.clone() };
+            // The temporary directory may be in memory, where a ballast would only waste space.
+            config.limits.disk_ballast_bytes = 0;
             let started = Embedded::start(config, level_handle.clone());
             starting.spawn(async move { (broker_id, started.await) });
         }

@@ -191,12 +191,14 @@ async fn every_key_has_an_effect() {
 async fn only_a_single_broker_leaves_a_peer_port_in_use_and_only_the_default_one() {
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap();
-    let single = Config { peer_listen: taken, ..Config::default() };
+    let mut single = Config::default();
+    single.peer.listen = taken;
     let moved = bind_peer(&single, taken).await.unwrap().1;
     assert!(moved.ip() == taken.ip() && moved != taken, "{moved}");
 
-    let with_seeds = Config { seeds: vec!["a:1".to_owned(), "b:1".to_owned()], ..single.clone() };
-    let advertised = Config { peer_advertise: "a:1".to_owned(), ..single.clone() };
+    let (mut with_seeds, mut advertised) = (single.clone(), single.clone());
+    with_seeds.peer.seeds = vec!["a:1".to_owned(), "b:1".to_owned()];
+    advertised.peer.advertise = "a:1".to_owned();
     for (config, default) in [(with_seeds, taken), (advertised, taken), (single, moved)] {
         let said = bind_peer(&config, default).await.unwrap_err().to_string();
         assert!(said.contains("(peer.listen): the port is in use"), "{said}");

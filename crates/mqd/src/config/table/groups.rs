@@ -1,0 +1,25 @@
+//! The keys under `[groups]`: consumer groups and transactions.
+
+use crate::config::declare::{BROKER, millis, seconds, section};
+
+section! {
+    [groups]
+    /// After how long without a heartbeat a member of a consumer group loses its partitions, unless it
+    /// asks for another time.
+    session_timeout: Duration(seconds(1)..=seconds(3600)) = millis(BROKER.groups.session_timeout_ms.into());
+    /// How long a member may keep a partition that it should give to another, unless it asks for another
+    /// time. Then it loses all its partitions.
+    rebalance_timeout: Duration(seconds(1)..=seconds(3600)) =
+        millis(BROKER.groups.rebalance_timeout_ms.into());
+    /// The longest timeout that a transactional producer may ask for. An open transaction holds back readers.
+    transaction_timeout_max: Duration(seconds(1)..=seconds(24 * 3600)) =
+        millis(BROKER.groups.transaction_timeout_ms_max.into());
+    /// After how long without members, commits and seeks a group is deleted with its offsets. 0s: never.
+    retention: Duration(seconds(0)..=seconds(365 * 24 * 3600)) =
+        millis(BROKER.groups.retention_ms.unwrap_or(0));
+    /// Members that one group may have.
+    members_max: Number(1..=10_000) = BROKER.groups.members_max;
+    /// Series of each mq_group_* metric on this broker. A group takes one for each of its topics.
+    /// mq_groups_omitted counts the groups that are left out.
+    metrics_series_max: Number(0..=100_000) = BROKER.limits.metrics_group_series_max as u32;
+}

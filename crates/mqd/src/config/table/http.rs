@@ -1,0 +1,15 @@
+//! The keys under `[http]`: which web pages may call this broker.
+
+use crate::config::declare::section;
+
+section! {
+    [http]
+    /// The origins of web pages that may call the gRPC port (by grpc-web) and the admin port, such as
+    /// "https://app.example.org". Pages of other origins get 403. Programs that are no browsers need no entry.
+    allowed_origins: Origins = Vec::new();
+    /// Further names under which this broker is called, such as "mq.example.org" or "*.mq.example.org".
+    /// Until rules are enforced, HTTP/1 without TLS gets 403 for a name that a web site could own. No entry
+    /// is needed for gRPC clients, IP addresses, advertised hosts, names without a dot, and names that end
+    /// in .localhost, .internal, .svc or .cluster.local.
+    hosts: Hosts = Vec::new();
+}

@@ -1,0 +1,18 @@
+//! The keys under `[log]`: the segment files.
+
+use crate::config::declare::{BROKER, GIB, KIB, MIB, section};
+
+section! {
+    [log]
+    /// The size at which a segment file is full, unless the topic sets segment.bytes.
+    segment_bytes: Size(MIB..=4 * GIB) = BROKER.segment_size_bytes_max;
+    /// Bytes of the newest records, over all partitions, that stay in the page cache for readers. Older
+    /// records are read from the disk. 0: the kernel decides.
+    cached_bytes: Size(0..=1024 * GIB) = BROKER.cached_bytes_max;
+    /// The most disk space that is allocated at once for a growing segment. Small logs get less.
+    preallocate_bytes: Size(4 * KIB..=GIB) = BROKER.preallocate_step_bytes;
+    /// Whether one syncfs replaces the fdatasync of 16 or more files (on ext4 only). That is much faster
+    /// with many busy partitions. But syncfs waits for the writes of all programs on the file system, and
+    /// ends mqd if one of them has failed. Set it to false where others write to the same file system.
+    syncfs: Bool = BROKER.syncfs;
+}
