@@ -3,9 +3,10 @@
 use mq_auth::Session;
 use mq_peer::wire::{call, response};
 use mq_types::BrokerId;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -91,7 +92,7 @@ impl OpenConnections {
             close,
             close_reason: OnceLock::new(),
         });
-        let mut list = self.lock();
+        let mut list = self.0.lock();
         let number = list.next_number;
         list.next_number += 1;
         list.by_number.insert(number, Arc::clone(&entry));
@@ -102,6 +103,7 @@ impl OpenConnections {
     /// connections that are closing.
     pub(crate) fn select(&self, call: &call::Connections, spared: Option<u64>) -> response::Connections {
         let selected: Vec<_> = self
+            .0
             .lock()
             .by_number
             .range(call.first_number..)
@@ -128,10 +130,6 @@ impl OpenConnections {
             connections: named.map(|(number, entry)| entry.describe(*number)).collect(),
             selected_count: u32::try_from(selected.len()).unwrap_or(u32::MAX),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, List> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -192,7 +190,7 @@ impl ListedConnection {
 
 impl Drop for ListedConnection {
     fn drop(&mut self) {
-        self.list.lock().by_number.remove(&self.id.number);
+        self.list.0.lock().by_number.remove(&self.id.number);
     }
 }
 
@@ -225,7 +223,7 @@ mod tests {
         );
         assert_eq!(list.select(&all(), None).selected_count, 2);
         drop(opened);
-        assert!(list.lock().by_number.is_empty());
+        assert!(list.0.lock().by_number.is_empty());
     }
 
     #[test]

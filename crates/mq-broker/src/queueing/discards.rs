@@ -1,14 +1,14 @@
 //! Tells the leaders of queues what this broker has discarded for them, so that each has all counts of its queue.
 
 use super::maintenance::find_queue;
-use super::{Queues, Receipt, lock};
+use super::{Queues, Receipt};
 use futures::StreamExt;
 use mq_engine::controller::{DeclaredQueue, Feature};
 use mq_engine::queues::{DiscardCause, Discards, Operation};
 use mq_node::forward::Caller;
 use mq_types::{ErrorReason, Level, QuorumId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -35,7 +35,7 @@ impl UnreportedDiscards {
     }
 
     fn add_many(&self, account: Account, count: u64) {
-        *lock(&self.counts).entry(account).or_default() += count;
+        *self.counts.lock().entry(account).or_default() += count;
         self.has_news.notify_one();
     }
 
@@ -52,7 +52,7 @@ impl UnreportedDiscards {
     pub(super) async fn report(&self, queues: &Queues, caller: &Caller) {
         loop {
             self.has_news.notified().await;
-            let counts = std::mem::take(&mut *lock(&self.counts));
+            let counts = std::mem::take(&mut *self.counts.lock());
             let report = |(account, count)| self.report_to_leader(queues, caller, account, count);
             futures::stream::iter(counts).for_each_concurrent(REPORTS_MAX_COUNT, report).await;
             tokio::time::sleep(REPORT_PAUSE).await;

@@ -33,8 +33,8 @@ use mq_engine::controller::{self, QueueChange};
 use mq_engine::queues::{ConsumerId, LOCK_SECRETS, Operation, Pull, Pulled, Reply};
 use mq_node::forward::{Caller, calls};
 use mq_node::{Node, wall_ms};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Calls the leaders of queues, and appends the records that the broker joins into batches.
 pub(crate) struct Queues {
@@ -121,8 +121,4 @@ impl Queues {
 pub(crate) fn is_passing(error: &Error) -> bool {
     use mq_types::ErrorReason::{DiskFull, NoLeader, NotLeader, OutcomeUnknown, Overloaded};
     matches!(error.reason(), NoLeader | NotLeader | Overloaded | OutcomeUnknown | DiskFull)
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,8 +3,8 @@
 //! Each partition has a *sender*, which all connections share. Its task carries out the steps of
 //! [`mq_engine::client::publisher`], which has the rules.
 
+use super::Queues;
 use super::dead_letters::dead_letter_refused;
-use super::{Queues, lock};
 use crate::api::{Acks, Error};
 use crate::produce::{Produce, queue_batch};
 use mq_auth::Session;
@@ -14,9 +14,10 @@ use mq_node::forward::Caller;
 use mq_node::{TopicPartition, WhenFull};
 use mq_types::batch::{Batch, NewRecord};
 use mq_types::{ErrorReason, QuorumId, TopicId};
+use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
@@ -136,7 +137,7 @@ impl Senders {
 
     /// Drops the senders of topics that are gone.
     pub(super) fn forget_deleted(&self, image: &Image) {
-        lock(&self.senders).retain(|_, sender| image.topics.contains_key(&sender.topic));
+        self.senders.lock().retain(|_, sender| image.topics.contains_key(&sender.topic));
     }
 }
 
@@ -151,8 +152,8 @@ pub(crate) fn publish(
 ) -> Receipt {
     let new = || Arc::new(Sender { topic: topic.id, partition, state: Mutex::default() });
     let quorum = topic.partitions[partition as usize].quorum;
-    let sender = Arc::clone(lock(&queues.publisher.senders).entry(quorum).or_insert_with(new));
-    let mut state = lock(&sender.state);
+    let sender = Arc::clone(queues.publisher.senders.lock().entry(quorum).or_insert_with(new));
+    let mut state = sender.state.lock();
     state.limit.take_if(|(of, _)| !Arc::ptr_eq(of, topic));
     let max_bytes = state
         .limit
@@ -173,7 +174,7 @@ pub(crate) fn publish(
 impl Sender {
     async fn send_batches(self: Arc<Self>, queues: Arc<Queues>) {
         let (caller, senders) = (Caller::new(Session::local("queues")), &queues.publisher);
-        let mut next = lock(&self.state).batches.pop(None);
+        let mut next = self.state.lock().batches.pop(None);
         while let Some(queued) = next {
             let (size_bytes, began) = (queued.size_bytes(), Instant::now());
             let (mut append, result) = queued.into_append(self.topic, 0);
@@ -223,7 +224,7 @@ impl Sender {
             }
             senders.waiting_bytes.fetch_sub(size_bytes, Ordering::Relaxed);
             senders.batch_ended.notify_waiters();
-            next = lock(&self.state).batches.pop(Some(&append));
+            next = self.state.lock().batches.pop(Some(&append));
         }
     }
 

@@ -7,7 +7,7 @@ mod shared_credit;
 
 pub use shared_credit::SharedCredit;
 
-use super::{Credit, Locked, QueuePartition, ResolvedQueue, lock};
+use super::{Credit, Locked, QueuePartition, ResolvedQueue};
 use crate::BrokerSession;
 use crate::api::Error;
 use feed::Feed;
@@ -16,8 +16,9 @@ use mq_engine::client::consumer::{AckResult, Consumer};
 use mq_engine::queues::{Ack, ConsumerId, Delivery, Role, Token, Verdict};
 use mq_node::NO_LEADER;
 use mq_types::batch::Record;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -129,7 +130,7 @@ impl Subscription {
             closed: CancellationToken::new(),
         });
         shared_credit.inspect(|credit| credit.join(&shared));
-        lock(&shared.state).read_shared_limit();
+        shared.state.lock().read_shared_limit();
         let subscription = Subscription { shared: Arc::clone(&shared) };
         let feeds = Vec::from_iter(
             queues.iter().flat_map(ResolvedQueue::partitions).filter_map(|of| shared.add_feed(of)),
@@ -185,7 +186,7 @@ impl Subscription {
     /// Changes how much the consumer may hold. A pull may still bring as much as was allowed before, until its leader has
     /// heard of the change.
     pub fn set_credit(&self, credit: Credit) {
-        if lock(&self.shared.state).consumer.credit() != credit {
+        if self.shared.state.lock().consumer.credit() != credit {
             self.shared.revise_credit(Some(credit));
         }
     }
@@ -197,7 +198,7 @@ impl Subscription {
         of: &QueuePartition,
         ack: Ack,
     ) -> impl Future<Output = Result<Vec<Token>, Error>> + Send + use<> {
-        let feed = lock(&self.shared.state).feeds.get(&(of.queue.id, of.partition)).cloned();
+        let feed = self.shared.state.lock().feeds.get(&(of.queue.id, of.partition)).cloned();
         let answer = feed.map(|feed| feed.acknowledge(&self.shared, ack));
         async move {
             let problem = "the consumer does not read this partition".to_owned();
@@ -250,12 +251,12 @@ impl Shared {
     }
 
     fn feeds(&self) -> Vec<Arc<Feed>> {
-        lock(&self.state).feeds.values().cloned().collect()
+        self.state.lock().feeds.values().cloned().collect()
     }
 
     /// `None`: the consumer has this feed already.
     fn add_feed(&self, of: QueuePartition) -> Option<Arc<Feed>> {
-        let (key, mut state) = ((of.queue.id, of.partition), lock(&self.state));
+        let (key, mut state) = ((of.queue.id, of.partition), self.state.lock());
         if state.feeds.contains_key(&key) {
             return None;
         }
@@ -265,7 +266,7 @@ impl Shared {
 
     /// Changes the state, keeps the shared limit in step, and wakes those who wait.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let before = state.consumer.used_count();
         let result = change(&mut state);
         let after = state.consumer.used_count();
@@ -292,7 +293,7 @@ impl Shared {
             // Made before the state is looked at, so that no change is missed.
             let changed = self.changed.notified();
 
-            if let Some(found) = take(&mut lock(&self.state)) {
+            if let Some(found) = take(&mut self.state.lock()) {
                 return found;
             }
             changed.await;
@@ -301,7 +302,7 @@ impl Shared {
 
     async fn flush(self: &Arc<Self>) {
         let busy =
-            self.feeds().into_iter().filter(|feed| lock(&self.state).consumer.is_acknowledging(feed.id));
+            self.feeds().into_iter().filter(|feed| self.state.lock().consumer.is_acknowledging(feed.id));
         join_all(busy.map(|feed| feed.acknowledge(self, Ack::default()))).await;
     }
 
@@ -325,7 +326,7 @@ impl Shared {
                 shared.leave(self.id, state.consumer.used_count());
             }
         });
-        let known = feeds.values().filter(|feed| lock(&self.state).consumer.holder(feed.id).has_pulled());
+        let known = feeds.values().filter(|feed| self.state.lock().consumer.holder(feed.id).has_pulled());
         let left = join_all(known.map(|feed| feed.announce(self))).await;
         left.into_iter()
             .map(|pulled| pulled.map_or(u32::MAX, |pulled| pulled.subscribers_count))

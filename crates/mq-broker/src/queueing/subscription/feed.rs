@@ -2,7 +2,7 @@
 
 use super::{Shared, State};
 use crate::api::Error;
-use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue, lock};
+use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_engine::client::consumer::{AckResult, FeedId};
 use mq_engine::client::credit::PULL_BYTES_MAX;
 use mq_engine::queues::{
@@ -92,7 +92,7 @@ impl Feed {
                     Some(credit) => credit.until_room().await,
                     None => None,
                 };
-                if let Some(pull) = self.demand(&mut lock(&shared.state)) {
+                if let Some(pull) = self.demand(&mut shared.state.lock()) {
                     return pull;
                 }
             }
@@ -121,7 +121,7 @@ impl Feed {
     }
 
     async fn until_lease_is_due(&self, shared: &Shared) {
-        let idle_ms = lock(&shared.state).consumer.idle_ms_max(self.id, shared.now_ms());
+        let idle_ms = shared.state.lock().consumer.idle_ms_max(self.id, shared.now_ms());
         let changed = shared.session.node().views.leader_changed(self.of.resolved().quorum);
         let _ = timeout(Duration::from_millis(idle_ms), changed).await;
     }
@@ -141,7 +141,7 @@ impl Feed {
     /// Tells the leader the consumer's role, and asks for nothing.
     pub(super) async fn announce(&self, shared: &Shared) -> Result<Pulled, Error> {
         let pull = {
-            let state = lock(&shared.state);
+            let state = shared.state.lock();
             state.consumer.pull_nothing(state.can_take(), shared.now_ms())
         };
         self.pull(shared, &pull, false).await
@@ -160,11 +160,11 @@ impl Feed {
 
     async fn send_prefetches(self: Arc<Self>, shared: Arc<Shared>) {
         loop {
-            let prefetch = lock(&shared.state).consumer.prefetch();
+            let prefetch = shared.state.lock().consumer.prefetch();
             let change = PrefetchChange { consumer: shared.id, prefetch };
             drop(shared.session.queues().call(&self.of, Operation::SetPrefetch(change)).await);
             // Locked until the flag is cleared, so that a later change starts a task of its own.
-            let state = lock(&shared.state);
+            let state = shared.state.lock();
             if state.consumer.prefetch().revision == prefetch.revision || shared.cancelled.is_cancelled() {
                 self.is_telling_prefetch.store(false, Ordering::Relaxed);
                 return;
@@ -173,7 +173,7 @@ impl Feed {
     }
 
     pub(super) async fn get(&self, shared: &Shared) -> Result<Option<Locked>, Error> {
-        let one = Credit { records: 1, bytes: PULL_BYTES_MAX }.pull(0, lock(&shared.state).consumer.lock_ms);
+        let one = Credit { records: 1, bytes: PULL_BYTES_MAX }.pull(0, shared.state.lock().consumer.lock_ms);
         for _ in 0..GET_PULLS_MAX_COUNT {
             let pulled = self.pull(shared, &one, false).await?;
             if !pulled.is_inconclusive {
@@ -191,7 +191,7 @@ impl Feed {
         // A leader that does not know the consumer is told its locks by the second pull.
         for _ in 0..3 {
             let is_stopping = shared.session.parts.queues.is_stop_expected();
-            let pull = lock(&shared.state).consumer.sending(self.id, pull.clone(), is_stopping);
+            let pull = shared.state.lock().consumer.sending(self.id, pull.clone(), is_stopping);
             let role = pull.presence.as_ref().map_or(Role::Holder, Presence::role);
             let pulled = timeout(PULL_TIME_MAX, shared.session.queues().pull_for(&self.of, pull, role)).await;
             let mut pulled = pulled.unwrap_or(Err(NO_LEADER))?;
@@ -223,7 +223,7 @@ impl Feed {
         else {
             return;
         };
-        if !lock(&shared.state).feeds.contains_key(&(known.id, queue.topic.partitions.len() as u32 - 1)) {
+        if !shared.state.lock().feeds.contains_key(&(known.id, queue.topic.partitions.len() as u32 - 1)) {
             queue.partitions().filter_map(|of| shared.add_feed(of)).for_each(|feed| feed.spawn(shared));
         }
     }
@@ -242,7 +242,7 @@ impl Feed {
 
     async fn send_acks(self: Arc<Self>, shared: Arc<Shared>) {
         loop {
-            let Some(acks) = lock(&shared.state).consumer.next_acks(self.id, shared.now_ms()) else { return };
+            let Some(acks) = shared.state.lock().consumer.next_acks(self.id, shared.now_ms()) else { return };
             let lost = match acks.is_empty() {
                 true => Ok(Vec::new()),
                 false => shared.session.queues().acknowledge(&self.of, acks).await,

@@ -1,10 +1,10 @@
 //! Credit that several consumers on one broker draw on, besides their own.
 
 use super::Shared;
-use crate::queueing::lock;
 use mq_engine::queues::ConsumerId;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
 /// A limit on the records that some consumers hold together. At first there is none.
@@ -42,7 +42,7 @@ impl SharedCredit {
     /// Changes the limit. Records that are held already count against it.
     pub fn set(&self, records_max: Option<u64>) {
         let members = {
-            let mut state = lock(&self.0.state);
+            let mut state = self.0.state.lock();
             if std::mem::replace(&mut state.records_max, records_max) == records_max {
                 return;
             }
@@ -53,34 +53,34 @@ impl SharedCredit {
     }
 
     pub(super) fn join(&self, member: &Arc<Shared>) {
-        lock(&self.0.state).members.insert(member.id, Arc::downgrade(member));
+        self.0.state.lock().members.insert(member.id, Arc::downgrade(member));
     }
 
     /// Removes a member that has used so many records of the credit.
     pub(super) fn leave(&self, member: ConsumerId, used_count: u64) {
-        lock(&self.0.state).members.remove(&member);
+        self.0.state.lock().members.remove(&member);
         self.change_use(used_count, 0);
     }
 
     pub(super) fn records_max(&self) -> Option<u64> {
-        lock(&self.0.state).records_max
+        self.0.state.lock().records_max
     }
 
     /// Uses up to so many records of the credit, and returns how many.
     pub(super) fn reserve(&self, wanted_count: u64) -> u64 {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         let count = state.left_count().min(wanted_count);
         state.used_count += count;
         count
     }
 
     pub(super) fn is_used_up(&self) -> bool {
-        lock(&self.0.state).left_count() == 0
+        self.0.state.lock().left_count() == 0
     }
 
     /// A member that held `before` records holds `after`.
     pub(super) fn change_use(&self, before: u64, after: u64) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         let was_used_up = state.left_count() == 0;
         state.used_count = state.used_count + after - before;
         if was_used_up && state.left_count() > 0 {
