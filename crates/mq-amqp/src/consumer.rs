@@ -220,7 +220,5 @@ pub(crate) async fn read(
 ) -> (Vec<(Delivery, Record)>, ResponsePermit) {
     let size_bytes = locked.size_bytes() + locked.deliveries.len() * overhead_bytes(tag, &source.queue.name);
     let memory = client.budget.acquire(size_bytes * COPIES).await;
-    let records = source.subscription.read(locked).await;
-    client.broker.charge(Meter::BytesOut, locked.size_bytes());
-    (records, memory)
+    (source.subscription.read(locked).await, memory)
 }

@@ -11,7 +11,7 @@ use crate::queueing::{
 };
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use mq_auth::{Need, Permission};
+use mq_auth::{Meter, Need, Permission};
 use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, Describe, Read, Write};
 use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueChange, QueueConfig};
 use mq_engine::queues::{
@@ -348,7 +348,8 @@ impl QueueCalls<'_> {
         )
     }
 
-    /// The records that could be read, each with its offset in the queue, and the tokens of the others.
+    /// The records that could be read, each with its offset in the queue, and the tokens of the others. Every
+    /// consumer of a queue reads here, so this charges its quota.
     pub(crate) async fn read_deliveries(self, locked: &Locked) -> (Vec<(Delivery, Record)>, Vec<Token>) {
         let (mut records, mut unread) = (Vec::with_capacity(locked.deliveries.len()), Vec::new());
         let mut reader = self.client.node().record_reader(&self.client.caller, locked.from.resolved());
@@ -367,6 +368,7 @@ impl QueueCalls<'_> {
                 _ => unread.push(delivery.token),
             }
         }
+        self.client.charge(Meter::BytesOut, locked.size_bytes());
         if has_failed && records.is_empty() {
             sleep(FAILURE_PAUSE).await;
         }

@@ -7,9 +7,8 @@ use super::fetch::{ERROR_PAUSE, LEADERS_WAIT, wait_for_quota};
 use super::share_session::{FIRST_EPOCH, LAST_EPOCH, PartitionKey, ShareSession, key_of};
 use crate::call::{Call, QUOTA_PAUSE_MAX, whole_ms};
 use crate::refusal::{Refusal, status_of};
-use bytes::Bytes;
 use mq_broker::access::Operation;
-use mq_broker::auth::{Meter, Permission};
+use mq_broker::auth::Permission;
 use mq_broker::queues::{Ack, Delivery, Verdict};
 use mq_broker::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_kafka_wire::share_acknowledge::{self as acknowledge, ShareAcknowledgeTopicResponse};
@@ -79,11 +78,9 @@ async fn try_fetch(call: &Call, mut request: Request) -> Result<Response, Refusa
             .collect(&partitions, records_max, bytes_max.min(call.limits().response_bytes_max), deadline)
             .await;
     }
-    let mut size_bytes = 0;
     for (key, records) in std::mem::take(&mut fetch.records) {
-        size_bytes += put_records(fetch.answer(key), records);
+        put_records(fetch.answer(key), records);
     }
-    call.broker.charge(Meter::BytesOut, size_bytes);
     let topics = by_topic_id(fetch.answers)
         .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions });
     let response = Response {
@@ -214,8 +211,8 @@ impl Fetch<'_> {
     }
 }
 
-/// Puts records into a response, as one batch for each run of offsets. Returns the size of the batches.
-fn put_records(data: &mut PartitionData, mut records: Vec<(Delivery, Record)>) -> usize {
+/// Puts records into a response, as one batch for each run of offsets.
+fn put_records(data: &mut PartitionData, mut records: Vec<(Delivery, Record)>) {
     records.sort_unstable_by_key(|(delivery, _)| delivery.token.offset);
     let is_run = |one: &(Delivery, Record), next: &(Delivery, Record)| {
         let (one, next) = (one.0.token, next.0.token);
@@ -235,7 +232,6 @@ fn put_records(data: &mut PartitionData, mut records: Vec<(Delivery, Record)>) -
             data.records.0.push(batch.to_bytes());
         }
     }
-    data.records.0.iter().map(Bytes::len).sum()
 }
 
 /// A batch with the first records of a run: all of them, unless their timestamps are too far apart for one batch.

@@ -6,7 +6,6 @@ use crate::services::group::messages::not_negative;
 use crate::status::rejected;
 use crate::transport::calls::Call;
 use mq_broker::api::Error;
-use mq_broker::auth::Meter;
 use mq_broker::queues::{Ack, Verdict};
 use mq_broker::{BrokerSession, Credit, Locked, QueueDefaults, ResolvedQueue};
 use mq_port::{FollowedPartitions, ResponsePermit};
@@ -76,7 +75,6 @@ pub(super) async fn pull(
     };
     let mut response = v1::PullResponse::default();
     for locked in &pulled {
-        broker.charge(Meter::BytesOut, locked.size_bytes());
         response.locked.push(locked_records(locked, broker.queues().read_locked(locked).await));
     }
     response.locked.retain(|locked| !locked.deliveries.is_empty());

@@ -294,7 +294,6 @@ async fn read(call: Call, subscription: Arc<Subscription>, locked: Locked) -> Op
     call.broker.wait_for_quota(Meter::BytesOut).await;
     let permit = call.budget.acquire(held_bytes(&locked)).await;
     let records = locked_records(&locked, subscription.read(&locked).await);
-    call.broker.charge(Meter::BytesOut, locked.size_bytes());
     let has_records = !records.deliveries.is_empty();
     has_records.then_some((v1::StreamingPullResponse { event: Some(Event::Locked(records)) }, permit))
 }
