@@ -5,6 +5,7 @@
 
 mod brokers;
 mod catch_up;
+mod clients;
 mod clocks;
 mod cluster;
 mod control_entries;
