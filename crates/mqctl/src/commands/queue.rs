@@ -5,7 +5,7 @@ use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use mq_client::{
     ClientError,
-    v1::{ErrorReason, PeekRequest, QueuedRecord, RecordState},
+    v1::{DescribeQueueResponse, ErrorReason, PeekRequest, QueuedRecord, RecordState},
 };
 use mq_types::printable::printable;
 
@@ -46,9 +46,17 @@ pub(super) async fn group_of(session: &Session, named: &OneQueue) -> anyhow::Res
 
 /// Describes the queue that the arguments name. If there is none, the error says which there are.
 pub(super) async fn find(session: &Session, named: &OneQueue) -> anyhow::Result<Description> {
+    find_described(session, named).await.map(Description::from)
+}
+
+/// The same as [`find`], as the broker has sent it.
+pub(super) async fn find_described(
+    session: &Session,
+    named: &OneQueue,
+) -> anyhow::Result<DescribeQueueResponse> {
     let (topic, group) = (&named.topic, group_of(session, named).await?);
     let error: ClientError = match session.call(session.client.describe_queue(topic, &group)).await {
-        Ok(described) => return Ok(described.into()),
+        Ok(described) => return Ok(described),
         Err(error) => error.downcast()?,
     };
     if error.reason() != ErrorReason::UnknownQueue {
