@@ -33,3 +33,6 @@ pub use queue::Queue;
 pub(crate) use read_copy::ReadCopy;
 pub use tails::Tails;
 pub use transfer_leader::TransferLeader;
+
+#[cfg(test)]
+mod tests;
