@@ -1,7 +1,6 @@
 //! Gathers the acks of one read into few requests, and knows which of those are not answered yet.
 
 use crate::deliveries::Origin;
-use crate::refusal::is_deleted;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -42,7 +41,7 @@ impl Acks {
         for (origin, verdict, tokens) in self.gathered.drain(..) {
             let answer = origin.source.subscription.acknowledge(&origin.from, Ack::new(verdict, tokens));
             let has_counted =
-                answer.map(|it| it.map_or_else(|error| is_deleted(&error), |lost| lost.is_empty()));
+                answer.map(|it| it.map_or_else(|error| error.reason().is_gone(), |lost| lost.is_empty()));
             self.unanswered.push(has_counted.boxed());
         }
     }

@@ -13,8 +13,7 @@ use crate::declarations;
 use crate::input::Input;
 use crate::memory::{CHANNEL_BYTES, table_bytes, table_of};
 use crate::refusal::{
-    BASIC_PUBLISH, Ending, Ends, MethodId, NO_METHOD, UPDATE_SECRET, is_deleted, is_soft, of_consumer,
-    unexpected,
+    BASIC_PUBLISH, Ending, Ends, MethodId, NO_METHOD, UPDATE_SECRET, is_soft, of_consumer, unexpected,
 };
 use futures::future::{OptionFuture, join_all};
 use mq_amqp_wire::{Frame, Method, Payload};
@@ -347,7 +346,7 @@ impl Dispatcher {
         let Some(channel) = self.channels.get_mut(&number).filter(|_| !stop.is_cancelled()) else {
             return Ok(());
         };
-        if !is_deleted(&error) {
+        if !error.reason().is_gone() {
             return self.refuse(number, of_consumer(&error, &self.client.describe(&queue)), NO_METHOD).await;
         }
         channel.consumers.remove(&tag);

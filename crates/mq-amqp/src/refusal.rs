@@ -43,18 +43,12 @@ pub(crate) fn is_soft(refusal: &Refusal) -> bool {
 pub(crate) fn of_consumer(error: &Error, queue: &str) -> Refusal {
     use ErrorReason::{Forbidden, Overloaded, QueueInUse, SessionExpired, Unauthenticated};
     match error.reason() {
-        _ if is_deleted(error) => NOT_FOUND.because(format_args!("no {queue}")),
+        _ if error.reason().is_gone() => NOT_FOUND.because(format_args!("no {queue}")),
         QueueInUse => ACCESS_REFUSED.because(format_args!("{queue} in exclusive use")),
         Forbidden | Unauthenticated | SessionExpired => ACCESS_REFUSED.because(error),
         Overloaded => RESOURCE_ERROR.because(error),
         _ => INTERNAL_ERROR.because(error),
     }
-}
-
-/// Whether the error says that a queue is gone.
-pub(crate) fn is_deleted(error: &Error) -> bool {
-    use ErrorReason::{TopicIdMismatch, UnknownQueue, UnknownTopic};
-    matches!(error.reason(), UnknownQueue | UnknownTopic | TopicIdMismatch)
 }
 
 /// Why a connection ends.

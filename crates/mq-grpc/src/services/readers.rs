@@ -14,7 +14,7 @@ use mq_broker::cursor::{Cursor, RETRY_PAUSE, Stall, is_transient, wait_for_any};
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
-use mq_types::{ErrorReason, Offset, TopicId};
+use mq_types::{Offset, TopicId};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
@@ -155,7 +155,7 @@ impl Readers {
                 let (mut response, permit) = match read {
                     Ok(None) => continue,
                     Ok(Some(response)) => response,
-                    Err(error) if is_hidden || (is_assigned && is_missing(&error)) => {
+                    Err(error) if is_hidden || (is_assigned && error.reason().is_gone()) => {
                         has_transient_error = true;
                         continue;
                     }
@@ -251,14 +251,6 @@ pub(crate) fn correlation_id(seek: &v1::Seek) -> Result<i64, Error> {
         field: "seek.correlation_id",
         problem: "give a number above 0; responses carry it from then on".to_owned(),
     })
-}
-
-/// Whether an error says that a partition does not exist.
-pub(crate) fn is_missing(error: &Error) -> bool {
-    matches!(
-        error.reason(),
-        ErrorReason::UnknownTopic | ErrorReason::UnknownPartition | ErrorReason::TopicIdMismatch
-    )
 }
 
 fn key(to: &TopicPartition) -> Key {

@@ -17,8 +17,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use uuid::Uuid;
 
 const STALL_MAX: Duration = Duration::from_millis(rules::STALL_MS_MAX);
-pub(super) const WRONG_REPLY: Error =
-    Error::Internal { what: "the coordinator has answered another request" };
 
 /// A member as it calls its coordinator.
 #[derive(Clone)]
@@ -58,10 +56,7 @@ impl Member {
 
     async fn heartbeat(self, heartbeat: Heartbeat, wait: Duration) -> Result<HeartbeatReply, Error> {
         let answered = timeout(wait, self.call(Request::Heartbeat(heartbeat))).await;
-        match answered.map_err(|_| rejected(&self.broker, Error::NoLeader { retry_after_ms: 0 }))?? {
-            Reply::Heartbeat(reply) => Ok(reply),
-            _ => Err(WRONG_REPLY),
-        }
+        answered.map_err(|_| rejected(&self.broker, Error::NoLeader { retry_after_ms: 0 }))??.try_into()
     }
 }
 

@@ -3,14 +3,13 @@
 //! What comes in during a round waits for the next one. So many commits become one request, no commit overtakes
 //! another, and a partition is released only after its commits are stored.
 
-use super::membership::{Member, WRONG_REPLY};
+use super::membership::Member;
 use super::outbox::CommitResult;
 use super::partitions::by_id;
-use crate::services::readers::is_missing;
 use futures::stream::{self, StreamExt};
-use mq_broker::api::Error;
+use mq_broker::api::{Error, GroupCall};
 use mq_broker::cursor::is_transient;
-use mq_broker::groups::{Commit, FetchOffsets, PartitionOffset, Reply, Request, TopicPartition};
+use mq_broker::groups::{Commit, FetchOffsets, PartitionOffset, Request, TopicPartition};
 use mq_broker::{BrokerSession, OffsetSpec};
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;
@@ -101,9 +100,7 @@ async fn start(member: &Member, mut starts: BTreeMap<TopicPartition, Start>) -> 
     }
     let (count, partitions) = (starts.len(), starts.keys().copied().collect());
     let fetch = FetchOffsets { group: member.group.clone(), partitions, ..FetchOffsets::default() };
-    let Reply::Offsets(committed) = member.call(Request::FetchOffsets(fetch)).await? else {
-        return Err(WRONG_REPLY);
-    };
+    let committed = FetchOffsets::open(member.call(Request::FetchOffsets(fetch)).await?)?;
     // Once a transaction has committed its offset there, this member would read its records a second time.
     starts.retain(|partition, _| committed.unstable.binary_search(partition).is_err());
     let mut offsets = Vec::with_capacity(count);
@@ -115,13 +112,13 @@ async fn start(member: &Member, mut starts: BTreeMap<TopicPartition, Start>) -> 
     }
     let finding = stream::iter(starts).map(|(partition, start)| find(&member.broker, partition, start));
     let mut found: Vec<_> = finding.buffer_unordered(STARTS_CONCURRENT_MAX_COUNT).collect().await;
-    found.retain(|found| !found.as_ref().is_err_and(|error| is_transient(error) || is_missing(error)));
+    found.retain(|found| !found.as_ref().is_err_and(|error| is_transient(error) || error.reason().is_gone()));
     let found = found.into_iter().collect::<Result<Vec<_>, _>>()?;
     match commit(member, found.clone()).await {
         Ok(()) => offsets.extend(found),
         // The member has lost a partition, and the next heartbeat says which.
         Err(error)
-            if is_missing(&error)
+            if error.reason().is_gone()
                 || matches!(error.reason(), ErrorReason::FencedEpoch | ErrorReason::OutcomeUnknown) => {}
         Err(error) => return Err(error),
     }
