@@ -116,9 +116,3 @@ impl Queues {
         self.call_queue(caller, from, Operation::Pull(pull)).map(|reply| reply?.try_into())
     }
 }
-
-/// Whether a request that has failed like this may succeed a little later.
-pub(crate) fn is_passing(error: &Error) -> bool {
-    use mq_types::ErrorReason::{DiskFull, NoLeader, NotLeader, OutcomeUnknown, Overloaded};
-    matches!(error.reason(), NoLeader | NotLeader | Overloaded | OutcomeUnknown | DiskFull)
-}

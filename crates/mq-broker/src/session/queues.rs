@@ -7,7 +7,7 @@ use crate::api::Error;
 use crate::audit::{audited, begin_audit, records_change};
 use crate::queueing::{
     Credit, DeadLetterRoute, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions,
-    Subscription, is_passing,
+    Subscription,
 };
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -269,7 +269,9 @@ impl QueueCalls<'_> {
                         sleep(FAILURE_PAUSE.min(deadline - Instant::now()) / 4).await;
                     }
                     Ok(_) => {}
-                    Err(error) if is_passing(&error) && self.client.node().check_running().is_ok() => {
+                    Err(error)
+                        if error.reason().is_transient() && self.client.node().check_running().is_ok() =>
+                    {
                         sleep(FAILURE_PAUSE).await;
                     }
                     Err(error) => return Err(error),
@@ -301,7 +303,7 @@ impl QueueCalls<'_> {
                     });
                     all.extend(locked);
                 }
-                Err(error) if is_passing(&error) || !all.is_empty() => failures.push(error),
+                Err(error) if error.reason().is_transient() || !all.is_empty() => failures.push(error),
                 Err(error) => return Err(error),
             }
         }
