@@ -58,6 +58,11 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (0, "xtask", Lower),
 ];
 
+/// Whether a crate is part of the shell that is shipped, from `mq-auth` up to `mqd`.
+pub(crate) fn is_shell(name: &str) -> bool {
+    name == "mq-auth" || (name != "mq-sim" && entry(name).is_some_and(|(layer, _)| (4..=8).contains(&layer)))
+}
+
 /// One of our crates and its imports among the others.
 #[derive(Debug, Clone)]
 pub struct Crate {

@@ -8,6 +8,7 @@ mod limits;
 mod links;
 mod manifest;
 mod replaced_names;
+mod shape;
 mod source;
 mod tokens;
 
@@ -22,6 +23,7 @@ use cargo_metadata::Metadata;
 use crate::layers;
 
 pub use manifest::check as check_manifest;
+pub use shape::check as check_shape;
 pub use source::check as check_source;
 
 /// The path of the exceptions list, relative to the repository.
@@ -68,6 +70,9 @@ pub fn run(metadata: &Metadata) -> Result<Vec<Finding>> {
     for package in &crates {
         let text = read(&root.join(&package.manifest))?;
         findings.extend(manifest::check(&package.manifest, &text));
+        if layers::is_shell(&package.name) {
+            findings.extend(check_source_dir(root, &package.manifest.replace("Cargo.toml", "src"))?);
+        }
     }
     findings.extend(check_files(root)?);
 
@@ -95,8 +100,7 @@ pub fn report(metadata: &Metadata) -> Result<bool> {
 fn check_files(root: &Path) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for path in files(root)? {
-        let relative =
-            path.strip_prefix(root).expect("the walk starts at the root").to_string_lossy().into_owned();
+        let relative = relative(root, &path);
         match path.extension().and_then(|extension| extension.to_str()) {
             Some("rs") => findings.extend(source::check(&relative, &read(&path)?)),
             Some("md") => findings.extend(links::check(root, &relative, &read(&path)?)),
@@ -104,6 +108,22 @@ fn check_files(root: &Path) -> Result<Vec<Finding>> {
         }
     }
     Ok(findings)
+}
+
+/// Checks how the product's Rust files in one directory depend on each other.
+fn check_source_dir(root: &Path, source_dir: &str) -> Result<Vec<Finding>> {
+    let mut sources = Vec::new();
+    for path in files(&root.join(source_dir))? {
+        let relative = relative(root, &path);
+        if relative.ends_with(".rs") && !source::is_test_path(&relative) {
+            sources.push((relative, read(&path)?));
+        }
+    }
+    Ok(shape::check(source_dir, &sources))
+}
+
+fn relative(root: &Path, path: &Path) -> String {
+    path.strip_prefix(root).expect("the walk starts at the root").to_string_lossy().into_owned()
 }
 
 /// Every file of ours below `root`. Symbolic links are not followed.

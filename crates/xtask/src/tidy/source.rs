@@ -62,7 +62,7 @@ pub fn check(path: &str, text: &str) -> Vec<Finding> {
 }
 
 /// Whether the whole file is test code.
-fn is_test_path(path: &str) -> bool {
+pub(super) fn is_test_path(path: &str) -> bool {
     path.split('/').any(|part| part == "tests" || part == "tests.rs")
 }
 
