@@ -1,4 +1,4 @@
-//! The log level: one for everything, and others for single modules.
+//! The log's format, and its level: one for everything, and others for single modules.
 //!
 //! The log itself is set up in `telemetry`.
 
@@ -15,6 +15,15 @@ const LEVELS: [(&str, LevelFilter); 6] = [
     ("debug", LevelFilter::DEBUG),
     ("trace", LevelFilter::TRACE),
 ];
+
+/// The format of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogFormat {
+    /// Lines for people.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
 
 /// A log level with exceptions for modules, such as `info,mq_raft=debug`.
 #[derive(Clone, Debug, PartialEq, Eq)]

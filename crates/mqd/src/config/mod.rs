@@ -13,69 +13,26 @@ mod log_level;
 mod print;
 mod problem;
 pub(crate) mod renamed;
+mod setting;
 mod suggest;
 pub(crate) mod table;
 mod warning;
 mod web;
 
 use key::RawValue;
-pub(crate) use log_level::LogLevel;
+pub(crate) use log_level::{LogFormat, LogLevel};
 pub(crate) use print::print;
 pub(crate) use problem::{InvalidConfig, Problem};
+use setting::{Setting, Source};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 pub(crate) use table::Config;
 use table::KEYS;
 use warning::Warning;
 
 /// After this many problems the rest of the settings is not checked: the file is probably no configuration.
 const PROBLEMS_MAX_COUNT: usize = 100;
-
-/// The format of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogFormat {
-    /// Lines for people.
-    Text,
-    /// One JSON object per line.
-    Json,
-}
-
-/// The source of a value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
-    /// The key is not set.
-    Default,
-    /// The name of an environment variable that replaces a default, and that the file overrides.
-    ImageDefault(String),
-    /// A line of the configuration file, from 1.
-    File { path: PathBuf, line: usize },
-    /// The name of an environment variable.
-    Environment(String),
-    /// The name of a flag.
-    Flag(&'static str),
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Source::Default => f.write_str("default"),
-            Source::File { path, line } => write!(f, "{}:{line}", path.display()),
-            Source::ImageDefault(name) | Source::Environment(name) => f.write_str(name),
-            Source::Flag(name) => f.write_str(name),
-        }
-    }
-}
-
-/// A key with its value, as written in the file, the environment or a flag.
-#[derive(Clone, Debug)]
-struct Setting {
-    /// The key's full name, such as `grpc.listen`. It may not exist.
-    key: String,
-    raw: RawValue,
-    source: Source,
-}
 
 /// A valid configuration, with the source of every value.
 #[derive(Clone, Debug)]
