@@ -2,6 +2,7 @@
 //! end, damaged replicas heal, idle partitions stop writing, and all replicas of a partition hold the same records.
 
 use crate::broker::broker_id;
+use crate::clients::Publishers;
 use crate::event_queue::BrokerIndex;
 use crate::history::running_hash;
 use crate::payload;
@@ -68,7 +69,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     if world.config.publishers.is_some() {
         let until_us = world.context.now_us() + QUEUES_US_MAX;
         let are_drained =
-            |world: &World| world.clients.publishers.as_ref().map_or(Ok(()), |all| all.are_drained());
+            |world: &World| world.clients.publishers.as_ref().map_or(Ok(()), Publishers::are_drained);
         wait(world, until_us, "publishers do not finish", are_drained)?;
     }
     // While a leader appends, its followers are an entry behind, and only chance would show them equal.

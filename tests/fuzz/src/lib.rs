@@ -7,6 +7,7 @@ pub mod amqp_frames;
 pub mod batch_decoder;
 /// A program's modules cannot be imported, so the source is included.
 #[path = "../../../crates/mqd/src/config/mod.rs"]
+#[cfg_attr(not(test), expect(dead_code, reason = "the program uses all of it"))]
 mod config;
 pub mod configuration;
 mod damage;

@@ -218,7 +218,7 @@ impl Sender {
             match full_from {
                 Some(from) => {
                     dead_letter_refused(&queues, &caller, (self.topic, self.partition), &whole, from, answer)
-                        .await
+                        .await;
                 }
                 None => answer(false),
             }

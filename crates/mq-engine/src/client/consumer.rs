@@ -194,7 +194,7 @@ impl<W> Consumer<W> {
     }
 
     /// Completes a pull that is about to be sent. The reply to the one before must not be used any more.
-    pub fn sending(&mut self, feed: FeedId, pull: Pull, is_broker_stopping: bool) -> Pull {
+    pub fn sending(&mut self, feed: FeedId, pull: &Pull, is_broker_stopping: bool) -> Pull {
         let has_lost_leader = self.failure.as_ref().is_some_and(|error| error.reason().is_transient());
         let feed = &mut self.feeds[feed.0];
         feed.is_unanswered = true;
@@ -205,7 +205,7 @@ impl<W> Consumer<W> {
             is_finishing: self.is_finishing,
             ..feed.holder.presence(self.role)
         };
-        Pull { presence: Some(presence), ..pull }
+        Pull { presence: Some(presence), ..*pull }
     }
 
     /// Takes the reply to a feed's latest pull. Without this call, the next pull makes the leader take the records back.

@@ -153,7 +153,7 @@ impl QueueState {
                 (Change::Close(()), _) => drop(self.backlogs.remove(&command.queue)),
                 (Change::Subscribe(()), Some(backlog)) => backlog.had_subscriber = true,
                 (Change::RaiseDeliveryBound(delivery_bound), Some(backlog)) => {
-                    backlog.delivery_bound = backlog.delivery_bound.max(*delivery_bound)
+                    backlog.delivery_bound = backlog.delivery_bound.max(*delivery_bound);
                 }
                 (_, Some(backlog)) => {
                     let changed = transitions.entry(command.queue).or_default();

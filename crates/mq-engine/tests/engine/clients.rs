@@ -122,7 +122,7 @@ fn a_consumer_whose_acks_are_given_up_ends_without_using_attempts() {
     assert_eq!(consumer.failure, Some(NO_LEADER));
     consumer.role = Role::Gone;
     let goodbye = consumer.pull_nothing(true, 30_000);
-    assert!(consumer.sending(feed, goodbye, false).presence.unwrap().is_interrupted);
+    assert!(consumer.sending(feed, &goodbye, false).presence.unwrap().is_interrupted);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn no_credit_waits_at_an_empty_partition_while_there_are_others() {
     let pull = consumer.pull_records(empty, |count| count).unwrap();
     assert_eq!((pull.records_max, pull.wait_ms), (5, 0));
     assert!(!consumer.has_room(other));
-    consumer.sending(empty, pull, false);
+    consumer.sending(empty, &pull, false);
     consumer.pulled(empty, &Pulled::default(), 1);
     consumer.free_reserved(empty, 1);
 

@@ -26,9 +26,10 @@ fn at(now_ms: u64) -> FailureContext {
 fn sent() -> Append {
     let mut batches = Batches::<()>::default();
     let record = NewRecord { timestamp_ms: 0, key: None, value: Some(b"x"), headers: &[] };
-    let starts = [0; 3].map(|_| batches.push(&record, 1_000, Oversize::Refuse).unwrap().starts_sending);
+    let starts =
+        [0; 3].map(|_| batches.push(&record, 1_000, Oversize::Refuse).expect("it is small").starts_sending);
     assert_eq!(starts, [true, false, false]);
-    let (mut append, ()) = batches.pop(None).unwrap().into_append(TopicId([1; 16]), 0);
+    let (mut append, ()) = batches.pop(None).expect("a batch waits").into_append(TopicId([1; 16]), 0);
     assert!(matches!(append.attempt(), Step::GetProducerId));
     assert!(matches!(append.got_producer_id(7), Step::Produce(batch) if batch.record_count() == 3));
     append

@@ -191,7 +191,7 @@ impl Feed {
         // A leader that does not know the consumer is told its locks by the second pull.
         for _ in 0..3 {
             let is_stopping = shared.session.parts.queues.is_stop_expected();
-            let pull = shared.state.lock().consumer.sending(self.id, pull.clone(), is_stopping);
+            let pull = shared.state.lock().consumer.sending(self.id, pull, is_stopping);
             let role = pull.presence.as_ref().map_or(Role::Holder, Presence::role);
             let pulled = timeout(PULL_TIME_MAX, shared.session.queues().pull_for(&self.of, pull, role)).await;
             let mut pulled = pulled.unwrap_or(Err(NO_LEADER))?;

@@ -70,7 +70,7 @@ impl Worker {
         let pull = pull.or_else(|| {
             (is_due && consumer.needs_lease(*feed, now_ms)).then(|| consumer.pull_nothing(can_take, now_ms))
         });
-        let pull = consumer.sending(*feed, pull?, false);
+        let pull = consumer.sending(*feed, &pull?, false);
         self.sequence = pull.presence.as_ref()?.sequence;
         Some(pull)
     }
@@ -175,7 +175,7 @@ impl Jobs {
         plans.into_iter().for_each(|(_, ack)| self.keep_straggler(queue, ack));
         if says_goodbye && !is_anonymous {
             consumer.role = Role::Gone;
-            let goodbye = consumer.sending(feed, Pull::default(), self.random.one_in(2));
+            let goodbye = consumer.sending(feed, &Pull::default(), self.random.one_in(2));
             self.ask(queue, Operation::Pull(goodbye), JobCall::Ignored);
         }
     }
