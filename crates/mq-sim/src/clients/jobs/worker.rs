@@ -20,6 +20,8 @@ const STALL_US_MAX: u64 = 12_000_000;
 const WAIT_MS_MAX: u64 = 2_500;
 const PULL_BYTES_MAX: u64 = 2_000;
 const STRAGGLERS_COUNT_MAX: usize = 16;
+/// In one of so many turns, a worker's acks wait for the next one.
+const LATE_ACKS_ONE_IN: u64 = 8;
 /// For one in so many deliveries, somebody sends an ack with all of the token but its secret.
 const GUESSES_ONE_IN: u64 = 100;
 /// Where jobs wait for workers, somebody accepts the job after one in so many deliveries without having got it.
@@ -220,7 +222,9 @@ impl Jobs {
             }
             worker.consumer.acknowledge(feed, ack.clone(), ack, now_us / 1_000);
         }
+        // A broker sends acks from a task of its own, which a pull can overtake.
         if !worker.is_acknowledging
+            && !self.random.one_in(LATE_ACKS_ONE_IN)
             && let Some(acks) = worker.consumer.next_acks(feed, now_us / 1_000)
         {
             worker.is_acknowledging = true;
