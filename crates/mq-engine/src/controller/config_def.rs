@@ -9,6 +9,16 @@ const VALUE_BYTES_MAX: usize = 64;
 /// The value that means "no limit", as in Kafka.
 pub(super) const UNLIMITED: i64 = -1;
 
+/// Declares a constant for each config, and `CONFIGS`, which lists them in the same order.
+macro_rules! configs {
+    ($($visibility:vis $constant:ident = $name:literal: $value_type:expr, $documentation:literal;)+) => {
+        $($visibility const $constant: ConfigDef =
+            ConfigDef { name: $name, value_type: $value_type, documentation: $documentation };)+
+        const CONFIGS: &[&ConfigDef] = &[$(&$constant),+];
+    };
+}
+pub(super) use configs;
+
 /// The definition of a config.
 pub struct ConfigDef {
     /// The config's name.
@@ -32,6 +42,10 @@ pub enum ValueType {
     Topic,
     /// `*` for all replicas of a topic, or a list like `0:1,0:2` of partitions and brokers. The default is none.
     Replicas,
+}
+
+impl ValueType {
+    pub(super) const FLAG: ValueType = ValueType::Choice { choices: &["false", "true"] };
 }
 
 /// Why a config cannot be set.
@@ -139,7 +153,7 @@ impl ConfigDef {
 
     /// A config that is `false` unless it is set to `true`.
     pub const fn flag(name: &'static str, documentation: &'static str) -> ConfigDef {
-        ConfigDef { name, value_type: ValueType::Choice { choices: &["false", "true"] }, documentation }
+        ConfigDef { name, value_type: ValueType::FLAG, documentation }
     }
 
     /// The config as it is shown to users. `default_value` replaces that of the definition.

@@ -1,117 +1,49 @@
 //! The configs of queues: their types, defaults, bounds and documentation.
 
-use super::config_def::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, ValueType, truncated};
+use super::config_def::ValueType::{self, Choice, Number};
+use super::config_def::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, configs, truncated};
 use std::collections::BTreeMap;
 
-const LIMIT: ValueType = ValueType::Number { default: UNLIMITED, smallest: UNLIMITED, largest: i64::MAX };
+const LIMIT: ValueType = Number { default: UNLIMITED, smallest: UNLIMITED, largest: i64::MAX };
 
-const ATTEMPTS_MAX: ConfigDef = ConfigDef {
-    name: "attempts.max",
-    value_type: ValueType::Number { default: 5, smallest: UNLIMITED, largest: i32::MAX as i64 },
-    documentation: "After so many failed deliveries a record is a dead letter. -1: never.",
-};
-const AUTO_DELETE: ConfigDef = ConfigDef {
-    name: "auto.delete",
-    value_type: ValueType::Choice { choices: &["false", "true"] },
-    documentation: "Whether the queue is deleted when its last consumer has gone.",
-};
-const BACKOFF_MAX_MS: ConfigDef = ConfigDef {
-    name: "backoff.max.ms",
-    value_type: ValueType::Number { default: 300_000, smallest: 0, largest: i32::MAX as i64 },
-    documentation: "The longest wait between two attempts, in milliseconds.",
-};
-const BACKOFF_MS: ConfigDef = ConfigDef {
-    name: "backoff.ms",
-    value_type: ValueType::Number { default: 1_000, smallest: 0, largest: i32::MAX as i64 },
-    documentation: "The wait after the first failed attempt, in milliseconds. It doubles with each further one.",
-};
-pub(super) const DEAD_LETTER_TOPIC: ConfigDef = ConfigDef {
-    name: "dead.letter.topic",
-    value_type: ValueType::Topic,
-    documentation: "A topic to which dead letters are moved. Without one they stay, until they are redriven or purged.",
-};
-const DEAD_LETTERS: ConfigDef = ConfigDef {
-    name: "dead.letters",
-    value_type: ValueType::Choice { choices: &["keep", "discard"] },
-    documentation: "What happens to records that are rejected, expire, overflow or use up their attempts.",
-};
-const DEAD_MAX: ConfigDef = ConfigDef {
-    name: "dead.max",
-    value_type: LIMIT,
-    documentation: "Delivery pauses while a partition has so many dead letters. -1: it never does.",
-};
-const IDLE_MAX_MS: ConfigDef = ConfigDef {
-    name: "idle.max.ms",
-    value_type: LIMIT,
-    documentation: "The queue is deleted when no consumer has used it for so long, in milliseconds. -1: never.",
-};
-const KEY_ORDER: ConfigDef = ConfigDef {
-    name: "key.order",
-    value_type: ValueType::Choice { choices: &["false", "true"] },
-    documentation: "Whether a record is delivered only when all earlier ones with its key are settled or dead.",
-};
-const LENGTH_MAX: ConfigDef = ConfigDef {
-    name: "length.max",
-    value_type: LIMIT,
-    documentation: "How many records of a partition may be ready; see overflow. -1: no limit.",
-};
-const LENGTH_MAX_BYTES: ConfigDef = ConfigDef {
-    name: "length.max.bytes",
-    value_type: LIMIT,
-    documentation: "How large the values of a partition's ready records may be together, in bytes; see overflow. \
-                    Beyond 32,768 records this is estimated. -1: no limit.",
-};
-const LOCK_MS: ConfigDef = ConfigDef {
-    name: "lock.ms",
-    value_type: ValueType::Number { default: 30_000, smallest: 1, largest: i32::MAX as i64 },
-    documentation: "How long a consumer may hold a record without renewing its lock, in milliseconds.",
-};
-const OVERFLOW: ConfigDef = ConfigDef {
-    name: "overflow",
-    value_type: ValueType::Choice { choices: &["drop-head", "refuse"] },
-    documentation: "What a full queue does. drop-head: its oldest records die. refuse: producers get QUEUE_FULL.",
-};
-const PRIORITY_MAX: ConfigDef = ConfigDef {
-    name: "priority.max",
-    value_type: ValueType::Number { default: 0, smallest: 0, largest: 255 },
-    documentation: "The highest priority that counts in the header mq-priority. 0: records have no priorities.",
-};
-const SINGLE_CONSUMER: ConfigDef = ConfigDef {
-    name: "single.consumer",
-    value_type: ValueType::Choice { choices: &["false", "true"] },
-    documentation: "Whether one consumer gets all records of a partition, while the others stand by.",
-};
-const START: ConfigDef = ConfigDef {
-    name: "start",
-    value_type: ValueType::Choice { choices: &["earliest", "latest"] },
-    documentation: "Where a new queue begins.",
-};
-const TTL_MS: ConfigDef = ConfigDef {
-    name: "ttl.ms",
-    value_type: LIMIT,
-    documentation: "A record dies if it is still ready so long after it was appended or due, in milliseconds. -1: never.",
-};
-
-/// All configs, sorted by name.
-const CONFIGS: [&ConfigDef; 17] = [
-    &ATTEMPTS_MAX,
-    &AUTO_DELETE,
-    &BACKOFF_MAX_MS,
-    &BACKOFF_MS,
-    &DEAD_LETTER_TOPIC,
-    &DEAD_LETTERS,
-    &DEAD_MAX,
-    &IDLE_MAX_MS,
-    &KEY_ORDER,
-    &LENGTH_MAX,
-    &LENGTH_MAX_BYTES,
-    &LOCK_MS,
-    &OVERFLOW,
-    &PRIORITY_MAX,
-    &SINGLE_CONSUMER,
-    &START,
-    &TTL_MS,
-];
+// Sorted by name.
+configs! {
+    ATTEMPTS_MAX = "attempts.max": Number { default: 5, smallest: UNLIMITED, largest: i32::MAX as i64 },
+        "After so many failed deliveries a record is a dead letter. -1: never.";
+    AUTO_DELETE = "auto.delete": ValueType::FLAG,
+        "Whether the queue is deleted when its last consumer has gone.";
+    BACKOFF_MAX_MS = "backoff.max.ms": Number { default: 300_000, smallest: 0, largest: i32::MAX as i64 },
+        "The longest wait between two attempts, in milliseconds.";
+    BACKOFF_MS = "backoff.ms": Number { default: 1_000, smallest: 0, largest: i32::MAX as i64 },
+        "The wait after the first failed attempt, in milliseconds. It doubles with each further one.";
+    pub(super) DEAD_LETTER_TOPIC = "dead.letter.topic": ValueType::Topic,
+        "A topic to which dead letters are moved. Without one they stay, until they are redriven or purged.";
+    DEAD_LETTERS = "dead.letters": Choice { choices: &["keep", "discard"] },
+        "What happens to records that are rejected, expire, overflow or use up their attempts.";
+    DEAD_MAX = "dead.max": LIMIT,
+        "Delivery pauses while a partition has so many dead letters. -1: it never does.";
+    IDLE_MAX_MS = "idle.max.ms": LIMIT,
+        "The queue is deleted when no consumer has used it for so long, in milliseconds. -1: never.";
+    KEY_ORDER = "key.order": ValueType::FLAG,
+        "Whether a record is delivered only when all earlier ones with its key are settled or dead.";
+    LENGTH_MAX = "length.max": LIMIT,
+        "How many records of a partition may be ready; see overflow. -1: no limit.";
+    LENGTH_MAX_BYTES = "length.max.bytes": LIMIT,
+        "How large the values of a partition's ready records may be together, in bytes; see overflow. Beyond 32,768 \
+         records this is estimated. -1: no limit.";
+    LOCK_MS = "lock.ms": Number { default: 30_000, smallest: 1, largest: i32::MAX as i64 },
+        "How long a consumer may hold a record without renewing its lock, in milliseconds.";
+    OVERFLOW = "overflow": Choice { choices: &["drop-head", "refuse"] },
+        "What a full queue does. drop-head: its oldest records die. refuse: producers get QUEUE_FULL.";
+    PRIORITY_MAX = "priority.max": Number { default: 0, smallest: 0, largest: 255 },
+        "The highest priority that counts in the header mq-priority. 0: records have no priorities.";
+    SINGLE_CONSUMER = "single.consumer": ValueType::FLAG,
+        "Whether one consumer gets all records of a partition, while the others stand by.";
+    START = "start": Choice { choices: &["earliest", "latest"] },
+        "Where a new queue begins.";
+    TTL_MS = "ttl.ms": LIMIT,
+        "A record dies if it is still ready so long after it was appended or due, in milliseconds. -1: never.";
+}
 
 /// The values in force for a queue, parsed. [`QueueConfig::describe`] says what each means; `None` is no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,7 +69,7 @@ pub struct QueueConfig {
 
 impl QueueConfig {
     /// All configs of queues, sorted by name.
-    pub const DEFINITIONS: &[&ConfigDef] = &CONFIGS;
+    pub const DEFINITIONS: &[&ConfigDef] = CONFIGS;
 
     /// Checks configs that a client wants a queue to have.
     ///
@@ -198,10 +130,10 @@ impl QueueConfig {
 }
 
 fn find(name: &str) -> Result<&'static ConfigDef, ConfigError> {
-    let found = CONFIGS.into_iter().find(|key| key.name == name);
+    let found = CONFIGS.iter().find(|key| key.name == name).copied();
     found.ok_or_else(|| ConfigError::UnknownQueueKey { key: truncated(name) })
 }
 
 pub(super) fn config_names() -> String {
-    CONFIGS.map(|key| key.name).join(", ")
+    Vec::from_iter(CONFIGS.iter().map(|key| key.name)).join(", ")
 }

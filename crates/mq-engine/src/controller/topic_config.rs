@@ -2,123 +2,64 @@
 //!
 //! Only the values are checked here. The code that uses a config decides what the value means.
 
-use super::config_def::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, ValueType, truncated};
+use super::config_def::ValueType::{Choice, Number, Ratio};
+use super::config_def::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, configs, truncated};
 use super::kept_config::{KEPT, MIN_INSYNC_REPLICAS, NEVER_TRUE};
 use super::{Feature, Topic};
 use mq_types::Level;
 use mq_types::compression::Compression;
 use std::collections::BTreeMap;
 
-const CLEANUP_POLICY: ConfigDef = ConfigDef {
-    name: "cleanup.policy",
-    value_type: ValueType::Choice {
-        choices: &["delete", "compact", "compact,delete", "delete,compact", "acked", "acked,delete", "none"],
-    },
-    documentation: "How old records are removed. delete: they are deleted as retention.ms and retention.bytes say. \
-                    compact: the newest record of each key is kept, and records must have keys. \
-                    acked: they are deleted when all queues of the topic have settled them. Two words: both. \
-                    none: they stay.",
-};
-const COMPRESSION_TYPE: ConfigDef = ConfigDef {
-    name: "compression.type",
-    value_type: ValueType::Choice { choices: &["producer", "none", "gzip", "snappy", "lz4", "zstd"] },
-    documentation: "How batches are stored. producer: as the producer sent them.",
-};
-const DELETE_RETENTION_MS: ConfigDef = ConfigDef {
-    name: "delete.retention.ms",
-    value_type: ValueType::Number { default: 86_400_000, smallest: 0, largest: i64::MAX },
-    documentation: "How long compaction keeps a tombstone after it has removed the older records of its key, in \
-                    milliseconds. A reader that takes longer to reach the tombstone may miss the deletion.",
-};
-const DURABILITY: ConfigDef = ConfigDef {
-    name: "durability",
-    value_type: ValueType::Choice { choices: &["majority_fsync", "quorum_fsync"] },
-    documentation: "When a record counts as written. majority_fsync: when a majority of the replicas has synced it. \
-                    quorum_fsync is the former name of the same.",
-};
-const MAX_COMPACTION_LAG_MS: ConfigDef = ConfigDef {
-    name: "max.compaction.lag.ms",
-    value_type: ValueType::Number { default: 604_800_000, smallest: 1, largest: i64::MAX },
-    documentation: "The age at which records are compacted whatever min.cleanable.dirty.ratio says, in milliseconds.",
-};
-const MAX_MESSAGE_BYTES: ConfigDef = ConfigDef {
-    name: "max.message.bytes",
-    value_type: ValueType::Number { default: 1_048_588, smallest: 0, largest: 1 << 30 },
-    documentation: "The size of the largest batch that is accepted, in bytes: as it was sent or, for records sent \
-                    one by one, before compression.",
-};
-const TIMESTAMP_AFTER_MAX_MS: ConfigDef = ConfigDef::integer(
-    "message.timestamp.after.max.ms",
-    i64::MAX,
-    0..=i64::MAX,
-    "How far a record's timestamp may be ahead of the broker's clock, in milliseconds. Only with CreateTime.",
-);
-const TIMESTAMP_BEFORE_MAX_MS: ConfigDef = ConfigDef::integer(
-    "message.timestamp.before.max.ms",
-    i64::MAX,
-    0..=i64::MAX,
-    "How far a record's timestamp may be behind the broker's clock, in milliseconds. Only with CreateTime.",
-);
-const MESSAGE_TIMESTAMP_TYPE: ConfigDef = ConfigDef {
-    name: "message.timestamp.type",
-    value_type: ValueType::Choice { choices: &["CreateTime", "LogAppendTime"] },
-    documentation: "The timestamp of a record. CreateTime: the producer's. LogAppendTime: when the broker appended \
-                    it.",
-};
-const MIN_CLEANABLE_DIRTY_RATIO: ConfigDef = ConfigDef {
-    name: "min.cleanable.dirty.ratio",
-    value_type: ValueType::Ratio { default: 0.5 },
-    documentation: "A partition is compacted when this share of its bytes is new since the last time. Less saves disk \
-                    space, and costs more reading and writing.",
-};
-const MIN_COMPACTION_LAG_MS: ConfigDef = ConfigDef {
-    name: "min.compaction.lag.ms",
-    value_type: ValueType::Number { default: 0, smallest: 0, largest: i64::MAX },
-    documentation: "How long compaction leaves records alone after they were appended, in milliseconds.",
-};
-const RETENTION_BYTES: ConfigDef = ConfigDef {
-    name: "retention.bytes",
-    value_type: ValueType::Number { default: UNLIMITED, smallest: i64::MIN, largest: i64::MAX },
-    documentation: "How large a partition may grow before its oldest records are deleted, in bytes. It may exceed \
-                    this by an eighth, or by 64 KiB, while a segment fills. Negative: no limit.",
-};
-const RETENTION_MS: ConfigDef = ConfigDef {
-    name: "retention.ms",
-    value_type: ValueType::Number { default: 604_800_000, smallest: UNLIMITED, largest: i64::MAX },
-    documentation: "How long records are kept after they were appended, in milliseconds. They may be kept an eighth \
-                    longer, or 10 s. -1: for ever.",
-};
-const SEGMENT_BYTES: ConfigDef = ConfigDef {
-    name: "segment.bytes",
-    value_type: ValueType::Number { default: 1 << 30, smallest: 64 << 10, largest: i32::MAX as i64 },
-    documentation: "The size at which a new segment begins, in bytes, or an eighth of retention.bytes if that is \
-                    less. The default is the broker's log.segment_bytes.",
-};
-const SEGMENT_MS: ConfigDef = ConfigDef {
-    name: "segment.ms",
-    value_type: ValueType::Number { default: 604_800_000, smallest: 1, largest: i64::MAX },
-    documentation: "The age at which a new segment begins even if the last one is not full, in milliseconds, or an \
-                    eighth of retention.ms if that is less.",
-};
-
-/// All configs that have an effect, sorted by name.
-const CONFIGS: [&ConfigDef; 15] = [
-    &CLEANUP_POLICY,
-    &COMPRESSION_TYPE,
-    &DELETE_RETENTION_MS,
-    &DURABILITY,
-    &MAX_COMPACTION_LAG_MS,
-    &MAX_MESSAGE_BYTES,
-    &TIMESTAMP_AFTER_MAX_MS,
-    &TIMESTAMP_BEFORE_MAX_MS,
-    &MESSAGE_TIMESTAMP_TYPE,
-    &MIN_CLEANABLE_DIRTY_RATIO,
-    &MIN_COMPACTION_LAG_MS,
-    &RETENTION_BYTES,
-    &RETENTION_MS,
-    &SEGMENT_BYTES,
-    &SEGMENT_MS,
-];
+// The configs that have an effect, sorted by name.
+configs! {
+    CLEANUP_POLICY = "cleanup.policy":
+        Choice { choices: &["delete", "compact", "compact,delete", "delete,compact", "acked", "acked,delete", "none"] },
+        "How old records are removed. delete: they are deleted as retention.ms and retention.bytes say. compact: the \
+         newest record of each key is kept, and records must have keys. acked: they are deleted when all queues of the \
+         topic have settled them. Two words: both. none: they stay.";
+    COMPRESSION_TYPE = "compression.type":
+        Choice { choices: &["producer", "none", "gzip", "snappy", "lz4", "zstd"] },
+        "How batches are stored. producer: as the producer sent them.";
+    DELETE_RETENTION_MS = "delete.retention.ms":
+        Number { default: 86_400_000, smallest: 0, largest: i64::MAX },
+        "How long compaction keeps a tombstone after it has removed the older records of its key, in milliseconds. A \
+         reader that takes longer to reach the tombstone may miss the deletion.";
+    DURABILITY = "durability": Choice { choices: &["majority_fsync", "quorum_fsync"] },
+        "When a record counts as written. majority_fsync: when a majority of the replicas has synced it. quorum_fsync \
+         is the former name of the same.";
+    MAX_COMPACTION_LAG_MS = "max.compaction.lag.ms":
+        Number { default: 604_800_000, smallest: 1, largest: i64::MAX },
+        "The age at which records are compacted whatever min.cleanable.dirty.ratio says, in milliseconds.";
+    MAX_MESSAGE_BYTES = "max.message.bytes": Number { default: 1_048_588, smallest: 0, largest: 1 << 30 },
+        "The size of the largest batch that is accepted, in bytes: as it was sent or, for records sent one by one, \
+         before compression.";
+    TIMESTAMP_AFTER_MAX_MS = "message.timestamp.after.max.ms":
+        Number { default: i64::MAX, smallest: 0, largest: i64::MAX },
+        "How far a record's timestamp may be ahead of the broker's clock, in milliseconds. Only with CreateTime.";
+    TIMESTAMP_BEFORE_MAX_MS = "message.timestamp.before.max.ms":
+        Number { default: i64::MAX, smallest: 0, largest: i64::MAX },
+        "How far a record's timestamp may be behind the broker's clock, in milliseconds. Only with CreateTime.";
+    MESSAGE_TIMESTAMP_TYPE = "message.timestamp.type": Choice { choices: &["CreateTime", "LogAppendTime"] },
+        "The timestamp of a record. CreateTime: the producer's. LogAppendTime: when the broker appended it.";
+    MIN_CLEANABLE_DIRTY_RATIO = "min.cleanable.dirty.ratio": Ratio { default: 0.5 },
+        "A partition is compacted when this share of its bytes is new since the last time. Less saves disk space, and \
+         costs more reading and writing.";
+    MIN_COMPACTION_LAG_MS = "min.compaction.lag.ms": Number { default: 0, smallest: 0, largest: i64::MAX },
+        "How long compaction leaves records alone after they were appended, in milliseconds.";
+    RETENTION_BYTES = "retention.bytes": Number { default: UNLIMITED, smallest: i64::MIN, largest: i64::MAX },
+        "How large a partition may grow before its oldest records are deleted, in bytes. It may exceed this by an \
+         eighth, or by 64 KiB, while a segment fills. Negative: no limit.";
+    RETENTION_MS = "retention.ms": Number { default: 604_800_000, smallest: UNLIMITED, largest: i64::MAX },
+        "How long records are kept after they were appended, in milliseconds. They may be kept an eighth longer, or \
+         10 s. -1: for ever.";
+    SEGMENT_BYTES = "segment.bytes":
+        Number { default: 1 << 30, smallest: 64 << 10, largest: i32::MAX as i64 },
+        "The size at which a new segment begins, in bytes, or an eighth of retention.bytes if that is less. The \
+         default is the broker's log.segment_bytes.";
+    SEGMENT_MS = "segment.ms": Number { default: 604_800_000, smallest: 1, largest: i64::MAX },
+        "The age at which a new segment begins even if the last one is not full, in milliseconds, or an eighth of \
+         retention.ms if that is less.";
+}
 
 /// The values in force for a topic, parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,7 +109,7 @@ impl Default for TopicConfig {
 
 impl TopicConfig {
     /// All configs of topics that have an effect, sorted by name.
-    pub const DEFINITIONS: &[&ConfigDef] = &CONFIGS;
+    pub const DEFINITIONS: &[&ConfigDef] = CONFIGS;
     /// The configs of Kafka that are stored and have no effect, sorted by name.
     pub const KEPT: &[ConfigDef] = KEPT;
     /// Those of them that cannot be `true`, each with the reason.
@@ -192,7 +133,7 @@ impl TopicConfig {
     /// # Errors
     /// There is none.
     pub fn definition(name: &str) -> Result<&'static ConfigDef, ConfigError> {
-        let found = CONFIGS.into_iter().chain(KEPT).find(|key| key.name == name);
+        let found = CONFIGS.iter().copied().chain(KEPT).find(|key| key.name == name);
         found.ok_or_else(|| ConfigError::UnknownKey { key: truncated(name) })
     }
 
@@ -257,7 +198,8 @@ impl TopicConfig {
     pub fn describe(topic: &Topic, segment_bytes_default: u64) -> Vec<ConfigEntry> {
         let kept = KEPT.iter().filter(|key| key.own_value(&topic.configs).is_some());
         CONFIGS
-            .into_iter()
+            .iter()
+            .copied()
             .chain(kept)
             .map(|key| {
                 let own_default = (key.name == SEGMENT_BYTES.name).then(|| segment_bytes_default.to_string());
@@ -295,5 +237,5 @@ impl TopicConfig {
 }
 
 pub(super) fn config_names() -> String {
-    CONFIGS.map(|key| key.name).join(", ")
+    Vec::from_iter(CONFIGS.iter().map(|key| key.name)).join(", ")
 }
