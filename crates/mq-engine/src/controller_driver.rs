@@ -6,7 +6,7 @@ use crate::controller::{self, Command, Controller, LeaderView, Plan, RecoverErro
 use crate::fetch::RETRY_SOON_MS;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::shares::Watch;
-use crate::state_machine::{AppliedEntry, StateMachine};
+use crate::state_machine::{AppliedEntry, Context, StateMachine};
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Effect, PeerMessage, Recipient, RequestId};
@@ -250,14 +250,8 @@ impl StateMachine for ControllerDriver {
         }
     }
 
-    fn apply(
-        &mut self,
-        meta: &EntryMeta,
-        body: Option<&Body>,
-        status: &ReplicaStatus,
-        _writes: &mut Writes,
-        turn: &mut Turn,
-    ) {
+    fn apply(&mut self, meta: &EntryMeta, body: Option<&Body>, context: &mut Context) {
+        let Context { status, turn, .. } = context;
         if self.oldest_pending_term().is_some_and(|term| term < meta.term) {
             // Terms do not fall within a log, so the commands that are still pending will never be committed.
             for (id, _) in self.controller.leadership_lost() {
@@ -296,18 +290,13 @@ impl StateMachine for ControllerDriver {
         Some(self.controller.image().encode())
     }
 
-    fn adopt_state(
-        &mut self,
-        state: &Snapshot,
-        later: &[AppliedEntry],
-        status: &ReplicaStatus,
-        writes: &mut Writes,
-        turn: &mut Turn,
-    ) -> bool {
-        let Ok(controller) = Controller::recover(state, turn.options.controller) else { return false };
+    fn adopt_state(&mut self, state: &Snapshot, later: &[AppliedEntry], context: &mut Context) -> bool {
+        let Ok(controller) = Controller::recover(state, context.turn.options.controller) else {
+            return false;
+        };
         self.controller = controller;
         for (meta, body) in later {
-            self.apply(meta, body.as_ref(), status, writes, turn);
+            self.apply(meta, body.as_ref(), context);
         }
         true
     }

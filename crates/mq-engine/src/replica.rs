@@ -58,7 +58,7 @@ pub(crate) use status::ReplicaStatus;
 
 use crate::recovery::lacks_machine;
 use crate::segments::Segments;
-use crate::state_machine::Machine;
+use crate::state_machine::{Context, Machine};
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Event, LogReadId, PartitionView, controller};
@@ -402,7 +402,8 @@ impl Replica {
         } else if let Some(log_start) = offered_log_start.filter(|_| turn.admission.disk_full) {
             let status = self.status();
             if let Some(partition) = self.machine.partition_mut() {
-                partition.follow_log_start(log_start, &status, &mut self.writes, turn);
+                let mut context = Context { status: &status, writes: &mut self.writes, turn };
+                partition.follow_log_start(log_start, &mut context);
             }
         }
     }

@@ -20,6 +20,13 @@ use std::ops::{Deref, DerefMut};
 /// A committed entry, as [`StateMachine::apply`] gets it.
 pub(crate) type AppliedEntry = (EntryMeta, Option<Body>);
 
+/// What a state machine reads and adds to while it applies entries.
+pub(crate) struct Context<'a> {
+    pub(crate) status: &'a ReplicaStatus,
+    pub(crate) writes: &'a mut Writes,
+    pub(crate) turn: &'a mut Turn,
+}
+
 /// A state machine on a Raft log. The order of calls within a turn is: `request` for each request, `build_entries`,
 /// `proposed`, `read_index_to_ask`, `apply` for each committed entry, `end_turn`.
 pub(crate) trait StateMachine {
@@ -45,14 +52,7 @@ pub(crate) trait StateMachine {
 
     /// Applies a committed entry that is durable here. `body` is `None` for a batch, which is applied without looking
     /// at its records, and for a membership change that has just taken effect.
-    fn apply(
-        &mut self,
-        meta: &EntryMeta,
-        body: Option<&Body>,
-        status: &ReplicaStatus,
-        writes: &mut Writes,
-        turn: &mut Turn,
-    );
+    fn apply(&mut self, meta: &EntryMeta, body: Option<&Body>, context: &mut Context);
 
     /// An install snapshot has replaced the log. Everything up to the snapshot's index is committed.
     fn snapshot_installed(&mut self, snapshot: InstallSnapshot, turn: &mut Turn);
@@ -62,14 +62,7 @@ pub(crate) trait StateMachine {
 
     /// Replaces the state by a complete one, and applies the `later` entries to that. The last of them is the last applied
     /// entry. Returns false, and changes nothing, if the state is of no use.
-    fn adopt_state(
-        &mut self,
-        state: &Snapshot,
-        later: &[AppliedEntry],
-        status: &ReplicaStatus,
-        writes: &mut Writes,
-        turn: &mut Turn,
-    ) -> bool;
+    fn adopt_state(&mut self, state: &Snapshot, later: &[AppliedEntry], context: &mut Context) -> bool;
 
     /// Ends the turn, after the replica's view is published: replies to requests, and publishes new metadata.
     fn end_turn(&mut self, status: &ReplicaStatus, writes: &mut Writes, turn: &mut Turn);

@@ -13,7 +13,7 @@ use crate::controller::DecodeError;
 use crate::fetch::RETRY_SOON_MS;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::shares::Watch;
-use crate::state_machine::{AppliedEntry, StateMachine};
+use crate::state_machine::{AppliedEntry, Context, StateMachine};
 use crate::turn::{NO_LEADER_RETRY_MS, Turn};
 use crate::writes::Writes;
 use crate::{Event, RequestId};
@@ -241,14 +241,8 @@ impl StateMachine for Coordinator {
         );
     }
 
-    fn apply(
-        &mut self,
-        meta: &EntryMeta,
-        body: Option<&Body>,
-        status: &ReplicaStatus,
-        _writes: &mut Writes,
-        turn: &mut Turn,
-    ) {
+    fn apply(&mut self, meta: &EntryMeta, body: Option<&Body>, context: &mut Context) {
+        let Context { status, turn, .. } = context;
         if self.oldest_pending_term().is_some_and(|term| term < meta.term) {
             // Terms do not fall within a log, so the entries that are still pending will never be committed.
             self.fail_pending(&turn.not_leader(status.leadership), turn);
@@ -277,19 +271,12 @@ impl StateMachine for Coordinator {
         Some(self.committed.snapshot())
     }
 
-    fn adopt_state(
-        &mut self,
-        state: &Snapshot,
-        later: &[AppliedEntry],
-        status: &ReplicaStatus,
-        writes: &mut Writes,
-        turn: &mut Turn,
-    ) -> bool {
+    fn adopt_state(&mut self, state: &Snapshot, later: &[AppliedEntry], context: &mut Context) -> bool {
         if self.load(&state.data).is_err() {
             return false;
         }
         for (meta, body) in later {
-            self.apply(meta, body.as_ref(), status, writes, turn);
+            self.apply(meta, body.as_ref(), context);
         }
         true
     }

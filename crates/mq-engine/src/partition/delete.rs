@@ -6,6 +6,7 @@ use crate::RequestId;
 use crate::api::{Error, Reply};
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
+use crate::state_machine::Context;
 use crate::turn::{STOPPING_RETRY_MS, Turn};
 use crate::writes::Writes;
 use mq_types::Offset;
@@ -60,22 +61,10 @@ impl Partition {
 
     /// Deletes the records that the leader has deleted, as far as they are committed here. A follower with a full disk
     /// cannot wait for the control entry, which comes after records that it has no room for.
-    pub(crate) fn follow_log_start(
-        &mut self,
-        log_start: Offset,
-        status: &ReplicaStatus,
-        writes: &mut Writes,
-        turn: &mut Turn,
-    ) {
-        if !status.is_installing && writes.is_quiet() {
+    pub(crate) fn follow_log_start(&mut self, log_start: Offset, context: &mut Context) {
+        if !context.status.is_installing && context.writes.is_quiet() {
             // The control entry may be the very next one. It will find nothing to do, and rely on this trim.
-            self.apply_log_start(
-                log_start.min(self.high_watermark),
-                status.applied.next(),
-                status,
-                writes,
-                turn,
-            );
+            self.apply_log_start(log_start.min(self.high_watermark), context.status.applied.next(), context);
         }
     }
 

@@ -19,7 +19,7 @@ use crate::controller::{QueueOfTopic, TopicConfig};
 use crate::groups::{Marker, Producer};
 use crate::queues::Queues;
 use crate::replica::{EntryBuilder, ReplicaStatus};
-use crate::state_machine::{AppliedEntry, StateMachine};
+use crate::state_machine::{AppliedEntry, Context, StateMachine};
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Event, RequestId, WriteNumber, api};
@@ -145,10 +145,9 @@ impl Partition {
         &mut self,
         offset: Offset,
         index: Index,
-        status: &ReplicaStatus,
-        writes: &mut Writes,
-        turn: &mut Turn,
+        context: &mut Context,
     ) -> Option<WriteNumber> {
+        let Context { status, writes, turn } = context;
         assert!(
             offset <= self.high_watermark,
             "a control entry lets the log start at {offset}, beyond the high watermark {}",
@@ -268,14 +267,7 @@ impl StateMachine for Partition {
         self.entries_proposed(taken, status, turn);
     }
 
-    fn apply(
-        &mut self,
-        meta: &EntryMeta,
-        body: Option<&Body>,
-        status: &ReplicaStatus,
-        writes: &mut Writes,
-        turn: &mut Turn,
-    ) {
+    fn apply(&mut self, meta: &EntryMeta, body: Option<&Body>, context: &mut Context) {
         // After a restart the high watermark may equal the log start, which may lie inside a batch.
         assert!(
             meta.base_offset >= self.high_watermark
@@ -288,11 +280,10 @@ impl StateMachine for Partition {
         self.high_watermark = self.high_watermark.max(meta.end_offset());
         self.in_flight.committed(meta.index);
         let trim_write = match self.apply_to_state(meta, body) {
-            Some(Control::SetLogStart { offset }) => {
-                self.apply_log_start(offset, meta.index, status, writes, turn)
-            }
+            Some(Control::SetLogStart { offset }) => self.apply_log_start(offset, meta.index, context),
             _ => None,
         };
+        let Context { status, turn, .. } = context;
         if meta.kind == mq_types::EntryKind::NoOp {
             self.producers.note_election(meta.term, turn.now.monotonic_ms);
             self.check_queues(status.serving, turn); // a new leader takes no batch before it knows their lengths
@@ -338,14 +329,8 @@ impl StateMachine for Partition {
         self.is_state_as_of(applied).then(|| self.encode())
     }
 
-    fn adopt_state(
-        &mut self,
-        state: &Snapshot,
-        later: &[AppliedEntry],
-        status: &ReplicaStatus,
-        writes: &mut Writes,
-        turn: &mut Turn,
-    ) -> bool {
+    fn adopt_state(&mut self, state: &Snapshot, later: &[AppliedEntry], context: &mut Context) -> bool {
+        let Context { status, writes, turn } = context;
         let Some(complete) = Partition::caught_up(&state.data, later, status.applied) else { return false };
         self.queues.abandon(status.quorum, turn); // their leader has planned by the old state
         self.queues.restore(complete.queues.state().clone());

@@ -21,6 +21,7 @@ use super::membership::all_members;
 use crate::controller::{Feature, Image, ReportedHealth};
 use crate::partition::Partition;
 use crate::recovery::lacks_machine;
+use crate::state_machine::Context;
 use crate::turn::Turn;
 use crate::{Completeness, EntryRefusal, EntryReply, EntryRequest};
 use crate::{
@@ -303,7 +304,8 @@ impl Replica {
         // The terms differ if an operator has given up entries that the sender has.
         let is_of_this_log = member.term_history().term(offer.index).is_none_or(|term| term == offer.term);
         let state = Snapshot { index: offer.index, data: offer.data };
-        if !is_of_this_log || !self.machine.adopt_state(&state, later, &status, &mut self.writes, turn) {
+        let mut context = Context { status: &status, writes: &mut self.writes, turn };
+        if !is_of_this_log || !self.machine.adopt_state(&state, later, &mut context) {
             search.refused.insert(from);
             return;
         }

@@ -4,6 +4,7 @@ use super::membership::is_sole_voter;
 use super::{EntryBuilder, Lifecycle, Replica, ReplicaStatus};
 use crate::catch_up::WantedRead;
 use crate::partition::Partition;
+use crate::state_machine::Context;
 use crate::turn::Turn;
 use crate::{Event, PartitionView};
 use mq_raft::{Committed, Leadership, Member, MembershipChange, Priority, Role, Work};
@@ -250,7 +251,7 @@ impl Replica {
         self.refill.note_applied(meta, body);
         if !self.is_stateless() {
             let status = self.status();
-            self.machine.apply(meta, body, &status, &mut self.writes, turn);
+            self.machine.apply(meta, body, &mut Context { status: &status, writes: &mut self.writes, turn });
         }
     }
 
