@@ -66,6 +66,7 @@ pub(super) struct Decisions {
     pub(super) size_bytes: usize,
 }
 
+#[derive(Default)]
 pub(super) struct Leader {
     pub(super) term: Term,
     pub(super) draft: State,
@@ -104,22 +105,12 @@ impl Leader {
             draft: committed.clone(),
             options,
             image: Arc::clone(&turn.image),
-            cuts_checked_at: Index(0),
             wall_ms: turn.now.wall_ms,
             monotonic_ms: turn.now.monotonic_ms,
             clock_ms: if mq_types::planted!("new_coordinator_expires_all") { u32::MAX.into() } else { 0 },
             sessions: Sessions::of(committed),
-            schedule: Schedule::default(),
             barriers: Barriers::of(committed),
-            payer: Payer::default(),
-            refusal: None,
-            patterns: Patterns::default(),
-            pattern_budgets: BTreeMap::new(),
-            facts: Vec::new(),
-            facts_bytes: 0,
-            answers: Vec::new(),
-            answers_bytes: 0,
-            decided: Vec::new(),
+            ..Leader::default()
         }
     }
 

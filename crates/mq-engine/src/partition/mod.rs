@@ -51,6 +51,7 @@ pub(crate) struct TopicState {
 }
 
 /// The state of a partition on one of its replicas.
+#[derive(Default)]
 pub(crate) struct Partition {
     /// `None`: no metadata has arrived yet, or it does not list the partition.
     topic: Option<TopicState>,
@@ -83,23 +84,7 @@ pub(crate) struct Partition {
 impl Partition {
     /// A partition without producers, whose records below `high_watermark` are committed.
     pub(crate) fn new(log_start: Offset, high_watermark: Offset) -> Partition {
-        Partition {
-            topic: None,
-            high_watermark: high_watermark.max(log_start),
-            log_start,
-            produces: Vec::new(),
-            markers: Vec::new(),
-            copies: Vec::new(),
-            queues: Queues::default(),
-            controls: Vec::new(),
-            proposals: Vec::new(),
-            in_flight: produce::InFlight::default(),
-            producers: Producers::default(),
-            has_noted_set_back: false,
-            pending_requests: PendingRequests::default(),
-            ready_replies: Vec::new(),
-            reads: ReadIndexes::default(),
-        }
+        Partition { high_watermark: high_watermark.max(log_start), log_start, ..Partition::default() }
     }
 
     /// The partition of a recovered replica.

@@ -54,6 +54,7 @@ pub(super) enum Refill {
 }
 
 /// The search for a complete state.
+#[derive(Default)]
 pub(super) struct Search {
     recent: RecentEntries,
     /// The members that are still to be asked in this round, the next one last.
@@ -94,17 +95,8 @@ impl Search {
 impl Refill {
     /// A search for a state as of `index_min` or a later entry.
     fn searching(index_min: Index, rebuild: Option<Rebuild>) -> Refill {
-        Refill::Searching(Box::new(Search {
-            recent: RecentEntries::after(index_min),
-            unasked: Vec::new(),
-            refused: BTreeSet::new(),
-            next_ask_ms: None,
-            offer: None,
-            rebuild,
-            written_off_at_ms: None,
-            awaited: None,
-            is_withheld: true,
-        }))
+        let recent = RecentEntries::after(index_min);
+        Refill::Searching(Box::new(Search { recent, rebuild, is_withheld: true, ..Search::default() }))
     }
 
     /// Takes an entry that the replica applies.

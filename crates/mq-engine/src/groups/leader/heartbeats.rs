@@ -18,6 +18,7 @@ const INTERVAL_MS: u32 = 1_000;
 const INTERVAL_MS_MAX: u32 = 5_000;
 
 /// What only the leader knows about the members, by group and id. Times are those of the leader's clock.
+#[derive(Default)]
 pub(super) struct Sessions(BTreeMap<String, BTreeMap<String, Session>>);
 
 #[derive(Default)]
@@ -51,7 +52,7 @@ pub(super) enum Awaited {
 
 impl Sessions {
     pub(super) fn of(state: &State) -> Sessions {
-        let mut sessions = Sessions(BTreeMap::new());
+        let mut sessions = Sessions::default();
         for (name, group) in &state.groups {
             group.members.keys().for_each(|id| sessions.add(name, id));
         }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 const RECENT_BYTES_MAX: usize = 4 << 20;
 
 /// The last applied entries, without a gap and without their records.
+#[derive(Default)]
 pub(super) struct RecentEntries {
     index_before: Index,
     entries: VecDeque<AppliedEntry>,

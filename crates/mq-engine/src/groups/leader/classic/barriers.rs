@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const REMOVED_MEMBERS_MAX: usize = 1_024;
 
 /// What only the coordinator's leader knows about classic groups.
+#[derive(Default)]
 pub(in crate::groups::leader) struct Barriers {
     /// Every group with members has a barrier while it is not stable, and after that until all members have synced.
     by_group: BTreeMap<String, Barrier>,
