@@ -9,6 +9,9 @@
 #[path = "../../mq-types/src/no_asserts.rs"]
 mod no_asserts;
 
+#[macro_use]
+mod protobuf;
+
 pub mod access;
 pub mod api;
 mod catch_up;

@@ -39,64 +39,50 @@ pub enum Change {
     SetQuota(SetQuota),
 }
 
-/// See [`Change::CreateUser`]. The first user puts the cluster into [`Mode::Observe`].
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct CreateUser {
-    /// The user's name.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The user's password, if any.
-    #[prost(message, optional, tag = "2")]
-    pub password: Option<PasswordKeys>,
-    /// The user's roles.
-    #[prost(string, repeated, tag = "3")]
-    pub roles: Vec<String>,
-    /// Becomes [`Access::decoy_seed`] if this is the first user.
-    #[prost(bytes = "vec", tag = "4")]
-    pub decoy_seed: Vec<u8>,
-    /// For the administrator of a broker's configuration: the mode to begin with. Nothing is done if there is a user
-    /// already, or an administrator who was deleted would come back.
-    #[prost(enumeration = "Mode", optional, tag = "5")]
-    pub initial_mode: Option<i32>,
-}
+messages! {
+    /// See [`Change::CreateUser`]. The first user puts the cluster into [`Mode::Observe`].
+    pub struct CreateUser {
+        /// The user's name.
+        pub name: String = 1,
+        /// The user's password, if any.
+        pub password: Option<PasswordKeys> = 2,
+        /// The user's roles.
+        pub roles: Vec<String> = 3,
+        /// Becomes [`Access::decoy_seed`] if this is the first user.
+        pub decoy_seed: Vec<u8> = 4,
+        /// For the administrator of a broker's configuration: the mode to begin with. Nothing is done if there is a
+        /// user already, or an administrator who was deleted would come back.
+        #[prost(enumeration = "Mode", optional, tag = "5")]
+        pub initial_mode: Option<i32>,
+    }
 
-/// See [`Change::AlterUser`].
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct AlterUser {
-    /// The user's name.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The new password.
-    #[prost(message, optional, tag = "2")]
-    pub password: Option<PasswordKeys>,
-    /// Whether to leave the user without a password.
-    #[prost(bool, tag = "3")]
-    pub remove_password: bool,
-    /// Roles to add.
-    #[prost(string, repeated, tag = "4")]
-    pub grant: Vec<String>,
-    /// Roles to take away.
-    #[prost(string, repeated, tag = "5")]
-    pub revoke: Vec<String>,
-}
+    /// See [`Change::AlterUser`].
+    pub struct AlterUser {
+        /// The user's name.
+        pub name: String = 1,
+        /// The new password.
+        pub password: Option<PasswordKeys> = 2,
+        /// Whether to leave the user without a password.
+        pub remove_password: bool = 3,
+        /// Roles to add.
+        pub grant: Vec<String> = 4,
+        /// Roles to take away.
+        pub revoke: Vec<String> = 5,
+    }
 
-/// A list of rules.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Rules {
-    /// The rules.
-    #[prost(message, repeated, tag = "1")]
-    pub rules: Vec<Rule>,
-}
+    /// A list of rules.
+    pub struct Rules {
+        /// The rules.
+        pub rules: Vec<Rule> = 1,
+    }
 
-/// See [`Change::SetQuota`].
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct SetQuota {
-    /// The user; empty: the default quota.
-    #[prost(string, tag = "1")]
-    pub user: String,
-    /// `None` removes the quota.
-    #[prost(message, optional, tag = "2")]
-    pub quota: Option<Quota>,
+    /// See [`Change::SetQuota`].
+    pub struct SetQuota {
+        /// The user; empty: the default quota.
+        pub user: String = 1,
+        /// `None` removes the quota.
+        pub quota: Option<Quota> = 2,
+    }
 }
 
 impl Access {

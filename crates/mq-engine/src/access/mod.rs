@@ -20,30 +20,26 @@ pub const ADMIN_ROLE: &str = "admin";
 /// The roles that every cluster has.
 pub const BUILT_IN_ROLES: [&str; 4] = [ADMIN_ROLE, "operator", "reader", "writer"];
 
-/// All users, roles, rules and quotas of a cluster.
-///
-/// Once there is a user, there is an administrator. Rules and users name only users and roles that exist.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Access {
-    /// Whether rules are enforced.
-    #[prost(enumeration = "Mode", tag = "1")]
-    pub mode: i32,
-    /// The users by name.
-    #[prost(btree_map = "string, message", tag = "2")]
-    pub users: BTreeMap<String, User>,
-    /// The roles that are not built in, sorted.
-    #[prost(string, repeated, tag = "3")]
-    pub roles: Vec<String>,
-    /// The rules that are not built in, sorted.
-    #[prost(message, repeated, tag = "4")]
-    pub rules: Vec<Rule>,
-    /// The quota of each user that has none of its own.
-    #[prost(message, optional, tag = "5")]
-    pub default_quota: Option<Quota>,
-    /// Random bytes from which brokers derive salts for users that do not exist. If these salts differed between
-    /// brokers or restarts, a stranger could tell them from real ones.
-    #[prost(bytes = "vec", tag = "6")]
-    pub decoy_seed: Vec<u8>,
+messages! {
+    /// All users, roles, rules and quotas of a cluster.
+    ///
+    /// Once there is a user, there is an administrator. Rules and users name only users and roles that exist.
+    pub struct Access {
+        /// Whether rules are enforced.
+        #[prost(enumeration = "Mode", tag = "1")]
+        pub mode: i32,
+        /// The users by name.
+        pub users: BTreeMap<String, User> = 2,
+        /// The roles that are not built in, sorted.
+        pub roles: Vec<String> = 3,
+        /// The rules that are not built in, sorted.
+        pub rules: Vec<Rule> = 4,
+        /// The quota of each user that has none of its own.
+        pub default_quota: Option<Quota> = 5,
+        /// Random bytes from which brokers derive salts for users that do not exist. If these salts differed between
+        /// brokers or restarts, a stranger could tell them from real ones.
+        pub decoy_seed: Vec<u8> = 6,
+    }
 }
 
 /// What happens to a call that no rule allows.
@@ -57,47 +53,37 @@ pub enum Mode {
     Enforce = 2,
 }
 
-/// A user.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct User {
-    /// `None`: the user logs in with a certificate or a token.
-    #[prost(message, optional, tag = "1")]
-    pub password: Option<PasswordKeys>,
-    /// The user's roles, sorted.
-    #[prost(string, repeated, tag = "2")]
-    pub roles: Vec<String>,
-    /// `None`: the default quota.
-    #[prost(message, optional, tag = "3")]
-    pub quota: Option<Quota>,
-}
+messages! {
+    /// A user.
+    pub struct User {
+        /// `None`: the user logs in with a certificate or a token.
+        pub password: Option<PasswordKeys> = 1,
+        /// The user's roles, sorted.
+        pub roles: Vec<String> = 2,
+        /// `None`: the default quota.
+        pub quota: Option<Quota> = 3,
+    }
 
-/// What is stored of a password.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct PasswordKeys {
-    /// For SCRAM-SHA-256, and for checking the password itself.
-    #[prost(message, required, tag = "1")]
-    pub sha256: ScramKeys,
-    /// For SCRAM-SHA-512.
-    #[prost(message, required, tag = "2")]
-    pub sha512: ScramKeys,
-}
+    /// What is stored of a password.
+    pub struct PasswordKeys {
+        /// For SCRAM-SHA-256, and for checking the password itself.
+        pub sha256: ScramKeys = 1,
+        /// For SCRAM-SHA-512.
+        pub sha512: ScramKeys = 2,
+    }
 
-/// The keys of RFC 5802, section 3, for one hash function.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-#[prost(skip_debug)]
-pub struct ScramKeys {
-    /// New for every password that is set.
-    #[prost(bytes = "vec", tag = "1")]
-    pub salt: Vec<u8>,
-    /// The iterations of PBKDF2.
-    #[prost(uint32, tag = "2")]
-    pub iterations: u32,
-    /// Verifies a client.
-    #[prost(bytes = "vec", tag = "3")]
-    pub stored_key: Vec<u8>,
-    /// Proves the broker to a client.
-    #[prost(bytes = "vec", tag = "4")]
-    pub server_key: Vec<u8>,
+    /// The keys of RFC 5802, section 3, for one hash function.
+    #[prost(skip_debug)]
+    pub struct ScramKeys {
+        /// New for every password that is set.
+        pub salt: Vec<u8> = 1,
+        /// The iterations of PBKDF2.
+        pub iterations: u32 = 2,
+        /// Verifies a client.
+        pub stored_key: Vec<u8> = 3,
+        /// Proves the broker to a client.
+        pub server_key: Vec<u8> = 4,
+    }
 }
 
 /// The keys let their reader guess the password offline, so they are never printed.
@@ -107,21 +93,19 @@ impl fmt::Debug for ScramKeys {
     }
 }
 
-/// What one user may use of each broker; 0: no limit.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Quota {
-    /// Bytes of records that are produced.
-    #[prost(uint64, tag = "1")]
-    pub bytes_in_per_second: u64,
-    /// Bytes of records that are read.
-    #[prost(uint64, tag = "2")]
-    pub bytes_out_per_second: u64,
-    /// Requests.
-    #[prost(uint64, tag = "3")]
-    pub requests_per_second: u64,
-    /// New connections.
-    #[prost(uint64, tag = "4")]
-    pub connections_per_second: u64,
+messages! {
+    /// What one user may use of each broker; 0: no limit.
+    #[derive(Copy)]
+    pub struct Quota {
+        /// Bytes of records that are produced.
+        pub bytes_in_per_second: u64 = 1,
+        /// Bytes of records that are read.
+        pub bytes_out_per_second: u64 = 2,
+        /// Requests.
+        pub requests_per_second: u64 = 3,
+        /// New connections.
+        pub connections_per_second: u64 = 4,
+    }
 }
 
 impl fmt::Display for Quota {

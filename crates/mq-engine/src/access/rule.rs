@@ -9,24 +9,22 @@ pub(super) const ROLE_PREFIX: &str = "role:";
 /// The subject of a rule for everybody who is logged in.
 pub(super) const EVERYBODY: &str = "*";
 
-/// Allows or denies one operation. Nothing is allowed without a rule, and a rule that denies wins.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
-pub struct Rule {
-    /// A user's name, `role:NAME` or `*`; see [`Rule::subject`].
-    #[prost(string, tag = "1")]
-    pub subject: String,
-    /// What the rule is about.
-    #[prost(message, required, tag = "2")]
-    pub resource: Resource,
-    /// What may or may not be done.
-    #[prost(enumeration = "Operation", tag = "3")]
-    pub operation: i32,
-    /// Whether the rule denies.
-    #[prost(bool, tag = "4")]
-    pub deny: bool,
-    /// The IP address or network of the clients that the rule applies to; empty: all.
-    #[prost(string, tag = "5")]
-    pub host: String,
+messages! {
+    /// Allows or denies one operation. Nothing is allowed without a rule, and a rule that denies wins.
+    #[derive(PartialOrd, Ord)]
+    pub struct Rule {
+        /// A user's name, `role:NAME` or `*`; see [`Rule::subject`].
+        pub subject: String = 1,
+        /// What the rule is about.
+        pub resource: Resource = 2,
+        /// What may or may not be done.
+        #[prost(enumeration = "Operation", tag = "3")]
+        pub operation: i32,
+        /// Whether the rule denies.
+        pub deny: bool = 4,
+        /// The IP address or network of the clients that the rule applies to; empty: all.
+        pub host: String = 5,
+    }
 }
 
 /// Whom a rule applies to.
@@ -40,18 +38,18 @@ pub enum Subject<'rule> {
     Everybody,
 }
 
-/// The cluster, or topics, groups or transactional ids by name. They need not exist.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
-pub struct Resource {
-    /// The type of the resource.
-    #[prost(enumeration = "ResourceType", tag = "1")]
-    pub kind: i32,
-    /// Empty for the cluster.
-    #[prost(string, tag = "2")]
-    pub name: String,
-    /// Whether all names that begin with `name` are meant.
-    #[prost(bool, tag = "3")]
-    pub is_prefix: bool,
+messages! {
+    /// The cluster, or topics, groups or transactional ids by name. They need not exist.
+    #[derive(PartialOrd, Ord)]
+    pub struct Resource {
+        /// The type of the resource.
+        #[prost(enumeration = "ResourceType", tag = "1")]
+        pub kind: i32,
+        /// Empty for the cluster.
+        pub name: String = 2,
+        /// Whether all names that begin with `name` are meant.
+        pub is_prefix: bool = 3,
+    }
 }
 
 /// The types of resources.

@@ -8,30 +8,25 @@ use super::{Configure, Feature, Image, QueueAction, QueueInfo};
 use crate::access::Access;
 use crate::api::Error;
 use mq_types::Level;
-use prost::Message;
 use std::sync::Arc;
 
 /// [`QueueInfo::acting_user`]. An older broker would neither store nor check the user.
 const ACTING_USERS: Feature = Feature { name: "a user for a queue's dead letters", level: Level::THIRD };
 
-/// What the rules need to know of a client that has gone.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct ActingUser {
-    /// The user's name. In a change it is empty if the client has not logged in.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The client's IP address, for the rules that name a network.
-    #[prost(string, tag = "2")]
-    pub ip: String,
-    /// Whether the client has logged in with a token. Such a user need not be stored.
-    #[prost(bool, tag = "3")]
-    pub has_token: bool,
-    /// The roles that the token has given.
-    #[prost(string, repeated, tag = "4")]
-    pub token_roles: Vec<String>,
-    /// Whether the user was deleted since. A later user of the same name is somebody else.
-    #[prost(bool, tag = "5")]
-    pub is_deleted: bool,
+messages! {
+    /// What the rules need to know of a client that has gone.
+    pub struct ActingUser {
+        /// The user's name. In a change it is empty if the client has not logged in.
+        pub name: String = 1,
+        /// The client's IP address, for the rules that name a network.
+        pub ip: String = 2,
+        /// Whether the client has logged in with a token. Such a user need not be stored.
+        pub has_token: bool = 3,
+        /// The roles that the token has given.
+        pub token_roles: Vec<String> = 4,
+        /// Whether the user was deleted since. A later user of the same name is somebody else.
+        pub is_deleted: bool = 5,
+    }
 }
 
 impl ActingUser {

@@ -5,25 +5,22 @@ use super::plan::invalid;
 use super::{Feature, Image, Rejection, Reply};
 use crate::api::Error;
 use mq_types::{BrokerId, Level};
-use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The size of all names and values that are set on one broker.
 const CONFIGS_BYTES_MAX: usize = 8 << 10;
 
-/// The configs of a broker, or a change of them.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct BrokerConfigs {
-    /// The broker's id; `None`: the default of all brokers.
-    #[prost(uint32, optional, tag = "1")]
-    pub broker: Option<u32>,
-    /// Configs that are set.
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub set: BTreeMap<String, String>,
-    /// In a change, configs to return to their default.
-    #[prost(string, repeated, tag = "3")]
-    pub unset: Vec<String>,
+messages! {
+    /// The configs of a broker, or a change of them.
+    pub struct BrokerConfigs {
+        /// The broker's id; `None`: the default of all brokers.
+        pub broker: Option<u32> = 1,
+        /// Configs that are set.
+        pub set: BTreeMap<String, String> = 2,
+        /// In a change, configs to return to their default.
+        pub unset: Vec<String> = 3,
+    }
 }
 
 impl BrokerConfigs {

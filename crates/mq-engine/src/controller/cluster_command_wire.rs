@@ -5,26 +5,25 @@ use super::wire::{
     AccessChangeWire, DecodeError, brokers_from_wire, brokers_to_wire, drain_from_wire, drain_to_wire,
     topic_id,
 };
-use super::{ClusterCommand, PlannedMove};
+use super::{ClusterCommand, Cut, PlannedMove};
 use mq_types::{BrokerId, Level};
-use prost::Message;
 
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct ClusterCommandWire {
-    #[prost(message, repeated, tag = "1")]
-    moves: Vec<PlannedMoveWire>,
-    #[cfg_attr(
-        not(mq_next_level),
-        prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")
-    )]
-    #[cfg_attr(
-        mq_next_level,
-        prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 100")
-    )]
-    kind: Option<Kind>,
+messages! {
+    pub(super) struct ClusterCommandWire {
+        moves: Vec<PlannedMoveWire> = 1,
+        #[cfg_attr(
+            not(mq_next_level),
+            prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")
+        )]
+        #[cfg_attr(
+            mq_next_level,
+            prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 100")
+        )]
+        kind: Option<Kind>,
+    }
 }
 
-#[derive(Clone, PartialEq, prost::Oneof)]
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
 enum Kind {
     #[prost(message, tag = "2")]
     Drain(Drain),
@@ -57,50 +56,35 @@ enum Kind {
     Greeting(u32),
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct Drain {
-    #[prost(uint32, tag = "1")]
-    broker: u32,
-    #[prost(uint32, tag = "2")]
-    drain: u32,
-}
+messages! {
+    struct Drain {
+        broker: u32 = 1,
+        drain: u32 = 2,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct Move {
-    #[prost(uint32, repeated, tag = "1")]
-    balanced: Vec<u32>,
-}
+    struct Move {
+        balanced: Vec<u32> = 1,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct CreateCoordinators {
-    #[prost(message, repeated, tag = "1")]
-    placement: Vec<Brokers>,
-}
+    struct CreateCoordinators {
+        placement: Vec<Brokers> = 1,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct RecordCuts {
-    #[prost(message, repeated, tag = "1")]
-    cuts: Vec<super::Cut>,
-}
+    struct RecordCuts {
+        cuts: Vec<Cut> = 1,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct SwapVoter {
-    #[prost(uint32, tag = "1")]
-    voter: u32,
-    #[prost(uint32, tag = "2")]
-    learner: u32,
-}
+    struct SwapVoter {
+        voter: u32 = 1,
+        learner: u32 = 2,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct PlannedMoveWire {
-    #[prost(bytes = "vec", tag = "1")]
-    topic_id: Vec<u8>,
-    #[prost(uint32, tag = "2")]
-    partition: u32,
-    #[prost(uint32, repeated, tag = "3")]
-    from: Vec<u32>,
-    #[prost(uint32, repeated, tag = "4")]
-    to: Vec<u32>,
+    struct PlannedMoveWire {
+        topic_id: Vec<u8> = 1,
+        partition: u32 = 2,
+        from: Vec<u32> = 3,
+        to: Vec<u32> = 4,
+    }
 }
 
 impl From<&ClusterCommand> for ClusterCommandWire {

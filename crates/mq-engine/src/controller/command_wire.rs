@@ -35,18 +35,17 @@ impl Command {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct CommandWire {
-    #[prost(uint32, tag = "1")]
-    version: u32,
-    #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 30, 40")]
-    change: Option<Change>,
-    /// If not empty, the command is the [`Command::Charged`] of the change.
-    #[prost(string, tag = "31")]
-    charged_to: String,
+messages! {
+    struct CommandWire {
+        version: u32 = 1,
+        #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 30, 40")]
+        change: Option<Change>,
+        /// If not empty, the command is the [`Command::Charged`] of the change.
+        charged_to: String = 31,
+    }
 }
 
-#[derive(Clone, PartialEq, prost::Oneof)]
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
 enum Change {
     #[prost(message, tag = "3")]
     RegisterBroker(BrokerWire),
@@ -88,16 +87,13 @@ enum Change {
     Cluster(ClusterCommandWire),
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct CreateCluster {
-    #[prost(string, tag = "1")]
-    cluster_id: String,
-    #[prost(uint64, tag = "2")]
-    replica: u64,
-    #[prost(bytes = "vec", tag = "3")]
-    directory: Vec<u8>,
-    #[prost(uint32, optional, tag = "4")]
-    level: Option<u32>,
+messages! {
+    struct CreateCluster {
+        cluster_id: String = 1,
+        replica: u64 = 2,
+        directory: Vec<u8> = 3,
+        level: Option<u32> = 4,
+    }
 }
 
 impl CreateCluster {
@@ -120,92 +116,59 @@ impl CreateCluster {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct JoinBroker {
-    #[prost(message, optional, tag = "1")]
-    broker: Option<BrokerWire>,
-    #[prost(uint64, tag = "2")]
-    seed: u64,
-    #[prost(uint64, optional, tag = "3")]
-    replaces: Option<u64>,
-}
+messages! {
+    struct JoinBroker {
+        broker: Option<BrokerWire> = 1,
+        seed: u64 = 2,
+        replaces: Option<u64> = 3,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct ReplicaHealthChanged {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(uint64, tag = "2")]
-    replica: u64,
-    #[prost(uint32, tag = "3")]
-    health: u32,
-}
+    struct ReplicaHealthChanged {
+        quorum: u64 = 1,
+        replica: u64 = 2,
+        health: u32 = 3,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct ReassignPartition {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(uint32, repeated, tag = "2")]
-    brokers: Vec<u32>,
-}
+    struct ReassignPartition {
+        quorum: u64 = 1,
+        brokers: Vec<u32> = 2,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct AnnounceLeader {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(uint64, tag = "2")]
-    term: u64,
-}
+    struct AnnounceLeader {
+        quorum: u64 = 1,
+        term: u64 = 2,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct MembersRemoved {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(uint64, repeated, tag = "2")]
-    replicas: Vec<u64>,
-    #[prost(uint64, tag = "3")]
-    revivals: u64,
-}
+    struct MembersRemoved {
+        quorum: u64 = 1,
+        replicas: Vec<u64> = 2,
+        revivals: u64 = 3,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct CreateTopic {
-    #[prost(bytes = "vec", tag = "1")]
-    topic_id: Vec<u8>,
-    #[prost(string, tag = "2")]
-    name: String,
-    #[prost(btree_map = "string, string", tag = "3")]
-    configs: BTreeMap<String, String>,
-    #[prost(message, repeated, tag = "4")]
-    placement: Vec<Brokers>,
-    #[prost(uint32, tag = "5")]
-    replication_factor: u32,
-}
+    struct CreateTopic {
+        topic_id: Vec<u8> = 1,
+        name: String = 2,
+        configs: BTreeMap<String, String> = 3,
+        placement: Vec<Brokers> = 4,
+        replication_factor: u32 = 5,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct AlterTopicConfigs {
-    #[prost(bytes = "vec", tag = "1")]
-    topic_id: Vec<u8>,
-    #[prost(btree_map = "string, string", tag = "2")]
-    set: BTreeMap<String, String>,
-    #[prost(string, repeated, tag = "3")]
-    unset: Vec<String>,
-}
+    struct AlterTopicConfigs {
+        topic_id: Vec<u8> = 1,
+        set: BTreeMap<String, String> = 2,
+        unset: Vec<String> = 3,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct AddPartitions {
-    #[prost(bytes = "vec", tag = "1")]
-    topic_id: Vec<u8>,
-    #[prost(uint32, tag = "2")]
-    first_partition: u32,
-    #[prost(message, repeated, tag = "3")]
-    placement: Vec<Brokers>,
-}
+    struct AddPartitions {
+        topic_id: Vec<u8> = 1,
+        first_partition: u32 = 2,
+        placement: Vec<Brokers> = 3,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct PurgeTopic {
-    #[prost(bytes = "vec", tag = "1")]
-    topic_id: Vec<u8>,
-    #[prost(int64, optional, tag = "2")]
-    in_trash_since_ms: Option<i64>,
+    struct PurgeTopic {
+        topic_id: Vec<u8> = 1,
+        in_trash_since_ms: Option<i64> = 2,
+    }
 }
 
 impl PurgeTopic {
@@ -218,22 +181,17 @@ impl PurgeTopic {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct AcceptReplica {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(uint64, tag = "2")]
-    replica: u64,
-    #[prost(bytes = "vec", tag = "3")]
-    directory: Vec<u8>,
-}
+messages! {
+    struct AcceptReplica {
+        quorum: u64 = 1,
+        replica: u64 = 2,
+        directory: Vec<u8> = 3,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct ReplicaRef {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(uint64, tag = "2")]
-    replica: u64,
+    struct ReplicaRef {
+        quorum: u64 = 1,
+        replica: u64 = 2,
+    }
 }
 
 impl ReplicaRef {
@@ -242,11 +200,11 @@ impl ReplicaRef {
     }
 }
 
-/// The brokers of one partition's replicas.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Brokers {
-    #[prost(uint32, repeated, tag = "1")]
-    brokers: Vec<u32>,
+messages! {
+    /// The brokers of one partition's replicas.
+    pub(super) struct Brokers {
+        brokers: Vec<u32> = 1,
+    }
 }
 
 pub(super) fn placement_to_wire(placement: &[Vec<BrokerId>]) -> Vec<Brokers> {

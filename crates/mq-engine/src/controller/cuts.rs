@@ -3,25 +3,23 @@
 
 use super::{Feature, Image};
 use mq_types::{Index, Level, Offset, QuorumId};
-use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How many cuts of one log are kept apart. Beyond that, the oldest two become one.
 const CUTS_PER_LOG_MAX_COUNT: usize = 4;
 
-/// A cut of the log of a partition or a coordinator.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Cut {
-    /// The log's quorum.
-    #[prost(uint64, tag = "1")]
-    pub quorum: u64,
-    /// The offset of the first record after the cut.
-    #[prost(uint64, tag = "2")]
-    pub next_offset: u64,
-    /// Images of a lower revision lack the cut, and all others have it. 0 in requests and commands.
-    #[prost(uint64, tag = "3")]
-    pub revision: u64,
+messages! {
+    /// A cut of the log of a partition or a coordinator.
+    #[derive(Copy)]
+    pub struct Cut {
+        /// The log's quorum.
+        pub quorum: u64 = 1,
+        /// The offset of the first record after the cut.
+        pub next_offset: u64 = 2,
+        /// Images of a lower revision lack the cut, and all others have it. 0 in requests and commands.
+        pub revision: u64 = 3,
+    }
 }
 
 impl Cut {

@@ -4,7 +4,6 @@ use super::plan::invalid;
 use super::{DeclaredQueue, Image, QueueConfig};
 use crate::api::Error;
 use mq_types::name::check_group_name;
-use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -14,18 +13,16 @@ pub(super) const GROUPS_MAX_COUNT: usize = 10_000;
 /// producers or its other groups.
 const KEYS: [&str; 3] = ["attempts.max", "lock.ms", "start"];
 
-/// The configs of a group, or a change of them.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct GroupConfigs {
-    /// Configs that are set.
-    #[prost(btree_map = "string, string", tag = "1")]
-    pub set: BTreeMap<String, String>,
-    /// In a change, configs to return to their default.
-    #[prost(string, repeated, tag = "2")]
-    pub unset: Vec<String>,
-    /// In the image, the user whose share of the groups with configs this takes; empty: none.
-    #[prost(string, tag = "15")]
-    pub charged_to: String,
+messages! {
+    /// The configs of a group, or a change of them.
+    pub struct GroupConfigs {
+        /// Configs that are set.
+        pub set: BTreeMap<String, String> = 1,
+        /// In a change, configs to return to their default.
+        pub unset: Vec<String> = 2,
+        /// In the image, the user whose share of the groups with configs this takes; empty: none.
+        pub charged_to: String = 15,
+    }
 }
 
 impl GroupConfigs {

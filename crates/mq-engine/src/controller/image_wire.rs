@@ -7,7 +7,10 @@ use super::wire::{
     drain_from_wire, drain_to_wire, health_from_wire, health_to_wire, level_from_wire, level_to_wire,
     topic_id,
 };
-use super::{Assignment, BrokerConfigs, Image, PartitionInfo, ReplicaInfo, Topic};
+use super::{
+    Assignment, BrokerConfigs, Cut, GroupConfigs, Image, PartitionInfo, QueueInfo, Recovery, ReplicaInfo,
+    Topic, Topology,
+};
 use crate::access::Access;
 use bytes::Bytes;
 use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId, Term};
@@ -35,112 +38,71 @@ impl Image {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct ImageWire {
-    #[prost(uint32, tag = "1")]
-    version: u32,
-    #[prost(uint64, tag = "2")]
-    revision: u64,
-    #[prost(string, tag = "3")]
-    cluster_id: String,
-    #[prost(message, repeated, tag = "4")]
-    brokers: Vec<BrokerWire>,
-    #[prost(message, repeated, tag = "5")]
-    topics: Vec<TopicWire>,
-    #[prost(message, repeated, tag = "6")]
-    replicas_to_delete: Vec<ReplicasToDeleteWire>,
-    #[prost(uint64, tag = "7")]
-    next_quorum: u64,
-    #[prost(btree_map = "uint32, uint32", tag = "8")]
-    next_allocation: BTreeMap<u32, u32>,
-    /// The assignment of quorum 0; `quorum` is 0, which takes no space.
-    #[prost(message, optional, tag = "9")]
-    controller_assignment: Option<PartitionWire>,
-    #[prost(uint32, optional, tag = "10")]
-    level: Option<u32>,
-    #[prost(btree_map = "uint32, uint32", tag = "11")]
-    drained: BTreeMap<u32, u32>,
-    #[prost(uint32, repeated, tag = "12")]
-    leaving: Vec<u32>,
-    #[prost(uint32, repeated, tag = "13")]
-    unbalanced: Vec<u32>,
-    #[prost(bytes = "vec", repeated, tag = "14")]
-    removed_directories: Vec<Vec<u8>>,
-    #[prost(int64, tag = "15")]
-    next_producer_id: i64,
-    #[prost(message, optional, tag = "16")]
-    access: Option<Access>,
-    #[prost(message, optional, tag = "17")]
-    topology: Option<super::Topology>,
-    #[prost(btree_map = "string, message", tag = "18")]
-    group_configs: BTreeMap<String, super::GroupConfigs>,
-    #[prost(message, repeated, tag = "19")]
-    broker_configs: Vec<BrokerConfigs>,
-    #[prost(message, repeated, tag = "20")]
-    cuts: Vec<super::Cut>,
-    #[cfg(mq_next_level)]
-    #[prost(uint32, repeated, tag = "100")]
-    greetings: Vec<u32>,
-}
+messages! {
+    struct ImageWire {
+        version: u32 = 1,
+        revision: u64 = 2,
+        cluster_id: String = 3,
+        brokers: Vec<BrokerWire> = 4,
+        topics: Vec<TopicWire> = 5,
+        replicas_to_delete: Vec<ReplicasToDeleteWire> = 6,
+        next_quorum: u64 = 7,
+        #[prost(btree_map = "uint32, uint32", tag = "8")]
+        next_allocation: BTreeMap<u32, u32>,
+        /// The assignment of quorum 0; `quorum` is 0, which takes no space.
+        controller_assignment: Option<PartitionWire> = 9,
+        level: Option<u32> = 10,
+        #[prost(btree_map = "uint32, uint32", tag = "11")]
+        drained: BTreeMap<u32, u32>,
+        leaving: Vec<u32> = 12,
+        unbalanced: Vec<u32> = 13,
+        #[prost(bytes = "vec", repeated, tag = "14")]
+        removed_directories: Vec<Vec<u8>>,
+        next_producer_id: i64 = 15,
+        access: Option<Access> = 16,
+        topology: Option<Topology> = 17,
+        group_configs: BTreeMap<String, GroupConfigs> = 18,
+        broker_configs: Vec<BrokerConfigs> = 19,
+        cuts: Vec<Cut> = 20,
+        #[cfg(mq_next_level)]
+        greetings: Vec<u32> = 100,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct TopicWire {
-    #[prost(bytes = "vec", tag = "1")]
-    id: Vec<u8>,
-    #[prost(string, tag = "2")]
-    name: String,
-    #[prost(btree_map = "string, string", tag = "3")]
-    configs: BTreeMap<String, String>,
-    #[prost(uint32, tag = "4")]
-    replication_factor: u32,
-    /// Partitions in the order of their ids. The ids are not written.
-    #[prost(message, repeated, tag = "5")]
-    partitions: Vec<PartitionWire>,
-    #[prost(int64, optional, tag = "6")]
-    deleted_at_ms: Option<i64>,
-    #[prost(btree_map = "string, message", tag = "7")]
-    queues: BTreeMap<String, super::QueueInfo>,
-    #[prost(string, tag = "15")]
-    charged_to: String,
-}
+    pub(super) struct TopicWire {
+        id: Vec<u8> = 1,
+        name: String = 2,
+        configs: BTreeMap<String, String> = 3,
+        replication_factor: u32 = 4,
+        /// Partitions in the order of their ids. The ids are not written.
+        partitions: Vec<PartitionWire> = 5,
+        deleted_at_ms: Option<i64> = 6,
+        queues: BTreeMap<String, QueueInfo> = 7,
+        charged_to: String = 15,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct PartitionWire {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(message, repeated, tag = "2")]
-    replicas: Vec<ReplicaWire>,
-    #[prost(message, repeated, tag = "4")]
-    removing: Vec<ReplicaWire>,
-    /// Left out if it is that of the topic.
-    #[prost(uint32, optional, tag = "6")]
-    replication_factor: Option<u32>,
-    #[prost(uint64, tag = "7")]
-    revivals: u64,
-    #[prost(uint64, tag = "9")]
-    announced_term: u64,
-    #[prost(message, optional, tag = "10")]
-    recovery: Option<super::Recovery>,
-}
+    struct PartitionWire {
+        quorum: u64 = 1,
+        replicas: Vec<ReplicaWire> = 2,
+        removing: Vec<ReplicaWire> = 4,
+        /// Left out if it is that of the topic.
+        replication_factor: Option<u32> = 6,
+        revivals: u64 = 7,
+        announced_term: u64 = 9,
+        recovery: Option<Recovery> = 10,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct ReplicaWire {
-    #[prost(uint64, tag = "1")]
-    replica: u64,
-    #[prost(bytes = "vec", optional, tag = "2")]
-    accepted_directory: Option<Vec<u8>>,
-    #[prost(bool, tag = "3")]
-    begins_empty: bool,
-    #[prost(uint32, tag = "4")]
-    health: u32,
-}
+    struct ReplicaWire {
+        replica: u64 = 1,
+        #[prost(bytes = "vec", optional, tag = "2")]
+        accepted_directory: Option<Vec<u8>>,
+        begins_empty: bool = 3,
+        health: u32 = 4,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct ReplicasToDeleteWire {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(uint64, repeated, tag = "2")]
-    replicas: Vec<u64>,
+    struct ReplicasToDeleteWire {
+        quorum: u64 = 1,
+        replicas: Vec<u64> = 2,
+    }
 }
 
 impl From<&Image> for ImageWire {

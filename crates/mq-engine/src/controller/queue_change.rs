@@ -23,30 +23,24 @@ pub(super) const QUEUES_PER_TOPIC_MAX_COUNT: usize = 256;
 /// What a batch has besides the body of an AMQP message, at most, in bytes.
 const MESSAGE_OVERHEAD_BYTES: u64 = 256 << 10;
 
-/// A queue of a topic.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct QueueInfo {
-    /// Unique in the cluster, and above the revision of every image that is older than the queue.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// The configs that are set. All others have their defaults.
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub configs: BTreeMap<String, String>,
-    /// The virtual host of a queue that an AMQP client has declared.
-    #[prost(string, optional, tag = "3")]
-    pub amqp_host: Option<String>,
-    /// Its name there.
-    #[prost(string, tag = "4")]
-    pub amqp_name: String,
-    /// Partitions with this quorum id or a higher one are newer than the queue, so it skips none of their records.
-    #[prost(uint64, tag = "5")]
-    pub later_quorums_from: u64,
-    /// The user for whom its dead letters are passed on. `None`: that needs no rights.
-    #[prost(message, optional, tag = "6")]
-    pub acting_user: Option<ActingUser>,
-    /// The user whose share of the topic's queues it takes; empty: none.
-    #[prost(string, tag = "15")]
-    pub charged_to: String,
+messages! {
+    /// A queue of a topic.
+    pub struct QueueInfo {
+        /// Unique in the cluster, and above the revision of every image that is older than the queue.
+        pub id: u64 = 1,
+        /// The configs that are set. All others have their defaults.
+        pub configs: BTreeMap<String, String> = 2,
+        /// The virtual host of a queue that an AMQP client has declared.
+        pub amqp_host: Option<String> = 3,
+        /// Its name there.
+        pub amqp_name: String = 4,
+        /// Partitions with this quorum id or a higher one are newer than the queue, so it skips none of their records.
+        pub later_quorums_from: u64 = 5,
+        /// The user for whom its dead letters are passed on. `None`: that needs no rights.
+        pub acting_user: Option<ActingUser> = 6,
+        /// The user whose share of the topic's queues it takes; empty: none.
+        pub charged_to: String = 15,
+    }
 }
 
 /// A queue as the partitions of its topic need it.
@@ -58,18 +52,17 @@ pub(crate) struct QueueOfTopic {
     pub(crate) later_quorums_from: mq_types::QuorumId,
 }
 
-/// One change.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct QueueChange {
-    /// The group of a queue, or the name of an AMQP queue or exchange. A binding has none.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The virtual host, for a change of the topology.
-    #[prost(string, tag = "2")]
-    pub host: String,
-    /// What to do; `None`: something that this version does not know.
-    #[prost(oneof = "QueueAction", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
-    pub action: Option<QueueAction>,
+messages! {
+    /// One change.
+    pub struct QueueChange {
+        /// The group of a queue, or the name of an AMQP queue or exchange. A binding has none.
+        pub name: String = 1,
+        /// The virtual host, for a change of the topology.
+        pub host: String = 2,
+        /// What to do; `None`: something that this version does not know.
+        #[prost(oneof = "QueueAction", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
+        pub action: Option<QueueAction>,
+    }
 }
 
 /// The kinds of changes.
@@ -101,53 +94,41 @@ pub enum QueueAction {
     ConfigureGroup(GroupConfigs),
 }
 
-/// See [`QueueAction::Configure`].
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Configure {
-    /// The id of the queue's topic.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub topic_id: Bytes,
-    /// Configs to set.
-    #[prost(btree_map = "string, string", tag = "2")]
-    pub set: BTreeMap<String, String>,
-    /// Configs to return to their default.
-    #[prost(string, repeated, tag = "3")]
-    pub unset: Vec<String>,
-    /// Leave a queue that exists as it is.
-    #[prost(bool, tag = "4")]
-    pub only_if_new: bool,
-    /// The client. It becomes [`QueueInfo::acting_user`] if it changes `dead.letter.topic`, or with `takes_over`.
-    #[prost(message, optional, boxed, tag = "5")]
-    pub acting_user: Option<Box<ActingUser>>,
-    /// See `acting_user`.
-    #[prost(bool, tag = "6")]
-    pub takes_over: bool,
-}
+messages! {
+    /// See [`QueueAction::Configure`].
+    pub struct Configure {
+        /// The id of the queue's topic.
+        pub topic_id: Bytes = 1,
+        /// Configs to set.
+        pub set: BTreeMap<String, String> = 2,
+        /// Configs to return to their default.
+        pub unset: Vec<String> = 3,
+        /// Leave a queue that exists as it is.
+        pub only_if_new: bool = 4,
+        /// The client. It becomes [`QueueInfo::acting_user`] if it changes `dead.letter.topic`, or with `takes_over`.
+        #[prost(message, optional, boxed, tag = "5")]
+        pub acting_user: Option<Box<ActingUser>>,
+        /// See `acting_user`.
+        pub takes_over: bool = 6,
+    }
 
-/// See [`QueueAction::Declare`].
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Declare {
-    /// The queue. With `has_adopted_topic` it names a topic that exists, and otherwise the id of a new one.
-    #[prost(message, required, tag = "1")]
-    pub queue: DeclaredQueue,
-    /// The name of its topic.
-    #[prost(string, tag = "2")]
-    pub topic: String,
-    /// The configs of the queue.
-    #[prost(btree_map = "string, string", tag = "3")]
-    pub configs: BTreeMap<String, String>,
-    /// The configs of a new topic.
-    #[prost(btree_map = "string, string", tag = "4")]
-    pub topic_configs: BTreeMap<String, String>,
-    /// The brokers of a new topic's replicas. The controller's leader fills this in.
-    #[prost(uint32, repeated, tag = "5")]
-    pub brokers: Vec<u32>,
-    /// How many replicas a new topic should have. In a request this is a wish, and 0 is none.
-    #[prost(uint32, tag = "6")]
-    pub replication_factor: u32,
-    /// The client, if the queue has a dead-letter exchange.
-    #[prost(message, optional, tag = "7")]
-    pub acting_user: Option<ActingUser>,
+    /// See [`QueueAction::Declare`].
+    pub struct Declare {
+        /// The queue. With `has_adopted_topic` it names a topic that exists, and otherwise the id of a new one.
+        pub queue: DeclaredQueue = 1,
+        /// The name of its topic.
+        pub topic: String = 2,
+        /// The configs of the queue.
+        pub configs: BTreeMap<String, String> = 3,
+        /// The configs of a new topic.
+        pub topic_configs: BTreeMap<String, String> = 4,
+        /// The brokers of a new topic's replicas. The controller's leader fills this in.
+        pub brokers: Vec<u32> = 5,
+        /// How many replicas a new topic should have. In a request this is a wish, and 0 is none.
+        pub replication_factor: u32 = 6,
+        /// The client, if the queue has a dead-letter exchange.
+        pub acting_user: Option<ActingUser> = 7,
+    }
 }
 
 impl QueueChange {

@@ -9,7 +9,6 @@ use super::plan::invalid;
 use super::{Cut, Feature, Image, Move, Rejection, Reply};
 use crate::api::Error;
 use mq_types::{BrokerId, Level, QuorumId, ReplicaId};
-use prost::Message;
 use std::sync::Arc;
 
 /// How far the new term lies above the highest known one. The replicas that are gone may have had later terms, and
@@ -18,18 +17,16 @@ const SKIPPED_TERMS_COUNT: u64 = 100_000;
 /// How many replicas that were given up a partition remembers. Beyond that, the oldest are forgotten.
 const GIVEN_UP_MAX_COUNT: usize = 256;
 
-/// What the image keeps of the recoveries of a partition.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Recovery {
-    /// The replica that was left after the last one.
-    #[prost(uint64, tag = "1")]
-    pub replica: u64,
-    /// The term in which that replica becomes the only voter.
-    #[prost(uint64, tag = "2")]
-    pub term: u64,
-    /// The replicas that were given up, by all recoveries.
-    #[prost(uint64, repeated, tag = "3")]
-    pub given_up: Vec<u64>,
+messages! {
+    /// What the image keeps of the recoveries of a partition.
+    pub struct Recovery {
+        /// The replica that was left after the last one.
+        pub replica: u64 = 1,
+        /// The term in which that replica becomes the only voter.
+        pub term: u64 = 2,
+        /// The replicas that were given up, by all recoveries.
+        pub given_up: Vec<u64> = 3,
+    }
 }
 
 impl Recovery {
@@ -37,31 +34,25 @@ impl Recovery {
     pub const FEATURE: Feature = Feature { name: "recovering one partition", level: Level::THIRD };
 }
 
-/// The request for a recovery, and its command.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct RecoverPartition {
-    /// The partition's quorum.
-    #[prost(uint64, tag = "1")]
-    pub quorum: u64,
-    /// The replicas that the partition had when they were asked. If it has others, the command is refused.
-    #[prost(uint64, repeated, tag = "2")]
-    pub replicas: Vec<u64>,
-    /// The replica that stays; `None`: the partition begins again, empty.
-    #[prost(uint64, optional, tag = "3")]
-    pub survivor: Option<u64>,
-    /// The broker of the new replica if there is no survivor. The controller's leader chooses it.
-    #[prost(uint32, tag = "4")]
-    pub broker: u32,
-    /// The highest term that a replica has reported.
-    #[prost(uint64, tag = "5")]
-    pub seen_term: u64,
-    /// The survivor's high watermark, to which groups go back. The end of its log would not do: an old leader may yet
-    /// replace what is not committed.
-    #[prost(uint64, tag = "6")]
-    pub cut_offset: u64,
-    /// The brokers of replicas that have not answered.
-    #[prost(uint32, repeated, tag = "7")]
-    pub silent: Vec<u32>,
+messages! {
+    /// The request for a recovery, and its command.
+    pub struct RecoverPartition {
+        /// The partition's quorum.
+        pub quorum: u64 = 1,
+        /// The replicas that the partition had when they were asked. If it has others, the command is refused.
+        pub replicas: Vec<u64> = 2,
+        /// The replica that stays; `None`: the partition begins again, empty.
+        pub survivor: Option<u64> = 3,
+        /// The broker of the new replica if there is no survivor. The controller's leader chooses it.
+        pub broker: u32 = 4,
+        /// The highest term that a replica has reported.
+        pub seen_term: u64 = 5,
+        /// The survivor's high watermark, to which groups go back. The end of its log would not do: an old leader may
+        /// yet replace what is not committed.
+        pub cut_offset: u64 = 6,
+        /// The brokers of replicas that have not answered.
+        pub silent: Vec<u32> = 7,
+    }
 }
 
 impl RecoverPartition {

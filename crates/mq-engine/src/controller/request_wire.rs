@@ -5,66 +5,45 @@
 use super::command_wire::{Brokers, placement_from_wire, placement_to_wire};
 use super::image_wire::TopicWire;
 use super::wire::{AccessChangeWire, DecodeError, brokers_from_wire, brokers_to_wire, topic_id};
-use super::{Move, Reply, Request};
+use super::{BrokerConfigs, Cut, Move, QueueChange, RecoverPartition, Reply, Request};
 use bytes::Bytes;
 use mq_types::{BrokerId, Level, TopicId};
 use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The fields of all requests. Each kind uses those that its [`Request`] has.
-#[derive(Clone, PartialEq, Message)]
-struct RequestWire {
-    #[prost(int32, tag = "1")]
-    kind: i32,
-    #[prost(bool, tag = "2")]
-    validate_only: bool,
-    #[prost(string, tag = "3")]
-    name: String,
-    #[prost(bytes = "vec", optional, tag = "4")]
-    topic_id: Option<Vec<u8>>,
-    #[prost(uint32, optional, tag = "5")]
-    partition_count: Option<u32>,
-    #[prost(uint32, optional, tag = "6")]
-    replication_factor: Option<u32>,
-    #[prost(btree_map = "string, string", tag = "7")]
-    configs: BTreeMap<String, String>,
-    #[prost(string, repeated, tag = "8")]
-    unset: Vec<String>,
-    #[prost(bool, tag = "9")]
-    purge: bool,
-    #[prost(uint32, tag = "10")]
-    partition: u32,
-    #[prost(uint32, repeated, tag = "11")]
-    brokers: Vec<u32>,
-    #[prost(uint32, tag = "12")]
-    broker: u32,
-    #[prost(bool, tag = "13")]
-    leaders_only: bool,
-    #[prost(uint32, optional, tag = "14")]
-    level: Option<u32>,
-    #[prost(message, optional, tag = "15")]
-    access_change: Option<AccessChangeWire>,
-    #[prost(message, optional, tag = "16")]
-    queue_change: Option<super::QueueChange>,
-    #[prost(message, optional, tag = "17")]
-    broker_configs: Option<super::BrokerConfigs>,
-    /// If there is one, the request is the [`Request::Placed`] of what the other fields say.
-    #[prost(message, optional, tag = "18")]
-    placement: Option<PlacementWire>,
-    #[prost(message, repeated, tag = "19")]
-    cuts: Vec<super::Cut>,
-    #[prost(message, optional, tag = "20")]
-    recovery: Option<super::RecoverPartition>,
-    /// If not empty, the request is the [`Request::Charged`] of what the other fields say.
-    #[prost(string, tag = "31")]
-    charged_to: String,
-}
+messages! {
+    /// The fields of all requests. Each kind uses those that its [`Request`] has.
+    struct RequestWire {
+        kind: i32 = 1,
+        validate_only: bool = 2,
+        name: String = 3,
+        #[prost(bytes = "vec", optional, tag = "4")]
+        topic_id: Option<Vec<u8>>,
+        partition_count: Option<u32> = 5,
+        replication_factor: Option<u32> = 6,
+        configs: BTreeMap<String, String> = 7,
+        unset: Vec<String> = 8,
+        purge: bool = 9,
+        partition: u32 = 10,
+        brokers: Vec<u32> = 11,
+        broker: u32 = 12,
+        leaders_only: bool = 13,
+        level: Option<u32> = 14,
+        access_change: Option<AccessChangeWire> = 15,
+        queue_change: Option<QueueChange> = 16,
+        broker_configs: Option<BrokerConfigs> = 17,
+        /// If there is one, the request is the [`Request::Placed`] of what the other fields say.
+        placement: Option<PlacementWire> = 18,
+        cuts: Vec<Cut> = 19,
+        recovery: Option<RecoverPartition> = 20,
+        /// If not empty, the request is the [`Request::Charged`] of what the other fields say.
+        charged_to: String = 31,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct PlacementWire {
-    #[prost(message, repeated, tag = "1")]
-    partitions: Vec<Brokers>,
+    struct PlacementWire {
+        partitions: Vec<Brokers> = 1,
+    }
 }
 
 #[derive(Clone, Copy, Debug, prost::Enumeration)]
@@ -230,13 +209,14 @@ impl Request {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct ReplyWire {
-    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6")]
-    kind: Option<ReplyKind>,
+messages! {
+    struct ReplyWire {
+        #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6")]
+        kind: Option<ReplyKind>,
+    }
 }
 
-#[derive(Clone, PartialEq, prost::Oneof)]
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
 enum ReplyKind {
     #[prost(message, tag = "1")]
     Topic(TopicWire),
@@ -252,30 +232,22 @@ enum ReplyKind {
     ProducerIds(RangeWire),
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct RangeWire {
-    #[prost(int64, tag = "1")]
-    start: i64,
-    #[prost(int64, tag = "2")]
-    end: i64,
-}
+messages! {
+    struct RangeWire {
+        start: i64 = 1,
+        end: i64 = 2,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct MovesWire {
-    #[prost(message, repeated, tag = "1")]
-    moves: Vec<MoveWire>,
-}
+    struct MovesWire {
+        moves: Vec<MoveWire> = 1,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct MoveWire {
-    #[prost(string, tag = "1")]
-    topic: String,
-    #[prost(uint32, tag = "2")]
-    partition: u32,
-    #[prost(uint32, repeated, tag = "3")]
-    from: Vec<u32>,
-    #[prost(uint32, repeated, tag = "4")]
-    to: Vec<u32>,
+    struct MoveWire {
+        topic: String = 1,
+        partition: u32 = 2,
+        from: Vec<u32> = 3,
+        to: Vec<u32> = 4,
+    }
 }
 
 impl Reply {

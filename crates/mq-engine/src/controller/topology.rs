@@ -6,79 +6,61 @@ use prost::Message;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Everything that AMQP's clients have declared.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Topology {
-    /// The virtual hosts in which something is declared, by name.
-    #[prost(btree_map = "string, message", tag = "1")]
-    pub hosts: BTreeMap<String, Host>,
-}
+messages! {
+    /// Everything that AMQP's clients have declared.
+    pub struct Topology {
+        /// The virtual hosts in which something is declared, by name.
+        pub hosts: BTreeMap<String, Host> = 1,
+    }
 
-/// What is declared in one virtual host.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Host {
-    /// The exchanges by name, without those that exist from the start.
-    #[prost(btree_map = "string, message", tag = "1")]
-    pub exchanges: BTreeMap<String, Exchange>,
-    /// The queues by name.
-    #[prost(btree_map = "string, message", tag = "2")]
-    pub queues: BTreeMap<String, DeclaredQueue>,
-    /// All bindings, sorted.
-    #[prost(message, repeated, tag = "3")]
-    bindings: Vec<Binding>,
-}
+    /// What is declared in one virtual host.
+    pub struct Host {
+        /// The exchanges by name, without those that exist from the start.
+        pub exchanges: BTreeMap<String, Exchange> = 1,
+        /// The queues by name.
+        pub queues: BTreeMap<String, DeclaredQueue> = 2,
+        /// All bindings, sorted.
+        bindings: Vec<Binding> = 3,
+    }
 
-/// An exchange, as it was declared.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Exchange {
-    /// Its type, such as `direct`.
-    #[prost(string, tag = "1")]
-    pub kind: String,
-    /// Only compared: everything is durable.
-    #[prost(bool, tag = "2")]
-    pub is_durable: bool,
-    /// Whether it ends with its last binding.
-    #[prost(bool, tag = "3")]
-    pub is_auto_delete: bool,
-    /// Whether only other exchanges may publish to it.
-    #[prost(bool, tag = "4")]
-    pub is_internal: bool,
-    /// Its arguments.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub arguments: Bytes,
-    /// The user whose share of the topology it takes; empty: none.
-    #[prost(string, tag = "15")]
-    pub charged_to: String,
-}
+    /// An exchange, as it was declared.
+    pub struct Exchange {
+        /// Its type, such as `direct`.
+        pub kind: String = 1,
+        /// Only compared: everything is durable.
+        pub is_durable: bool = 2,
+        /// Whether it ends with its last binding.
+        pub is_auto_delete: bool = 3,
+        /// Whether only other exchanges may publish to it.
+        pub is_internal: bool = 4,
+        /// Its arguments.
+        pub arguments: Bytes = 5,
+        /// The user whose share of the topology it takes; empty: none.
+        pub charged_to: String = 15,
+    }
 
-/// A queue, as it was declared. It is the queue of the group [`DeclaredQueue::GROUP`] on its topic.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct DeclaredQueue {
-    /// The id of its topic.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub topic_id: Bytes,
-    /// Only compared: everything is durable.
-    #[prost(bool, tag = "2")]
-    pub is_durable: bool,
-    /// Whether it ends with its last consumer.
-    #[prost(bool, tag = "3")]
-    pub is_auto_delete: bool,
-    /// The connection of an exclusive queue.
-    #[prost(message, optional, tag = "4")]
-    pub owner: Option<crate::queues::ConsumerId>,
-    /// Its arguments.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub arguments: Bytes,
-    /// Whether the topic was there before the queue, and so outlives it.
-    #[prost(bool, tag = "6")]
-    pub has_adopted_topic: bool,
-    /// A random number for an adopted topic, whose earlier records may claim any `user_id`. The queue's messages carry it
-    /// to show that theirs was checked. `None`: every `user_id` counts.
-    #[prost(sfixed64, optional, tag = "7")]
-    pub stamp: Option<i64>,
-    /// The user whose share of the topology it takes; empty: none.
-    #[prost(string, tag = "15")]
-    pub charged_to: String,
+    /// A queue, as it was declared. It is the queue of the group [`DeclaredQueue::GROUP`] on its topic.
+    pub struct DeclaredQueue {
+        /// The id of its topic.
+        pub topic_id: Bytes = 1,
+        /// Only compared: everything is durable.
+        pub is_durable: bool = 2,
+        /// Whether it ends with its last consumer.
+        pub is_auto_delete: bool = 3,
+        /// The connection of an exclusive queue.
+        #[prost(message, optional, tag = "4")]
+        pub owner: Option<crate::queues::ConsumerId>,
+        /// Its arguments.
+        pub arguments: Bytes = 5,
+        /// Whether the topic was there before the queue, and so outlives it.
+        pub has_adopted_topic: bool = 6,
+        /// A random number for an adopted topic, whose earlier records may claim any `user_id`. The queue's messages
+        /// carry it to show that theirs was checked. `None`: every `user_id` counts.
+        #[prost(sfixed64, optional, tag = "7")]
+        pub stamp: Option<i64>,
+        /// The user whose share of the topology it takes; empty: none.
+        pub charged_to: String = 15,
+    }
 }
 
 /// A binding of a queue or an exchange to an exchange. Comparisons ignore whom it is charged to.

@@ -113,28 +113,19 @@ pub(super) fn health_from_wire(number: u32) -> Result<ReportedHealth, DecodeErro
     }
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct BrokerWire {
-    #[prost(uint32, tag = "1")]
-    pub(super) broker: u32,
-    #[prost(bytes = "vec", tag = "2")]
-    pub(super) directory: Vec<u8>,
-    #[prost(string, tag = "3")]
-    pub(super) grpc_endpoint: String,
-    #[prost(string, tag = "4")]
-    pub(super) peer_endpoint: String,
-    #[prost(string, tag = "5")]
-    pub(super) rack: String,
-    #[prost(string, tag = "6")]
-    pub(super) version: String,
-    #[prost(uint32, optional, tag = "7")]
-    oldest_level: Option<u32>,
-    #[prost(uint32, optional, tag = "8")]
-    newest_level: Option<u32>,
-    #[prost(bool, tag = "9")]
-    disk_full: bool,
-    #[prost(string, repeated, tag = "10")]
-    kafka_endpoints: Vec<String>,
+messages! {
+    pub(super) struct BrokerWire {
+        pub(super) broker: u32 = 1,
+        pub(super) directory: Vec<u8> = 2,
+        pub(super) grpc_endpoint: String = 3,
+        pub(super) peer_endpoint: String = 4,
+        pub(super) rack: String = 5,
+        pub(super) version: String = 6,
+        oldest_level: Option<u32> = 7,
+        newest_level: Option<u32> = 8,
+        disk_full: bool = 9,
+        kafka_endpoints: Vec<String> = 10,
+    }
 }
 
 impl BrokerWire {
@@ -171,10 +162,11 @@ impl BrokerWire {
     }
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct AccessChangeWire {
-    #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
-    change: Option<Change>,
+messages! {
+    pub(super) struct AccessChangeWire {
+        #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+        change: Option<Change>,
+    }
 }
 
 impl From<Change> for AccessChangeWire {

@@ -17,33 +17,27 @@ use prost::Message;
 /// Must be raised for a change that code of this version would misread.
 const FORMAT_VERSION: u32 = 1;
 
-/// An entry or a snapshot.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Command {
-    #[prost(uint32, tag = "1")]
-    pub(super) version: u32,
-    /// The revision of the newest image that any fact up to here rests on.
-    #[prost(uint64, tag = "2")]
-    pub(super) metadata_seen: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub(super) groups: Vec<GroupFacts>,
-}
+messages! {
+    /// An entry or a snapshot.
+    pub(super) struct Command {
+        pub(super) version: u32 = 1,
+        /// The revision of the newest image that any fact up to here rests on.
+        pub(super) metadata_seen: u64 = 2,
+        pub(super) groups: Vec<GroupFacts> = 3,
+    }
 
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct GroupFacts {
-    #[prost(string, tag = "1")]
-    pub(super) group: String,
-    #[prost(message, repeated, tag = "2")]
-    pub(super) facts: Vec<FactField>,
-}
+    pub(super) struct GroupFacts {
+        pub(super) group: String = 1,
+        pub(super) facts: Vec<FactField> = 2,
+    }
 
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct FactField {
-    #[prost(
-        oneof = "Fact",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 32, 33, 34, 35, 36"
-    )]
-    fact: Option<Fact>,
+    pub(super) struct FactField {
+        #[prost(
+            oneof = "Fact",
+            tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 32, 33, 34, 35, 36"
+        )]
+        fact: Option<Fact>,
+    }
 }
 
 /// A change of one group, or of the transactional id that stands in the place of its name.
@@ -108,236 +102,160 @@ pub(super) enum Fact {
     StagedForgotten(i64),
 }
 
-/// A producer's last transaction in a group.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Staged {
-    #[prost(int64, tag = "1")]
-    pub(super) producer_id: i64,
-    #[prost(int32, tag = "2")]
-    pub(super) number: i32,
-    /// Whether the marker has come. There are no offsets then.
-    #[prost(bool, tag = "3")]
-    pub(super) has_ended: bool,
-    #[prost(message, repeated, tag = "4")]
-    pub(super) offsets: Vec<PartitionOffset>,
-    #[prost(string, tag = "5")]
-    pub(super) member: String,
-    #[prost(int64, tag = "6")]
-    pub(super) at_ms: i64,
-    /// For the partitions that another open transaction had staged before, by partition. The others have rank 0.
-    #[prost(message, repeated, tag = "7")]
-    pub(super) ranks: Vec<StagedRank>,
-}
+messages! {
+    /// A producer's last transaction in a group.
+    pub(super) struct Staged {
+        pub(super) producer_id: i64 = 1,
+        pub(super) number: i32 = 2,
+        /// Whether the marker has come. There are no offsets then.
+        pub(super) has_ended: bool = 3,
+        pub(super) offsets: Vec<PartitionOffset> = 4,
+        pub(super) member: String = 5,
+        pub(super) at_ms: i64 = 6,
+        /// For the partitions that another open transaction had staged before, by partition. The others have rank 0.
+        pub(super) ranks: Vec<StagedRank> = 7,
+    }
 
-/// Of two transactions that have staged an offset for a partition, the later one has the higher rank.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(super) struct StagedRank {
-    #[prost(message, required, tag = "1")]
-    pub(super) partition: TopicPartition,
-    #[prost(uint64, tag = "2")]
-    pub(super) rank: u64,
-}
+    /// Of two transactions that have staged an offset for a partition, the later one has the higher rank.
+    #[derive(Copy)]
+    pub(super) struct StagedRank {
+        pub(super) partition: TopicPartition = 1,
+        pub(super) rank: u64 = 2,
+    }
 
-#[derive(Clone, PartialEq, Eq, Copy, prost::Message)]
-pub(super) struct GroupInfo {
-    #[prost(enumeration = "GroupKind", tag = "1")]
-    pub(super) kind: i32,
-    /// The highest epoch that any member has had. So a member that joins again gets none of its earlier epochs.
-    #[prost(int32, tag = "2")]
-    pub(super) epoch: i32,
-    /// Whether members or subscriptions have changed since the last complete rebalance. A classic group then waits
-    /// for its members to join.
-    #[prost(bool, tag = "3")]
-    pub(super) needs_rebalance: bool,
-    #[prost(uint64, tag = "4")]
-    pub(super) rebalance_count: u64,
-    #[prost(int64, tag = "5")]
-    pub(super) changed_at_ms: i64,
-    /// The number of the newest step in the histories of all partitions.
-    #[prost(uint64, tag = "6")]
-    pub(super) last_step: u64,
-    /// Whether a classic group waits for the assignments of its generation.
-    #[prost(bool, tag = "7")]
-    pub(super) is_syncing: bool,
-}
+    #[derive(Copy)]
+    pub(super) struct GroupInfo {
+        #[prost(enumeration = "GroupKind", tag = "1")]
+        pub(super) kind: i32,
+        /// The highest epoch that any member has had. So a member that joins again gets none of its earlier epochs.
+        pub(super) epoch: i32 = 2,
+        /// Whether members or subscriptions have changed since the last complete rebalance. A classic group then waits
+        /// for its members to join.
+        pub(super) needs_rebalance: bool = 3,
+        pub(super) rebalance_count: u64 = 4,
+        pub(super) changed_at_ms: i64 = 5,
+        /// The number of the newest step in the histories of all partitions.
+        pub(super) last_step: u64 = 6,
+        /// Whether a classic group waits for the assignments of its generation.
+        pub(super) is_syncing: bool = 7,
+    }
 
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Member {
-    #[prost(string, tag = "1")]
-    pub(super) id: String,
-    #[prost(uint64, tag = "2")]
-    pub(super) session: u64,
-    /// The epoch with which the session began. Requests with a lower one are from an earlier session. For a classic
-    /// member of a mixed group, its generation.
-    #[prost(int32, tag = "3")]
-    pub(super) first_epoch: i32,
-    /// In a classic group, the member's generation; 0: it has yet to get into one.
-    #[prost(int32, tag = "4")]
-    pub(super) epoch: i32,
-    /// With the timeouts that are in force: a leader with other defaults must not cut a lease short.
-    #[prost(message, required, tag = "5")]
-    pub(super) profile: Profile,
-    #[prost(message, required, tag = "6")]
-    pub(super) subscription: Subscription,
-    #[prost(int64, tag = "7")]
-    pub(super) joined_at_ms: i64,
-    /// Whether this is a static member that has left and wants to come back.
-    #[prost(bool, tag = "8")]
-    pub(super) is_away: bool,
-    /// This field and the following ones are empty unless the member is a classic one.
-    #[prost(string, tag = "9")]
-    pub(super) protocol_type: String,
-    #[prost(message, repeated, tag = "10")]
-    pub(super) protocols: Vec<Protocol>,
-    #[prost(bytes = "bytes", tag = "11")]
-    pub(super) assignment: Bytes,
-}
+    pub(super) struct Member {
+        pub(super) id: String = 1,
+        pub(super) session: u64 = 2,
+        /// The epoch with which the session began. Requests with a lower one are from an earlier session. For a classic
+        /// member of a mixed group, its generation.
+        pub(super) first_epoch: i32 = 3,
+        /// In a classic group, the member's generation; 0: it has yet to get into one.
+        pub(super) epoch: i32 = 4,
+        /// With the timeouts that are in force: a leader with other defaults must not cut a lease short.
+        pub(super) profile: Profile = 5,
+        pub(super) subscription: Subscription = 6,
+        pub(super) joined_at_ms: i64 = 7,
+        /// Whether this is a static member that has left and wants to come back.
+        pub(super) is_away: bool = 8,
+        /// This field and the following ones are empty unless the member is a classic one.
+        pub(super) protocol_type: String = 9,
+        pub(super) protocols: Vec<Protocol> = 10,
+        pub(super) assignment: Bytes = 11,
+    }
 
-/// What the members of a classic group are told when all have joined.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Generation {
-    /// The group's epoch when the generation began; 0: the group has had none.
-    #[prost(int32, tag = "1")]
-    pub(super) number: i32,
-    #[prost(string, tag = "2")]
-    pub(super) protocol_type: String,
-    #[prost(string, tag = "3")]
-    pub(super) protocol: String,
-    /// The member that assigns.
-    #[prost(string, tag = "4")]
-    pub(super) leader: String,
-}
+    /// What the members of a classic group are told when all have joined.
+    pub(super) struct Generation {
+        /// The group's epoch when the generation began; 0: the group has had none.
+        pub(super) number: i32 = 1,
+        pub(super) protocol_type: String = 2,
+        pub(super) protocol: String = 3,
+        /// The member that assigns.
+        pub(super) leader: String = 4,
+    }
 
-/// What the leader of a classic group has assigned to its members.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Assignments {
-    #[prost(message, repeated, tag = "1")]
-    pub(super) assignments: Vec<MemberAssignment>,
-}
+    /// What the leader of a classic group has assigned to its members.
+    pub(super) struct Assignments {
+        pub(super) assignments: Vec<MemberAssignment> = 1,
+    }
 
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Partitions {
-    #[prost(message, repeated, tag = "1")]
-    pub(super) partitions: Vec<TopicPartition>,
-}
+    pub(super) struct Partitions {
+        pub(super) partitions: Vec<TopicPartition> = 1,
+    }
 
-/// A member is gone.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Removal {
-    #[prost(string, tag = "1")]
-    pub(super) member: String,
-    /// The member that holds its partitions now, and leads a classic group if this one did; empty: none.
-    #[prost(string, tag = "2")]
-    pub(super) successor: String,
-}
+    /// A member is gone.
+    pub(super) struct Removal {
+        pub(super) member: String = 1,
+        /// The member that holds its partitions now, and leads a classic group if this one did; empty: none.
+        pub(super) successor: String = 2,
+    }
 
-/// Partitions are given, revoked, given back or released.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Moves {
-    #[prost(message, repeated, tag = "1")]
-    pub(super) held: Vec<Holding>,
-    /// The partitions that nobody holds any more.
-    #[prost(message, repeated, tag = "2")]
-    pub(super) freed: Vec<TopicPartition>,
-    /// The members whose assignment changes.
-    #[prost(string, repeated, tag = "3")]
-    pub(super) members: Vec<String>,
-    /// The new epoch of these members.
-    #[prost(int32, tag = "4")]
-    pub(super) epoch: i32,
-}
+    /// Partitions are given, revoked, given back or released.
+    pub(super) struct Moves {
+        pub(super) held: Vec<Holding> = 1,
+        /// The partitions that nobody holds any more.
+        pub(super) freed: Vec<TopicPartition> = 2,
+        /// The members whose assignment changes.
+        pub(super) members: Vec<String> = 3,
+        /// The new epoch of these members.
+        pub(super) epoch: i32 = 4,
+    }
 
-/// The one member that may read and commit a partition.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Holding {
-    #[prost(message, required, tag = "1")]
-    pub(super) partition: TopicPartition,
-    #[prost(string, tag = "2")]
-    pub(super) topic_name: String,
-    /// See [`super::HeldPartition::is_new`].
-    #[prost(bool, tag = "3")]
-    pub(super) is_new: bool,
-    #[prost(string, tag = "4")]
-    pub(super) member: String,
-    /// The member's first epoch with the partition.
-    #[prost(int32, tag = "5")]
-    pub(super) since_epoch: i32,
-    /// The member's first epoch in which it is to give the partition up; `None`: it is not.
-    #[prost(int32, optional, tag = "6")]
-    pub(super) revoked_epoch: Option<i32>,
-    /// The member that gets the partition once it is released; empty: none.
-    #[prost(string, tag = "7")]
-    pub(super) successor: String,
-    #[prost(int64, tag = "8")]
-    pub(super) changed_at_ms: i64,
-}
+    /// The one member that may read and commit a partition.
+    pub(super) struct Holding {
+        pub(super) partition: TopicPartition = 1,
+        pub(super) topic_name: String = 2,
+        /// See [`super::HeldPartition::is_new`].
+        pub(super) is_new: bool = 3,
+        pub(super) member: String = 4,
+        /// The member's first epoch with the partition.
+        pub(super) since_epoch: i32 = 5,
+        /// The member's first epoch in which it is to give the partition up; `None`: it is not.
+        pub(super) revoked_epoch: Option<i32> = 6,
+        /// The member that gets the partition once it is released; empty: none.
+        pub(super) successor: String = 7,
+        pub(super) changed_at_ms: i64 = 8,
+    }
 
-/// The group has subscribed to a name or a pattern for the first time.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct FirstSubscribed {
-    /// The name of a topic, a pattern after a slash, or `share:` and the topic of a share group.
-    #[prost(string, tag = "1")]
-    pub(super) key: String,
-    /// Quorum ids ascend, so the partitions with at least this one were created later.
-    #[prost(uint64, tag = "2")]
-    pub(super) next_quorum: u64,
-}
+    /// The group has subscribed to a name or a pattern for the first time.
+    pub(super) struct FirstSubscribed {
+        /// The name of a topic, a pattern after a slash, or `share:` and the topic of a share group.
+        pub(super) key: String = 1,
+        /// Quorum ids ascend, so the partitions with at least this one were created later.
+        pub(super) next_quorum: u64 = 2,
+    }
 
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct NewOffsets {
-    #[prost(message, repeated, tag = "1")]
-    pub(super) offsets: Vec<PartitionOffset>,
-    #[prost(string, tag = "2")]
-    pub(super) member: String,
-    #[prost(int64, tag = "3")]
-    pub(super) at_ms: i64,
-    /// How long the histories of these partitions may grow.
-    #[prost(uint32, tag = "4")]
-    pub(super) steps_max: u32,
-}
+    pub(super) struct NewOffsets {
+        pub(super) offsets: Vec<PartitionOffset> = 1,
+        pub(super) member: String = 2,
+        pub(super) at_ms: i64 = 3,
+        /// How long the histories of these partitions may grow.
+        pub(super) steps_max: u32 = 4,
+    }
 
-/// A group's place in one partition, and how it got there.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Place {
-    #[prost(message, required, tag = "1")]
-    pub(super) partition: TopicPartition,
-    /// `None`: an undo has removed the offset.
-    #[prost(message, optional, tag = "2")]
-    pub(super) position: Option<PartitionOffset>,
-    #[prost(int64, tag = "3")]
-    pub(super) committed_at_ms: i64,
-    /// The oldest step first.
-    #[prost(message, repeated, tag = "4")]
-    pub(super) history: Vec<Step>,
-}
+    /// A group's place in one partition, and how it got there.
+    pub(super) struct Place {
+        pub(super) partition: TopicPartition = 1,
+        /// `None`: an undo has removed the offset.
+        pub(super) position: Option<PartitionOffset> = 2,
+        pub(super) committed_at_ms: i64 = 3,
+        /// The oldest step first.
+        pub(super) history: Vec<Step> = 4,
+    }
 
-/// A seek, or one or more commits in a row.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Step {
-    /// Orders the steps of a group, which times cannot do.
-    #[prost(uint64, tag = "1")]
-    pub(super) number: u64,
-    #[prost(uint64, optional, tag = "2")]
-    pub(super) from: Option<u64>,
-    #[prost(uint64, optional, tag = "3")]
-    pub(super) to: Option<u64>,
-    #[prost(string, tag = "4")]
-    pub(super) member: String,
-    #[prost(int64, tag = "5")]
-    pub(super) began_at_ms: i64,
-    #[prost(int64, tag = "6")]
-    pub(super) ended_at_ms: i64,
-    #[prost(bool, tag = "7")]
-    pub(super) is_seek: bool,
-}
+    /// A seek, or one or more commits in a row.
+    pub(super) struct Step {
+        /// Orders the steps of a group, which times cannot do.
+        pub(super) number: u64 = 1,
+        pub(super) from: Option<u64> = 2,
+        pub(super) to: Option<u64> = 3,
+        pub(super) member: String = 4,
+        pub(super) began_at_ms: i64 = 5,
+        pub(super) ended_at_ms: i64 = 6,
+        pub(super) is_seek: bool = 7,
+    }
 
-/// What the last seek has replaced in one partition.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Replaced {
-    #[prost(message, required, tag = "1")]
-    pub(super) partition: TopicPartition,
-    #[prost(message, optional, tag = "2")]
-    pub(super) position: Option<PartitionOffset>,
+    /// What the last seek has replaced in one partition.
+    pub(super) struct Replaced {
+        pub(super) partition: TopicPartition = 1,
+        pub(super) position: Option<PartitionOffset> = 2,
+    }
 }
 
 impl Command {

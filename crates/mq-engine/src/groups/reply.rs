@@ -81,118 +81,88 @@ impl Reply {
     }
 }
 
-/// The reply to a heartbeat; all zero after a leave. A member ignores replies with a lower epoch than it knows.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct HeartbeatReply {
-    /// The member's epoch.
-    #[prost(int32, tag = "1")]
-    pub epoch: i32,
-    /// How long after sending this heartbeat the member should send the next.
-    #[prost(uint32, tag = "2")]
-    pub interval_ms: u32,
-    /// For how long after *sending* this heartbeat the member may read: two thirds of its session timeout. After that
-    /// it must pause until another heartbeat is answered, since its partitions may have a new holder.
-    /// 0 for a member that joins again and has kept a revoked partition for too long: it must release that first.
-    #[prost(uint32, tag = "3")]
-    pub lease_ms: u32,
-    /// How long the member may take to release a revoked partition.
-    #[prost(uint32, tag = "4")]
-    pub rebalance_timeout_ms: u32,
-    /// The member's partitions; `None`: the epoch is that of the request, and nothing waits to be released.
-    #[prost(message, optional, tag = "5")]
-    pub assignment: Option<Assignment>,
-    /// For a user's member without a stream: its subscription, so that the broker can check the user's rights again.
-    /// Also for the member of a share group, whose partitions the broker assigns.
-    #[prost(message, optional, tag = "6")]
-    pub subscription: Option<Subscription>,
-}
+messages! {
+    /// The reply to a heartbeat; all zero after a leave. A member ignores replies with a lower epoch than it knows.
+    pub struct HeartbeatReply {
+        /// The member's epoch.
+        pub epoch: i32 = 1,
+        /// How long after sending this heartbeat the member should send the next.
+        pub interval_ms: u32 = 2,
+        /// For how long after *sending* this heartbeat the member may read: two thirds of its session timeout. After
+        /// that it must pause until another heartbeat is answered, since its partitions may have a new holder. 0 for a
+        /// member that joins again and has kept a revoked partition for too long: it must release that first.
+        pub lease_ms: u32 = 3,
+        /// How long the member may take to release a revoked partition.
+        pub rebalance_timeout_ms: u32 = 4,
+        /// The member's partitions; `None`: the epoch is that of the request, and nothing waits to be released.
+        pub assignment: Option<Assignment> = 5,
+        /// For a user's member without a stream: its subscription, so that the broker can check the user's rights
+        /// again. Also for the member of a share group, whose partitions the broker assigns.
+        pub subscription: Option<Subscription> = 6,
+    }
 
-/// The partitions that a member holds.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Assignment {
-    /// The partitions to read.
-    #[prost(message, repeated, tag = "1")]
-    pub partitions: Vec<HeldPartition>,
-    /// The partitions to stop reading, commit and release. They may be given back before that.
-    #[prost(message, repeated, tag = "2")]
-    pub revoking: Vec<HeldPartition>,
-}
+    /// The partitions that a member holds.
+    pub struct Assignment {
+        /// The partitions to read.
+        pub partitions: Vec<HeldPartition> = 1,
+        /// The partitions to stop reading, commit and release. They may be given back before that.
+        pub revoking: Vec<HeldPartition> = 2,
+    }
 
-/// A partition that a member holds.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct HeldPartition {
-    /// The partition.
-    #[prost(message, required, tag = "1")]
-    pub partition: TopicPartition,
-    /// The topic's name. The metadata of the broker that asks may not have the topic yet, or any more.
-    #[prost(string, tag = "2")]
-    pub topic_name: String,
-    /// Whether the partition was created after the group first subscribed to its topic's name or pattern. Without a
-    /// committed offset it must then be read from its beginning, or its first records would be skipped.
-    #[prost(bool, tag = "3")]
-    pub is_new: bool,
-    /// When the partition was given to the member or, if it is revoked, when that happened.
-    #[prost(int64, tag = "4")]
-    pub changed_at_ms: i64,
-    /// The member that waits for a revoked partition; empty: none.
-    #[prost(string, tag = "5")]
-    pub successor: String,
-}
+    /// A partition that a member holds.
+    pub struct HeldPartition {
+        /// The partition.
+        pub partition: TopicPartition = 1,
+        /// The topic's name. The metadata of the broker that asks may not have the topic yet, or any more.
+        pub topic_name: String = 2,
+        /// Whether the partition was created after the group first subscribed to its topic's name or pattern. Without a
+        /// committed offset it must then be read from its beginning, or its first records would be skipped.
+        pub is_new: bool = 3,
+        /// When the partition was given to the member or, if it is revoked, when that happened.
+        pub changed_at_ms: i64 = 4,
+        /// The member that waits for a revoked partition; empty: none.
+        pub successor: String = 5,
+    }
 
-/// Committed offsets, without the partitions that have none.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Offsets {
-    /// The offsets, in the order of their partitions.
-    #[prost(message, repeated, tag = "1")]
-    pub offsets: Vec<CommittedOffset>,
-    /// The partitions whose offsets an open transaction may still change, in their order.
-    #[prost(message, repeated, tag = "2")]
-    pub unstable: Vec<TopicPartition>,
-}
+    /// Committed offsets, without the partitions that have none.
+    pub struct Offsets {
+        /// The offsets, in the order of their partitions.
+        pub offsets: Vec<CommittedOffset> = 1,
+        /// The partitions whose offsets an open transaction may still change, in their order.
+        pub unstable: Vec<TopicPartition> = 2,
+    }
 
-/// A committed offset. Its topic may be in the trash.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct CommittedOffset {
-    /// What was committed.
-    #[prost(message, required, tag = "1")]
-    pub position: PartitionOffset,
-    /// When it was committed.
-    #[prost(int64, tag = "2")]
-    pub committed_at_ms: i64,
-}
+    /// A committed offset. Its topic may be in the trash.
+    pub struct CommittedOffset {
+        /// What was committed.
+        pub position: PartitionOffset = 1,
+        /// When it was committed.
+        pub committed_at_ms: i64 = 2,
+    }
 
-/// The changes of a seek or an undo, or a page of the history.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Changes {
-    /// The changes.
-    #[prost(message, repeated, tag = "1")]
-    pub changes: Vec<OffsetChange>,
-    /// `History::before` for the next page; `None`: there is none.
-    #[prost(uint64, optional, tag = "2")]
-    pub next: Option<u64>,
-}
+    /// The changes of a seek or an undo, or a page of the history.
+    pub struct Changes {
+        /// The changes.
+        pub changes: Vec<OffsetChange> = 1,
+        /// `History::before` for the next page; `None`: there is none.
+        pub next: Option<u64> = 2,
+    }
 
-/// A seek of one partition, or one or more commits in a row.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct OffsetChange {
-    /// The partition.
-    #[prost(message, required, tag = "1")]
-    pub partition: TopicPartition,
-    /// The offset before; `None`: there was none.
-    #[prost(uint64, optional, tag = "2")]
-    pub from: Option<u64>,
-    /// The offset after; `None`: an undo has removed it.
-    #[prost(uint64, optional, tag = "3")]
-    pub to: Option<u64>,
-    /// The member that committed last; empty: a seek, or a commit without a member.
-    #[prost(string, tag = "4")]
-    pub member: String,
-    /// When the offset became `to`.
-    #[prost(int64, tag = "5")]
-    pub changed_at_ms: i64,
-    /// Whether this is a seek or an undo.
-    #[prost(bool, tag = "6")]
-    pub is_seek: bool,
+    /// A seek of one partition, or one or more commits in a row.
+    pub struct OffsetChange {
+        /// The partition.
+        pub partition: TopicPartition = 1,
+        /// The offset before; `None`: there was none.
+        pub from: Option<u64> = 2,
+        /// The offset after; `None`: an undo has removed it.
+        pub to: Option<u64> = 3,
+        /// The member that committed last; empty: a seek, or a commit without a member.
+        pub member: String = 4,
+        /// When the offset became `to`.
+        pub changed_at_ms: i64 = 5,
+        /// Whether this is a seek or an undo.
+        pub is_seek: bool = 6,
+    }
 }
 
 /// The protocol by which a group's members share partitions.
@@ -204,48 +174,37 @@ pub enum GroupKind {
     Classic = 1,
 }
 
-/// A group as operators see it.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct GroupDescription {
-    /// The group's name.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The group's kind.
-    #[prost(enumeration = "GroupKind", tag = "2")]
-    pub kind: i32,
-    /// How many members the group has.
-    #[prost(uint32, tag = "3")]
-    pub member_count: u32,
-    /// Whether partitions are about to be assigned anew, or wait to be released. False without members.
-    #[prost(bool, tag = "4")]
-    pub is_rebalancing: bool,
-    /// How many rebalances have moved a partition, or begun a generation.
-    #[prost(uint64, tag = "5")]
-    pub rebalance_count: u64,
-    /// When the members or their subscriptions last changed, or partitions were last assigned anew.
-    #[prost(int64, tag = "6")]
-    pub changed_at_ms: i64,
-    /// The assignor in use. For a classic group, the protocol of its generation; empty without members.
-    #[prost(string, tag = "7")]
-    pub assignor: String,
-    /// The members, by id. Empty in a list without details.
-    #[prost(message, repeated, tag = "8")]
-    pub members: Vec<MemberDescription>,
-    /// The committed offsets, without their metadata. Empty in a list without details.
-    #[prost(message, repeated, tag = "9")]
-    pub offsets: Vec<CommittedOffset>,
-    /// The protocol type of a classic group; otherwise [`GroupDescription::CONSUMER`].
-    #[prost(string, tag = "10")]
-    pub protocol_type: String,
-    /// The highest epoch that any member has had, or the generation of a classic group.
-    #[prost(int32, tag = "11")]
-    pub epoch: i32,
-    /// Whether all members of a classic group have joined, and wait for their assignments.
-    #[prost(bool, tag = "12")]
-    pub is_syncing: bool,
-    /// The topics that the group has ever subscribed to as a share group, sorted. Its queues on them are its own.
-    #[prost(string, repeated, tag = "13")]
-    pub shared_topics: Vec<String>,
+messages! {
+    /// A group as operators see it.
+    pub struct GroupDescription {
+        /// The group's name.
+        pub name: String = 1,
+        /// The group's kind.
+        #[prost(enumeration = "GroupKind", tag = "2")]
+        pub kind: i32,
+        /// How many members the group has.
+        pub member_count: u32 = 3,
+        /// Whether partitions are about to be assigned anew, or wait to be released. False without members.
+        pub is_rebalancing: bool = 4,
+        /// How many rebalances have moved a partition, or begun a generation.
+        pub rebalance_count: u64 = 5,
+        /// When the members or their subscriptions last changed, or partitions were last assigned anew.
+        pub changed_at_ms: i64 = 6,
+        /// The assignor in use. For a classic group, the protocol of its generation; empty without members.
+        pub assignor: String = 7,
+        /// The members, by id. Empty in a list without details.
+        pub members: Vec<MemberDescription> = 8,
+        /// The committed offsets, without their metadata. Empty in a list without details.
+        pub offsets: Vec<CommittedOffset> = 9,
+        /// The protocol type of a classic group; otherwise [`GroupDescription::CONSUMER`].
+        pub protocol_type: String = 10,
+        /// The highest epoch that any member has had, or the generation of a classic group.
+        pub epoch: i32 = 11,
+        /// Whether all members of a classic group have joined, and wait for their assignments.
+        pub is_syncing: bool = 12,
+        /// The topics that the group has ever subscribed to as a share group, sorted. Its queues on them are its own.
+        pub shared_topics: Vec<String> = 13,
+    }
 }
 
 impl GroupDescription {
@@ -263,57 +222,42 @@ impl GroupDescription {
     }
 }
 
-/// A member as operators see it.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct MemberDescription {
-    /// The member's id.
-    #[prost(string, tag = "1")]
-    pub id: String,
-    /// The member's epoch.
-    #[prost(int32, tag = "2")]
-    pub epoch: i32,
-    /// Who the member is, with the timeouts that are in force.
-    #[prost(message, required, tag = "3")]
-    pub profile: Profile,
-    /// What the member wants to read. For a classic member, the broker takes this from `metadata`.
-    #[prost(message, required, tag = "4")]
-    pub subscription: Subscription,
-    /// The partitions that the member holds. For a classic member, the broker takes them from `assignment_bytes`.
-    #[prost(message, required, tag = "5")]
-    pub assignment: Assignment,
-    /// When the member's present session began.
-    #[prost(int64, tag = "6")]
-    pub joined_at_ms: i64,
-    /// For how long the present leader has had no heartbeat. Up to `interval_ms` is normal.
-    #[prost(uint64, tag = "7")]
-    pub silent_ms: u64,
-    /// The member's heartbeat interval. A classic member chooses its own, up to a third of its session timeout.
-    #[prost(uint32, tag = "8")]
-    pub interval_ms: u32,
-    /// Whether this is a static member that has left and wants to come back.
-    #[prost(bool, tag = "9")]
-    pub is_away: bool,
-    /// A classic member's metadata for the protocol of the generation.
-    #[prost(bytes = "bytes", tag = "10")]
-    pub metadata: Bytes,
-    /// A classic member's assignment.
-    #[prost(bytes = "bytes", tag = "11")]
-    pub assignment_bytes: Bytes,
-    /// Whether a classic group waits for this member's join or sync.
-    #[prost(bool, tag = "12")]
-    pub is_awaited: bool,
-    /// Whether this is a classic member in a group whose partitions the coordinator assigns.
-    #[prost(bool, tag = "13")]
-    pub is_guest: bool,
-}
+messages! {
+    /// A member as operators see it.
+    pub struct MemberDescription {
+        /// The member's id.
+        pub id: String = 1,
+        /// The member's epoch.
+        pub epoch: i32 = 2,
+        /// Who the member is, with the timeouts that are in force.
+        pub profile: Profile = 3,
+        /// What the member wants to read. For a classic member, the broker takes this from `metadata`.
+        pub subscription: Subscription = 4,
+        /// The partitions that the member holds. For a classic member, the broker takes them from `assignment_bytes`.
+        pub assignment: Assignment = 5,
+        /// When the member's present session began.
+        pub joined_at_ms: i64 = 6,
+        /// For how long the present leader has had no heartbeat. Up to `interval_ms` is normal.
+        pub silent_ms: u64 = 7,
+        /// The member's heartbeat interval. A classic member chooses its own, up to a third of its session timeout.
+        pub interval_ms: u32 = 8,
+        /// Whether this is a static member that has left and wants to come back.
+        pub is_away: bool = 9,
+        /// A classic member's metadata for the protocol of the generation.
+        pub metadata: Bytes = 10,
+        /// A classic member's assignment.
+        pub assignment_bytes: Bytes = 11,
+        /// Whether a classic group waits for this member's join or sync.
+        pub is_awaited: bool = 12,
+        /// Whether this is a classic member in a group whose partitions the coordinator assigns.
+        pub is_guest: bool = 13,
+    }
 
-/// A page of the groups of one coordinator.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct GroupPage {
-    /// The groups, by name.
-    #[prost(message, repeated, tag = "1")]
-    pub groups: Vec<GroupDescription>,
-    /// Whether more groups follow.
-    #[prost(bool, tag = "2")]
-    pub has_more: bool,
+    /// A page of the groups of one coordinator.
+    pub struct GroupPage {
+        /// The groups, by name.
+        pub groups: Vec<GroupDescription> = 1,
+        /// Whether more groups follow.
+        pub has_more: bool = 2,
+    }
 }

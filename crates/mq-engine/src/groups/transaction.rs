@@ -5,15 +5,16 @@
 
 use super::{Commit, TopicPartition};
 
-/// A request about a transaction.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct TransactionRequest {
-    /// The transactional id. For `StageOffsets` and `Mark`, the group. For `List` and `Overdue`, the last id of the page before.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// What is asked for.
-    #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 15")]
-    pub action: Option<Action>,
+messages! {
+    /// A request about a transaction.
+    pub struct TransactionRequest {
+        /// The transactional id. For `StageOffsets` and `Mark`, the group. For `List` and `Overdue`, the last id of the
+        /// page before.
+        pub name: String = 1,
+        /// What is asked for.
+        #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 15")]
+        pub action: Option<Action>,
+    }
 }
 
 /// `Init`, `Enlist` and `End` may be replied to with `Reply::Endings`. Unless that has `ended`, they are to be
@@ -54,15 +55,15 @@ pub enum Action {
     ListStaged(()),
 }
 
-/// One instance of a transactional producer.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Producer {
-    /// The producer id.
-    #[prost(int64, tag = "1")]
-    pub id: i64,
-    /// The epoch, below 2^15.
-    #[prost(int32, tag = "2")]
-    pub epoch: i32,
+messages! {
+    /// One instance of a transactional producer.
+    #[derive(Copy)]
+    pub struct Producer {
+        /// The producer id.
+        pub id: i64 = 1,
+        /// The epoch, below 2^15.
+        pub epoch: i32 = 2,
+    }
 }
 
 impl Producer {
@@ -70,72 +71,56 @@ impl Producer {
     pub const EPOCH_MAX: i32 = i16::MAX as i32 - 1;
 }
 
-/// Gives a transactional id to a new producer. The old one is fenced, and its open transaction is aborted.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Init {
-    /// An id that was never given out.
-    #[prost(int64, tag = "1")]
-    pub producer_id: i64,
-    /// For how long each transaction may stay open, in ms.
-    #[prost(int32, tag = "2")]
-    pub timeout_ms: i32,
-    /// Who the caller has been so far, if it recovers from an error. A caller that is fenced stays so.
-    #[prost(message, optional, tag = "3")]
-    pub current: Option<Producer>,
-}
+messages! {
+    /// Gives a transactional id to a new producer. The old one is fenced, and its open transaction is aborted.
+    pub struct Init {
+        /// An id that was never given out.
+        pub producer_id: i64 = 1,
+        /// For how long each transaction may stay open, in ms.
+        pub timeout_ms: i32 = 2,
+        /// Who the caller has been so far, if it recovers from an error. A caller that is fenced stays so.
+        pub current: Option<Producer> = 3,
+    }
 
-/// Adds partitions and groups to the open transaction, or begins one. Each of them will get the marker.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Enlist {
-    /// The caller.
-    #[prost(message, required, tag = "1")]
-    pub producer: Producer,
-    /// What to add.
-    #[prost(message, required, tag = "2")]
-    pub participants: Participants,
-    /// Only check that all are in the open transaction already.
-    #[prost(bool, tag = "3")]
-    pub verify_only: bool,
-}
+    /// Adds partitions and groups to the open transaction, or begins one. Each of them will get the marker.
+    pub struct Enlist {
+        /// The caller.
+        pub producer: Producer = 1,
+        /// What to add.
+        pub participants: Participants = 2,
+        /// Only check that all are in the open transaction already.
+        pub verify_only: bool = 3,
+    }
 
-/// What a transaction writes to.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Participants {
-    /// The partitions that may have records of it.
-    #[prost(message, repeated, tag = "1")]
-    pub partitions: Vec<TopicPartition>,
-    /// The groups that may have offsets of it.
-    #[prost(string, repeated, tag = "2")]
-    pub groups: Vec<String>,
-}
+    /// What a transaction writes to.
+    pub struct Participants {
+        /// The partitions that may have records of it.
+        pub partitions: Vec<TopicPartition> = 1,
+        /// The groups that may have offsets of it.
+        pub groups: Vec<String> = 2,
+    }
 
-/// Commits or aborts the open transaction. May be repeated after an unknown outcome.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct End {
-    /// The caller.
-    #[prost(message, required, tag = "1")]
-    pub producer: Producer,
-    /// Whether to commit.
-    #[prost(bool, tag = "2")]
-    pub is_commit: bool,
-    /// Who the caller is afterwards (KIP-890), so that its late requests cannot get into the next transaction: the next
-    /// epoch, or a new id. `None`: it stays the same (KIP-98).
-    #[prost(message, optional, tag = "3")]
-    pub successor: Option<Producer>,
-}
+    /// Commits or aborts the open transaction. May be repeated after an unknown outcome.
+    pub struct End {
+        /// The caller.
+        pub producer: Producer = 1,
+        /// Whether to commit.
+        pub is_commit: bool = 2,
+        /// Who the caller is afterwards (KIP-890), so that its late requests cannot get into the next transaction: the
+        /// next epoch, or a new id. `None`: it stays the same (KIP-98).
+        pub successor: Option<Producer> = 3,
+    }
 
-/// The end of a transaction.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Marker {
-    /// The transaction's producer.
-    #[prost(message, required, tag = "1")]
-    pub producer: Producer,
-    /// The transaction's number among those of its producer id, from 1.
-    #[prost(int32, tag = "2")]
-    pub number: i32,
-    /// Whether the transaction is committed.
-    #[prost(bool, tag = "3")]
-    pub is_commit: bool,
+    /// The end of a transaction.
+    #[derive(Copy)]
+    pub struct Marker {
+        /// The transaction's producer.
+        pub producer: Producer = 1,
+        /// The transaction's number among those of its producer id, from 1.
+        pub number: i32 = 2,
+        /// Whether the transaction is committed.
+        pub is_commit: bool = 3,
+    }
 }
 
 impl Marker {
@@ -143,49 +128,38 @@ impl Marker {
     pub const OF_OPERATOR: i32 = 0;
 }
 
-/// Offsets that a group gets if a transaction is committed.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct StageOffsets {
-    /// Checked like any commit, but allowed without a member even if the group has some.
-    #[prost(message, required, tag = "1")]
-    pub commit: Commit,
-    /// The transaction's producer.
-    #[prost(int64, tag = "2")]
-    pub producer_id: i64,
-    /// The reply to an `Enlist` of the group.
-    #[prost(int32, tag = "3")]
-    pub number: i32,
-    /// The last `Reply::Ticket` from before that `Enlist`, or 0. `None`: the caller does not know of tickets.
-    #[prost(int64, optional, tag = "4")]
-    pub ticket: Option<i64>,
-}
+messages! {
+    /// Offsets that a group gets if a transaction is committed.
+    pub struct StageOffsets {
+        /// Checked like any commit, but allowed without a member even if the group has some.
+        pub commit: Commit = 1,
+        /// The transaction's producer.
+        pub producer_id: i64 = 2,
+        /// The reply to an `Enlist` of the group.
+        pub number: i32 = 3,
+        /// The last `Reply::Ticket` from before that `Enlist`, or 0. `None`: the caller does not know of tickets.
+        pub ticket: Option<i64> = 4,
+    }
 
-/// A transaction that is decided. All these partitions and groups must commit its marker; then comes `Complete`.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Ending {
-    /// The transactional id.
-    #[prost(string, tag = "1")]
-    pub id: String,
-    /// The decision.
-    #[prost(message, required, tag = "2")]
-    pub marker: Marker,
-    /// The quorums of the partitions, without those of purged topics.
-    #[prost(uint64, repeated, tag = "3")]
-    pub quorums: Vec<u64>,
-    /// The groups.
-    #[prost(string, repeated, tag = "4")]
-    pub groups: Vec<String>,
-}
+    /// A transaction that is decided. All these partitions and groups must commit its marker; then comes `Complete`.
+    pub struct Ending {
+        /// The transactional id.
+        pub id: String = 1,
+        /// The decision.
+        pub marker: Marker = 2,
+        /// The quorums of the partitions, without those of purged topics.
+        pub quorums: Vec<u64> = 3,
+        /// The groups.
+        pub groups: Vec<String> = 4,
+    }
 
-/// See [`Ending`].
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Endings {
-    /// The transactions, by their ids.
-    #[prost(message, repeated, tag = "1")]
-    pub endings: Vec<Ending>,
-    /// If the request was an `End`, and this is its own transaction: who the producer is from now on.
-    #[prost(message, optional, tag = "2")]
-    pub ended: Option<Producer>,
+    /// See [`Ending`].
+    pub struct Endings {
+        /// The transactions, by their ids.
+        pub endings: Vec<Ending> = 1,
+        /// If the request was an `End`, and this is its own transaction: who the producer is from now on.
+        pub ended: Option<Producer> = 2,
+    }
 }
 
 /// How far the present transaction of a transactional id has come.
@@ -199,58 +173,46 @@ pub enum TransactionPhase {
     Ending = 2,
 }
 
-/// What a coordinator knows of a transactional id. A part of the log.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct TransactionInfo {
-    /// The only producer that may use the id.
-    #[prost(message, required, tag = "1")]
-    pub producer: Producer,
-    /// Who that producer was before, for as long as it may not have heard of the change.
-    #[prost(message, optional, tag = "2")]
-    pub previous: Option<Producer>,
-    /// For how long each transaction may stay open, in ms.
-    #[prost(int32, tag = "3")]
-    pub timeout_ms: i32,
-    /// The number of the producer's last transaction; 0: it has had none.
-    #[prost(int32, tag = "4")]
-    pub number: i32,
-    /// How far the last transaction has come.
-    #[prost(enumeration = "TransactionPhase", tag = "5")]
-    pub phase: i32,
-    /// The last decision.
-    #[prost(message, optional, tag = "6")]
-    pub marker: Option<Marker>,
-    /// Whether the coordinator has aborted the last transaction, and the producer may think that it is still open.
-    #[prost(bool, tag = "7")]
-    pub has_timed_out: bool,
-    /// When the last transaction began, in ms since the Unix epoch.
-    #[prost(int64, tag = "8")]
-    pub began_at_ms: i64,
-    /// When the producer or the phase last changed, in ms since the Unix epoch.
-    #[prost(int64, tag = "9")]
-    pub changed_at_ms: i64,
-}
+messages! {
+    /// What a coordinator knows of a transactional id. A part of the log.
+    #[derive(Copy)]
+    pub struct TransactionInfo {
+        /// The only producer that may use the id.
+        pub producer: Producer = 1,
+        /// Who that producer was before, for as long as it may not have heard of the change.
+        pub previous: Option<Producer> = 2,
+        /// For how long each transaction may stay open, in ms.
+        pub timeout_ms: i32 = 3,
+        /// The number of the producer's last transaction; 0: it has had none.
+        pub number: i32 = 4,
+        /// How far the last transaction has come.
+        #[prost(enumeration = "TransactionPhase", tag = "5")]
+        pub phase: i32,
+        /// The last decision.
+        pub marker: Option<Marker> = 6,
+        /// Whether the coordinator has aborted the last transaction, and the producer may think that it is still open.
+        pub has_timed_out: bool = 7,
+        /// When the last transaction began, in ms since the Unix epoch.
+        pub began_at_ms: i64 = 8,
+        /// When the producer or the phase last changed, in ms since the Unix epoch.
+        pub changed_at_ms: i64 = 9,
+    }
 
-/// A transactional id as operators see it.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct TransactionDescription {
-    /// The transactional id.
-    #[prost(string, tag = "1")]
-    pub id: String,
-    /// The id's producer and its last transaction.
-    #[prost(message, required, tag = "2")]
-    pub info: TransactionInfo,
-    /// The partitions of a transaction that is not complete.
-    #[prost(message, repeated, tag = "3")]
-    pub partitions: Vec<TopicPartition>,
-}
+    /// A transactional id as operators see it.
+    pub struct TransactionDescription {
+        /// The transactional id.
+        pub id: String = 1,
+        /// The id's producer and its last transaction.
+        pub info: TransactionInfo = 2,
+        /// The partitions of a transaction that is not complete.
+        pub partitions: Vec<TopicPartition> = 3,
+    }
 
-/// See [`TransactionDescription`].
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct TransactionPage {
-    /// The transactional ids, in their order.
-    #[prost(message, repeated, tag = "1")]
-    pub transactions: Vec<TransactionDescription>,
+    /// See [`TransactionDescription`].
+    pub struct TransactionPage {
+        /// The transactional ids, in their order.
+        pub transactions: Vec<TransactionDescription> = 1,
+    }
 }
 
 impl TransactionRequest {

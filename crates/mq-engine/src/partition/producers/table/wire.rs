@@ -10,88 +10,55 @@ use prost::Message;
 
 const VERSION: u32 = 1;
 
-#[derive(Clone, PartialEq, Message)]
-struct TableWire {
-    #[prost(uint32, tag = "1")]
-    version: u32,
-    #[prost(uint64, tag = "2")]
-    index: u64,
-    #[prost(uint64, tag = "3")]
-    term: u64,
-    #[prost(uint64, tag = "4")]
-    end_offset: u64,
-    #[prost(message, repeated, tag = "5")]
-    producers: Vec<ProducerWire>,
-    #[prost(uint64, tag = "6")]
-    clock_ms: u64,
-    #[prost(int64, tag = "7")]
-    appended_at_ms: i64,
-    #[prost(int64, optional, tag = "8")]
-    highest_expired_id: Option<i64>,
-    #[prost(int64, optional, tag = "9")]
-    missed_ids_below: Option<i64>,
-    #[prost(uint64, tag = "10")]
-    evicted_until_ms: u64,
-    #[prost(int64, tag = "11")]
-    highest_evicted_id: i64,
-    #[prost(message, optional, tag = "12")]
-    transactions: Option<TransactionsWire>,
-}
+messages! {
+    struct TableWire {
+        version: u32 = 1,
+        index: u64 = 2,
+        term: u64 = 3,
+        end_offset: u64 = 4,
+        producers: Vec<ProducerWire> = 5,
+        clock_ms: u64 = 6,
+        appended_at_ms: i64 = 7,
+        highest_expired_id: Option<i64> = 8,
+        missed_ids_below: Option<i64> = 9,
+        evicted_until_ms: u64 = 10,
+        highest_evicted_id: i64 = 11,
+        transactions: Option<TransactionsWire> = 12,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct TransactionsWire {
-    /// With the index of the first batch.
-    #[prost(message, repeated, tag = "1")]
-    open: Vec<TransactionWire>,
-    /// With the number of the marker.
-    #[prost(message, repeated, tag = "2")]
-    ended: Vec<TransactionWire>,
-    /// With the number of offsets up to the marker.
-    #[prost(message, repeated, tag = "3")]
-    aborted: Vec<TransactionWire>,
-    #[prost(uint64, tag = "4")]
-    unknown_from: u64,
-    #[prost(uint64, tag = "5")]
-    unknown_end: u64,
-}
+    struct TransactionsWire {
+        /// With the index of the first batch.
+        open: Vec<TransactionWire> = 1,
+        /// With the number of the marker.
+        ended: Vec<TransactionWire> = 2,
+        /// With the number of offsets up to the marker.
+        aborted: Vec<TransactionWire> = 3,
+        unknown_from: u64 = 4,
+        unknown_end: u64 = 5,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct TransactionWire {
-    #[prost(int64, tag = "1")]
-    producer_id: i64,
-    #[prost(uint64, tag = "2")]
-    offset: u64,
-    #[prost(uint64, tag = "3")]
-    with: u64,
-}
+    struct TransactionWire {
+        producer_id: i64 = 1,
+        offset: u64 = 2,
+        with: u64 = 3,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct ProducerWire {
-    #[prost(int64, tag = "1")]
-    id: i64,
-    #[prost(message, repeated, tag = "2")]
-    batches: Vec<BatchWire>,
-    #[prost(bool, tag = "3")]
-    has_wrapped: bool,
-    #[prost(uint64, tag = "4")]
-    seen_at_ms: u64,
-    #[prost(uint32, tag = "5")]
-    first_sequence: u32,
-    /// Left out if the table's clock tells it.
-    #[prost(int64, optional, tag = "6")]
-    appended_at_ms: Option<i64>,
-}
+    struct ProducerWire {
+        id: i64 = 1,
+        batches: Vec<BatchWire> = 2,
+        has_wrapped: bool = 3,
+        seen_at_ms: u64 = 4,
+        first_sequence: u32 = 5,
+        /// Left out if the table's clock tells it.
+        appended_at_ms: Option<i64> = 6,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct BatchWire {
-    #[prost(uint32, tag = "1")]
-    epoch: u32,
-    #[prost(uint32, tag = "2")]
-    base_sequence: u32,
-    #[prost(uint32, tag = "3")]
-    record_count: u32,
-    #[prost(uint64, tag = "4")]
-    base_offset: u64,
+    struct BatchWire {
+        epoch: u32 = 1,
+        base_sequence: u32 = 2,
+        record_count: u32 = 3,
+        base_offset: u64 = 4,
+    }
 }
 
 impl ProducerTable {
