@@ -11,7 +11,7 @@ use mq_engine::queues::{self, Ack, Acknowledge, Facts, Operation, Pull, Scanned,
 use mq_engine::{CatchUpLimits, Effect, Engine, Input, Now, Options, RequestId};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
-use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ShardId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Level, Offset, QuorumId, ShardId, TopicId};
 use std::time::Instant;
 
 const NAME: &str = "a queue in the engine";
@@ -151,7 +151,7 @@ impl Shard {
                     }
                     Effect::Send { message, .. } => inputs.push(Input::Peer(message)),
                     Effect::Scan(scan) => {
-                        let records = scan.locations.clone().map(facts).collect();
+                        let records = Offset::each(scan.locations.clone()).map(facts).collect();
                         inputs.push(Input::Scanned {
                             outcome: Ok(Scanned { records, until: scan.locations.end }),
                             scan,
@@ -170,8 +170,8 @@ impl Shard {
     }
 }
 
-fn facts(location: u64) -> Facts {
-    let (key, priority) = (1 + location * 7_919 % KEYS, (location % 4) as u8);
+fn facts(location: Offset) -> Facts {
+    let (key, priority) = (1 + location.0 * 7_919 % KEYS, (location.0 % 4) as u8);
     Facts {
         location,
         size_bytes: 100,

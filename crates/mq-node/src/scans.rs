@@ -35,7 +35,7 @@ pub(crate) struct ScanReader {
 impl ScanReader {
     /// Carries out a scan away from the shard's thread, unless its records are decoded already.
     pub(crate) fn scan(self: &Arc<Self>, scan: Scan, inbox: &Arc<Inbox>, runtime: &Handle) {
-        let cached = self.cache.get(scan.quorum, scan.locations.start);
+        let cached = self.cache.get(scan.quorum, scan.locations.start.0);
         if let Some(span) = cached.filter(|span| span.has_times()) {
             return inbox.push([scanned(scan, Ok(span))]);
         }
@@ -80,10 +80,10 @@ impl ScanReader {
                     .local
                     .reads
                     .logs
-                    .with_permit(move |_| reader.read(quorum, &(location..location + 1)));
+                    .with_permit(move |_| reader.read(quorum, &Offset(location).alone()));
                 match read.await.map_err(|_| NO_LEADER)? {
                     Err(error) if is_unreadable(&error) => {
-                        Box::pin(self.read_copies(quorum, location..location + 1, error)).await?
+                        Box::pin(self.read_copies(quorum, Offset(location).alone(), error)).await?
                     }
                     read => read?,
                 }
@@ -92,10 +92,10 @@ impl ScanReader {
         Ok(span.get(location).and_then(|_| span.appended_at_ms.get(span.position(location)).copied()))
     }
 
-    fn read(&self, quorum: QuorumId, locations: &Range<u64>) -> Result<Arc<Span>, Error> {
+    fn read(&self, quorum: QuorumId, locations: &Range<Offset>) -> Result<Arc<Span>, Error> {
         let logs = &self.router.local.reads.logs;
         let view = logs.views.view(quorum).ok_or(NO_LEADER)?;
-        let (from, bytes_max) = (Offset(locations.start), read_bytes(locations.end - locations.start));
+        let (from, bytes_max) = (locations.start, read_bytes(locations.end - locations.start));
         let read = logs
             .read_blocking(quorum, |reader| reader.read(from, view.last_stable, bytes_max))
             .ok_or(NO_LEADER)?;
@@ -107,7 +107,7 @@ impl ScanReader {
     async fn read_copies(
         self: &Arc<Self>,
         quorum: QuorumId,
-        locations: Range<u64>,
+        locations: Range<Offset>,
         error: Error,
     ) -> Result<Arc<Span>, Error> {
         let (router, replicas) = (&self.router, &self.router.local.replicas);
@@ -115,7 +115,7 @@ impl ScanReader {
         let (topic, info) = image.partition(quorum).ok_or(NO_LEADER)?;
         let partition = ResolvedPartition::of(topic, info.id.0.into())?;
         let caller = Caller { isolation: Isolation::Committed, ..Caller::new(Session::local("queues")) };
-        let (from, bytes_max) = (Offset(locations.start), read_bytes(locations.end - locations.start));
+        let (from, bytes_max) = (locations.start, read_bytes(locations.end - locations.start));
         let read =
             router.batches_from_copies(&caller, &partition, Bounds::of(&view), from, bytes_max).await?;
         let (read, reader) = (read.ok_or(error)?, Arc::clone(self));
@@ -141,8 +141,8 @@ fn scanned(scan: Scan, span: Result<Arc<Span>, Error>) -> Input {
 }
 
 fn facts(span: &Span, scan: &Scan) -> Scanned {
-    let until = scan.locations.end.min(span.offsets.end);
-    let wanted = span.position(scan.locations.start)..span.position(until.max(scan.locations.start));
+    let until = scan.locations.end.min(Offset(span.offsets.end));
+    let wanted = span.position(scan.locations.start.0)..span.position(until.max(scan.locations.start).0);
     Scanned {
         records: wanted.map(|at| Facts::of(&span.records[at], span.appended_at_ms[at])).collect(),
         until,

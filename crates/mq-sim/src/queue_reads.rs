@@ -50,7 +50,7 @@ impl Broker {
         context: &mut SimContext,
     ) -> Result<(), ExitReason> {
         let Some(Process { views, readers, .. }) = &self.process else { return Ok(()) };
-        let (from, until) = (Offset(scan.locations.start), Offset(scan.locations.end));
+        let from = scan.locations.start;
         let replica = views.get(&scan.quorum).zip(readers.get(&scan.quorum));
         let outcome = match replica
             .map(|(view, reader)| (view, reader, reader.read(from, view.last_stable, SCAN_BYTES)))
@@ -65,12 +65,12 @@ impl Broker {
                         .iter()
                         .filter(|batch| !batch.attributes().is_control())
                         .flat_map(payload::decoded);
-                    let wanted = found.filter(|record| (from..until).contains(&record.offset));
+                    let wanted = found.filter(|record| scan.locations.contains(&record.offset));
                     records.extend(wanted.map(|record| Facts::of(&record, appended_at_ms)));
                     Ok(())
                 });
                 filtered
-                    .map(|()| Scanned { records, until: read.next_offset.0 })
+                    .map(|()| Scanned { records, until: read.next_offset })
                     .map_err(|error| error.to_string())
             }
             Some((_, reader, Err(error))) => {
@@ -99,7 +99,7 @@ impl Broker {
             if let Some((_, reader)) = replica.filter(|(view, _)| location < view.high_watermark.0)
                 && let Ok(Some((record, appended_at_ms))) = read_record(reader, location)
             {
-                copies.push(offset, &record, appended_at_ms);
+                copies.push(Offset(offset), &record, appended_at_ms);
             }
         }
         let Some((request, _)) = copies.finish(quorum).expect("copies are valid") else {

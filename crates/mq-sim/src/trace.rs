@@ -45,7 +45,7 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
         Effect::ReplicaDeleted { quorum } => [broker, quorum.0, 0, 0, 0, 8],
         Effect::Compact(order) => [broker, order.quorum.0, order.through.0, order.tombstones_below.0, 0, 12],
         Effect::Scan(scan) => {
-            [broker, scan.quorum.0, scan.queue, scan.locations.start, scan.locations.end, 13]
+            [broker, scan.quorum.0, scan.queue, scan.locations.start.0, scan.locations.end.0, 13]
         }
         Effect::Queues { quorum, summaries } => [broker, quorum.0, summaries.len() as u64, 0, 0, 14],
         Effect::Event(_) => [broker, 0, 0, 0, 0, 9],
@@ -150,7 +150,7 @@ pub(crate) fn event_numbers(event: &Event) -> [u64; 4] {
         Event::TransactionsTurn => [41, 0, 0, 0],
         Event::JobsTurn => [42, 0, 0, 0],
         Event::PublishersTurn => [49, 0, 0, 0],
-        Event::Scan { broker, scan, .. } => [43, *broker as u64, scan.queue, scan.locations.start],
+        Event::Scan { broker, scan, .. } => [43, *broker as u64, scan.queue, scan.locations.start.0],
         Event::HealingStep { broker, .. } => [44, *broker as u64, 0, 0],
         Event::AdminTurn => [15, 0, 0, 0],
         Event::Unreachable { broker, to, .. } => [20, *broker as u64, *to as u64, 0],

@@ -3,7 +3,7 @@
 //! Ids are not allocated here: the controller allocates quorum and replica ids, and the shells draw the random ones.
 
 use std::fmt;
-use std::ops::RangeInclusive;
+use std::ops::{Add, Range, RangeInclusive, Sub};
 
 /// Declares a newtype around an integer.
 macro_rules! number {
@@ -163,6 +163,19 @@ impl Index {
 }
 
 impl Offset {
+    /// Beyond the offsets of all records.
+    pub const MAX: Offset = Offset(u64::MAX);
+
+    /// The range of only this offset.
+    pub fn alone(self) -> Range<Offset> {
+        self..self + 1
+    }
+
+    /// The offsets of a range, ascending.
+    pub fn each(range: Range<Offset>) -> impl Iterator<Item = Offset> {
+        (range.start.0..range.end.0).map(Offset)
+    }
+
     /// The offset `count` records later.
     pub fn plus(self, count: u32) -> Offset {
         Offset(self.0 + u64::from(count))
@@ -171,6 +184,23 @@ impl Offset {
     /// The offset as the protocols encode it.
     pub fn as_i64(self) -> i64 {
         i64::try_from(self.0).expect("offsets are assigned from 0 and cannot pass 2^63")
+    }
+}
+
+impl Add<u64> for Offset {
+    type Output = Offset;
+
+    fn add(self, count: u64) -> Offset {
+        Offset(self.0 + count)
+    }
+}
+
+/// How many offsets lie from an earlier one up to this one.
+impl Sub for Offset {
+    type Output = u64;
+
+    fn sub(self, earlier: Offset) -> u64 {
+        self.0 - earlier.0
     }
 }
 

@@ -76,7 +76,7 @@ impl Maintenance {
                 return Ok(());
             };
             let _step = self.steps.acquire().await;
-            let dead = self.read_selected(of, Selection::Dead, from).await?;
+            let dead = self.read_selected(of, Selection::Dead, from.0).await?;
             if dead.is_empty() {
                 return Ok(());
             }
@@ -127,7 +127,7 @@ impl Maintenance {
                 let to = (*topic, header.as_deref());
                 match path.closes_cycle(&topic.name) {
                     true => Err(DiscardCause::Cycle),
-                    false => Ok(vec![self.publish_to_dead_letter_topic(of, *offset, death, &record, to)]),
+                    false => Ok(vec![self.publish_to_dead_letter_topic(of, offset.0, death, &record, to)]),
                 }
             }
             Destination::Exchange(from, sink) => {

@@ -13,7 +13,7 @@ use mq_engine::queues::{
 use mq_node::forward::Caller;
 use mq_node::may_need_maintenance;
 use mq_types::batch::Record;
-use mq_types::{ErrorReason, QuorumId};
+use mq_types::{ErrorReason, Offset, QuorumId};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -159,15 +159,11 @@ impl Maintenance {
         Ok(records)
     }
 
-    pub(super) async fn settle(&self, of: &QueuePartition, offsets: Vec<u64>) -> Result<(), Error> {
-        match offsets.is_empty() {
-            true => Ok(()),
-            false => self
-                .queues
-                .call_queue(&self.caller, of, Operation::Cancel(Offsets { offsets }))
-                .await
-                .map(drop),
+    pub(super) async fn settle(&self, of: &QueuePartition, offsets: Vec<Offset>) -> Result<(), Error> {
+        if !offsets.is_empty() {
+            self.queues.call_queue(&self.caller, of, Operation::Cancel(Offsets::from_iter(offsets))).await?;
         }
+        Ok(())
     }
 
     async fn append_again(
@@ -179,7 +175,7 @@ impl Maintenance {
         let quorum = of.resolved().quorum;
         for (item, record) in pinning {
             let Some(record) = record else {
-                empty.push(item.offset);
+                empty.push(Offset(item.offset));
                 continue;
             };
             let appended_at_ms = match self.queues.node.appended_at_ms(quorum, item.location).await {
@@ -187,7 +183,7 @@ impl Maintenance {
                 found => found?,
             };
             let Some(appended_at_ms) = appended_at_ms else { continue };
-            copies.push(item.offset, &record, appended_at_ms);
+            copies.push(Offset(item.offset), &record, appended_at_ms);
         }
         if let Some((request, size_bytes)) = copies.finish(quorum)? {
             self.queues.node.submit_batch(quorum, request, size_bytes).await?;

@@ -247,7 +247,7 @@ impl QueueCalls<'_> {
         loop {
             let locked = self.take(&candidates, credit, lock_ms, candidates.len() == from.len()).await?;
             let left = deadline.saturating_duration_since(Instant::now());
-            if !locked.is_empty() || left.is_zero() || credit.less((0, 0)) == Credit::NONE {
+            if !locked.is_empty() || left.is_zero() || credit.is_empty() {
                 return Ok(locked);
             }
             let wait_ms = left.as_millis().clamp(1, PULL_WAIT_MS_MAX.into()) as u32;
@@ -292,14 +292,17 @@ impl QueueCalls<'_> {
         let client =
             if from.len() > 1 { &self.client.waiting_for_leaders(FAILURE_PAUSE) } else { self.client };
         for of in from {
-            if credit.less((0, 0)) == Credit::NONE {
+            if credit.is_empty() {
                 break;
             }
             match client.queues().pull_for(of, credit.pull(0, lock_ms), Role::Holder).await {
                 Ok(pulled) => {
                     let locked = Locked::new(of, pulled);
                     credit = locked.as_ref().map_or(credit, |it| {
-                        credit.less((it.deliveries.len() as u64, it.size_bytes() as u64))
+                        credit.less(Credit {
+                            records: it.deliveries.len() as u64,
+                            bytes: it.size_bytes() as u64,
+                        })
                     });
                     all.extend(locked);
                 }

@@ -9,8 +9,9 @@ mod acks;
 pub use acks::AckResult;
 
 use super::credit::{Credit, PULL_BYTES_MAX};
+use super::holder::Holder;
 use crate::api::Error;
-use crate::queues::{ConsumerId, Holder, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Role};
+use crate::queues::{ConsumerId, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Role};
 use acks::Acks;
 use mq_types::planted;
 
@@ -19,6 +20,8 @@ use mq_types::planted;
 pub const STALL_MS: u64 = 2_500;
 /// By how many records a consumer without acks may lag before limits of length and time apply to those that wait.
 const AUTO_ACK_PREFETCH: Credit = Credit { records: 65_536, ..Credit::UNLIMITED };
+/// The most records of the credit that one pull reserves.
+const RESERVED_RECORDS_MAX_COUNT: u64 = 1 << 20;
 /// How many partitions of one consumer may be asked for records at the same time.
 const TAKING_MAX_COUNT: usize = 4;
 
@@ -49,7 +52,7 @@ pub struct Consumer<W> {
     /// When a pull for records has last ended, or the credit has changed.
     asked_at_ms: u64,
     /// The records and bytes that are held, or that pulls in flight may bring.
-    used: (u64, u64),
+    used: Credit,
     /// How many feeds have reserved credit.
     taking_count: usize,
     feeds: Vec<Feed<W>>,
@@ -82,7 +85,7 @@ impl<W> Consumer<W> {
             credit,
             revision: 0,
             asked_at_ms: 0,
-            used: (0, 0),
+            used: Credit::NONE,
             taking_count: 0,
             feeds: Vec::with_capacity(1), // most queues have one partition
         }
@@ -113,7 +116,7 @@ impl<W> Consumer<W> {
 
     /// How many records are held, or may be brought by pulls in flight.
     pub fn used_count(&self) -> u64 {
-        self.used.0
+        self.used.records
     }
 
     /// Changes the credit, or notes that the shared limit has changed.
@@ -152,11 +155,11 @@ impl<W> Consumer<W> {
         let mut credit = Credit::NONE;
         if !asks_first {
             let left = self.credit.less(self.used);
-            let records =
-                Some(reserve_shared(left.records.min(PULL_BYTES_MAX))).filter(|count| *count > 0)?;
+            let records = Some(reserve_shared(left.records.min(RESERVED_RECORDS_MAX_COUNT)))
+                .filter(|count| *count > 0)?;
             credit = Credit { records, bytes: left.bytes.min(PULL_BYTES_MAX) };
             assert_eq!(self.feeds[feed.0].reserved.replace(credit), None, "a feed has one pull at a time");
-            self.change_use((0, 0), (credit.records, credit.bytes));
+            self.used.replace_part(Credit::NONE, credit);
             self.taking_count += 1;
         }
         let wait_ms = if is_alone || asks_first { PULL_WAIT_MS_MAX } else { 0 };
@@ -166,7 +169,7 @@ impl<W> Consumer<W> {
     /// A pull for records has ended, with or without a reply.
     pub fn free_reserved(&mut self, feed: FeedId, now_ms: u64) {
         let Some(credit) = self.feeds[feed.0].reserved.take() else { return };
-        self.change_use((credit.records, credit.bytes), (0, 0));
+        self.used.replace_part(credit, Credit::NONE);
         self.taking_count -= 1;
         self.asked_at_ms = now_ms;
     }
@@ -176,15 +179,14 @@ impl<W> Consumer<W> {
     pub fn pull_nothing(&self, can_take: bool, now_ms: u64) -> Pull {
         let has_room = can_take && self.credit.less(self.used) != Credit::NONE;
         let is_stalled = !has_room && now_ms >= self.asked_at_ms + STALL_MS;
-        Pull {
-            prefetch: Some(Prefetch { is_stalled, ..self.prefetch() }),
-            ..Credit::NONE.pull(0, self.lock_ms)
-        }
+        let prefetch = Some(Prefetch { is_stalled, ..self.prefetch() });
+        Pull { prefetch, ..Credit::NONE.pull(0, self.lock_ms) }
     }
 
     /// How long a feed without room may wait, in ms: until its leader should hear of it, or a lock expires.
     pub fn idle_ms_max(&self, feed: FeedId, now_ms: u64) -> u64 {
-        self.holder(feed).next_expiry_ms().saturating_sub(now_ms).min(PULL_WAIT_MS_MAX.into())
+        let (expiry_ms, wait_ms_max) = (self.holder(feed).next_expiry_ms(), PULL_WAIT_MS_MAX.into());
+        expiry_ms.map_or(wait_ms_max, |at_ms| at_ms.saturating_sub(now_ms).min(wait_ms_max))
     }
 
     /// Forgets the locks that have expired. Returns whether the feed's leader must keep hearing of the consumer.
@@ -223,13 +225,9 @@ impl<W> Consumer<W> {
 
     /// Changes a holder, and keeps the use of credit in step.
     fn change_holder(&mut self, feed: FeedId, change: impl FnOnce(&mut Holder)) {
-        let before = self.holder(feed).credit_used();
-        change(&mut self.feeds[feed.0].holder);
-        self.change_use(before, self.holder(feed).credit_used());
-    }
-
-    /// A part of the consumer that has used so many records and bytes of the credit uses `after`.
-    fn change_use(&mut self, before: (u64, u64), after: (u64, u64)) {
-        self.used = (self.used.0 + after.0 - before.0, self.used.1 + after.1 - before.1);
+        let holder = &mut self.feeds[feed.0].holder;
+        let before = holder.credit_used();
+        change(holder);
+        self.used.replace_part(before, holder.credit_used());
     }
 }

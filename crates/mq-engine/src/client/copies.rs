@@ -3,7 +3,7 @@
 use crate::api::{Error, Request};
 use crate::queues::Facts;
 use mq_types::batch::{BatchBuilder, NewRecord, Record, ValidateOptions, validate};
-use mq_types::{Compression, QuorumId};
+use mq_types::{Compression, Offset, QuorumId};
 
 /// The copies of records that pin a queue's log, to be appended to that log again.
 #[derive(Debug, Default)]
@@ -14,11 +14,11 @@ pub struct CopyBatch {
 
 impl CopyBatch {
     /// Adds a copy of the record that queues know by `offset`. Offsets must ascend.
-    pub fn push(&mut self, offset: u64, record: &Record, appended_at_ms: i64) {
+    pub fn push(&mut self, offset: Offset, record: &Record, appended_at_ms: i64) {
         let headers = Facts::of(record, appended_at_ms).headers_of_copy(offset);
         let changes = headers.each_ref().map(|(key, value)| (*key, Some(value.as_str())));
         if with_new_record(record, &changes, |record| self.builder.push(record)).is_ok() {
-            self.originals.push(offset);
+            self.originals.push(offset.0);
         }
     }
 

@@ -5,8 +5,8 @@ use crate::queues::Pull;
 /// The most bytes of records that one pull locks, unless a single record is larger.
 pub const PULL_BYTES_MAX: u64 = 1 << 20;
 
-/// How much a consumer may hold. The last record may exceed the bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How much a consumer may hold, or how much of that it uses. The last record may exceed the bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Credit {
     /// Records.
     pub records: u64,
@@ -20,12 +20,23 @@ impl Credit {
     /// No records.
     pub const NONE: Credit = Credit { records: 0, bytes: 0 };
 
+    /// Whether the credit allows no record.
+    pub fn is_empty(self) -> bool {
+        self.records == 0 || self.bytes == 0
+    }
+
     /// What is left after so many records and bytes.
     #[must_use]
-    pub fn less(self, (records, bytes): (u64, u64)) -> Credit {
+    pub fn less(self, Credit { records, bytes }: Credit) -> Credit {
         let left =
             Credit { records: self.records.saturating_sub(records), bytes: self.bytes.saturating_sub(bytes) };
-        if left.records == 0 || left.bytes == 0 { Credit::NONE } else { left }
+        if left.is_empty() { Credit::NONE } else { left }
+    }
+
+    /// Changes a sum of used credit, of which one part was `before` and is `after`.
+    pub(super) fn replace_part(&mut self, before: Credit, after: Credit) {
+        self.records = self.records + after.records - before.records;
+        self.bytes = self.bytes + after.bytes - before.bytes;
     }
 
     /// A pull for this much.

@@ -5,7 +5,7 @@
 use crate::api::Error;
 use crate::queues::{Death, DiscardCause, Facts, Item};
 use mq_types::batch::Record;
-use mq_types::{ErrorReason, QuorumId, planted};
+use mq_types::{ErrorReason, Offset, QuorumId, planted};
 use std::collections::{BTreeMap, VecDeque};
 
 /// With `at-least-once`, the dead letters behind so many that stay are not tried. Each pass reads all that it tries.
@@ -15,11 +15,11 @@ const STAYING_MAX_COUNT: usize = 4_096;
 #[derive(Debug, Default)]
 pub struct DeadLetters {
     /// Dead letters that stay although some partitions have their copies. Each pass would give those another one.
-    partly_passed: BTreeMap<u64, Progress>,
+    partly_passed: BTreeMap<Offset, Progress>,
     /// Until when the queue waits for its user's quota, in ms.
     quota_wait_until_ms: Option<u64>,
     /// Where this pass reads next, and how many dead letters before that stay.
-    next_offset: u64,
+    next_offset: Offset,
     staying_count: usize,
     /// Whether a dead letter stays until it has a route, and all queues of that have it.
     is_at_least_once: bool,
@@ -30,7 +30,7 @@ pub struct DeadLetters {
 
 #[derive(Debug)]
 struct Progress {
-    offset: u64,
+    offset: Offset,
     /// A record that is redriven and dies again is another dead letter.
     died_at_ms: i64,
     size_bytes: usize,
@@ -41,7 +41,7 @@ struct Progress {
 #[derive(Debug)]
 pub struct Letter {
     /// Its offset in its queue.
-    pub offset: u64,
+    pub offset: Offset,
     /// Why and when it has died.
     pub death: Death,
     /// The record.
@@ -57,7 +57,7 @@ pub type CopyOutcomes = Result<Vec<(QuorumId, Result<(), Error>)>, DiscardCause>
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Settlement {
     /// The dead letters to cancel in their queue.
-    pub offsets: Vec<u64>,
+    pub offsets: Vec<Offset>,
     /// Their size, to charge to the queue's user. Those that stay are tried every second, and would use up the quota.
     pub moved_bytes: usize,
     /// One cause for each of them that a target goes without. They count once they are cancelled.
@@ -75,7 +75,7 @@ impl DeadLetters {
     /// The offset from which the next step reads; `None`: the pass ends. The user's quota asks for `quota_pause_ms`.
     ///
     /// A queue waits only for the debt that it has found first. Otherwise the user's busy clients would keep it out for ever.
-    pub fn next_read(&mut self, quota_pause_ms: u64, now_ms: u64) -> Option<u64> {
+    pub fn next_read(&mut self, quota_pause_ms: u64, now_ms: u64) -> Option<Offset> {
         if self.is_at_least_once && self.staying_count >= STAYING_MAX_COUNT {
             return None;
         }
@@ -88,7 +88,7 @@ impl DeadLetters {
     /// An offset without a record is settled as it is.
     pub fn read(&mut self, mut dead: Vec<(Item, Option<Record>)>, is_at_least_once: bool) -> Vec<Letter> {
         let from = self.next_offset;
-        self.next_offset = dead.last().map_or(from, |(item, _)| item.offset + 1);
+        self.next_offset = dead.last().map_or(from, |(item, _)| Offset(item.offset) + 1);
         self.is_at_least_once = is_at_least_once;
         let mut earlier =
             BTreeMap::from_iter(self.partly_passed.extract_if(from..self.next_offset, |_, _| true));
@@ -98,6 +98,7 @@ impl DeadLetters {
         }
         let mut letters = Vec::new();
         for (Item { offset, death, .. }, record) in dead {
+            let offset = Offset(offset);
             let Some(record) = record else {
                 self.settlement.offsets.push(offset);
                 continue;
@@ -105,12 +106,9 @@ impl DeadLetters {
             let (death, size_bytes) = (death.unwrap_or_default(), Facts::of(&record, 0).size_bytes as usize);
             let earlier = earlier.remove(&offset).filter(|it| it.died_at_ms == death.at_ms);
             let stored_in = earlier.map(|it| it.stored_in).unwrap_or_default();
-            self.copying.push_back(Progress {
-                offset,
-                died_at_ms: death.at_ms,
-                size_bytes,
-                stored_in: stored_in.clone(),
-            });
+            let progress =
+                Progress { offset, died_at_ms: death.at_ms, size_bytes, stored_in: stored_in.clone() };
+            self.copying.push_back(progress);
             letters.push(Letter { offset, death, record, stored_in });
         }
         letters

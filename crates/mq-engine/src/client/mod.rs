@@ -8,5 +8,6 @@ pub mod copies;
 pub mod credit;
 pub mod dead_letters;
 pub mod finisher;
+pub mod holder;
 pub mod membership;
 pub mod publisher;

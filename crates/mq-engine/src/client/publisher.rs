@@ -132,12 +132,8 @@ impl<R: Clone + Default> Batches<R> {
                 let compression =
                     compression_for(record, builder.size_bytes_with(record), max_bytes, oversize)?;
                 encode(&mut builder)?;
-                self.waiting.push_back(QueuedBatch {
-                    builder,
-                    compression,
-                    producer: None,
-                    reply_to: R::default(),
-                });
+                let reply_to = R::default();
+                self.waiting.push_back(QueuedBatch { builder, compression, producer: None, reply_to });
             }
         }
         let QueuedBatch { builder, reply_to, .. } =

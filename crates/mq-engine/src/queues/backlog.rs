@@ -4,12 +4,15 @@
 //! is one run, and so is one that has no consumers. Appending a batch changes nothing here.
 
 use super::command::Change;
+use mq_types::Offset;
 use prost::{Enumeration, Message};
 use rangemap::RangeMap;
 use std::ops::Range;
 
 /// Where the last run ends: beyond all offsets.
-pub(super) const END: u64 = i64::MAX as u64;
+pub(super) const END: Offset = Offset(i64::MAX as u64);
+/// All offsets.
+pub(super) const ALL: Range<Offset> = Offset(0)..END;
 /// What one run counts for, in bytes.
 const RUN_BYTES: u64 = 64;
 /// What a parked record with a key counts for besides, in bytes: the leader keeps each one in the order of its key.
@@ -140,7 +143,7 @@ impl Status {
 
 /// Records whose status has changed.
 pub(super) struct Transition {
-    pub(super) offsets: Range<u64>,
+    pub(super) offsets: Range<Offset>,
     pub(super) from: Status,
     /// `None`: they are settled.
     pub(super) to: Option<Status>,
@@ -149,9 +152,9 @@ pub(super) struct Transition {
 /// The records that a queue has not settled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct QueueBacklog {
-    runs: RangeMap<u64, Status>,
+    runs: RangeMap<Offset, Status>,
     /// No record at or above this offset has been delivered.
-    pub(super) delivery_bound: u64,
+    pub(super) delivery_bound: Offset,
     /// Noted only for a queue that ends with its consumers.
     pub(super) had_subscriber: bool,
     /// How many offsets were deleted from the log before they were settled.
@@ -166,31 +169,31 @@ pub(super) struct QueueBacklog {
 
 impl QueueBacklog {
     /// A backlog in which all records from this offset on are ready.
-    pub(super) fn starting_at(offset: u64) -> QueueBacklog {
+    pub(super) fn starting_at(offset: Offset) -> QueueBacklog {
         let mut backlog = QueueBacklog::default();
         backlog.insert(offset..END, Status::default());
         backlog
     }
 
     /// `None`: the record is settled.
-    pub(super) fn status(&self, offset: u64) -> Option<&Status> {
+    pub(super) fn status(&self, offset: Offset) -> Option<&Status> {
         self.runs.get(&offset)
     }
 
     /// The parts of the runs that lie within these offsets.
-    pub(super) fn within(&self, offsets: Range<u64>) -> impl Iterator<Item = (Range<u64>, &Status)> {
+    pub(super) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = (Range<Offset>, &Status)> {
         let Range { start, end } = offsets;
         let runs = (start < end).then(|| self.runs.overlapping(start..end)).into_iter().flatten();
         runs.map(move |(run, status)| (run.start.max(start)..run.end.min(end), status))
     }
 
     /// The oldest offset that is not settled.
-    pub(super) fn first(&self) -> u64 {
+    pub(super) fn first(&self) -> Offset {
         self.runs.first_range_value().map_or(END, |(run, _)| run.start)
     }
 
     /// How many offsets below `end` are not settled. No command may have named a later one.
-    pub(super) fn count_below(&self, end: u64) -> u64 {
+    pub(super) fn count_below(&self, end: Offset) -> u64 {
         let untouched_from = self.runs.last_range_value().map_or(END, |(run, _)| run.start);
         self.count.saturating_sub(END - end.max(untouched_from))
     }
@@ -213,7 +216,7 @@ impl QueueBacklog {
     }
 
     /// Adds records that were settled until now.
-    pub(super) fn insert(&mut self, offsets: Range<u64>, status: Status) {
+    pub(super) fn insert(&mut self, offsets: Range<Offset>, status: Status) {
         if !offsets.is_empty() {
             self.count_in(&offsets, &status, u64::wrapping_add);
             self.runs.insert(offsets, status);
@@ -221,7 +224,12 @@ impl QueueBacklog {
     }
 
     /// Changes the records among `offsets` that the change touches, and adds what has happened to `transitions`.
-    pub(super) fn apply(&mut self, change: &Change, offsets: Range<u64>, transitions: &mut Vec<Transition>) {
+    pub(super) fn apply(
+        &mut self,
+        change: &Change,
+        offsets: Range<Offset>,
+        transitions: &mut Vec<Transition>,
+    ) {
         let first_new = transitions.len();
         let touched = self.within(offsets).filter(|(_, status)| status.is_touched_by(change));
         transitions.extend(touched.map(|(offsets, from)| Transition {
@@ -249,7 +257,7 @@ impl QueueBacklog {
         }
     }
 
-    fn count_in(&mut self, offsets: &Range<u64>, status: &Status, add: fn(u64, u64) -> u64) {
+    fn count_in(&mut self, offsets: &Range<Offset>, status: &Status, add: fn(u64, u64) -> u64) {
         let count = offsets.end - offsets.start;
         self.count = add(self.count, count);
         if let Some(death) = &status.death {

@@ -28,7 +28,7 @@ use crate::controller::QueueOfTopic;
 use crate::partition::TopicState;
 use crate::turn::{NO_LEADER_RETRY_MS, Turn};
 use crate::{Effect, RequestId};
-use mq_types::{BrokerId, Index, QuorumId, Term};
+use mq_types::{BrokerId, Index, Offset, QuorumId, Term};
 use queue::Queue;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -47,7 +47,7 @@ pub(super) struct TurnContext<'a> {
     pub(super) term: Term,
     pub(super) state: &'a QueueState,
     /// From the log start to the last stable offset.
-    pub(super) offsets: Range<u64>,
+    pub(super) offsets: Range<Offset>,
     pub(super) applied: Index,
     /// The index that the commands of this turn get.
     pub(super) entry: Index,
@@ -81,6 +81,7 @@ struct Answer {
 }
 
 /// The leader of a partition's queues, for one term.
+#[derive(Default)]
 pub(super) struct Leader {
     pub(super) term: Term,
     /// The queues that the image listed when the leader last looked.
@@ -88,7 +89,7 @@ pub(super) struct Leader {
     /// Those of them that are open.
     queues: BTreeMap<u64, Queue>,
     /// The others, each with the offset at which it is about to begin.
-    unopened: Vec<(QueueOfTopic, u64)>,
+    unopened: Vec<(QueueOfTopic, Offset)>,
     /// The entry that opens, closes or restarts queues. Until it is applied, requests for such queues wait.
     opening: Option<Index>,
     postponed: Vec<(RequestId, Request)>,
@@ -103,23 +104,12 @@ pub(super) struct Leader {
 
 impl Leader {
     pub(super) fn new(term: Term) -> Leader {
-        Leader {
-            term,
-            listed: None,
-            queues: BTreeMap::new(),
-            unopened: Vec::new(),
-            opening: None,
-            postponed: Vec::new(),
-            scanned: Vec::new(),
-            last_entry: Index(0),
-            answers: VecDeque::new(),
-            summaries_due_ms: None,
-            summaries: Vec::new(),
-        }
+        Leader { term, ..Leader::default() }
     }
 
     pub(super) fn is_quiet(&self) -> bool {
-        self.postponed.is_empty() && self.answers.is_empty() && self.queues.values().all(Queue::is_quiet)
+        let has_pulls = self.queues.values().any(|queue| !queue.pulls.is_empty());
+        self.postponed.is_empty() && self.answers.is_empty() && !has_pulls
     }
 
     /// Whether a queue is about to begin, at an offset that must stay in the log.
@@ -150,17 +140,17 @@ impl Leader {
         }
     }
 
-    pub(super) fn set_pinning(&mut self, queue: u64, below: u64) {
+    pub(super) fn set_pinning(&mut self, queue: u64, below: Option<Offset>) {
         self.queues.entry(queue).and_modify(|queue| queue.pinning_below = below);
     }
 
-    pub(super) fn room(&self, state: &QueueState, next_offset: u64) -> Option<(u64, &str)> {
-        let room = |(id, queue): (&u64, &'_ Queue)| queue.room(state.backlogs.get(id)?, next_offset);
-        let open = self.queues.iter().filter_map(|entry| Some((room(entry)?, entry.1.name.as_str())));
+    pub(super) fn room(&self, state: &QueueState, next_offset: Offset) -> Option<(u64, &str)> {
+        let room = |queue: &Queue| queue.room(state.backlogs.get(&queue.id)?, next_offset);
+        let open = self.queues.values().filter_map(|queue| Some((room(queue)?, queue.name.as_str())));
         let unopened = self.unopened.iter().filter_map(|(listed, from)| {
             let ready_records_max =
                 listed.config.ready_records_max.filter(|_| listed.config.refuses_overflow)?;
-            Some((ready_records_max.saturating_sub(next_offset - from), listed.name.as_str()))
+            Some((ready_records_max.saturating_sub(next_offset - *from), listed.name.as_str()))
         });
         open.chain(unopened).min()
     }
@@ -184,9 +174,8 @@ impl Leader {
         }
         for (id, queue) in &mut self.queues {
             let Some(backlog) = state.backlogs.get(id) else { continue };
-            let restarts =
-                |command: &super::command::QueueCommand| matches!(command.change, Some(Change::Restart(_)));
-            if commands.commands.iter().any(|command| command.queue == *id && restarts(command)) {
+            let mut own = commands.commands.iter().filter(|command| command.queue == *id);
+            if own.any(|command| matches!(command.change, Some(Change::Restart(_)))) {
                 queue.restarted(backlog);
             }
             queue.applied(backlog, index, transitions.get(id).map_or(&[], Vec::as_slice));
@@ -226,7 +215,7 @@ impl Leader {
         self.answers.extend(answers.into_iter().map(|answer| (self.last_entry, answer)));
         let applied =
             if mq_types::planted!("ack_answered_before_commit") { self.last_entry } else { context.applied };
-        while let Some((_, answer)) = self.answers.pop_front_if(|oldest| oldest.0 <= applied) {
+        while let Some((_, answer)) = self.answers.pop_front_if(|(entry, _)| *entry <= applied) {
             context.reply(answer.id, answer.reply);
         }
         self.summarize(context);
@@ -260,13 +249,13 @@ impl Leader {
                         && context.quorum < listed.later_quorums_from
                         && context.state.is_complete();
                     let from = if skips { context.offsets.end } else { context.offsets.start };
-                    changes.push((listed.id, Change::Open(from)));
+                    changes.push((listed.id, Change::Open(from.0)));
                     self.unopened.push((listed.clone(), from));
                 }
             }
         }
         for (id, change) in changes {
-            context.commands.add(id, change, 0..0);
+            context.commands.add_for_queue(id, change);
             self.opening = Some(context.entry);
         }
     }
@@ -306,7 +295,7 @@ impl Leader {
             }
             Operation::Purge(only_dead) => return Ok(Some(Reply::Changed(queue.purge(only_dead, context)))),
             Operation::Restart(from) => {
-                queue.restart(from, context)?;
+                queue.restart(Offset(from), context)?;
                 self.opening = Some(context.entry);
                 return Ok(Some(Reply::Changed(0)));
             }
@@ -328,10 +317,8 @@ impl Leader {
     /// Tells the shell how the queues stand: now and then, and at once when there are new dead letters to pass on.
     fn summarize(&mut self, context: &mut TurnContext<'_>) {
         let now_ms = context.now_ms();
-        let is_urgent = self
-            .queues
-            .values_mut()
-            .fold(false, |any, queue| any | std::mem::take(&mut queue.has_new_dead_letters));
+        let news = self.queues.values_mut().map(|queue| std::mem::take(&mut queue.has_new_dead_letters));
+        let is_urgent = news.fold(false, |any, has_news| any | has_news);
         if *self.summaries_due_ms.get_or_insert(now_ms + SUMMARY_INTERVAL_MS) > now_ms && !is_urgent {
             return;
         }

@@ -12,13 +12,12 @@
 //! and changes by *commands* in the partition's log. Locks are only in the leader's memory.
 //!
 //! Reading order: `request` and `reply`, `backlog` (what every replica keeps), `command`, `state`, `service` (a replica's
-//! queues), `leader`. Both shells use `scan` and `holder`.
+//! queues), `leader`. Both shells use `scan`.
 
 mod backlog;
 mod command;
 mod dead_path;
 mod discards;
-mod holder;
 mod leader;
 mod reply;
 mod request;
@@ -31,7 +30,6 @@ pub use backlog::{Cause, Death};
 pub use command::QueueCommands;
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use discards::{DiscardCause, Discards};
-pub use holder::Holder;
 use mq_types::Level;
 pub use reply::{ACK_AGE_BOUNDS_MS, ConsumerSummary, Delivery, Item, Peeked, Pulled, Reply, Summary, Totals};
 pub use request::{
@@ -57,4 +55,4 @@ const RECOUNTED_MAX_COUNT: usize = 64;
 
 /// After a search for expired locks, the next one waits a ms for each so many locks. Otherwise locks that expire one by one
 /// would cost the square of their number.
-const LOCKS_SEARCHED_PER_MS_COUNT: u64 = 1_024;
+pub(crate) const LOCKS_SEARCHED_PER_MS_COUNT: u64 = 1_024;

@@ -1,6 +1,7 @@
 //! The replies to requests about queues. They are their own format between brokers.
 
 use super::{Death, Token, Tokens};
+use mq_types::Offset;
 use prost::{Message, Oneof};
 
 /// The upper bounds of the buckets of [`Totals::ack_ages`], in ms. A last bucket has no bound.
@@ -213,7 +214,7 @@ pub struct Totals {
 
 impl Totals {
     /// A record may be scanned several times, so only an offset above all counted ones counts.
-    pub(super) fn count_invalid_header(&mut self, offset: u64) {
+    pub(super) fn count_invalid_header(&mut self, Offset(offset): Offset) {
         if self.last_invalid_header_offset.is_none_or(|last| last < offset) {
             self.invalid_headers += 1;
             self.last_invalid_header_offset = Some(offset);

@@ -1,5 +1,6 @@
 //! Requests to the leader of a partition about one of its queues. They are their own format between brokers.
 
+use mq_types::Offset;
 use prost::{Enumeration, Message, Oneof};
 
 /// For how long a leader keeps a consumer and its locks after its last pull has arrived, in ms.
@@ -133,7 +134,7 @@ pub struct PrefetchChange {
     pub prefetch: Prefetch,
 }
 
-/// A consumer's sign of life. [`Holder`](super::Holder) fills it in.
+/// A consumer's sign of life. [`Holder`](crate::client::holder::Holder) fills it in.
 #[derive(Clone, PartialEq, Message)]
 pub struct Presence {
     /// The consumer.
@@ -224,6 +225,12 @@ pub struct Offsets {
     /// Their offsets.
     #[prost(uint64, repeated, tag = "1")]
     pub offsets: Vec<u64>,
+}
+
+impl FromIterator<Offset> for Offsets {
+    fn from_iter<I: IntoIterator<Item = Offset>>(offsets: I) -> Offsets {
+        Offsets { offsets: offsets.into_iter().map(|offset| offset.0).collect() }
+    }
 }
 
 /// Acks, which are carried out in order.

@@ -2,7 +2,7 @@
 //! of records never enter the engine.
 
 use mq_types::batch::Record;
-use mq_types::{QuorumId, partitioner, queue_header};
+use mq_types::{Offset, QuorumId, partitioner, queue_header};
 use std::ops::Range;
 
 pub use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
@@ -20,9 +20,16 @@ pub struct Scan {
     /// The queue that wants to know.
     pub queue: u64,
     /// Where to read. Both ends may lie inside batches. The shell may stop early.
-    pub locations: Range<u64>,
+    pub locations: Range<Offset>,
     /// How far these locations are behind the offsets by which the queue knows the records.
     pub(super) distance: u64,
+}
+
+impl Scan {
+    /// The offset by which the queue knows the record at this location.
+    pub(super) fn offset_at(&self, location: Offset) -> Offset {
+        Offset(location.0.saturating_sub(self.distance))
+    }
 }
 
 /// What a scan has found.
@@ -31,14 +38,14 @@ pub struct Scanned {
     /// The records in order. Other locations below `until` have none.
     pub records: Vec<Facts>,
     /// The first location that was not read.
-    pub until: u64,
+    pub until: Offset,
 }
 
 /// What a queue needs to know of a record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     /// Where the record was read.
-    pub location: u64,
+    pub location: Offset,
     /// The size of its key, value and headers.
     pub size_bytes: u32,
     /// The size of its value.
@@ -81,7 +88,7 @@ impl Facts {
         let hash =
             |key: &[u8]| u64::from(partitioner::murmur2(key).cast_unsigned()) | (key.len() as u64 + 1) << 32;
         Facts {
-            location: record.offset.0,
+            location: record.offset,
             size_bytes: u32::try_from(size_bytes).unwrap_or(u32::MAX),
             value_bytes: u32::try_from(length(&record.value)).unwrap_or(u32::MAX),
             key: record.key.as_deref().map_or(0, hash),
@@ -96,13 +103,13 @@ impl Facts {
 
     /// When the record that queues know by this offset was appended first. The header counts only for a record that is
     /// read from a copy: a client that produces a copy's headers again makes a new record, with its whole time to live.
-    pub fn first_appended_at_ms(&self, offset: u64) -> i64 {
+    pub fn first_appended_at_ms(&self, offset: Offset) -> i64 {
         let is_copy = self.location != offset && !mq_types::planted!("copy_restarts_time_to_live");
         self.original_appended_at_ms.filter(|_| is_copy).unwrap_or(self.appended_at_ms)
     }
 
     /// The headers to set on a copy of the record that queues know by this offset.
-    pub fn headers_of_copy(&self, offset: u64) -> [(&'static str, String); 2] {
+    pub fn headers_of_copy(&self, offset: Offset) -> [(&'static str, String); 2] {
         let appended_at_ms = match mq_types::planted!("second_copy_dated_by_the_first") {
             true => self.appended_at_ms,
             false => self.first_appended_at_ms(offset),

@@ -7,7 +7,6 @@
 use super::backlog::END;
 use super::command::{Change, CommandsBuilder};
 use super::leader::{Leader, TurnContext};
-use super::state::Transitions;
 use super::{Operation, QueueCommands, QueueState, Request, Scan, Scanned};
 use crate::api::Error;
 use crate::partition::{Control, TopicState};
@@ -26,6 +25,13 @@ const PINNING_ONE_IN: u64 = 4;
 /// How soon a producer should try again while a new leader does not know the room of a queue, in ms.
 const UNKNOWN_ROOM_RETRY_MS: u32 = 100;
 
+/// A request that waits for the read index with this number, or for a later one.
+struct Unconfirmed {
+    read_number: u64,
+    id: RequestId,
+    request: Request,
+}
+
 /// The queues of one replica.
 #[derive(Default)]
 pub(crate) struct Queues {
@@ -37,8 +43,7 @@ pub(crate) struct Queues {
     leader: Option<Leader>,
     /// The number of the newest lock. It outlives the leader, which may begin again in one term.
     last_lock: u64,
-    /// Requests that wait for the read index with this number, or for a later one.
-    unconfirmed: VecDeque<(u64, RequestId, Request)>,
+    unconfirmed: VecDeque<Unconfirmed>,
     /// How many read indexes were asked for.
     asked_count: u64,
     requests: Vec<(RequestId, Request)>,
@@ -50,11 +55,6 @@ impl Queues {
     /// Begins again with the state of a snapshot.
     pub(crate) fn restore(&mut self, state: QueueState) {
         (self.saved_index, self.state, self.unsaved_bytes) = (state.index(), state, 0);
-    }
-
-    /// Whether no queue is open.
-    fn is_empty(&self) -> bool {
-        self.state.backlogs.is_empty()
     }
 
     pub(crate) fn state(&self) -> &QueueState {
@@ -74,7 +74,7 @@ impl Queues {
 
     /// Whether recovery needs entries after the last snapshot. It also does to see that it has missed none.
     pub(crate) fn needs_saving(&self) -> bool {
-        self.unsaved_bytes > 0 || (self.saved_index < self.state.index() && !self.is_empty())
+        self.unsaved_bytes > 0 || (self.saved_index < self.state.index() && !self.state.backlogs.is_empty())
     }
 
     /// Recovery has applied all entries that it could read up to this one.
@@ -100,12 +100,8 @@ impl Queues {
         if !commands.commands.is_empty() || transitions.values().any(|changed| !changed.is_empty()) {
             self.unsaved_bytes += control.map_or(1, |(_, size_bytes)| size_bytes);
         }
-        self.applied(meta, commands, &transitions);
-    }
-
-    fn applied(&mut self, meta: &EntryMeta, commands: &QueueCommands, transitions: &Transitions) {
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == meta.term) {
-            leader.applied(&self.state, meta.index, commands, transitions);
+            leader.applied(&self.state, meta.index, commands, &transitions);
             self.needs_run = true;
         }
     }
@@ -127,13 +123,15 @@ impl Queues {
                 || mq_types::planted!("deposed_leader_delivers");
         match needs_no_check {
             true => self.requests.push((id, request)),
-            false => self.unconfirmed.push_back((self.asked_count + 1, id, request)),
+            false => {
+                self.unconfirmed.push_back(Unconfirmed { read_number: self.asked_count + 1, id, request })
+            }
         }
     }
 
     /// The context of the read index to ask for, if new requests wait, or with `again` if any do.
     pub(crate) fn read_index_to_ask(&mut self, again: bool) -> Option<u64> {
-        self.unconfirmed.back().filter(|newest| again || newest.0 > self.asked_count)?;
+        self.unconfirmed.back().filter(|newest| again || newest.read_number > self.asked_count)?;
         self.asked_count += 1;
         Some(FIRST_CONTEXT + self.asked_count)
     }
@@ -143,8 +141,8 @@ impl Queues {
         else {
             return;
         };
-        while let Some((_, id, request)) = self.unconfirmed.pop_front_if(|oldest| oldest.0 <= number) {
-            self.requests.push((id, request));
+        while let Some(oldest) = self.unconfirmed.pop_front_if(|oldest| oldest.read_number <= number) {
+            self.requests.push((oldest.id, oldest.request));
         }
     }
 
@@ -196,7 +194,7 @@ impl Queues {
             quorum: status.quorum,
             term: status.leadership.term,
             state: &self.state,
-            offsets: offsets.start.0..offsets.end.0,
+            offsets,
             applied: status.applied,
             entry: builder.next_index(),
             last_lock: &mut self.last_lock,
@@ -221,7 +219,7 @@ impl Queues {
     /// Ends the leader, and refuses all requests that wait.
     pub(crate) fn abandon(&mut self, quorum: QuorumId, turn: &mut Turn) {
         let refusal = Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
-        let waiting = self.unconfirmed.drain(..).map(|(_, id, _)| id);
+        let waiting = self.unconfirmed.drain(..).map(|waiting| waiting.id);
         for id in waiting.chain(self.requests.drain(..).map(|(id, _)| id)) {
             turn.reply(id, Err(refusal.clone()));
         }
@@ -241,7 +239,7 @@ impl Queues {
         now_ms: u64,
     ) -> Result<(), Error> {
         let Some(leader) = &self.leader else { return Ok(()) };
-        let fullest = leader.room(&self.state, next_offset.0);
+        let fullest = leader.room(&self.state, next_offset);
         let Some((room, group)) = fullest.filter(|(room, _)| *room < u64::from(record_count)) else {
             return Ok(());
         };
@@ -259,7 +257,7 @@ impl Queues {
     /// The control entry that announces a batch with copies of these records, by ascending offset.
     pub(crate) fn announce_copies(originals: &[u64]) -> Control {
         let mut commands = CommandsBuilder::default();
-        originals.iter().for_each(|offset| commands.add(0, Change::Copy(()), *offset..offset + 1));
+        originals.iter().for_each(|offset| commands.add(0, Change::Copy(()), Offset(*offset).alone()));
         Control::Queues(commands.finish().unwrap_or_default())
     }
 
@@ -279,18 +277,18 @@ impl Queues {
             .filter(|it| are_all_open && !topic.queues.is_empty() && !it.is_restarting())?;
         // The older half of the sealed segments: a record is copied again only when the log has grown as much.
         let older_half = list[..list.len().saturating_sub(1) / 2].last();
-        let copy_below = older_half.map_or(0, |segment| segment.end_offset.min(end).0);
+        let copy_below = older_half.map_or(Offset(0), |segment| segment.end_offset.min(end));
         let offsets_count = end.0.saturating_sub(segments.start().base_offset.0);
-        let needed_count = state.backlogs.values().map(|backlog| backlog.count_below(end.0)).max();
+        let needed_count = state.backlogs.values().map(|backlog| backlog.count_below(end)).max();
         let is_worth_it = needed_count.unwrap_or(0).saturating_mul(PINNING_ONE_IN) <= offsets_count;
         let mut needed_from = END;
         for (queue, backlog) in &state.backlogs {
             let oldest = state.oldest_location(backlog);
-            leader.set_pinning(*queue, if is_worth_it && oldest < copy_below { copy_below } else { 0 });
+            leader.set_pinning(*queue, (is_worth_it && oldest < copy_below).then_some(copy_below));
             needed_from = needed_from.min(oldest);
         }
         self.needs_run = true;
         let ends = list.iter().map(|segment| segment.end_offset);
-        ends.take_while(|until| until.0 <= needed_from && *until <= end).last()
+        ends.take_while(|until| *until <= needed_from.min(end)).last()
     }
 }

@@ -3,7 +3,7 @@
 //! A record that holds back much of the log is appended again. It keeps its offset in all queues, and with it its place,
 //! its locks and its status: only its *location*, where it is read, is that of the copy.
 
-use super::backlog::{END, QueueBacklog, Status, Transition};
+use super::backlog::{ALL, END, QueueBacklog, Status, Transition};
 use super::command::{Change, QueueCommand, QueueCommands};
 use mq_types::persist::TrimPoint;
 use mq_types::{EntryKind, EntryMeta, Index, Offset, Term};
@@ -23,7 +23,7 @@ pub struct QueueState {
     term: Term,
     pub(super) backlogs: BTreeMap<u64, QueueBacklog>,
     /// For records that were appended again: how far behind each its newest copy is.
-    copies: RangeMap<u64, u64>,
+    copies: RangeMap<Offset, u64>,
     /// The command that announces copies, if it was in the last entry.
     announced: Option<QueueCommand>,
     /// Whether corruption has hidden entries from this replica. Records that they have settled come again.
@@ -57,20 +57,22 @@ impl QueueState {
         QueueState { index, term, backlogs, copies, announced: None, has_missed_entries: false }
     }
 
-    /// The offset at which a record is read, and the first later record for which that is not just as far ahead.
-    pub(super) fn locate(&self, offset: u64) -> (u64, u64) {
-        match self.copies.overlapping(offset..END).next() {
-            Some((run, distance)) if run.contains(&offset) => (offset + distance, run.end),
-            Some((run, _)) => (offset, run.start),
-            None => (offset, END),
-        }
+    /// The offset at which a record is read.
+    pub(super) fn location(&self, offset: Offset) -> Offset {
+        offset + self.copies.get(&offset).copied().unwrap_or(0)
+    }
+
+    /// The first later record whose location is not as far ahead of its offset as that of this record.
+    pub(super) fn consecutive_until(&self, offset: Offset) -> Offset {
+        let next = self.copies.overlapping(offset..END).next();
+        next.map_or(END, |(run, _)| if run.contains(&offset) { run.end } else { run.start })
     }
 
     /// The lowest location of a record that this queue has not settled.
-    pub(super) fn oldest_location(&self, backlog: &QueueBacklog) -> u64 {
-        let original = backlog.within(0..END).find_map(|(run, _)| self.copies.gaps(&run).next());
+    pub(super) fn oldest_location(&self, backlog: &QueueBacklog) -> Offset {
+        let original = backlog.within(ALL).find_map(|(run, _)| self.copies.gaps(&run).next());
         let copies = self.copies.iter().filter_map(|(run, distance)| {
-            backlog.within(run.clone()).next().map(|(needed, _)| needed.start + distance)
+            backlog.within(run.clone()).next().map(|(needed, _)| needed.start + *distance)
         });
         copies.chain(original.map(|run| run.start)).min().unwrap_or(END)
     }
@@ -98,7 +100,7 @@ impl QueueState {
         (self.index, self.term) = (meta.index, meta.term);
         let mut transitions = Transitions::new();
         if let Some(command) = announced.filter(|_| meta.kind == EntryKind::Data) {
-            self.apply_copies(&command, meta.base_offset.0..meta.end_offset().0, &mut transitions);
+            self.apply_copies(&command, meta.base_offset..meta.end_offset(), &mut transitions);
         }
         Some(transitions)
     }
@@ -119,13 +121,18 @@ impl QueueState {
         }
     }
 
-    fn apply_copies(&mut self, announced: &QueueCommand, batch: Range<u64>, transitions: &mut Transitions) {
+    fn apply_copies(
+        &mut self,
+        announced: &QueueCommand,
+        batch: Range<Offset>,
+        transitions: &mut Transitions,
+    ) {
         let mut location = batch.start;
         for run in announced.runs().filter(|run| !run.is_empty() && run.end <= batch.start) {
             let count = (run.end - run.start).min(batch.end - location);
             if count > 0 {
                 self.copies.insert(run.start..run.start + count, location - run.start);
-                location += count;
+                location = location + count;
             }
         }
         for (queue, backlog) in &mut self.backlogs {
@@ -146,18 +153,18 @@ impl QueueState {
                     self.announced = Some(command.clone());
                 }
                 (Change::Copy(()), _) => self.announced = Some(command.clone()),
-                (Change::Open(from), None) => self.open(command.queue, *from.min(&end.0), 0),
+                (Change::Open(from), None) => self.open(command.queue, end.min(Offset(*from)), Offset(0)),
                 (Change::Restart(from), Some(&mut QueueBacklog { delivery_bound, .. })) => {
-                    self.open(command.queue, *from.min(&end.0), delivery_bound);
+                    self.open(command.queue, end.min(Offset(*from)), delivery_bound);
                 }
                 (Change::Close(()), _) => drop(self.backlogs.remove(&command.queue)),
                 (Change::Subscribe(()), Some(backlog)) => backlog.had_subscriber = true,
                 (Change::RaiseDeliveryBound(delivery_bound), Some(backlog)) => {
-                    backlog.delivery_bound = backlog.delivery_bound.max(*delivery_bound);
+                    backlog.delivery_bound = backlog.delivery_bound.max(Offset(*delivery_bound));
                 }
                 (_, Some(backlog)) => {
                     let changed = transitions.entry(command.queue).or_default();
-                    let end = if mq_types::planted!("purge_takes_later_records") { END } else { end.0 };
+                    let end = if mq_types::planted!("purge_takes_later_records") { END } else { end };
                     command
                         .runs()
                         .for_each(|run| backlog.apply(change, run.start..run.end.min(end), changed));
@@ -167,22 +174,20 @@ impl QueueState {
         }
     }
 
-    fn open(&mut self, queue: u64, from: u64, delivery_bound: u64) {
+    fn open(&mut self, queue: u64, from: Offset, delivery_bound: Offset) {
         let mut backlog = QueueBacklog::starting_at(from);
         backlog.delivery_bound = delivery_bound;
         for (run, distance) in self.copies.overlapping(from..END) {
-            let copies = run.start.max(from) + distance..run.end + distance;
+            let copies = run.start.max(from) + *distance..run.end + *distance;
             backlog.apply(&Change::Settle(()), copies, &mut Vec::new());
         }
         self.backlogs.insert(queue, backlog);
     }
 
     /// Settles the records that are deleted by a new log start.
-    pub(super) fn trim(&mut self, Offset(log_start): Offset, transitions: &mut Transitions) {
-        let deleted = self
-            .copies
-            .iter()
-            .map(|(run, distance)| run.start..run.end.min(log_start.saturating_sub(*distance)));
+    pub(super) fn trim(&mut self, log_start: Offset, transitions: &mut Transitions) {
+        let kept_from = |distance: u64| Offset(log_start.0.saturating_sub(distance));
+        let deleted = self.copies.iter().map(|(run, distance)| run.start..run.end.min(kept_from(*distance)));
         for run in Vec::from_iter(deleted.filter(|run| !run.is_empty())) {
             self.copies.remove(run);
         }
@@ -200,7 +205,7 @@ impl QueueState {
     /// with different fields, so each decoder skips the other's. A partition without queues adds nothing.
     pub(super) fn encode(&self) -> Vec<u8> {
         let backlogs = self.backlogs.iter().map(|(queue, backlog)| {
-            let runs = backlog.within(0..END);
+            let runs = backlog.within(ALL);
             let runs =
                 runs.filter(|(_, it)| it.due_ms.is_none() || !mq_types::planted!("snapshot_without_parked"));
             let runs =
@@ -208,7 +213,7 @@ impl QueueState {
             BacklogWire {
                 queue: *queue,
                 runs: runs.collect(),
-                delivery_bound: backlog.delivery_bound,
+                delivery_bound: backlog.delivery_bound.0,
                 had_subscriber: backlog.had_subscriber,
                 trimmed_count: backlog.trimmed_count,
             }
@@ -229,8 +234,9 @@ impl QueueState {
         let StateWire { backlogs, copies, announced, has_missed_entries } = StateWire::decode(bytes).ok()?;
         let mut state = QueueState { announced, has_missed_entries, ..QueueState::empty_at(index, term) };
         for BacklogWire { queue, runs, delivery_bound, trimmed_count, had_subscriber } in backlogs {
-            let (mut backlog, mut end) = (QueueBacklog::default(), 0);
-            (backlog.delivery_bound, backlog.trimmed_count) = (delivery_bound, trimmed_count.min(END));
+            let (mut backlog, mut end) = (QueueBacklog::default(), Offset(0));
+            backlog.delivery_bound = Offset(delivery_bound);
+            backlog.trimmed_count = trimmed_count.min(END.0);
             backlog.had_subscriber = had_subscriber;
             for run in runs {
                 let offsets = run.offsets().filter(|offsets| offsets.start >= end)?;
@@ -286,12 +292,12 @@ struct RunWire {
 }
 
 impl RunWire {
-    fn of(run: &Range<u64>) -> RunWire {
-        RunWire { start: run.start, count: run.end - run.start, status: None, distance: 0 }
+    fn of(run: &Range<Offset>) -> RunWire {
+        RunWire { start: run.start.0, count: run.end - run.start, status: None, distance: 0 }
     }
 
-    fn offsets(&self) -> Option<Range<u64>> {
-        let end = self.start.checked_add(self.count).filter(|end| self.count > 0 && *end <= END)?;
-        Some(self.start..end)
+    fn offsets(&self) -> Option<Range<Offset>> {
+        let end = self.start.checked_add(self.count).filter(|end| self.count > 0 && *end <= END.0)?;
+        Some(Offset(self.start)..Offset(end))
     }
 }

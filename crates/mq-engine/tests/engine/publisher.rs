@@ -85,8 +85,8 @@ fn rejected(offset: u64, at_ms: i64) -> (Item, Option<Record>) {
 fn dead_letters_go_in_the_order_of_their_deaths() {
     let mut dead = DeadLetters::default();
     let letters = dead.read(vec![rejected(3, 20), rejected(5, 10)], false);
-    assert_eq!(Vec::from_iter(letters.iter().map(|letter| letter.offset)), [5, 3]);
-    assert_eq!(dead.next_read(0, 0), Some(6));
+    assert_eq!(Vec::from_iter(letters.iter().map(|letter| letter.offset)), [Offset(5), Offset(3)]);
+    assert_eq!(dead.next_read(0, 0), Some(Offset(6)));
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_target_goes_without_only_if_it_has_refused_and_another_has_a_copy() {
         dead.copied(Ok(TARGETS.into_iter().zip(outcomes).collect()));
     }
     let Settlement { offsets, discards, .. } = dead.settle();
-    assert_eq!((offsets, discards), (vec![1], vec![DiscardCause::TargetRefused]));
+    assert_eq!((offsets, discards), (vec![Offset(1)], vec![DiscardCause::TargetRefused]));
 }
 
 #[test]
@@ -118,5 +118,5 @@ fn dead_letters_wait_only_for_the_debt_that_they_have_found_first() {
     let mut dead = DeadLetters::default();
     assert_eq!(dead.next_read(500, 0), None);
     assert_eq!(dead.next_read(900, 499), None);
-    assert_eq!(dead.next_read(900, 500), Some(0));
+    assert_eq!(dead.next_read(900, 500), Some(Offset(0)));
 }

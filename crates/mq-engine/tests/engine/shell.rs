@@ -433,13 +433,13 @@ pub(crate) fn batch(records: u32) -> ValidatedBatch {
 /// The shell's part of a scan.
 fn scan_entries(scan: &Scan, entries: &[Entry], view: &PartitionView) -> Scanned {
     let mut records = Vec::new();
-    for entry in entries.iter().filter(|entry| entry.base_offset.0 < scan.locations.end) {
+    for entry in entries.iter().filter(|entry| entry.base_offset < scan.locations.end) {
         let Body::Data(batch) = &entry.body else { continue };
-        if batch.end_offset().0 > scan.locations.start && !batch.attributes().is_control() {
+        if batch.end_offset() > scan.locations.start && !batch.attributes().is_control() {
             let kept =
                 Isolation::Committed.filter(view, vec![batch.clone()]).expect("the outcomes are known");
             let found = kept.iter().flat_map(|batch| batch.records(1 << 20).expect("it is valid")).flatten();
-            let wanted = found.filter(|record| scan.locations.contains(&record.offset.0));
+            let wanted = found.filter(|record| scan.locations.contains(&record.offset));
             records.extend(wanted.map(|record| Facts::of(&record, entry.appended_at_ms)));
         }
     }

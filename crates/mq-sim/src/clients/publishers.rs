@@ -21,7 +21,7 @@ use mq_engine::client::publisher::{
 use mq_engine::controller;
 use mq_engine::queues::{Item, Offsets, Operation, Peek, Reply, Selection};
 use mq_types::batch::{NewRecord, Record};
-use mq_types::{QuorumId, Term, TopicId};
+use mq_types::{Offset, QuorumId, Term, TopicId};
 use std::cell::OnceCell;
 use std::rc::Rc;
 
@@ -287,7 +287,7 @@ impl Publishers {
     }
 
     fn read_next(&mut self, host: BrokerIndex) -> Pass {
-        let Some(from) = self.hosts[host].dead_letters.next_read(0, 0) else { return Pass::Start };
+        let Some(Offset(from)) = self.hosts[host].dead_letters.next_read(0, 0) else { return Pass::Start };
         let peek = Peek { from, items_max: STEP_ITEMS_MAX, selection: Selection::Dead.into() };
         self.ask_queue(host, SOURCE, CallKind::Peek { from }, Operation::Peek(peek));
         Pass::Reply
@@ -302,8 +302,8 @@ impl Publishers {
         let mut letters = Vec::new();
         for letter in self.hosts[host].dead_letters.read(dead, self.route == Route::AtLeastOnce) {
             let (id, mut copies) =
-                (LetterId { offset: letter.offset, died_at_ms: letter.death.at_ms }, Vec::new());
-            for &target in self.route.targets(letter.offset) {
+                (LetterId { offset: letter.offset.0, died_at_ms: letter.death.at_ms }, Vec::new());
+            for &target in self.route.targets(letter.offset.0) {
                 if !letter.stored_in.contains(&self.partitions[target].quorum) {
                     copies.push((target, self.publish(host, target, Some(id), now_us)));
                 }
@@ -338,7 +338,7 @@ impl Publishers {
             host,
             SOURCE,
             CallKind::Settle,
-            Operation::Cancel(Offsets { offsets: settlement.offsets }),
+            Operation::Cancel(Offsets::from_iter(settlement.offsets)),
         );
         Pass::Reply
     }

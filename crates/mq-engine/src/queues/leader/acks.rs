@@ -6,7 +6,7 @@
 
 use super::TurnContext;
 use super::queue::Queue;
-use super::taken::{Hold, Lock, Outcome, TakenRecord};
+use super::taken::{Hold, Lock, Outcome, Owner, TakenRecord};
 use crate::api::Error;
 use crate::queues::backlog::{END, Status};
 use crate::queues::command::{Change, Deferral};
@@ -25,9 +25,8 @@ impl Queue {
         let mut lost = Vec::new();
         for ack in &acks.acks {
             let reason = String::from_iter(ack.reason.chars().take(REASON_CHARS_MAX));
-            lost.extend(
-                ack.tokens.iter().filter(|token| !self.acknowledge_one(**token, ack, &reason, context)),
-            );
+            let is_lost = |token: &Token| !self.acknowledge_one(*token, ack, &reason, context);
+            lost.extend(ack.tokens.iter().copied().filter(is_lost));
         }
         Tokens { tokens: lost }
     }
@@ -40,7 +39,7 @@ impl Queue {
         reason: &str,
         context: &mut TurnContext<'_>,
     ) -> bool {
-        let (backlog, offset, verdict) = (context.backlog(self.id), token.offset, ack.verdict());
+        let (backlog, offset, verdict) = (context.backlog(self.id), Offset(token.offset), ack.verdict());
         let taken = self.taken.get(offset).copied();
         let lock = match taken.as_ref().and_then(|taken| taken.lock()) {
             Some(lock) if lock.token == token || mq_types::planted!("stale_token_settles_anothers_lock") => {
@@ -54,7 +53,9 @@ impl Queue {
                 return false;
             }
             None if backlog.status(offset).is_none() => return verdict != Verdict::Renew,
-            None => Some(Lock::new(token, 0, 0)).filter(|lock| self.claim(*lock, context)),
+            None => {
+                Some(Lock::new(token, Owner::Anonymous(None), 0)).filter(|lock| self.claim(*lock, context))
+            }
         };
         let status = lock.is_none().then(|| backlog.status(offset)).flatten();
         let is_being_settled = taken.as_ref().and_then(TakenRecord::outcome) == Some(Outcome::Settled);
@@ -100,7 +101,7 @@ impl Queue {
     }
 
     /// Whether a worker may have a token for this record, which is not locked.
-    fn takes_late_acks(&self, offset: u64, status: &Status) -> bool {
+    fn takes_late_acks(&self, offset: Offset, status: &Status) -> bool {
         let outcome = self.taken.get(offset).and_then(TakenRecord::outcome);
         status.was_delivered
             || outcome.is_some_and(Outcome::takes_late_acks)
@@ -109,17 +110,16 @@ impl Queue {
     }
 
     pub(super) fn lock_of(&self, token: Token) -> Option<&Lock> {
-        self.taken.get(token.offset)?.lock().filter(|lock| lock.token == token)
+        self.taken.get(Offset(token.offset))?.lock().filter(|lock| lock.token == token)
     }
 
     /// Takes over a lock of an earlier leader, unless its delivery has ended or another one goes on.
     pub(super) fn claim(&mut self, lock: Lock, context: &mut TurnContext<'_>) -> bool {
-        let Token { offset, attempts, term, .. } = lock.token;
+        let Token { attempts, term, .. } = lock.token;
+        let offset = Offset(lock.token.offset);
         let status = context.backlog(self.id).status(offset);
-        let is_free = self
-            .taken
-            .get(offset)
-            .is_none_or(|_| self.lock_of(lock.token).is_some_and(|it| it.consumer_slot == 0));
+        let is_free = self.taken.get(offset).is_none()
+            || self.lock_of(lock.token).is_some_and(|it| matches!(it.owner, Owner::Anonymous(_)));
         let is_valid = is_free
             && term < context.term.0
             && offset < self.inherited_bound
@@ -131,7 +131,7 @@ impl Queue {
     }
 
     /// Ends the delivery of a locked record without counting an attempt.
-    pub(super) fn give_back(&mut self, offset: u64, context: &mut TurnContext<'_>) {
+    pub(super) fn give_back(&mut self, offset: Offset, context: &mut TurnContext<'_>) {
         let counts_return = context.turn.image.has(RETURNS_COUNT);
         let deferral = Deferral { was_delivered: true, counts_return, ..Deferral::default() };
         self.change(offset, Change::Defer(deferral), context);
@@ -141,24 +141,23 @@ impl Queue {
     pub(super) fn fail(&mut self, token: Token, delay_ms: Option<u32>, context: &mut TurnContext<'_>) {
         let attempts = token.attempts.saturating_add(1);
         if self.config.attempts_max.is_some_and(|max| attempts >= max) {
-            return self.dead_letter(token.offset, Cause::Exhausted, "", context);
+            return self.dead_letter(Offset(token.offset), Cause::Exhausted, "", context);
         }
-        let known = self.taken.get(token.offset).and_then(|taken| taken.known);
+        let known = self.taken.get(Offset(token.offset)).and_then(|taken| taken.known);
         // Without its key, a parked record could be overtaken. One that is ready and unread holds up all later ones.
         let may_park = known.is_some() || !self.config.has_key_order;
         let delay_ms = delay_ms.map_or_else(|| self.config.backoff_ms(attempts), i64::from);
         let due_ms = (delay_ms > 0 && may_park).then(|| context.turn.now.wall_ms.saturating_add(delay_ms));
         let key = due_ms.and(known).map_or(0, |known| known.key);
         let deferral = Deferral { due_ms, key, was_delivered: true, has_failed: true, counts_return: false };
-        self.change(token.offset, Change::Defer(deferral), context);
+        self.change(Offset(token.offset), Change::Defer(deferral), context);
     }
 
     /// Settles records by their offsets. Returns how many were not settled.
     pub(super) fn cancel(&mut self, offsets: &[u64], context: &mut TurnContext<'_>) -> Result<u64, Error> {
         let (backlog, end) = (context.backlog(self.id), context.offsets.end);
-        let open = Vec::from_iter(
-            offsets.iter().filter_map(|at| Some((*at, backlog.status(*at).filter(|_| *at < end)?))),
-        );
+        let existing = offsets.iter().copied().map(Offset).filter(|offset| *offset < end);
+        let open = Vec::from_iter(existing.filter_map(|offset| Some((offset, backlog.status(offset)?))));
         if context.is_full && open.iter().any(|(_, status)| status.is_ready()) {
             let problem =
                 "the queue's backlog is full, and a ready record that is cancelled splits a run".to_owned();
@@ -171,33 +170,34 @@ impl Queue {
     pub(super) fn redrive(&mut self, mut offsets: Vec<u64>, context: &mut TurnContext<'_>) -> u64 {
         offsets.sort_unstable();
         offsets.dedup();
-        let all = offsets.is_empty().then_some(0..context.offsets.end);
-        let named = offsets.into_iter().filter(|offset| *offset < END).map(|offset| offset..offset + 1);
+        let all = offsets.is_empty().then_some(Offset(0)..context.offsets.end);
+        let named = offsets.into_iter().map(Offset).filter(|offset| *offset < END).map(Offset::alone);
         named.chain(all).map(|run| self.command(Change::Redrive(()), run, context)).sum()
     }
 
     pub(super) fn purge(&mut self, only_dead: bool, context: &mut TurnContext<'_>) -> u64 {
-        let (mut from, mut count) = (0, 0);
+        let (mut from, mut count) = (Offset(0), 0);
         for (offset, taken) in self.taken.iter() {
             match taken.hold {
                 Hold::Changing { outcome: Outcome::Ready { .. }, .. } => continue,
                 // The record may be about to be parked. It is not counted, since most such records are about to end.
                 Hold::Changing { .. } => {
-                    context.commands.add(self.id, Change::Purge(only_dead), offset..offset + 1);
+                    context.commands.add(self.id, Change::Purge(only_dead), offset.alone());
                 }
                 Hold::Locked(_) => {}
             }
             count += self.command(Change::Purge(only_dead), from..offset, context);
             from = offset + 1;
         }
-        let ahead = if mq_types::planted!("purge_takes_later_records") { self.proposed_bound } else { 0 };
+        let ahead =
+            if mq_types::planted!("purge_takes_later_records") { self.proposed_bound } else { Offset(0) };
         count += self.command(Change::Purge(only_dead), from..context.offsets.end.max(ahead), context);
         self.paused_until = context.entry;
         count
     }
 
     /// Proposes a change without taking the records. Returns how many of them it would touch now.
-    fn command(&self, change: Change, offsets: Range<u64>, context: &mut TurnContext<'_>) -> u64 {
+    fn command(&self, change: Change, offsets: Range<Offset>, context: &mut TurnContext<'_>) -> u64 {
         let touched =
             context.backlog(self.id).within(offsets.clone()).filter(|(_, it)| it.is_touched_by(&change));
         let count = touched.map(|(run, _)| run.end - run.start).sum();
@@ -205,15 +205,15 @@ impl Queue {
         count
     }
 
-    pub(super) fn restart(&mut self, from: u64, context: &mut TurnContext<'_>) -> Result<(), Error> {
+    pub(super) fn restart(&mut self, from: Offset, context: &mut TurnContext<'_>) -> Result<(), Error> {
         if self.taken.len() > 0 || self.consumers.subscribers_count > 0 {
             return Err(Error::QueueInUse { group: self.name.clone() });
         }
         if !(context.offsets.start..=context.offsets.end).contains(&from) {
-            let (log_start, high_watermark) = (Offset(context.offsets.start), Offset(context.offsets.end));
-            return Err(Error::OffsetOutOfRange { asked: from.cast_signed(), log_start, high_watermark });
+            let Range { start: log_start, end: high_watermark } = context.offsets;
+            return Err(Error::OffsetOutOfRange { asked: from.0.cast_signed(), log_start, high_watermark });
         }
-        context.commands.add(self.id, Change::Restart(from), 0..0);
+        context.commands.add_for_queue(self.id, Change::Restart(from.0));
         self.inherited_bound = self.inherited_bound.max(self.proposed_bound.min(context.offsets.end));
         self.paused_until = context.entry;
         Ok(())

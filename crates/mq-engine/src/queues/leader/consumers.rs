@@ -1,15 +1,16 @@
 //! The consumers of a queue that its leader has heard of within their leases, and how many records each could take.
 
-use super::taken::{HeldChange, TakenRecords};
+use super::taken::{HeldChange, Owner, TakenRecords};
 use crate::queues::{ConsumerId, LEASE_MS, Prefetch, RECOUNTED_MAX_COUNT, Role, Token};
-use mq_types::BrokerId;
+use mq_types::{BrokerId, Offset};
 use rangemap::RangeSet;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+#[derive(Default)]
 pub(super) struct Consumer {
-    /// A small id that locks store instead of the `ConsumerId`. Never 0, which means no consumer.
+    /// A small id that locks store instead of the `ConsumerId`.
     pub(super) consumer_slot: u64,
     pub(super) label: String,
     role: Role,
@@ -23,7 +24,7 @@ pub(super) struct Consumer {
     /// How many records its waiting pull asks for.
     asked_count: u64,
     /// The offsets of its locks.
-    held: RangeSet<u64>,
+    held: RangeSet<Offset>,
     pub(super) held_count: u64,
     held_bytes: u64,
 }
@@ -112,20 +113,7 @@ impl Consumers {
         let known = self.all.entry(id).or_insert_with(|| {
             self.last_slot += 1;
             self.slots.insert(self.last_slot, id);
-            Consumer {
-                consumer_slot: self.last_slot,
-                label: String::new(),
-                role: Role::Holder,
-                priority,
-                sequence: 0,
-                last_locks: Vec::new(),
-                lease_ends_ms: 0,
-                prefetch: Prefetch::default(),
-                asked_count: 0,
-                held: RangeSet::new(),
-                held_count: 0,
-                held_bytes: 0,
-            }
+            Consumer { consumer_slot: self.last_slot, role: Role::Holder, priority, ..Consumer::default() }
         });
         known.lease_ends_ms = now_ms + LEASE_MS;
         if known.role != role {
@@ -148,7 +136,7 @@ impl Consumers {
     }
 
     /// Removes a consumer whose pull has ended, and returns the offsets of its locks.
-    pub(super) fn remove(&mut self, id: ConsumerId) -> RangeSet<u64> {
+    pub(super) fn remove(&mut self, id: ConsumerId) -> RangeSet<Offset> {
         self.set_role(id, Role::Gone);
         let consumer = self.all.remove(&id).expect("it has just got a role");
         assert_eq!(consumer.credit(), 0, "a consumer that has gone leaves no credit behind");
@@ -178,13 +166,10 @@ impl Consumers {
     pub(super) fn set_prefetch(&mut self, id: ConsumerId, prefetch: Prefetch) {
         self.change(id, |consumer| {
             if !consumer.has_replaced(&prefetch) {
-                let records_max =
-                    if prefetch.is_stalled && !mq_types::planted!("stalled_consumer_keeps_credit") {
-                        consumer.held_count
-                    } else {
-                        u64::MAX
-                    };
-                consumer.prefetch = Prefetch { records: prefetch.records.min(records_max), ..prefetch };
+                consumer.prefetch = prefetch;
+                if prefetch.is_stalled && !mq_types::planted!("stalled_consumer_keeps_credit") {
+                    consumer.prefetch.records = prefetch.records.min(consumer.held_count);
+                }
             }
         });
     }
@@ -194,10 +179,8 @@ impl Consumers {
         self.change(id, |consumer| consumer.asked_count = count.into());
     }
 
-    pub(super) fn count_held(
-        &mut self,
-        HeldChange { consumer_slot, offsets, size_bytes, is_gain }: HeldChange,
-    ) {
+    pub(super) fn count_held(&mut self, change: HeldChange) {
+        let HeldChange { consumer_slot, offsets, size_bytes, is_gain } = change;
         let Some(id) = self.slots.get(&consumer_slot).copied() else { return };
         self.change(id, |consumer| {
             let count = offsets.end - offsets.start;
@@ -220,13 +203,10 @@ impl Consumers {
         if !cfg!(debug_assertions) || self.all.len().max(taken.len()) > RECOUNTED_MAX_COUNT {
             return;
         }
-        assert_eq!(
-            self.total_credit,
-            self.all.values().map(Consumer::credit).sum::<u64>(),
-            "the sum of credit"
-        );
+        let credit: u64 = self.all.values().map(Consumer::credit).sum();
+        assert_eq!(self.total_credit, credit, "the sum of credit");
         for consumer in self.all.values().filter(|_| taken.held_changes.is_empty()) {
-            let locks = taken.locks().filter(|lock| lock.consumer_slot == consumer.consumer_slot);
+            let locks = taken.locks().filter(|lock| lock.owner == Owner::Consumer(consumer.consumer_slot));
             assert_eq!(consumer.held_count, locks.count() as u64, "a consumer holds the locks with its slot");
         }
     }
@@ -239,7 +219,8 @@ impl Consumers {
     /// Ends the leases of the consumers that are connected to this broker.
     pub(super) fn end_leases(&mut self, broker: BrokerId) {
         for (_, consumer) in self.all.iter_mut().filter(|(id, _)| id.broker == broker.0) {
-            (consumer.lease_ends_ms, self.next_lease_end_ms) = (0, 0);
+            consumer.lease_ends_ms = 0;
+            self.next_lease_end_ms = 0;
         }
     }
 

@@ -8,6 +8,7 @@ use super::TurnContext;
 use super::consumers::Receivers;
 use super::queue::Queue;
 use crate::queues::{PrefetchChange, Reply};
+use mq_types::Offset;
 use std::collections::VecDeque;
 
 /// How many moments are told apart. Further credit counts as being as old as the newest.
@@ -23,20 +24,17 @@ pub(super) struct Moment {
     /// `i64::MIN` while the clock is not believed.
     pub(super) wall_ms: i64,
     /// The records from this offset on have come later.
-    pub(super) end: u64,
+    pub(super) end: Offset,
     /// Whether all ready records below `end` were ready then.
     pub(super) tells_length: bool,
 }
 
 impl Moment {
-    const BEFORE_ALL: Moment = Moment { wall_ms: i64::MIN, end: 0, tells_length: false };
+    const BEFORE_ALL: Moment = Moment { wall_ms: i64::MIN, end: Offset(0), tells_length: false };
 
     pub(super) fn now(context: &TurnContext<'_>) -> Moment {
-        Moment {
-            wall_ms: context.turn.believed_wall_ms.unwrap_or(i64::MIN),
-            end: context.offsets.end,
-            tells_length: true,
-        }
+        let wall_ms = context.turn.believed_wall_ms.unwrap_or(i64::MIN);
+        Moment { wall_ms, end: context.offsets.end, tells_length: true }
     }
 }
 

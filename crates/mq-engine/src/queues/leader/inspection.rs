@@ -1,10 +1,11 @@
 //! What a leader tells about a queue: its counts and consumers, its records, and why it delivers nothing.
 
-use super::queue::Queue;
+use super::queue::{Queue, ScanPause};
+use super::taken::{Lock, Owner};
 use super::{LOCKS_MAX_COUNT, TurnContext};
 use crate::queues::backlog::Status;
 use crate::queues::{ConsumerSummary, Item, LEASE_MS, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Summary};
-
+use mq_types::Offset;
 use std::ops::Range;
 
 /// The most consumers that a description lists.
@@ -24,13 +25,13 @@ impl Queue {
             parked_count: backlog.parked_count(),
             dead_count: backlog.dead_count(),
             trimmed_count: backlog.trimmed_count,
-            oldest_offset: backlog.first().min(end),
+            oldest_offset: backlog.first().min(end).0,
             oldest_appended_at_ms: oldest.map(|known| known.appended_at_ms).min(),
             consumers: Vec::new(),
             obstacle: String::new(),
             totals: self.totals.clone(),
             is_abandoned: self.is_abandoned(context.now_ms()),
-            is_pinning: self.pinning_below > 0,
+            is_pinning: self.pinning_below.is_some(),
             subscribers_count: self.consumers.subscribers_count,
         }
     }
@@ -74,7 +75,7 @@ impl Queue {
             format!(
                 "consumers hold {LOCKS_MAX_COUNT} records of the partition; they must acknowledge some, and should ask for fewer"
             )
-        } else if let Some((problem, _)) = &self.scan_pause {
+        } else if let Some(ScanPause { problem, .. }) = &self.scan_pause {
             format!("it cannot go on at {problem}; if that stays so, cancel this record")
         } else if self.pulls.is_empty() && self.consumers.subscribers_count > 0 {
             "its consumers have no room: they hold as many records as they asked for, or read slowly"
@@ -97,14 +98,16 @@ impl Queue {
 
     pub(super) fn peek(&self, peek: &Peek, context: &TurnContext<'_>) -> Peeked {
         let selection = peek.selection();
-        let end = context.offsets.end.min(if selection == Selection::Pinning {
-            self.pinning_below
-        } else {
-            u64::MAX
-        });
-        let runs = context.backlog(self.id).within(peek.from..end);
-        let label = |consumer_slot| {
-            self.consumers.in_slot(consumer_slot).map(|it| it.label.clone()).unwrap_or_default()
+        let end = match selection {
+            Selection::Pinning => context.offsets.end.min(self.pinning_below.unwrap_or_default()),
+            _ => context.offsets.end,
+        };
+        let runs = context.backlog(self.id).within(Offset(peek.from)..end);
+        let label = |lock: &Lock| match lock.owner {
+            Owner::Consumer(consumer_slot) => {
+                self.consumers.in_slot(consumer_slot).map(|it| it.label.clone())
+            }
+            Owner::Anonymous(_) => None,
         };
         let selected = runs.flat_map(|(run, status)| {
             self.select(run, status, selection, context).map(move |at| (at, status))
@@ -112,12 +115,12 @@ impl Queue {
         let items = selected.take(peek.items_max.min(PEEK_ITEMS_MAX) as usize).map(|(offset, status)| {
             let lock = self.taken.get(offset).and_then(|taken| taken.lock());
             Item {
-                offset,
-                location: context.state.locate(offset).0,
+                offset: offset.0,
+                location: context.state.location(offset).0,
                 attempts: status.attempts,
                 due_ms: status.due_ms,
                 death: status.death.as_deref().cloned(),
-                holder: lock.map(|lock| label(lock.consumer_slot)),
+                holder: lock.map(|lock| label(lock).unwrap_or_default()),
             }
         });
         Peeked { items: items.collect() }
@@ -126,23 +129,24 @@ impl Queue {
     /// The offsets of a run that a peek lists.
     fn select<'a>(
         &'a self,
-        run: Range<u64>,
+        run: Range<Offset>,
         status: &Status,
         selection: Selection,
         context: &'a TurnContext<'_>,
-    ) -> Box<dyn Iterator<Item = u64> + 'a> {
+    ) -> Box<dyn Iterator<Item = Offset> + 'a> {
+        let all = Offset::each(run.clone());
         match selection {
-            Selection::All => Box::new(run),
-            Selection::Parked if status.due_ms.is_some() => Box::new(run),
-            Selection::Dead if status.death.is_some() => Box::new(run),
+            Selection::All => Box::new(all),
+            Selection::Parked if status.due_ms.is_some() => Box::new(all),
+            Selection::Dead if status.death.is_some() => Box::new(all),
             Selection::Ready if status.is_ready() => {
-                Box::new(run.filter(|offset| self.taken.get(*offset).is_none()))
+                Box::new(all.filter(|offset| self.taken.get(*offset).is_none()))
             }
             Selection::Locked => Box::new(self.taken.locked_within(run)),
-            Selection::Pinning => {
-                Box::new(run.filter(|offset| context.state.locate(*offset).0 < self.pinning_below))
-            }
-            Selection::Parked | Selection::Dead | Selection::Ready => Box::new(0..0),
+            Selection::Pinning => Box::new(all.filter(|offset| {
+                self.pinning_below.is_some_and(|below| context.state.location(*offset) < below)
+            })),
+            Selection::Parked | Selection::Dead | Selection::Ready => Box::new(std::iter::empty()),
         }
     }
 }

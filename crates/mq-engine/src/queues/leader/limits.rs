@@ -2,10 +2,12 @@
 
 use super::TurnContext;
 use super::credit::Moment;
-use super::lookahead::{Head, Length};
+use super::lookahead::Head;
 use super::queue::Queue;
+use super::tally::Length;
 use crate::queues::Cause;
 use crate::queues::backlog::QueueBacklog;
+use mq_types::Offset;
 
 /// Delivery waits for scans that count the length only if no more than so many offsets are left to count. A new leader
 /// of a very long queue rather delivers some records that would have been dropped.
@@ -56,7 +58,7 @@ impl Queue {
     }
 
     /// How many offsets below `end` wait for a consumer. Those that no scan has seen may have no record.
-    pub(super) fn ready_count(&self, backlog: &QueueBacklog, end: u64) -> u64 {
+    pub(super) fn ready_count(&self, backlog: &QueueBacklog, end: Offset) -> u64 {
         let busy_count = backlog.parked_count() + backlog.dead_count() + self.taken.len() as u64;
         (backlog.count_below(end) + self.taken.returning_count).saturating_sub(busy_count)
     }
@@ -84,17 +86,18 @@ impl Queue {
     }
 
     /// Whether records below `end` are about to be counted that may push the oldest ones out.
-    pub(super) fn awaits_counting(&self, end: u64, context: &TurnContext<'_>) -> bool {
+    pub(super) fn awaits_counting(&self, end: Offset, context: &TurnContext<'_>) -> bool {
         let end = self.credit.since().map_or(end, |since| since.end.min(end));
+        let uncounted_count = end - self.lookahead.first_uncounted().min(end);
         self.drops_head()
-            && (1..=COUNTING_WAIT_OFFSETS_MAX).contains(&end.saturating_sub(self.lookahead.first_uncounted()))
+            && (1..=COUNTING_WAIT_OFFSETS_MAX).contains(&uncounted_count)
             && self.scan_pause.is_none()
             && context.locks_left > 0
             && self.needs_counting(context)
     }
 
     /// How many more records the queue takes; `None`: it refuses none. Records for which there is credit take no room.
-    pub(super) fn room(&self, backlog: &QueueBacklog, next_offset: u64) -> Option<u64> {
+    pub(super) fn room(&self, backlog: &QueueBacklog, next_offset: Offset) -> Option<u64> {
         let ready_count = self.config.refuses_overflow.then(|| self.ready_count(backlog, next_offset))?;
         let credit = if self.lookahead.is_held_up_by_keys() { 0 } else { self.credit.count() };
         let credit = if mq_types::planted!("credit_makes_no_room") { 0 } else { credit };

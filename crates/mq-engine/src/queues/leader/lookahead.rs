@@ -4,7 +4,8 @@
 //! with what a scan has told about it. Nothing is delivered past an unread record: it may have the same key.
 
 use super::key_order::KeyOrder;
-use super::tally::Tally;
+use super::tally::{Length, Tally};
+use mq_types::Offset;
 use rangemap::RangeSet;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,26 +37,10 @@ pub(super) struct Depth {
     pub(super) bytes: u64,
 }
 
-/// How many records there are, and the size of their values.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Length {
-    pub(super) count: u64,
-    pub(super) value_bytes: u64,
-}
-
-impl Length {
-    pub(super) fn less(self, other: Length) -> Length {
-        Length {
-            count: self.count.saturating_sub(other.count),
-            value_bytes: self.value_bytes.saturating_sub(other.value_bytes),
-        }
-    }
-}
-
 #[derive(Default)]
 struct Lane {
-    unread: RangeSet<u64>,
-    window: BTreeMap<u64, Known>,
+    unread: RangeSet<Offset>,
+    window: BTreeMap<Offset, Known>,
     size_bytes: u64,
 }
 
@@ -63,7 +48,7 @@ struct Lane {
 #[derive(Clone, Copy)]
 pub(super) struct Head {
     pub(super) priority_level: u32,
-    pub(super) offset: u64,
+    pub(super) offset: Offset,
     pub(super) known: Known,
 }
 
@@ -81,16 +66,16 @@ pub(super) struct Lookahead {
 }
 
 impl Lane {
-    fn first_unread(&self) -> u64 {
-        self.unread.first().map_or(u64::MAX, |run| run.start)
+    fn first_unread(&self) -> Offset {
+        self.unread.first().map_or(Offset::MAX, |run| run.start)
     }
 
-    fn first_known(&self) -> u64 {
-        self.window.first_key_value().map_or(u64::MAX, |(offset, _)| *offset)
+    fn first_known(&self) -> Offset {
+        self.window.first_key_value().map_or(Offset::MAX, |(offset, _)| *offset)
     }
 
-    fn last_known(&self) -> u64 {
-        self.window.last_key_value().map_or(0, |(offset, _)| *offset)
+    fn last_known(&self) -> Offset {
+        self.window.last_key_value().map_or(Offset(0), |(offset, _)| *offset)
     }
 }
 
@@ -105,13 +90,13 @@ impl Lookahead {
         if self.keys.is_some() { 0 } else { priority_level }
     }
 
-    pub(super) fn add_unread(&mut self, priority_level: u32, offsets: Range<u64>) {
+    pub(super) fn add_unread(&mut self, priority_level: u32, offsets: Range<Offset>) {
         let priority_level = self.lane_of(priority_level);
         self.tally.iter_mut().for_each(|tally| tally.add(offsets.clone()));
         self.lanes.entry(priority_level).or_default().unread.insert(offsets);
     }
 
-    pub(super) fn remove_unread(&mut self, priority_level: u32, offsets: Range<u64>) {
+    pub(super) fn remove_unread(&mut self, priority_level: u32, offsets: Range<Offset>) {
         let priority_level = self.lane_of(priority_level);
         let lane = self.lanes.get_mut(&priority_level).filter(|lane| lane.first_unread() < offsets.end);
         if let Some(lane) = lane.filter(|_| !offsets.is_empty()) {
@@ -121,7 +106,7 @@ impl Lookahead {
     }
 
     /// Removes records that are no longer ready at this level.
-    pub(super) fn remove(&mut self, priority_level: u32, offsets: Range<u64>) {
+    pub(super) fn remove(&mut self, priority_level: u32, offsets: Range<Offset>) {
         let priority_level = self.lane_of(priority_level);
         self.remove_unread(priority_level, offsets.clone());
         let known =
@@ -132,7 +117,7 @@ impl Lookahead {
     }
 
     /// Takes a record out of its window, if it is there.
-    pub(super) fn take(&mut self, priority_level: u32, offset: u64) -> Option<Known> {
+    pub(super) fn take(&mut self, priority_level: u32, offset: Offset) -> Option<Known> {
         let priority_level = self.lane_of(priority_level);
         let lane = self.lanes.get_mut(&priority_level)?;
         let known = match lane.window.first_entry().filter(|first| *first.key() == offset) {
@@ -140,8 +125,8 @@ impl Lookahead {
             None => lane.window.remove(&offset)?,
         };
         lane.size_bytes -= u64::from(known.size_bytes);
-        (self.known_count, self.value_bytes) =
-            (self.known_count - 1, self.value_bytes - u64::from(known.value_bytes));
+        self.known_count -= 1;
+        self.value_bytes -= u64::from(known.value_bytes);
         if let Some(keys) = &mut self.keys {
             keys.remove(known.key, offset);
         }
@@ -150,7 +135,7 @@ impl Lookahead {
 
     /// Puts a record into its window, whose newest record may have to make room. Returns false, and does nothing, if
     /// the window is full of older ones.
-    pub(super) fn put(&mut self, priority_level: u32, offset: u64, known: Known) -> bool {
+    pub(super) fn put(&mut self, priority_level: u32, offset: Offset, known: Known) -> bool {
         let priority_level = self.lane_of(priority_level);
         let Depth { records, bytes } = self.depth_of_lane();
         let lane = self.lanes.entry(priority_level).or_default();
@@ -161,14 +146,14 @@ impl Lookahead {
         }
         assert!(lane.window.insert(offset, known).is_none(), "record {offset} is in its window once");
         lane.size_bytes += u64::from(known.size_bytes);
-        (self.known_count, self.value_bytes) =
-            (self.known_count + 1, self.value_bytes + u64::from(known.value_bytes));
+        self.known_count += 1;
+        self.value_bytes += u64::from(known.value_bytes);
         if let Some(keys) = &mut self.keys {
             keys.add(known.key, offset);
         }
         if let Some(newest) = newest {
             self.take(priority_level, newest);
-            self.add_unread(priority_level, newest..newest + 1);
+            self.add_unread(priority_level, newest.alone());
         }
         true
     }
@@ -179,7 +164,7 @@ impl Lookahead {
         Depth { records: (records / count).max(WINDOW_RECORDS_MIN), bytes: (bytes / count as u64).max(1) }
     }
 
-    pub(super) fn contains(&self, priority_level: u32, offset: u64) -> bool {
+    pub(super) fn contains(&self, priority_level: u32, offset: Offset) -> bool {
         self.lanes.get(&priority_level).is_some_and(|lane| lane.window.contains_key(&offset))
     }
 
@@ -193,7 +178,7 @@ impl Lookahead {
 
     /// The record to deliver next: the first one of the highest lane whose first one `is_allowed`. `None` also while an
     /// unread record below `end` comes before it.
-    pub(super) fn head(&mut self, end: u64, is_allowed: impl Fn(&Known) -> bool) -> Option<Head> {
+    pub(super) fn head(&mut self, end: Offset, is_allowed: impl Fn(&Known) -> bool) -> Option<Head> {
         for (priority_level, lane) in self.lanes.iter().rev() {
             let first = match &mut self.keys {
                 Some(keys) => first_in_key_order(keys, &lane.window),
@@ -203,7 +188,7 @@ impl Lookahead {
                 Some((offset, known)) if offset < lane.first_unread() && is_allowed(&known) => {
                     return Some(Head { priority_level: *priority_level, offset, known });
                 }
-                _ if lane.first_unread() < first.map_or(end, |first| first.0) => return None,
+                _ if lane.first_unread() < first.map_or(end, |(offset, _)| offset) => return None,
                 _ => {}
             }
         }
@@ -230,17 +215,13 @@ impl Lookahead {
 
     /// The ready records that scans have seen.
     pub(super) fn length(&self) -> Length {
-        let (count, value_bytes) = self.tally.as_ref().map_or((0, 0), |it| (it.count, it.value_bytes));
+        let Length { count, value_bytes } = self.tally.as_ref().map(|tally| tally.length).unwrap_or_default();
         Length { count: self.known_count + count, value_bytes: self.value_bytes + value_bytes }
     }
 
     /// Those of them from this offset on. The size may be too large.
-    pub(super) fn length_from(&self, offset: u64) -> Length {
-        let counted = self
-            .tally
-            .as_ref()
-            .map(|it| Length { count: it.count_from(offset), value_bytes: it.value_bytes });
-        let mut length = counted.filter(|counted| counted.count > 0).unwrap_or_default();
+    pub(super) fn length_from(&self, offset: Offset) -> Length {
+        let mut length = self.tally.as_ref().map(|tally| tally.length_from(offset)).unwrap_or_default();
         for (_, known) in self.lanes.values().flat_map(|lane| lane.window.range(offset..)) {
             length.count += 1;
             length.value_bytes += u64::from(known.value_bytes);
@@ -255,59 +236,55 @@ impl Lookahead {
     }
 
     /// The oldest offset that a limit on the length has yet to count.
-    pub(super) fn first_uncounted(&self) -> u64 {
-        self.tally.as_ref().map_or(u64::MAX, Tally::first_uncounted)
+    pub(super) fn first_uncounted(&self) -> Offset {
+        self.tally.as_ref().map_or(Offset::MAX, Tally::first_uncounted)
     }
 
     /// The offsets to count next, all below `end`.
-    pub(super) fn uncounted(&self, end: u64) -> Option<Range<u64>> {
+    pub(super) fn uncounted(&self, end: Offset) -> Option<Range<Offset>> {
         let from = self.first_uncounted();
         (from < end).then(|| from..end.min(from + SCAN_OFFSETS_MAX))
     }
 
     /// The oldest unread offset of a lane, or of all lanes.
-    pub(super) fn first_unread(&self, priority_level: Option<u32>) -> u64 {
-        let lanes = self
-            .lanes
-            .range(priority_level.map_or(0..=u32::MAX, |priority_level| priority_level..=priority_level));
-        lanes.map(|(_, lane)| lane.first_unread()).min().unwrap_or(u64::MAX)
+    pub(super) fn first_unread(&self, priority_level: Option<u32>) -> Offset {
+        let lanes = self.lanes.range(priority_level.map_or(0..=u32::MAX, |level| level..=level));
+        lanes.map(|(_, lane)| lane.first_unread()).min().unwrap_or(Offset::MAX)
     }
 
     /// The unread runs among these offsets, with their priorities.
-    pub(super) fn unread_within(&self, offsets: &Range<u64>) -> Vec<(u32, Range<u64>)> {
-        let of_lanes = self.lanes.iter().flat_map(|(priority_level, lane)| {
-            lane.unread.overlapping(offsets).zip(std::iter::repeat(*priority_level))
+    pub(super) fn unread_within(&self, offsets: &Range<Offset>) -> Vec<(u32, Range<Offset>)> {
+        let clip = |run: &Range<Offset>| run.start.max(offsets.start)..run.end.min(offsets.end);
+        let runs = self.lanes.iter().flat_map(|(priority_level, lane)| {
+            lane.unread.overlapping(offsets).map(move |run| (*priority_level, clip(run)))
         });
-        of_lanes
-            .map(|(run, priority_level)| {
-                (priority_level, run.start.max(offsets.start)..run.end.min(offsets.end))
-            })
-            .collect()
+        runs.collect()
     }
 
     /// The offsets to scan next, all below `end`. With `sorts`, the lane of level 0 is read to its end.
-    pub(super) fn wanted(&mut self, end: u64, sorts: bool) -> Option<Range<u64>> {
+    pub(super) fn wanted(&mut self, end: Offset, sorts: bool) -> Option<Range<Offset>> {
         self.lanes.retain(|_, lane| !lane.window.is_empty() || !lane.unread.is_empty());
         let Depth { records, bytes } = self.depth_of_lane();
-        let needs = self.lanes.iter().filter(|(_, lane)| lane.first_unread() < end).filter_map(
-            |(priority_level, lane)| {
-                let is_short = lane.window.len() <= records / 2 && lane.size_bytes <= bytes / 2;
-                let urgency = match lane.first_unread() {
-                    _ if sorts && *priority_level == 0 => 1,
-                    first if first < lane.first_known() => 2,
-                    first if first < lane.last_known() || is_short => 0,
-                    _ => return None,
-                };
-                Some((urgency, *priority_level, lane))
-            },
-        );
-        let (urgency, _, lane) = needs.max_by_key(|need| (need.0, need.1))?;
+        let with_unread = self.lanes.iter().filter(|(_, lane)| lane.first_unread() < end);
+        let needs = with_unread.filter_map(|(priority_level, lane)| {
+            let is_short = lane.window.len() <= records / 2 && lane.size_bytes <= bytes / 2;
+            let urgency = match lane.first_unread() {
+                _ if sorts && *priority_level == 0 => 1,
+                first if first < lane.first_known() => 2,
+                first if first < lane.last_known() || is_short => 0,
+                _ => return None,
+            };
+            Some((urgency, *priority_level, lane))
+        });
+        let (urgency, _, lane) =
+            needs.max_by_key(|&(urgency, priority_level, _)| (urgency, priority_level))?;
         let room = if urgency == 1 { usize::MAX } else { records.saturating_sub(lane.window.len()) };
         let (from, mut left) = (lane.first_unread(), room.max(WINDOW_RECORDS_MIN) as u64);
         let (reach, mut until) = (from..end.min(from + SCAN_OFFSETS_MAX), from);
         for run in lane.unread.overlapping(&reach) {
             let count = left.min(run.end - run.start);
-            (until, left) = (run.start + count, left - count);
+            until = run.start + count;
+            left -= count;
             if left == 0 {
                 break;
             }
@@ -316,7 +293,7 @@ impl Lookahead {
     }
 }
 
-fn first_in_key_order(keys: &mut KeyOrder, window: &BTreeMap<u64, Known>) -> Option<(u64, Known)> {
+fn first_in_key_order(keys: &mut KeyOrder, window: &BTreeMap<Offset, Known>) -> Option<(Offset, Known)> {
     loop {
         let offset = *keys.candidates.first()?;
         match window.get(&offset).filter(|known| keys.is_turn_of(known.key, offset)) {

@@ -8,7 +8,7 @@ use super::credit::Moment;
 use super::limits::Later;
 use super::lookahead::{Head, Known};
 use super::queue::Queue;
-use super::taken::{Hold, Lock};
+use super::taken::{Hold, Lock, Owner};
 use super::waiting_pulls::Rank;
 use super::{STATE_BYTES_MAX, TurnContext};
 use crate::RequestId;
@@ -18,7 +18,7 @@ use crate::queues::command::Change;
 use crate::queues::{
     ConsumerId, Delivery, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Reply, Role, Token,
 };
-use mq_types::Index;
+use mq_types::{BrokerId, Index, Offset};
 
 /// How long a pull may wait beyond its time for records that are about to be known, in ms.
 const PREPARATION_MS_MAX: u64 = 1_500;
@@ -44,10 +44,10 @@ pub(super) struct WaitingPull {
     bytes_max: u64,
     lock_ms: u32,
     secret: u64,
-    broker: Option<u32>,
+    broker: Option<BrokerId>,
     pub(super) deadline_ms: u64,
     /// The end of the partition when it arrived.
-    arrival_end: u64,
+    arrival_end: Offset,
     /// It waits for this entry, or it would get later records before those that were given back before it came.
     last_return: Index,
 }
@@ -88,6 +88,8 @@ impl Queue {
             None if records_max > 0 => self.credit.caller_came(),
             None => {}
         }
+        let last_return =
+            if mq_types::planted!("returned_record_overtaken") { Index(0) } else { self.last_return };
         self.pulls.add(WaitingPull {
             id,
             consumer,
@@ -99,14 +101,10 @@ impl Queue {
             bytes_max: pull.bytes_max,
             lock_ms,
             secret: pull.secret,
-            broker: pull.broker.filter(|_| consumer.is_none()),
+            broker: pull.broker.filter(|_| consumer.is_none()).map(BrokerId),
             deadline_ms: context.now_ms() + u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)),
             arrival_end: context.offsets.end,
-            last_return: if mq_types::planted!("returned_record_overtaken") {
-                Index(0)
-            } else {
-                self.last_return
-            },
+            last_return,
         });
         Ok(None)
     }
@@ -130,18 +128,19 @@ impl Queue {
         self.end_pull(Some(id), context);
         let consumer = self.consumers.renew_lease(id, role, presence.priority, context.now_ms());
         let is_reply_lost = std::mem::replace(&mut consumer.sequence, presence.sequence) > presence.answered;
-        let (consumer_slot, last_locks) = (consumer.consumer_slot, std::mem::take(&mut consumer.last_locks));
+        let (owner, last_locks) =
+            (Owner::Consumer(consumer.consumer_slot), std::mem::take(&mut consumer.last_locks));
         if last_sequence.is_none() {
             consumer.label = presence.label;
         }
         for token in last_locks.into_iter().filter(|_| is_reply_lost) {
             if self.lock_of(token).is_some() {
-                self.put_back(token.offset, context.backlog(self.id), true);
+                self.put_back(Offset(token.offset), context.backlog(self.id), true);
                 self.credit.restore(1);
             }
         }
         for token in presence.held.into_iter().flat_map(|held| held.tokens) {
-            self.claim(Lock::new(token, consumer_slot, context.now_ms() + u64::from(lock_ms)), context);
+            self.claim(Lock::new(token, owner, context.now_ms() + u64::from(lock_ms)), context);
         }
         self.count_held();
         prefetch.into_iter().for_each(|prefetch| self.consumers.set_prefetch(id, prefetch));
@@ -171,12 +170,12 @@ impl Queue {
         self.count_held();
         let mut held = Vec::from_iter(consumers.iter().flat_map(|id| self.consumers.remove(*id)));
         held.sort_unstable_by_key(|run| run.start);
-        for offset in held.into_iter().flatten() {
+        for offset in held.into_iter().flat_map(Offset::each) {
             let lock = self.taken.get(offset).and_then(|taken| taken.lock());
             let token = lock.expect("a consumer's offsets are those of its locks").token;
             match have_failed {
                 true => self.fail(token, Some(0), context),
-                false => self.give_back(token.offset, context),
+                false => self.give_back(offset, context),
             }
             self.paused_until = context.entry;
         }
@@ -322,50 +321,39 @@ impl Queue {
 
     /// Locks up to `share` records for a pull. `None`: there is none for it.
     fn deliver(&mut self, pull: &WaitingPull, share: u64, context: &mut TurnContext<'_>) -> Option<Pulled> {
-        let sorting_from = self.sorting.front().map_or(u64::MAX, |oldest| oldest.1);
+        let sorting_from = self.sorting.front().map_or(Offset::MAX, |(_, offset)| *offset);
         if self.sorts(context) && self.lookahead.first_unread(Some(0)).min(sorting_from) < pull.arrival_end {
             return None; // a record of higher priority may be among those that have no level yet
         }
         if self.awaits_counting(pull.arrival_end, context) {
             return None;
         }
-        let consumer_slot = pull
-            .consumer
-            .and_then(|id| self.consumers.all.get(&id))
-            .map_or(0, |consumer| consumer.consumer_slot);
+        let consumer = pull.consumer.and_then(|id| self.consumers.all.get(&id));
+        let owner = consumer.map_or(Owner::Anonymous(pull.broker), |it| Owner::Consumer(it.consumer_slot));
         let expires_ms = context.now_ms() + u64::from(pull.lock_ms);
-        let (mut deliveries, mut size_bytes) = (Vec::new(), 0);
+        let (mut deliveries, mut total_bytes) = (Vec::new(), 0);
         let mut later = None;
         let mut next = Some(self.next_to_deliver(&mut later, context)?);
         while let Some(Head { offset, known, .. }) = next.filter(|head| {
             let fits =
-                deliveries.is_empty() || size_bytes + u64::from(head.known.size_bytes) <= pull.bytes_max;
+                deliveries.is_empty() || total_bytes + u64::from(head.known.size_bytes) <= pull.bytes_max;
             fits && (deliveries.len() as u64) < share.min(pull.records_max.into())
         }) {
+            let Known { size_bytes, attempts, .. } = known;
             *context.last_lock += 1;
             let (term, number) = (context.term.0, *context.last_lock);
-            let token = Token { term, number, offset, attempts: known.attempts, secret: pull.secret };
-            let lock = Lock {
-                size_bytes: known.size_bytes,
-                broker: pull.broker,
-                ..Lock::new(token, consumer_slot, expires_ms)
-            };
+            let token = Token { term, number, offset: offset.0, attempts, secret: pull.secret };
+            let lock = Lock { size_bytes, ..Lock::new(token, owner, expires_ms) };
             self.hold(offset, Hold::Locked(lock), context);
             self.credit.use_one();
             let is_redelivered = known.was_delivered || offset < self.inherited_bound;
             self.totals.delivered += 1;
             self.totals.redelivered += u64::from(is_redelivered);
-            size_bytes += u64::from(known.size_bytes);
-            let location = context.state.locate(offset).0;
+            total_bytes += u64::from(size_bytes);
+            let location = context.state.location(offset).0;
             let status = known.was_delivered.then(|| context.backlog(self.id).status(offset)).flatten();
             let returns_count = status.map_or(0, |status| status.returns_count);
-            deliveries.push(Delivery {
-                token,
-                location,
-                size_bytes: known.size_bytes,
-                is_redelivered,
-                returns_count,
-            });
+            deliveries.push(Delivery { token, location, size_bytes, is_redelivered, returns_count });
             next = self.next_to_deliver(&mut later, context);
         }
         if let Some(consumer) = pull.consumer.and_then(|id| self.consumers.all.get_mut(&id)) {
@@ -385,20 +373,16 @@ impl Queue {
                 self.dead_letter(head.offset, cause, "", context);
             } else {
                 self.raise_delivery_bound(head.offset, context);
-                let delivery_bound = if mq_types::planted!("mark_committed_after_delivery") {
-                    u64::MAX
-                } else {
-                    backlog.delivery_bound
-                };
-                return (head.offset < delivery_bound).then_some(head);
+                let is_covered = head.offset < backlog.delivery_bound;
+                return (is_covered || mq_types::planted!("mark_committed_after_delivery")).then_some(head);
             }
         }
         None
     }
 
     /// Unread records below this offset hold up the lanes of lower priority.
-    fn readable_end(&self, context: &TurnContext<'_>) -> u64 {
-        if self.scan_pause.is_some() { 0 } else { context.offsets.end }
+    fn readable_end(&self, context: &TurnContext<'_>) -> Offset {
+        if self.scan_pause.is_some() { Offset(0) } else { context.offsets.end }
     }
 
     /// Whether failures have filled the backlog, so that records are not tried for the first time.
@@ -411,11 +395,11 @@ impl Queue {
         self.config.dead_records_max.is_some_and(|max| backlog.dead_count() >= max)
     }
 
-    fn raise_delivery_bound(&mut self, offset: u64, context: &mut TurnContext<'_>) {
+    fn raise_delivery_bound(&mut self, offset: Offset, context: &mut TurnContext<'_>) {
         let ahead = context.turn.options.queue_mark_ahead_count;
         if offset + ahead.div_ceil(2) > self.proposed_bound {
             self.proposed_bound = offset + ahead;
-            context.commands.add(self.id, Change::RaiseDeliveryBound(self.proposed_bound), 0..0);
+            context.commands.add_for_queue(self.id, Change::RaiseDeliveryBound(self.proposed_bound.0));
         }
     }
 }

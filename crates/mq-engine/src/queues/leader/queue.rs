@@ -9,12 +9,13 @@ use super::taken::{Hold, Outcome, TakenRecords};
 use super::waiting_pulls::WaitingPulls;
 use crate::api::Error;
 use crate::controller::{QueueConfig, QueueOfTopic};
-use crate::queues::backlog::{END, QueueBacklog, Status, Transition};
+use crate::queues::backlog::{ALL, END, QueueBacklog, Status, Transition};
 use crate::queues::command::{Change, Deferral};
 use crate::queues::{Cause, Death, Totals};
 use crate::turn::Turn;
-use mq_types::Index;
+use mq_types::{Index, Offset};
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 
 /// For how long a new leader delivers nothing if its predecessor may have, in ms. Consumers name their locks meanwhile.
 const GRACE_MS: u64 = 500;
@@ -24,6 +25,27 @@ const DROP_GRACE_MS: u64 = 1_000;
 /// How many runs of parked records one turn wakes at most.
 const WAKES_PER_TURN_MAX_COUNT: usize = 16_384;
 
+/// A run of parked records. Runs are ordered by their due time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ParkedRun {
+    due_ms: i64,
+    start: Offset,
+    end: Offset,
+}
+
+/// The records of a key that come after a parked one, and the time at which that is due.
+struct Followers {
+    key: u64,
+    from: Offset,
+    due_ms: i64,
+}
+
+/// Why the last scan has failed or stopped, and when to scan again.
+pub(super) struct ScanPause {
+    pub(super) problem: String,
+    pub(super) until_ms: u64,
+}
+
 pub(super) struct Queue {
     pub(super) id: u64,
     pub(super) name: String,
@@ -31,22 +53,22 @@ pub(super) struct Queue {
     pub(super) lookahead: Lookahead,
     pub(super) taken: TakenRecords,
     /// Taken records that a command changes without settling them, by the entry of the command.
-    changing: VecDeque<(Index, u64)>,
-    /// Due time, first offset and end of the parked runs. Some may have been settled since.
-    parked: BTreeSet<(i64, u64, u64)>,
-    /// Key, offset and due time of records that were just parked. Later records of the key are parked behind them.
-    newly_parked: Vec<(u64, u64, i64)>,
-    /// Key, offset and due time of parked records that have ended early. Those behind them need not wait any more.
-    newly_ended: Vec<(u64, u64, i64)>,
+    changing: VecDeque<(Index, Offset)>,
+    /// Some of these runs may have been settled since they were parked.
+    parked: BTreeSet<ParkedRun>,
+    /// The followers of records that were just parked, which are to be parked too.
+    newly_parked: Vec<Followers>,
+    /// The followers of parked records that have ended early, which need not wait any more.
+    newly_ended: Vec<Followers>,
     /// Entries that give records their priorities, each with the lowest of these offsets.
-    pub(super) sorting: VecDeque<(Index, u64)>,
+    pub(super) sorting: VecDeque<(Index, Offset)>,
     pub(super) consumers: Consumers,
     pub(super) pulls: WaitingPulls,
     pub(super) credit: FreeCredit,
     /// Records below this offset may have been delivered by an earlier leader, or before a restart.
-    pub(super) inherited_bound: u64,
+    pub(super) inherited_bound: Offset,
     /// The highest delivery bound that was proposed.
-    pub(super) proposed_bound: u64,
+    pub(super) proposed_bound: Offset,
     pub(super) grace_ends_ms: u64,
     pub(super) drops_from_ms: Option<u64>,
     /// The newest entry that makes delivered records ready again.
@@ -56,10 +78,9 @@ pub(super) struct Queue {
     pub(super) is_scanning: bool,
     /// Whether the windows wanted no more records when they were last asked.
     pub(super) is_read_far_enough: bool,
-    /// Why the last scan has failed or stopped, and when to scan again.
-    pub(super) scan_pause: Option<(String, u64)>,
+    pub(super) scan_pause: Option<ScanPause>,
     /// Records that are located below this offset should be appended again.
-    pub(super) pinning_below: u64,
+    pub(super) pinning_below: Option<Offset>,
     pub(super) has_new_dead_letters: bool,
     death_times: DeathTimes,
     pub(super) used_at_ms: u64,
@@ -72,8 +93,11 @@ impl Queue {
     pub(super) fn new(listed: &QueueOfTopic, context: &TurnContext<'_>) -> Queue {
         let (backlog, now_ms) = (context.backlog(listed.id), context.now_ms());
         let delivery_bound = if context.state.is_complete() { backlog.delivery_bound } else { END };
-        let inherited_bound =
-            if mq_types::planted!("mark_ignored") { 0 } else { delivery_bound.min(context.offsets.end) };
+        let inherited_bound = if mq_types::planted!("mark_ignored") {
+            Offset(0)
+        } else {
+            delivery_bound.min(context.offsets.end)
+        };
         let mut queue = Queue {
             id: listed.id,
             name: listed.name.clone(),
@@ -91,13 +115,13 @@ impl Queue {
             inherited_bound,
             proposed_bound: backlog.delivery_bound,
             grace_ends_ms: if backlog.first() < inherited_bound { now_ms + GRACE_MS } else { 0 },
-            drops_from_ms: (delivery_bound > 0).then_some(now_ms + DROP_GRACE_MS),
+            drops_from_ms: (delivery_bound > Offset(0)).then_some(now_ms + DROP_GRACE_MS),
             last_return: Index(0),
             paused_until: Index(0),
             is_scanning: false,
             is_read_far_enough: false,
             scan_pause: None,
-            pinning_below: 0,
+            pinning_below: None,
             has_new_dead_letters: backlog.dead_count() > 0,
             death_times: DeathTimes::default(),
             used_at_ms: now_ms,
@@ -116,7 +140,7 @@ impl Queue {
 
     /// The backlog was replaced, and all locks have ended.
     pub(super) fn restarted(&mut self, backlog: &QueueBacklog) {
-        self.taken.free(0..END, |_, _| {});
+        self.taken.free(ALL, |_, _| {});
         self.rebuild(backlog);
     }
 
@@ -127,20 +151,20 @@ impl Queue {
         for offset in Vec::from_iter(self.taken.iter().map(|(offset, _)| offset)) {
             self.taken.known_mut(offset).map(Option::take);
         }
-        backlog.within(0..END).for_each(|(offsets, status)| self.index(offsets, status));
+        backlog.within(ALL).for_each(|(offsets, status)| self.index(offsets, status));
         self.newly_parked.clear();
     }
 
     /// Notes records that have got this status.
-    fn index(&mut self, offsets: std::ops::Range<u64>, status: &Status) {
+    fn index(&mut self, offsets: Range<Offset>, status: &Status) {
         if status.is_ready() {
             return self.lookahead.add_unread(status.priority_level, offsets);
         }
         let Some(due_ms) = status.due_ms else { return };
-        self.parked.insert((due_ms, offsets.start, offsets.end));
+        self.parked.insert(ParkedRun { due_ms, start: offsets.start, end: offsets.end });
         if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| status.key != 0) {
-            self.newly_parked.push((status.key, offsets.end, due_ms));
-            offsets.for_each(|offset| keys.add(status.key, offset));
+            self.newly_parked.push(Followers { key: status.key, from: offsets.end, due_ms });
+            Offset::each(offsets).for_each(|offset| keys.add(status.key, offset));
         }
     }
 
@@ -150,10 +174,11 @@ impl Queue {
             if from.is_ready() {
                 self.lookahead.remove(from.priority_level, offsets.clone());
             } else if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| from.key != 0) {
-                offsets.clone().for_each(|offset| keys.remove(from.key, offset));
+                Offset::each(offsets.clone()).for_each(|offset| keys.remove(from.key, offset));
                 let has_ended = to.as_ref().is_none_or(|to| to.death.is_some());
-                self.newly_ended
-                    .extend(from.due_ms.filter(|_| has_ended).map(|due_ms| (from.key, offsets.end, due_ms)));
+                if let Some(due_ms) = from.due_ms.filter(|_| has_ended) {
+                    self.newly_ended.push(Followers { key: from.key, from: offsets.end, due_ms });
+                }
             }
             match to {
                 Some(to) => self.index(offsets.clone(), to),
@@ -167,21 +192,22 @@ impl Queue {
         if transitions.iter().any(comes_back) {
             self.credit.note_old_records();
         }
-        while let Some((entry, offset)) = self.changing.pop_front_if(|oldest| oldest.0 <= index) {
+        while let Some((entry, offset)) = self.changing.pop_front_if(|(entry, _)| *entry <= index) {
             let hold = self.taken.get(offset).map(|taken| taken.hold);
             if matches!(hold, Some(Hold::Changing { entry: latest, .. }) if latest == entry) {
                 self.put_back(offset, backlog, true);
             }
         }
-        while self.sorting.pop_front_if(|oldest| oldest.0 <= index).is_some() {}
+        while self.sorting.pop_front_if(|(entry, _)| *entry <= index).is_some() {}
         if self.parked.len() > 2 * backlog.runs_count() + WAKES_PER_TURN_MAX_COUNT {
-            let due =
-                backlog.within(0..END).filter_map(|(run, status)| Some((status.due_ms?, run.start, run.end)));
+            let due = backlog.within(ALL).filter_map(|(Range { start, end }, status)| {
+                Some(ParkedRun { due_ms: status.due_ms?, start, end })
+            });
             self.parked = due.collect();
         }
     }
 
-    fn free(&mut self, offsets: std::ops::Range<u64>, mut freed: impl FnMut(Known)) {
+    fn free(&mut self, offsets: Range<Offset>, mut freed: impl FnMut(Known)) {
         let keys = &mut self.lookahead.keys;
         self.taken.free(offsets, |offset, known| {
             let Some(known) = known else { return };
@@ -191,22 +217,18 @@ impl Queue {
     }
 
     /// Frees a taken record, which goes where its status says. Without `keeps_facts`, it is scanned again.
-    pub(super) fn put_back(&mut self, offset: u64, backlog: &QueueBacklog, keeps_facts: bool) {
+    pub(super) fn put_back(&mut self, offset: Offset, backlog: &QueueBacklog, keeps_facts: bool) {
         let mut known = None;
-        self.free(offset..offset + 1, |freed| known = Some(freed).filter(|_| keeps_facts));
+        self.free(offset.alone(), |freed| known = Some(freed).filter(|_| keeps_facts));
         let Some(status) = backlog.status(offset) else { return };
         let known = known.filter(|_| status.is_ready() && !self.lacks_priority(status));
         match known.map(|known| known.with(status)) {
             Some(known) if self.lookahead.put(status.priority_level, offset, known) => {
-                self.lookahead.remove_unread(status.priority_level, offset..offset + 1);
+                self.lookahead.remove_unread(status.priority_level, offset.alone());
             }
-            _ if status.is_ready() => self.lookahead.add_unread(status.priority_level, offset..offset + 1),
-            _ => self
-                .lookahead
-                .keys
-                .iter_mut()
-                .filter(|_| status.key != 0)
-                .for_each(|it| it.add(status.key, offset)),
+            _ if status.is_ready() => self.lookahead.add_unread(status.priority_level, offset.alone()),
+            _ if status.key == 0 => {}
+            _ => self.lookahead.keys.iter_mut().for_each(|keys| keys.add(status.key, offset)),
         }
     }
 
@@ -215,7 +237,7 @@ impl Queue {
     }
 
     /// Takes a record that is not settled, out of its window if it is there.
-    pub(super) fn hold(&mut self, offset: u64, hold: Hold, context: &mut TurnContext<'_>) {
+    pub(super) fn hold(&mut self, offset: Offset, hold: Hold, context: &mut TurnContext<'_>) {
         let lookahead = &mut self.lookahead;
         self.taken.hold(offset, hold, || {
             context.locks_left = context.locks_left.saturating_sub(1);
@@ -230,7 +252,7 @@ impl Queue {
     }
 
     /// Proposes a change of a record that is not settled, and takes the record until the command is applied.
-    pub(super) fn change(&mut self, offset: u64, change: Change, context: &mut TurnContext<'_>) {
+    pub(super) fn change(&mut self, offset: Offset, change: Change, context: &mut TurnContext<'_>) {
         self.hold(offset, Hold::Changing { entry: context.entry, outcome: Outcome::of(&change) }, context);
         if matches!(change, Change::Defer(Deferral { due_ms: None, .. })) {
             self.last_return = context.entry;
@@ -243,13 +265,19 @@ impl Queue {
         {
             keys.remove_taken(known.key, offset);
         }
-        context.commands.add(self.id, change, offset..offset + 1);
+        context.commands.add(self.id, change, offset.alone());
+    }
+
+    /// Parks a record without a delivery.
+    pub(super) fn park(&mut self, offset: Offset, due_ms: i64, key: u64, context: &mut TurnContext<'_>) {
+        let deferral = Deferral { due_ms: Some(due_ms), key, ..Deferral::default() };
+        self.change(offset, Change::Defer(deferral), context);
     }
 
     /// Makes a record a dead letter, or settles it if the queue keeps none.
     pub(super) fn dead_letter(
         &mut self,
-        offset: u64,
+        offset: Offset,
         cause: Cause,
         reason: &str,
         context: &mut TurnContext<'_>,
@@ -264,10 +292,6 @@ impl Queue {
         self.change(offset, change, context);
     }
 
-    pub(super) fn is_quiet(&self) -> bool {
-        self.pulls.is_empty()
-    }
-
     /// Whether time alone may have given the queue something to do.
     pub(super) fn is_due(&self, turn: &Turn) -> bool {
         let (now_ms, wall_ms) = (turn.now.monotonic_ms, turn.now.wall_ms);
@@ -278,7 +302,7 @@ impl Queue {
             || self.scan_pause.is_some()
             || self.is_abandoned(now_ms)
             || self.taken.next_expiry_ms.is_some_and(|at_ms| at_ms <= now_ms)
-            || self.parked.first().is_some_and(|first| first.0 <= wall_ms)
+            || self.parked.first().is_some_and(|first| first.due_ms <= wall_ms)
             || self.lookahead.oldest().any(|head| head.known.expires_at_ms < wall_ms)
     }
 
@@ -290,12 +314,13 @@ impl Queue {
         self.remove_consumers(&expired, mq_types::planted!("broker_failure_counts_an_attempt"), context);
         for lock in self.taken.expired(now_ms) {
             match lock.is_excused {
-                true => self.give_back(lock.token.offset, context),
+                true => self.give_back(Offset(lock.token.offset), context),
                 false => self.fail(lock.token, None, context),
             }
         }
         let mut woken_count = 0;
-        while let Some(&(_, start, end)) = self.parked.first().filter(|first| first.0 <= wall_ms)
+        while let Some(&ParkedRun { start, end, .. }) =
+            self.parked.first().filter(|first| first.due_ms <= wall_ms)
             && woken_count < WAKES_PER_TURN_MAX_COUNT
         {
             self.parked.pop_first();
@@ -307,7 +332,7 @@ impl Queue {
         if self.consumers.subscribers_count > 0 {
             self.used_at_ms = now_ms;
             if self.subscribed_at_ms.replace(now_ms).is_none() && self.config.ends_with_consumers {
-                context.commands.add(self.id, Change::Subscribe(()), 0..0);
+                context.commands.add_for_queue(self.id, Change::Subscribe(()));
             }
         }
         self.count_credit(context);
@@ -323,16 +348,11 @@ impl Queue {
     /// Parks the records that wait in the window behind a parked one of their key. They would fill the window, and keep
     /// all other keys out.
     fn park_followers(&mut self, context: &mut TurnContext<'_>) {
-        for (key, from, due_ms) in std::mem::take(&mut self.newly_parked) {
+        for Followers { key, from, due_ms } in std::mem::take(&mut self.newly_parked) {
             let Some(keys) = self.lookahead.keys.as_ref().filter(|_| !context.is_full) else { return };
-            for offset in
-                Vec::from_iter(keys.from(key, from).take_while(|offset| self.lookahead.contains(0, *offset)))
-            {
-                self.change(
-                    offset,
-                    Change::Defer(Deferral { due_ms: Some(due_ms), key, ..Deferral::default() }),
-                    context,
-                );
+            let in_window = keys.from(key, from).take_while(|offset| self.lookahead.contains(0, *offset));
+            for offset in Vec::from_iter(in_window) {
+                self.park(offset, due_ms, key, context);
             }
         }
     }
@@ -340,14 +360,13 @@ impl Queue {
     /// Wakes the records that were parked behind one that has ended. A scan parks those again that are delayed themselves.
     fn wake_followers(&mut self, context: &mut TurnContext<'_>) {
         let backlog = context.backlog(self.id);
-        for (key, from, due_ms) in std::mem::take(&mut self.newly_ended) {
-            let is_follower = |offset: &u64| {
+        for Followers { key, from, due_ms } in std::mem::take(&mut self.newly_ended) {
+            let is_follower = |offset: &Offset| {
                 backlog.status(*offset).is_some_and(|it| it.due_ms == Some(due_ms) && !it.was_delivered)
             };
-            for offset in
-                self.lookahead.keys.iter().flat_map(|keys| keys.from(key, from)).take_while(is_follower)
-            {
-                context.commands.add(self.id, Change::Wake(due_ms), offset..offset + 1);
+            let later = self.lookahead.keys.iter().flat_map(|keys| keys.from(key, from));
+            for offset in later.take_while(is_follower) {
+                context.commands.add(self.id, Change::Wake(due_ms), offset.alone());
             }
         }
     }

@@ -2,11 +2,12 @@
 
 use super::TurnContext;
 use super::lookahead::{Depth, Known, WINDOW_RECORDS_MIN};
-use super::queue::Queue;
+use super::queue::{Queue, ScanPause};
 use crate::Effect;
 use crate::queues::backlog::Status;
-use crate::queues::command::{Change, Deferral};
+use crate::queues::command::Change;
 use crate::queues::{Facts, Scan, Scanned};
+use mq_types::Offset;
 use std::ops::Range;
 
 /// How far a queue with consumers looks ahead. The shell still has these records decoded when they are delivered.
@@ -26,7 +27,7 @@ impl Queue {
             false if !self.drops_head() => IDLE_DEPTH,
             _ => BUSY_DEPTH,
         };
-        let is_paused = self.scan_pause.as_ref().is_some_and(|pause| context.now_ms() < pause.1);
+        let is_paused = self.scan_pause.as_ref().is_some_and(|pause| context.now_ms() < pause.until_ms);
         self.is_read_far_enough = false;
         if self.is_scanning || is_paused || context.locks_left == 0 {
             return;
@@ -43,11 +44,12 @@ impl Queue {
             self.scan_pause = None;
             return;
         };
-        let (location, same_until) = context.state.locate(wanted.start);
+        let location = context.state.location(wanted.start);
+        let same_until = context.state.consecutive_until(wanted.start);
         let distance = location - wanted.start;
         if location < context.offsets.start {
             // The queue was opened at a log start that an entry on its way has raised.
-            let deleted = wanted.start..same_until.min(context.offsets.start - distance);
+            let deleted = wanted.start..same_until.min(Offset(context.offsets.start.0 - distance));
             for (priority_level, run) in self.lookahead.unread_within(&deleted) {
                 self.lookahead.remove_unread(priority_level, run.clone());
                 self.skip(run, context);
@@ -55,12 +57,8 @@ impl Queue {
             return;
         }
         let locations = location..wanted.end.min(same_until) + distance;
-        context.turn.push_last(Effect::Scan(Scan {
-            quorum: context.quorum,
-            queue: self.id,
-            locations,
-            distance,
-        }));
+        let scan = Scan { quorum: context.quorum, queue: self.id, locations, distance };
+        context.turn.push_last(Effect::Scan(scan));
         self.is_scanning = true;
     }
 
@@ -76,23 +74,21 @@ impl Queue {
         outcome: Result<Scanned, String>,
         context: &mut TurnContext<'_>,
     ) {
-        (self.is_scanning, self.scan_pause) = (false, None);
+        self.is_scanning = false;
+        self.scan_pause = None;
         let outcome = outcome.and_then(|Scanned { records, until }| {
-            let offsets = scan.locations.start - scan.distance
-                ..until.min(scan.locations.end).saturating_sub(scan.distance);
+            let offsets = scan.offset_at(scan.locations.start)..scan.offset_at(until.min(scan.locations.end));
             if offsets.is_empty() {
                 return Err("nothing could be read".to_owned());
             }
             let mut unread = self.lookahead.unread_within(&offsets).into_iter();
             unread.try_for_each(|(priority_level, run)| {
-                self.read_run(priority_level, run, &records, scan.distance, context)
+                self.read_run(priority_level, run, &records, scan, context)
             })
         });
-        self.scan_pause = outcome.err().map(|problem| {
-            (
-                format!("offset {}: {problem}", self.lookahead.first_unread(None)),
-                context.now_ms() + SCAN_PAUSE_MS,
-            )
+        self.scan_pause = outcome.err().map(|problem| ScanPause {
+            problem: format!("offset {}: {problem}", self.lookahead.first_unread(None)),
+            until_ms: context.now_ms() + SCAN_PAUSE_MS,
         });
     }
 
@@ -100,12 +96,13 @@ impl Queue {
     fn read_run(
         &mut self,
         priority_level: u32,
-        run: Range<u64>,
+        run: Range<Offset>,
         records: &[Facts],
-        distance: u64,
+        scan: &Scan,
         context: &mut TurnContext<'_>,
     ) -> Result<(), String> {
-        let position = |offset: u64| records.partition_point(|facts| facts.location < offset + distance);
+        let position =
+            |offset: Offset| records.partition_point(|facts| facts.location < offset + scan.distance);
         // The offsets from `placed.start` to `placed.end` are read, and not yet removed from the unread ones.
         let (mut placed, mut outcome) = (run.start..run.start, Ok(()));
         let mut has_room =
@@ -113,7 +110,7 @@ impl Queue {
         'reading: for (offsets, status) in context.backlog(self.id).within(run.clone()) {
             let has_taken = self.taken.overlaps(offsets.clone());
             for facts in &records[position(offsets.start)..position(offsets.end)] {
-                let offset = facts.location - distance;
+                let offset = scan.offset_at(facts.location);
                 self.skip(placed.end..offset, context);
                 placed.end = offset;
                 let is_placed = match self.read_record(offset, status, facts, has_taken, context) {
@@ -145,7 +142,7 @@ impl Queue {
     }
 
     /// Settles offsets without a record: markers, aborted records, and those that compaction has removed.
-    fn skip(&mut self, offsets: Range<u64>, context: &mut TurnContext<'_>) {
+    fn skip(&mut self, offsets: Range<Offset>, context: &mut TurnContext<'_>) {
         if !offsets.is_empty() {
             context.commands.add(self.id, Change::Settle(()), offsets);
             // The next leader may not have compacted these records, and would deliver them after newer ones of their keys.
@@ -158,7 +155,7 @@ impl Queue {
     /// Returns what is known of the record if it belongs into its window; `None`: it is taken.
     fn read_record(
         &mut self,
-        offset: u64,
+        offset: Offset,
         status: &Status,
         facts: &Facts,
         may_be_taken: bool,
@@ -183,21 +180,14 @@ impl Queue {
         let due_ms = own_due_ms.max(parked_behind.filter(|_| !context.is_full));
         let is_sorted = self.lacks_priority(status) && self.sorts(context);
         if is_sorted {
-            self.change(
-                offset,
-                Change::SetPriority(u32::from(facts.priority.min(self.config.highest_priority)) + 1),
-                context,
-            );
-            if self.sorting.back().is_none_or(|newest| newest.0 < context.entry) {
+            let priority_level = u32::from(facts.priority.min(self.config.highest_priority)) + 1;
+            self.change(offset, Change::SetPriority(priority_level), context);
+            if self.sorting.back().is_none_or(|(entry, _)| *entry < context.entry) {
                 self.sorting.push_back((context.entry, offset));
             }
         }
-        if due_ms.is_some() {
-            self.change(
-                offset,
-                Change::Defer(Deferral { due_ms, key: known.key, ..Deferral::default() }),
-                context,
-            );
+        if let Some(due_ms) = due_ms {
+            self.park(offset, due_ms, known.key, context);
         } else if !is_sorted {
             return Ok(Some(known));
         }
@@ -205,14 +195,14 @@ impl Queue {
         Ok(None)
     }
 
-    fn note_taken(&mut self, offset: u64, known: Known) {
+    fn note_taken(&mut self, offset: Offset, known: Known) {
         if let Some(place @ None) = self.taken.known_mut(offset) {
             *place = Some(known);
             self.lookahead.keys.iter_mut().for_each(|keys| keys.add_taken(known.key, offset));
         }
     }
 
-    fn known(&self, offset: u64, facts: &Facts, status: &Status) -> Known {
+    fn known(&self, offset: Offset, facts: &Facts, status: &Status) -> Known {
         let ttl_ms =
             self.config.ttl_ms.into_iter().chain(facts.ttl_ms).min().filter(|_| !status.was_redriven);
         let appended_at_ms = facts.first_appended_at_ms(offset);

@@ -4,36 +4,42 @@
 use super::lookahead::Known;
 use crate::queues::command::{Change, Deferral};
 use crate::queues::{LOCKS_SEARCHED_PER_MS_COUNT, RECOUNTED_MAX_COUNT, Token};
-use mq_types::{BrokerId, Index};
+use mq_types::{BrokerId, Index, Offset};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Range;
+
+/// Whose a lock is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Owner {
+    /// The consumer in this slot.
+    Consumer(u64),
+    /// A caller without a consumer, and the broker that has handed out the record if that is known.
+    Anonymous(Option<BrokerId>),
+}
 
 /// The lock of a record.
 #[derive(Clone, Copy)]
 pub(super) struct Lock {
     pub(super) token: Token,
-    /// The consumer's slot; 0: the lock belongs to nobody.
-    pub(super) consumer_slot: u64,
+    pub(super) owner: Owner,
     pub(super) expires_ms: u64,
     /// What the record takes of its consumer's prefetch; 0 for a lock of an earlier leader.
     pub(super) size_bytes: u32,
-    /// The broker that has handed out the record, if the lock belongs to nobody.
-    pub(super) broker: Option<u32>,
-    /// Whether that broker has gone down, so that the client may never have got the record, or cannot acknowledge it.
+    /// Whether an anonymous owner's broker has gone down, so that the client may never have got the record, or cannot acknowledge it.
     pub(super) is_excused: bool,
 }
 
 impl Lock {
-    pub(super) fn new(token: Token, consumer_slot: u64, expires_ms: u64) -> Lock {
-        Lock { token, consumer_slot, expires_ms, size_bytes: 0, broker: None, is_excused: false }
+    pub(super) fn new(token: Token, owner: Owner, expires_ms: u64) -> Lock {
+        Lock { token, owner, expires_ms, size_bytes: 0, is_excused: false }
     }
 }
 
 /// Consecutive records whose locks a consumer has got or lost.
 pub(super) struct HeldChange {
     pub(super) consumer_slot: u64,
-    pub(super) offsets: Range<u64>,
+    pub(super) offsets: Range<Offset>,
     pub(super) size_bytes: u64,
     pub(super) is_gain: bool,
 }
@@ -98,7 +104,7 @@ pub(super) struct TakenRecord {
 
 #[derive(Default)]
 pub(super) struct TakenRecords {
-    records: BTreeMap<u64, TakenRecord>,
+    records: BTreeMap<Offset, TakenRecord>,
     pub(super) locked_count: u64,
     pub(super) returning_count: u64,
     /// No lock expires before this time.
@@ -114,25 +120,25 @@ impl TakenRecords {
         self.records.len()
     }
 
-    pub(super) fn get(&self, offset: u64) -> Option<&TakenRecord> {
+    pub(super) fn get(&self, offset: Offset) -> Option<&TakenRecord> {
         self.records.get(&offset)
     }
 
     /// The place for what is known of a taken record.
-    pub(super) fn known_mut(&mut self, offset: u64) -> Option<&mut Option<Known>> {
+    pub(super) fn known_mut(&mut self, offset: Offset) -> Option<&mut Option<Known>> {
         self.records.get_mut(&offset).map(|record| &mut record.known)
     }
 
     /// Whether any of these records is taken.
-    pub(super) fn overlaps(&self, offsets: Range<u64>) -> bool {
+    pub(super) fn overlaps(&self, offsets: Range<Offset>) -> bool {
         self.records.range(offsets).next().is_some()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &TakenRecord)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Offset, &TakenRecord)> {
         self.records.iter().map(|(offset, record)| (*offset, record))
     }
 
-    pub(super) fn locked_within(&self, offsets: Range<u64>) -> impl Iterator<Item = u64> + use<'_> {
+    pub(super) fn locked_within(&self, offsets: Range<Offset>) -> impl Iterator<Item = Offset> + use<'_> {
         self.records.range(offsets).filter(|(_, record)| record.lock().is_some()).map(|(offset, _)| *offset)
     }
 
@@ -141,7 +147,7 @@ impl TakenRecords {
     }
 
     /// Marks a record as not deliverable, or replaces the reason. `known` is asked only about a new one.
-    pub(super) fn hold(&mut self, offset: u64, hold: Hold, known: impl FnOnce() -> Option<Known>) {
+    pub(super) fn hold(&mut self, offset: Offset, hold: Hold, known: impl FnOnce() -> Option<Known>) {
         let before = match self.records.entry(offset) {
             Entry::Occupied(mut taken) => Some(std::mem::replace(&mut taken.get_mut().hold, hold)),
             Entry::Vacant(free) => {
@@ -157,7 +163,7 @@ impl TakenRecords {
     }
 
     /// Frees these records, and shows each one that was taken to `freed`.
-    pub(super) fn free(&mut self, offsets: Range<u64>, mut freed: impl FnMut(u64, Option<Known>)) {
+    pub(super) fn free(&mut self, offsets: Range<Offset>, mut freed: impl FnMut(Offset, Option<Known>)) {
         let mut records = std::mem::take(&mut self.records);
         for (offset, record) in records.extract_if(offsets, |_, _| true) {
             self.count(record.hold, -1);
@@ -170,7 +176,7 @@ impl TakenRecords {
     pub(super) fn excuse(&mut self, broker: BrokerId) {
         for record in self.records.values_mut() {
             if let Hold::Locked(lock) = &mut record.hold {
-                lock.is_excused |= lock.broker == Some(broker.0);
+                lock.is_excused |= lock.owner == Owner::Anonymous(Some(broker));
             }
         }
     }
@@ -187,10 +193,8 @@ impl TakenRecords {
 
     /// Asserts that the counts fit the records.
     pub(super) fn assert_counts(&self) {
-        assert!(
-            self.locked_count + self.returning_count <= self.len() as u64,
-            "each counted record is taken"
-        );
+        let counted = self.locked_count + self.returning_count;
+        assert!(counted <= self.len() as u64, "each counted record is taken");
         if cfg!(debug_assertions) && self.len() <= RECOUNTED_MAX_COUNT {
             let is_returning =
                 |record: &&TakenRecord| matches!(record.outcome(), Some(Outcome::Ready { .. }));
@@ -202,24 +206,19 @@ impl TakenRecords {
 
     fn count(&mut self, hold: Hold, sign: i64) {
         match hold {
-            Hold::Locked(Lock { consumer_slot, size_bytes, token: Token { offset, .. }, .. }) => {
+            Hold::Locked(lock) => {
                 self.locked_count = self.locked_count.strict_add_signed(sign);
-                let (size_bytes, is_gain) = (u64::from(size_bytes), sign > 0);
+                let Owner::Consumer(consumer_slot) = lock.owner else { return };
+                let offsets = Offset(lock.token.offset).alone();
+                let (size_bytes, is_gain) = (u64::from(lock.size_bytes), sign > 0);
+                let is_alike =
+                    |last: &HeldChange| last.consumer_slot == consumer_slot && last.is_gain == is_gain;
                 match self.held_changes.last_mut() {
-                    _ if consumer_slot == 0 => {}
-                    Some(last)
-                        if (last.consumer_slot, last.is_gain, last.offsets.end)
-                            == (consumer_slot, is_gain, offset) =>
-                    {
-                        last.offsets.end += 1;
+                    Some(last) if is_alike(last) && last.offsets.end == offsets.start => {
+                        last.offsets.end = offsets.end;
                         last.size_bytes += size_bytes;
                     }
-                    _ => self.held_changes.push(HeldChange {
-                        consumer_slot,
-                        offsets: offset..offset + 1,
-                        size_bytes,
-                        is_gain,
-                    }),
+                    _ => self.held_changes.push(HeldChange { consumer_slot, offsets, size_bytes, is_gain }),
                 }
             }
             Hold::Changing { outcome: Outcome::Ready { .. }, .. } => {
@@ -248,7 +247,7 @@ mod tests {
     #[should_panic(expected = "each counted record is taken")]
     fn a_lock_that_is_counted_twice_fails_the_assert() {
         let mut taken = TakenRecords::default();
-        taken.hold(0, Hold::Locked(Lock::new(Token::default(), 0, 0)), || None);
+        taken.hold(Offset(0), Hold::Locked(Lock::new(Token::default(), Owner::Anonymous(None), 0)), || None);
         taken.assert_counts();
         taken.locked_count += 1;
         taken.assert_counts();
@@ -259,7 +258,11 @@ mod tests {
         let (mut taken, count) = (TakenRecords::default(), 8 * LOCKS_SEARCHED_PER_MS_COUNT);
         for offset in 0..count {
             let token = Token { offset, ..Token::default() };
-            taken.hold(offset, Hold::Locked(Lock::new(token, 0, offset)), || None);
+            taken.hold(
+                Offset(offset),
+                Hold::Locked(Lock::new(token, Owner::Anonymous(None), offset)),
+                || None,
+            );
         }
         let found = (0..=16).map(|now_ms| (now_ms, taken.expired(now_ms).len()));
         assert_eq!(Vec::from_iter(found.filter(|(_, count)| *count > 0)), [(0, 1), (8, 9), (16, 17)]);

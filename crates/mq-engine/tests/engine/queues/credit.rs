@@ -2,9 +2,10 @@
 
 use super::{PLAIN, Queue, batch};
 use mq_engine::api::Error;
+use mq_engine::client::holder::Holder;
 use mq_engine::queues::{
-    Cause, ConsumerId, DELIVER_AT_HEADER, Holder, Operation, Prefetch, PrefetchChange, Presence, Pull, Role,
-    Token, Verdict,
+    Cause, ConsumerId, DELIVER_AT_HEADER, Operation, Prefetch, PrefetchChange, Presence, Pull, Role, Token,
+    Verdict,
 };
 
 pub(super) fn prefetch(records: u64) -> Prefetch {

@@ -13,7 +13,7 @@ use crate::event_queue::{BrokerIndex, Incarnation};
 use mq_engine::api::Error;
 use mq_engine::client::dead_letters::Settlement;
 use mq_engine::queues::Item;
-use mq_types::ErrorReason;
+use mq_types::{ErrorReason, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of a published record in its run.
@@ -80,7 +80,7 @@ impl Judge {
 
     pub(super) fn settled(&mut self, process: ProcessId, settlement: &Settlement, route: Route) {
         let mut incomplete_count = 0;
-        for &offset in &settlement.offsets {
+        for &Offset(offset) in &settlement.offsets {
             let copies =
                 route.targets(offset).iter().map(|target| self.copies.remove(&(process, offset, *target)));
             let answers = Vec::from_iter(copies.map(|serial| self.records[serial?].answer.clone()));

@@ -1,13 +1,16 @@
-//! A consumer's side of one partition: which locks it holds, and what its next pull must say. Both shells use this.
+//! A consumer's side of one partition: which locks it holds, and what its next pull must say.
 //!
 //! Pulls and replies may be lost, and leaders may change. Neither leaves a record locked for a consumer that does not
 //! know of it, and a consumer that is quick keeps its records across a change of the leader.
 
-use super::{Ack, ConsumerId, LOCKS_SEARCHED_PER_MS_COUNT, Presence, Pulled, Role, Token, Tokens, Verdict};
+use super::credit::Credit;
+use crate::queues::{
+    Ack, ConsumerId, LOCKS_SEARCHED_PER_MS_COUNT, Presence, Pulled, Role, Token, Tokens, Verdict,
+};
 use std::collections::BTreeMap;
 
 /// One consumer in one partition. Only one pull may be awaited at a time.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Holder {
     consumer: ConsumerId,
     label: String,
@@ -16,8 +19,9 @@ pub struct Holder {
     is_known: bool,
     held: BTreeMap<Token, Held>,
     /// The records and bytes of `held` that use up the consumer's credit.
-    used: (u64, u64),
-    next_expiry_ms: u64,
+    used: Credit,
+    /// No lock expires before this time.
+    next_expiry_ms: Option<u64>,
     /// The locks are not searched for expired ones before this time.
     next_search_ms: u64,
 }
@@ -33,18 +37,7 @@ struct Held {
 impl Holder {
     /// A consumer that holds nothing.
     pub fn new(consumer: ConsumerId, label: String) -> Holder {
-        let (held, used) = Default::default();
-        Holder {
-            consumer,
-            label,
-            sequence: 0,
-            answered: 0,
-            is_known: false,
-            held,
-            used,
-            next_expiry_ms: u64::MAX,
-            next_search_ms: 0,
-        }
+        Holder { consumer, label, ..Holder::default() }
     }
 
     /// What the next pull says. The reply to the one before must not be used any more.
@@ -58,13 +51,14 @@ impl Holder {
 
     /// Takes the reply to the latest pull.
     pub fn pulled(&mut self, pulled: &Pulled, now_ms: u64) {
-        (self.answered, self.is_known) = (self.sequence, !pulled.is_unknown);
+        self.answered = self.sequence;
+        self.is_known = !pulled.is_unknown;
         let (lock_ms, expires_ms) = (pulled.lock_ms, now_ms + u64::from(pulled.lock_ms));
         for delivery in &pulled.deliveries {
             let size_bytes = delivery.size_bytes;
             self.held.insert(delivery.token, Held { size_bytes, lock_ms, expires_ms, uses_credit: true });
-            self.used = (self.used.0 + 1, self.used.1 + u64::from(size_bytes));
-            self.next_expiry_ms = self.next_expiry_ms.min(expires_ms);
+            self.used.replace_part(Credit::NONE, Credit { records: 1, bytes: size_bytes.into() });
+            self.expire_by(expires_ms);
         }
     }
 
@@ -75,13 +69,18 @@ impl Holder {
             let Some(held) = self.held.get_mut(token) else { continue };
             match ack.verdict() {
                 Verdict::Renew => {
-                    held.expires_ms = now_ms + u64::from(ack.delay_ms.unwrap_or(held.lock_ms));
-                    self.next_expiry_ms = self.next_expiry_ms.min(held.expires_ms);
+                    let expires_ms = now_ms + u64::from(ack.delay_ms.unwrap_or(held.lock_ms));
+                    held.expires_ms = expires_ms;
+                    self.expire_by(expires_ms);
                 }
                 Verdict::Accept | Verdict::Reject => give_back(&mut self.used, held),
                 Verdict::Release | Verdict::Return | Verdict::Unsent => {}
             }
         }
+    }
+
+    fn expire_by(&mut self, at_ms: u64) {
+        self.next_expiry_ms = Some(self.next_expiry_ms.map_or(at_ms, |next_ms| next_ms.min(at_ms)));
     }
 
     /// Forgets locks that have ended: their ack was answered, or they are lost.
@@ -95,23 +94,24 @@ impl Holder {
 
     /// Forgets the locks that have expired.
     pub fn expire(&mut self, now_ms: u64) {
-        if now_ms < self.next_expiry_ms() || mq_types::planted!("credit_lost_when_a_lock_expires") {
+        let is_due = self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms);
+        if !is_due || mq_types::planted!("credit_lost_when_a_lock_expires") {
             return;
         }
         self.next_search_ms = now_ms + self.held.len() as u64 / LOCKS_SEARCHED_PER_MS_COUNT;
         for (_, mut held) in self.held.extract_if(.., |_, held| held.expires_ms <= now_ms) {
             give_back(&mut self.used, &mut held);
         }
-        self.next_expiry_ms = self.held.values().map(|held| held.expires_ms).min().unwrap_or(u64::MAX);
+        self.next_expiry_ms = self.held.values().map(|held| held.expires_ms).min();
     }
 
-    /// [`Holder::expire`] does nothing before this time.
-    pub fn next_expiry_ms(&self) -> u64 {
-        self.next_expiry_ms.max(self.next_search_ms)
+    /// [`Holder::expire`] does nothing before this time; `None`: no lock can expire.
+    pub fn next_expiry_ms(&self) -> Option<u64> {
+        Some(self.next_expiry_ms?.max(self.next_search_ms))
     }
 
     /// How many records, and how many bytes, use up the consumer's credit.
-    pub fn credit_used(&self) -> (u64, u64) {
+    pub fn credit_used(&self) -> Credit {
         self.used
     }
 
@@ -126,8 +126,8 @@ impl Holder {
     }
 }
 
-fn give_back(used: &mut (u64, u64), held: &mut Held) {
+fn give_back(used: &mut Credit, held: &mut Held) {
     if std::mem::take(&mut held.uses_credit) {
-        *used = (used.0 - 1, used.1 - u64::from(held.size_bytes));
+        used.replace_part(Credit { records: 1, bytes: held.size_bytes.into() }, Credit::NONE);
     }
 }
