@@ -30,16 +30,14 @@ pub enum Need {
 }
 
 impl<'name> Permission<'name> {
+    /// For the resource of this type and name. The cluster's name is empty.
+    pub fn new(operation: Operation, kind: ResourceType, name: &'name str) -> Permission<'name> {
+        Permission { operation, kind, name, is_prefix: false, amqp: None, need: Need::Rule }
+    }
+
     /// For the topic of this name.
     pub fn topic(operation: Operation, name: &'name str) -> Permission<'name> {
-        Permission {
-            operation,
-            kind: ResourceType::Topic,
-            name,
-            is_prefix: false,
-            amqp: None,
-            need: Need::Rule,
-        }
+        Permission::new(operation, ResourceType::Topic, name)
     }
 
     /// For a queue or an exchange of AMQP.
@@ -54,23 +52,25 @@ impl<'name> Permission<'name> {
 
     /// For the group of this name.
     pub fn group(operation: Operation, name: &'name str) -> Permission<'name> {
-        Permission { kind: ResourceType::Group, ..Permission::topic(operation, name) }
+        Permission::new(operation, ResourceType::Group, name)
     }
 
     /// For this transactional id.
     pub fn transaction(operation: Operation, id: &'name str) -> Permission<'name> {
-        Permission { kind: ResourceType::Transaction, ..Permission::topic(operation, id) }
+        Permission::new(operation, ResourceType::Transaction, id)
     }
 
     /// For the cluster.
     pub fn cluster(operation: Operation) -> Permission<'name> {
-        Permission { kind: ResourceType::Cluster, ..Permission::topic(operation, "") }
+        Permission::new(operation, ResourceType::Cluster, "")
     }
 
     /// For a resource as rules name it.
     pub fn on(operation: Operation, resource: &'name Resource) -> Permission<'name> {
-        let named = Permission::topic(operation, &resource.name);
-        Permission { kind: resource.kind(), is_prefix: resource.is_prefix, ..named }
+        Permission {
+            is_prefix: resource.is_prefix,
+            ..Permission::new(operation, resource.kind(), &resource.name)
+        }
     }
 
     /// The same permission, for which it takes something else than a rule.

@@ -58,8 +58,8 @@ pub use queueing::{
     ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
 };
 pub use session::{
-    AccessCalls, BrokerSession, ClientConnection, ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted,
-    FoundRecord, GroupCalls, OperationCalls, PartitionDiskUse, Permissions, Publisher, QueueCalls,
+    AccessCalls, BrokerSession, ClientConnection, ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse,
+    Enlisted, FoundRecord, GroupCalls, OperationCalls, PartitionDiskUse, Permissions, Publisher, QueueCalls,
     RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse, TransactionCalls,
 };
 pub use shared_limits::{Connections, CountedConnection};

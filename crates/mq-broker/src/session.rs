@@ -3,14 +3,15 @@
 //! Front ends only translate their protocol into these calls, so a call means the same in every protocol. Every call
 //! works on every broker: what needs the leader is forwarded to it.
 //!
-//! This file has the calls on topics and records. `subjects` leads to the others: groups, queues, transactions, access,
-//! diagnosis and operations.
+//! This file has the calls on topics and records. `subjects` leads to the others: groups, queues, transactions, configs,
+//! access, diagnosis and operations.
 //!
 //! Each call checks its permission in this module, before it does anything, so no front end can forget to. Every call
 //! that returns a `Result` can therefore also fail with UNAUTHENTICATED, SESSION_EXPIRED or FORBIDDEN.
 
 mod access;
 mod amqp_rules;
+mod configs;
 mod connections;
 mod diagnosis;
 mod disk_use;
@@ -27,6 +28,7 @@ mod transactions;
 
 pub use access::AccessCalls;
 pub(crate) use amqp_rules::judge;
+pub use configs::ConfigCalls;
 pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
 pub use diagnosis::DiagnosisCalls;
 pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
@@ -47,7 +49,8 @@ use crate::produce::{Produce, QueuedBatch, queue_batch};
 use crate::shutdown::EndOnDrop;
 use mq_auth::{Authority, Permission, Session};
 use mq_engine::PartitionView;
-use mq_engine::access::Operation::{Delete, Describe, Read, Write};
+use mq_engine::access::Operation::{self, Delete, Describe, Read, Write};
+use mq_engine::access::ResourceType;
 use mq_engine::controller::{self, ActingUser, ConfigEntry, Image, Topic, TopicConfig};
 use mq_engine::fetch::Isolation;
 use mq_engine::queues::ConsumerId;
@@ -170,6 +173,17 @@ impl BrokerSession {
     /// There is no such topic.
     pub fn topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
         self.permissions().authorize_topic(Describe, name)?;
+        self.look_up_topic(name)
+    }
+
+    /// The same as [`BrokerSession::topic`], but a client that may not describe the name is told so, whether the topic
+    /// exists or not.
+    pub fn topic_or_forbidden(&self, name: &str) -> Result<Arc<Topic>, Error> {
+        self.permissions().authorize(Permission::topic(Describe, name))?;
+        self.look_up_topic(name)
+    }
+
+    fn look_up_topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
         let found = self.node().images.current().topic(name).cloned();
         found.ok_or_else(|| Error::UnknownTopic { topic: name.to_owned() })
     }
@@ -414,6 +428,17 @@ impl BrokerSession {
 
     pub(crate) fn node(&self) -> &Arc<Node> {
         &self.parts.node
+    }
+
+    /// Whether the client may do this, for responses that tell it so. Nothing is audited.
+    pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        self.permissions().allows(Permission::new(operation, kind, name))
+    }
+
+    /// The refusal that a later call would meet, for a protocol that reports it before other faults of a request, or for
+    /// each of its parts. The later call checks for itself, so leaving this out changes only which error a client gets.
+    pub fn refuse_early(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), Error> {
+        self.permissions().authorize(Permission::new(operation, kind, name))
     }
 
     /// What this client may do and see.

@@ -46,8 +46,10 @@ static HANDLED_AT_ONCE: [Api; 4] =
 /// The features with their levels. Clients follow KIP-932 and KIP-890 only if they are told of these.
 const FEATURES: [(&str, i16); 2] = [("share.version", 1), ("transaction.version", 2)];
 
+/// A function returns its API's response. With fields in brackets it returns a `Result`, and a refusal of the whole
+/// request goes into these fields of an empty response.
 macro_rules! apis {
-    ($($api:ident => $function:path,)*) => {
+    ($($api:ident => $function:path $([$code:ident $(, $message:ident)?])?,)*) => {
         static HANDLED_IN_TURN: &[Api] = &[$(wire::$api::API),*];
 
         /// The reply to a request of `HANDLED_IN_TURN`. Nothing is done until it is awaited.
@@ -56,6 +58,11 @@ macro_rules! apis {
                 $(wire::$api::KEY => Box::pin(async move {
                     let (request, permit) = call.decode::<wire::$api::Request>(body).await?;
                     let response = $function(&call, request).await;
+                    $(let response = response.unwrap_or_else(|refusal| wire::$api::Response {
+                        $code: refusal.code,
+                        $($message: Some(refusal.message),)?
+                        ..Default::default()
+                    });)?
                     drop(permit);
                     call.encode::<wire::$api::Request>(response).await.map(Some)
                 }),)*
@@ -68,7 +75,7 @@ macro_rules! apis {
 apis! {
     metadata => metadata::metadata,
     describe_cluster => metadata::describe_cluster,
-    describe_quorum => quorum::describe_quorum,
+    describe_quorum => quorum::describe_quorum [error_code],
     describe_topic_partitions => metadata::describe_topic_partitions,
     init_producer_id => transactions::init_producer_id,
     add_partitions_to_txn => transactions::add_partitions,
@@ -109,12 +116,12 @@ apis! {
     describe_configs => configs::describe_configs,
     alter_configs => configs::alter_configs,
     incremental_alter_configs => configs::incremental_alter_configs,
-    list_config_resources => configs::list_config_resources,
-    describe_log_dirs => replicas::describe_log_dirs,
+    list_config_resources => configs::list_config_resources [error_code],
+    describe_log_dirs => replicas::describe_log_dirs [error_code],
     alter_replica_log_dirs => replicas::alter_log_dirs,
-    elect_leaders => replicas::elect_leaders,
+    elect_leaders => replicas::elect_leaders [error_code],
     alter_partition_reassignments => replicas::alter_reassignments,
-    list_partition_reassignments => replicas::list_reassignments,
+    list_partition_reassignments => replicas::list_reassignments [error_code, error_message],
     describe_acls => acls::describe_acls,
     create_acls => acls::create_acls,
     delete_acls => acls::delete_acls,

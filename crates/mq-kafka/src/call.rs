@@ -7,9 +7,8 @@ use crate::refusal::Refusal;
 use crate::refused_batches::RefusedBatches;
 use crate::server::{Server, WAITING_RESPONSES_BYTES_MAX};
 use bytes::{Buf, Bytes};
-use mq_broker::access::Operation;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::api::{Error, GroupCall};
-use mq_broker::auth::Permission;
 use mq_broker::controller::Topic;
 use mq_broker::{BrokerSession, Isolation, ResolvedPartition, TopicPartition, groups};
 use mq_kafka_wire::{DecodeError, ErrorCode, Request, RequestHeader, Uuid, read_request, write_response};
@@ -149,17 +148,11 @@ impl Call {
         Ok(Reply { frame, _permits: permits })
     }
 
-    pub(crate) fn authorize(&self, permission: Permission<'_>) -> Result<(), Refusal> {
-        Ok(self.broker.permissions().authorize(permission)?)
-    }
-
     /// The topic of this name. A client that may not describe it is told so, whether it exists or not: told that it is
     /// unknown, a producer would wait for it for a minute, and then report a timeout.
-    pub(crate) fn topic(&self, name: &str) -> Result<Arc<Topic>, Refusal> {
-        check_topic_name(name)
-            .map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))?;
-        self.authorize(Permission::topic(Operation::Describe, name))?;
-        Ok(self.broker.topic(name)?)
+    pub(crate) fn topic(&self, name: &str) -> FoundTopic {
+        check_name(name)?;
+        Ok(self.broker.topic_or_forbidden(name)?)
     }
 
     /// The topic that newer versions of a request name by its id, and older ones by its name.
@@ -171,6 +164,13 @@ impl Call {
         self.broker.resolve_without_metrics(&first).map(|partition| partition.topic).map_err(|error| {
             Refusal::from(error).replacing(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::UNKNOWN_TOPIC_ID)
         })
+    }
+
+    /// The same as [`Call::topic_by`], for a request that tells for each topic whether the client may read it.
+    pub(crate) fn readable_topic(&self, name: &str, id: Uuid) -> FoundTopic {
+        let topic = self.topic_by(name, id)?;
+        self.broker.refuse_early(Operation::Read, ResourceType::Topic, &topic.name)?;
+        Ok(topic)
     }
 
     /// Calls a group's coordinator.
@@ -232,6 +232,11 @@ pub(crate) fn isolation(level: i8) -> Isolation {
 
 /// A topic that a request names, or why it is refused.
 pub(crate) type FoundTopic = Result<Arc<Topic>, Refusal>;
+
+pub(crate) fn check_name(topic: &str) -> Result<(), Refusal> {
+    check_topic_name(topic)
+        .map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))
+}
 
 /// A partition of a topic that may have been refused.
 pub(crate) fn partition_of(topic: &FoundTopic, number: i32) -> Result<ResolvedPartition, Refusal> {

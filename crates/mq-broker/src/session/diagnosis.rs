@@ -43,6 +43,34 @@ impl DiagnosisCalls<'_> {
             .await
     }
 
+    /// A survey of the controller, for a client that may describe the cluster.
+    pub async fn survey_controller(self) -> Result<Survey, Error> {
+        self.client.permissions().authorize(Permission::cluster(Describe))?;
+        Ok(self.survey(vec![QuorumId::CONTROLLER]).await)
+    }
+
+    /// A survey of all live topics of this image, for a client that may describe the cluster.
+    pub async fn survey_topics(self, image: &Image) -> Result<Survey, Error> {
+        self.client.permissions().authorize(Permission::cluster(Describe))?;
+        let partitions = image.names.values().flat_map(|id| &image.topics[id].partitions);
+        let quorums = partitions.map(|partition| partition.quorum).collect();
+        Ok(self.survey(quorums).await)
+    }
+
+    /// The size in bytes of this broker's replicas, for a client that may describe the cluster.
+    pub fn replica_sizes(self) -> Result<BTreeMap<QuorumId, u64>, Error> {
+        self.client.permissions().authorize(Permission::cluster(Describe))?;
+        let size_of = |quorum| Some((quorum, self.client.view(quorum)?.size_bytes));
+        Ok(self
+            .client
+            .node()
+            .images
+            .current()
+            .partitions()
+            .filter_map(|(_, it)| size_of(it.quorum))
+            .collect())
+    }
+
     /// A quick survey that is good for leaders and terms only. It asks nobody if they are known here.
     pub async fn survey_leaders(self, quorums: Vec<QuorumId>) -> Survey {
         self.client.parts.surveyor.survey_leaders(self.client.session(), quorums).await

@@ -4,7 +4,8 @@ use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, begin_audit, group_change};
 use crate::group_lag::GroupStatus;
-use mq_auth::AuditedChange;
+use mq_auth::{AuditedChange, Permission};
+use mq_engine::access::{Operation, ResourceType};
 use mq_engine::groups::{
     ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, Profile, RemoveMember,
     Reply, Request, Subscription, SyncAssignment,
@@ -175,6 +176,12 @@ impl GroupCalls<'_> {
             .measure_lag(self.client.session(), std::slice::from_mut(&mut status))
             .await;
         Ok(status)
+    }
+
+    /// The same as [`GroupCalls::coordinator_leader`], for a group or a transactional id that the client may describe.
+    pub async fn find_coordinator(self, kind: ResourceType, name: &str) -> Result<Option<BrokerId>, Error> {
+        self.client.permissions().authorize(Permission::new(Operation::Describe, kind, name))?;
+        Ok(self.coordinator_leader(name).await)
     }
 
     /// The broker that leads a group's coordinator, if one is known.

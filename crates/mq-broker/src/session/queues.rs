@@ -124,15 +124,6 @@ impl QueueCalls<'_> {
         .await
     }
 
-    /// The configs that are set on a group.
-    ///
-    /// # Errors
-    /// The client may not describe the group.
-    pub fn group_configs(self, group: &str) -> Result<BTreeMap<String, String>, Error> {
-        self.client.require(Permission::group(Describe, group))?;
-        Ok(self.client.node().images.current().configs_of_group(group))
-    }
-
     /// Sets and unsets configs of all queues of a group, also of those that it gets later.
     ///
     /// # Errors

@@ -1,8 +1,10 @@
 //! Leads from a session to its calls on each subject. A handle only borrows the session, so it costs nothing.
 
 use super::{
-    AccessCalls, BrokerSession, DiagnosisCalls, GroupCalls, OperationCalls, QueueCalls, TransactionCalls,
+    AccessCalls, BrokerSession, ConfigCalls, DiagnosisCalls, GroupCalls, OperationCalls, QueueCalls,
+    TransactionCalls,
 };
+use mq_engine::access::Operation::{AlterConfigs, DescribeConfigs};
 
 impl BrokerSession {
     /// Consumer groups.
@@ -18,6 +20,16 @@ impl BrokerSession {
     /// Transactions.
     pub fn transactions(&self) -> TransactionCalls<'_> {
         TransactionCalls { client: self }
+    }
+
+    /// Configs, to describe them.
+    pub fn configs(&self) -> ConfigCalls<'_> {
+        ConfigCalls { client: self, operation: DescribeConfigs }
+    }
+
+    /// Configs, to work out a change of them.
+    pub fn configs_to_alter(&self) -> ConfigCalls<'_> {
+        ConfigCalls { client: self, operation: AlterConfigs }
     }
 
     /// Users, roles, rules and quotas.

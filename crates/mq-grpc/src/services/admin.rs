@@ -4,9 +4,7 @@ use super::convert::{failed_partition, offset_spec, partition, topic_id};
 use super::describe::{surveyed_topic, topic_without_partitions};
 use crate::status::{invalid, item_error, rejection_status, status};
 use crate::transport::calls::Call;
-use mq_broker::access::Operation;
 use mq_broker::api::Error;
-use mq_broker::auth::Permission;
 use mq_broker::controller::{ConfigEntry, Reply, Request as MetadataRequest, Topic};
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_port::Limits;
@@ -163,9 +161,8 @@ impl AdminService for Admin {
         let broker = Call::of(request.extensions()).broker;
         let request = request.into_inner();
         check_scope(&broker, request.scope)?;
-        let topic = find_topic(&broker, &request.name)?;
-        let permission = Permission::topic(Operation::DescribeConfigs, &topic.name);
-        broker.permissions().authorize(permission).map_err(|error| rejection_status(&broker, &error))?;
+        let name = &find_topic(&broker, &request.name)?.name;
+        let topic = broker.configs().of_topic(name).map_err(|error| rejection_status(&broker, &error))?;
         let mut configs = configs(&broker, &topic);
         if let Some(unknown) =
             request.keys.iter().find(|key| !configs.iter().any(|config| config.key == **key))

@@ -7,7 +7,6 @@ use crate::refusal::{Refusal, status_of};
 use mq_broker::access::{
     Access, Change, KAFKA_OPERATIONS, Mode, Operation, Resource, ResourceType, Rule, Rules, Subject,
 };
-use mq_broker::auth::Permission;
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::create_acls::{self, AclCreation as Acl, AclCreationResult};
 use mq_kafka_wire::delete_acls::{
@@ -61,11 +60,10 @@ fn to_kafka<T: PartialEq>(table: &[(i8, T)], value: &T) -> i8 {
 
 /// What the client may do with a resource, as one bit for each of Kafka's operations.
 pub(super) fn allowed_operations(call: &Call, kind: ResourceType, name: &str) -> i32 {
-    let resource = Resource { kind: kind.into(), name: name.to_owned(), is_prefix: false };
     let is_allowed = |operation: Operation| {
         operation != Operation::All
             && kind.operations().contains(&operation)
-            && call.broker.permissions().allows(Permission::on(operation, &resource))
+            && call.broker.may(operation, kind, name)
     };
     OPERATIONS.iter().filter(|(_, operation)| is_allowed(*operation)).map(|(number, _)| 1_i32 << number).sum()
 }

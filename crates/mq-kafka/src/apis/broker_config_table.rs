@@ -123,6 +123,7 @@ const NO_PLUGINS: &str = "mq loads no classes of Java";
 /// The broker whose configs are shown.
 pub(super) struct Subject<'call> {
     pub(super) call: &'call Call,
+    pub(super) settings: &'call Settings,
     pub(super) image: &'call Image,
     pub(super) broker: BrokerId,
 }
@@ -171,28 +172,28 @@ pub const SHOWN: &[Shown] = &[
         of.call.limits().response_bytes_max.to_string()
     }),
     show("group.consumer.session.timeout.ms", INT, "groups.session_timeout", |of| {
-        of.settings().groups.session_timeout_ms.to_string()
+        of.settings.groups.session_timeout_ms.to_string()
     }),
     show("group.max.session.timeout.ms", INT, "the longest session of a member", |of| {
-        of.settings().groups.session_timeout_ms_max.to_string()
+        of.settings.groups.session_timeout_ms_max.to_string()
     }),
-    show("group.max.size", INT, "groups.members_max", |of| of.settings().groups.members_max.to_string()),
+    show("group.max.size", INT, "groups.members_max", |of| of.settings.groups.members_max.to_string()),
     show("group.min.session.timeout.ms", INT, "the shortest session of a member", |of| {
-        of.settings().groups.session_timeout_ms_min.to_string()
+        of.settings.groups.session_timeout_ms_min.to_string()
     }),
     show("log.cleaner.enable", BOOLEAN, "always true", |_| true.to_string()),
     show("log.retention.check.interval.ms", LONG, "retention.interval", |of| {
-        of.settings().retention_interval_ms.to_string()
+        of.settings.retention_interval_ms.to_string()
     }),
     show("log.retention.hours", INT, "log.retention.ms in hours", |_| {
         TopicConfig::default().retention_ms.map_or(-1, |ms| ms / 3_600_000).to_string()
     }),
     show("node.id", INT, "broker.id", |of| node_id(of.broker).to_string()),
     show("num.partitions", INT, "topic_defaults.partitions", |of| {
-        of.settings().controller.partitions_default_count.to_string()
+        of.settings.controller.partitions_default_count.to_string()
     }),
     show("offsets.retention.minutes", INT, "groups.retention", |of| {
-        let minutes = of.settings().groups.retention_ms.map(|ms| i32::try_from(ms.div_ceil(60_000)));
+        let minutes = of.settings.groups.retention_ms.map(|ms| i32::try_from(ms.div_ceil(60_000)));
         minutes.and_then(Result::ok).unwrap_or(i32::MAX).to_string()
     }),
     show("offsets.topic.num.partitions", INT, COORDINATORS, |of| of.coordinator_count().to_string()),
@@ -201,10 +202,10 @@ pub const SHOWN: &[Shown] = &[
     }),
     show("remote.log.storage.system.enable", BOOLEAN, "always false", |_| false.to_string()),
     show("socket.request.max.bytes", INT, "limits.request_bytes_max", |of| {
-        of.settings().controller.request_bytes_max.to_string()
+        of.settings.controller.request_bytes_max.to_string()
     }),
     show("transaction.max.timeout.ms", INT, "groups.transaction_timeout_max", |of| {
-        of.settings().groups.transaction_timeout_ms_max.to_string()
+        of.settings.groups.transaction_timeout_ms_max.to_string()
     }),
     show("transaction.state.log.min.isr", INT, COORDINATOR_MAJORITY, |of| {
         (of.replica_count(COORDINATOR_REPLICAS_COUNT) / 2 + 1).to_string()
@@ -218,7 +219,7 @@ pub const SHOWN: &[Shown] = &[
 impl Subject<'_> {
     /// How many replicas a new partition gets now, unless its creator says otherwise.
     pub(super) fn default_replica_count(&self) -> usize {
-        self.replica_count(self.settings().controller.replication_factor_default)
+        self.replica_count(self.settings.controller.replication_factor_default)
     }
 
     /// Programs compare replication factors with the number of brokers, and mq's are goals that may be higher.
@@ -226,13 +227,9 @@ impl Subject<'_> {
         self.image.brokers.len().clamp(1, replication_factor as usize)
     }
 
-    fn settings(&self) -> &Settings {
-        self.call.broker.settings()
-    }
-
     fn coordinator_count(&self) -> usize {
         let created = self.image.coordinators_topic.as_ref().map(|topic| topic.partitions.len());
-        created.unwrap_or(self.settings().controller.coordinators_count as usize)
+        created.unwrap_or(self.settings.controller.coordinators_count as usize)
     }
 }
 

@@ -10,8 +10,7 @@ use super::topic_configs;
 use super::topics::change;
 use crate::call::Call;
 use crate::refusal::Refusal;
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
+use mq_broker::Settings;
 use mq_broker::controller::{BrokerConfigs, ConfigDef, Image, Request, TopicConfig};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_configs::{
@@ -48,13 +47,13 @@ fn find_broker(image: &Image, name: &str) -> Result<Option<BrokerId>, Refusal> {
 }
 
 pub(super) fn describe(call: &Call, image: &Image, name: &str) -> Result<Vec<Config>, Refusal> {
-    call.authorize(Permission::cluster(Operation::DescribeConfigs))?;
-    Ok(describe_found(call, image, find_broker(image, name)?))
+    let settings = call.broker.configs().of_brokers()?;
+    Ok(describe_found(call, settings, image, find_broker(image, name)?))
 }
 
 /// As in Kafka, all brokers together have only the configs that are set on them.
-fn describe_found(call: &Call, image: &Image, broker: Option<BrokerId>) -> Vec<Config> {
-    let subject = Subject { call, image, broker: broker.unwrap_or(call.broker.broker_id()) };
+fn describe_found(call: &Call, settings: &Settings, image: &Image, broker: Option<BrokerId>) -> Vec<Config> {
+    let subject = Subject { call, settings, image, broker: broker.unwrap_or(call.broker.broker_id()) };
     let describe = |(name, definition): (&str, &ConfigDef)| {
         let mut synonyms = values_set(image, broker, name);
         let default = topic_configs::default_value(call, definition, subject.default_replica_count());
@@ -80,9 +79,9 @@ pub(super) async fn alter(
     name: &str,
     Alteration { operations, replaces_all, validate_only }: Alteration<'_>,
 ) -> Result<(), Refusal> {
-    call.authorize(Permission::cluster(Operation::AlterConfigs))?;
+    let settings = call.broker.configs_to_alter().of_brokers()?;
     let broker = find_broker(image, name)?;
-    let present = describe_found(call, image, Some(broker.unwrap_or(call.broker.broker_id())));
+    let present = describe_found(call, settings, image, Some(broker.unwrap_or(call.broker.broker_id())));
     let mut changes = BrokerConfigs { broker: broker.map(|broker| broker.0), ..Default::default() };
     for operation in operations {
         let key = &operation.name;

@@ -3,8 +3,7 @@
 
 use crate::call::Call;
 use crate::refusal::{Refusal, code_of};
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::groups::{
     ClassicHeartbeat, ClassicLeave, Join, Joined, MemberAssignment, Profile, Protocol, RemoveMember, Request,
     SyncAssignment,
@@ -76,7 +75,7 @@ pub(super) async fn join_group(call: &Call, request: join_group::Request) -> joi
 async fn join(call: &Call, request: join_group::Request, member: String) -> Result<Joined, Refusal> {
     let is_new = request.member_id.is_empty();
     if is_new && request.group_instance_id.is_none() && call.header.version >= ID_FIRST_VERSION {
-        call.authorize(Permission::group(Operation::Read, &request.group_id))?;
+        call.broker.refuse_early(Operation::Read, ResourceType::Group, &request.group_id)?;
         return Err(Refusal::new(ErrorCode::MEMBER_ID_REQUIRED, "join again with this id"));
     }
     // To the coordinator, a timeout of 0 means its default.
@@ -160,7 +159,7 @@ pub(super) async fn leave_group(call: &Call, request: leave_group::Request) -> l
 /// user, they must be allowed to alter the group.
 async fn leave(call: &Call, group: &str, member: &str, instance: &str) -> ErrorCode {
     let (group, member, instance) = (group.to_owned(), member.to_owned(), instance.to_owned());
-    let may_remove = call.broker.permissions().allows(Permission::group(Operation::Alter, &group));
+    let may_remove = call.broker.may(Operation::Alter, ResourceType::Group, &group);
     let named = if member.is_empty() { &instance } else { &member };
     let remove = RemoveMember { group: group.clone(), member: named.clone(), validate_only: false };
     let leave = ClassicLeave { group, member, instance, ..Default::default() };

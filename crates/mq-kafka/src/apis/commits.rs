@@ -3,8 +3,6 @@
 use super::groups;
 use crate::call::{Call, FoundTopic, partition_of};
 use crate::refusal::{Refusal, code_of};
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
 use mq_broker::groups::{
     ClassicHeartbeat, Commit, DeleteOffsets, FetchOffsets, METADATA_BYTES_MAX, PartitionOffset, Request,
     TopicPartition,
@@ -28,11 +26,6 @@ const NO_OFFSET_EPOCH: i32 = i32::MIN;
 /// Committed offsets; `None`: a transaction may still change the offset, and the client wants to wait for that.
 type Offsets = BTreeMap<TopicPartition, Option<PartitionOffset>>;
 
-pub(super) fn readable_topic(call: &Call, name: &str, id: Uuid) -> FoundTopic {
-    let topic = call.topic_by(name, id)?;
-    call.authorize(Permission::topic(Operation::Read, &topic.name)).map(|()| topic)
-}
-
 fn key_of(topic: &FoundTopic, number: i32) -> Result<TopicPartition, Refusal> {
     partition_of(topic, number).map(|found| found.key())
 }
@@ -41,7 +34,7 @@ fn key_of(topic: &FoundTopic, number: i32) -> Result<TopicPartition, Refusal> {
 pub(super) async fn offset_commit(call: &Call, request: offset_commit::Request) -> offset_commit::Response {
     let (mut offsets, mut topics) = (BTreeMap::new(), Vec::new());
     for asked in request.topics {
-        let (topic, mut keys) = (readable_topic(call, &asked.name, asked.topic_id), Vec::new());
+        let (topic, mut keys) = (call.readable_topic(&asked.name, asked.topic_id), Vec::new());
         for asked in asked.partitions {
             let (number, position) = (asked.partition_index, position(call, &topic, asked).await);
             keys.push((number, position.as_ref().map(|it| it.partition).map_err(|refusal| refusal.code)));
@@ -290,7 +283,7 @@ fn before_version_8(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopi
 pub(super) async fn offset_delete(call: &Call, request: offset_delete::Request) -> offset_delete::Response {
     let mut response = offset_delete::Response::default();
     for asked in request.topics {
-        let topic = readable_topic(call, &asked.name, Uuid::ZERO);
+        let topic = call.readable_topic(&asked.name, Uuid::ZERO);
         let keys = Vec::from_iter(asked.partitions.iter().map(|it| key_of(&topic, it.partition_index)));
         let partitions = keys.iter().flatten().copied().collect();
         let delete = Request::DeleteOffsets(DeleteOffsets { group: request.group_id.clone(), partitions });

@@ -6,14 +6,12 @@ use super::{broker_configs, group_configs, topic_configs};
 use crate::brokers::Brokers;
 use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
 use mq_broker::controller::Image;
 use mq_kafka_wire::describe_configs::{
     self, DescribeConfigsResource, DescribeConfigsResourceResult as Config, DescribeConfigsResult,
 };
 use mq_kafka_wire::incremental_alter_configs::{self as incremental, AlterableConfig};
-use mq_kafka_wire::list_config_resources::{self, ConfigResource};
+use mq_kafka_wire::list_config_resources::{self as list, ConfigResource};
 use mq_kafka_wire::{ErrorCode, alter_configs};
 use std::collections::BTreeSet;
 
@@ -71,15 +69,13 @@ pub(super) async fn describe_configs(
 fn describe(call: &Call, image: &Image, resource_type: i8, name: &str) -> Result<Vec<Config>, Refusal> {
     match resource_type {
         TOPIC => {
-            let topic = call.topic(name)?;
-            call.authorize(Permission::topic(Operation::DescribeConfigs, name))?;
+            call.topic(name)?; // an unknown topic is reported before forbidden configs
+            let topic = call.broker.configs().of_topic(name)?;
             Ok(topic_configs::describe(call, image, &topic))
         }
         BROKER => broker_configs::describe(call, image, name),
         GROUP => group_configs::describe(call, name),
-        CLIENT_METRICS => {
-            call.authorize(Permission::cluster(Operation::DescribeConfigs)).map(|()| Vec::new())
-        }
+        CLIENT_METRICS => Ok(call.broker.configs().of_brokers().map(|_| Vec::new())?),
         _ => Err(does_not_apply(resource_type)),
     }
 }
@@ -141,9 +137,7 @@ async fn alter(
     match resource_type {
         TOPIC => topic_configs::alter(call, image, name, alteration).await,
         BROKER => broker_configs::alter(call, image, name, alteration).await,
-        GROUP if !alteration.replaces_all => {
-            group_configs::alter(call, name, alteration.operations, alteration.validate_only).await
-        }
+        GROUP if !alteration.replaces_all => group_configs::alter(call, name, alteration).await,
         _ => Err(does_not_apply(resource_type)),
     }
 }
@@ -160,22 +154,16 @@ fn does_not_apply(resource_type: i8) -> Refusal {
 
 pub(super) async fn list_config_resources(
     call: &Call,
-    request: list_config_resources::Request,
-) -> list_config_resources::Response {
-    if let Err(refusal) = call.authorize(Permission::cluster(Operation::DescribeConfigs)) {
-        return list_config_resources::Response { error_code: refusal.code, ..Default::default() };
-    }
+    request: list::Request,
+) -> Result<list::Response, Refusal> {
+    let groups = call.broker.configs().list_groups()?.into_iter().map(|group| (GROUP, group));
     let (image, types) = (call.broker.image(), BTreeSet::from_iter(request.resource_types));
     let topics = listed_topics(&image).map(|name| (TOPIC, name));
     let brokers = Brokers::of(call, &image).nodes.into_iter().map(|node| (BROKER, node.node_id.to_string()));
-    let may_describe = |group: &&String| {
-        call.broker.permissions().allows(Permission::group(Operation::DescribeConfigs, group))
-    };
-    let groups = image.group_configs.keys().filter(may_describe).map(|group| (GROUP, group.clone()));
     // Version 0 asks only for subscriptions to the metrics of clients.
     let is_asked = |kind: i8| call.header.version > 0 && (types.is_empty() || types.contains(&kind));
     let resources = topics.chain(brokers).chain(groups).filter(|(kind, _)| is_asked(*kind));
     let resources =
         resources.map(|(resource_type, resource_name)| ConfigResource { resource_name, resource_type });
-    list_config_resources::Response { config_resources: resources.collect(), ..Default::default() }
+    Ok(list::Response { config_resources: resources.collect(), ..Default::default() })
 }

@@ -1,14 +1,12 @@
 //! The configs of share groups. They are configs of all the group's queues, present and future, under Kafka's names.
 
 use super::config_values::{DEFAULT, SET_ON_GROUP, type_of, value_after};
+use super::configs::Alteration;
 use crate::call::Call;
 use crate::refusal::Refusal;
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
 use mq_broker::controller::{GroupConfigs, QueueConfig};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_configs::DescribeConfigsResourceResult as Config;
-use mq_kafka_wire::incremental_alter_configs::AlterableConfig;
 use std::collections::BTreeMap;
 
 /// Kafka's name of each config, its name for queues, and its default for share groups.
@@ -19,30 +17,23 @@ const CONFIGS: [(&str, &str, &str); 3] = [
 ];
 
 pub(super) fn describe(call: &Call, group: &str) -> Result<Vec<Config>, Refusal> {
-    call.authorize(Permission::group(Operation::DescribeConfigs, group))?;
-    configs_of(call, group)
+    Ok(in_force(&call.broker.configs().of_group(group)?))
 }
 
-fn configs_of(call: &Call, group: &str) -> Result<Vec<Config>, Refusal> {
-    let set = call.broker.queues().group_configs(group)?;
-    Ok(Vec::from(CONFIGS.map(|(name, key, default)| Config {
+fn in_force(set: &BTreeMap<String, String>) -> Vec<Config> {
+    Vec::from(CONFIGS.map(|(name, key, default)| Config {
         name: name.to_owned(),
         config_type: type_of(default),
         value: Some(set.get(key).map_or(default, String::as_str).to_owned()),
         config_source: if set.contains_key(key) { SET_ON_GROUP } else { DEFAULT },
         ..Default::default()
-    })))
+    }))
 }
 
-pub(super) async fn alter(
-    call: &Call,
-    group: &str,
-    configs: &[AlterableConfig],
-    validate_only: bool,
-) -> Result<(), Refusal> {
-    call.authorize(Permission::group(Operation::AlterConfigs, group))?;
-    let (present, mut changes) = (configs_of(call, group)?, GroupConfigs::default());
-    for config in configs {
+pub(super) async fn alter(call: &Call, group: &str, alteration: Alteration<'_>) -> Result<(), Refusal> {
+    let present = in_force(&call.broker.configs_to_alter().of_group(group)?);
+    let mut changes = GroupConfigs::default();
+    for config in alteration.operations {
         let Some((name, key, _)) = CONFIGS.into_iter().find(|(name, ..)| *name == config.name) else {
             let message = format!("the configs of groups are {}", CONFIGS.map(|(name, ..)| name).join(", "));
             return Err(Refusal::new(ErrorCode::INVALID_CONFIG, message));
@@ -56,7 +47,7 @@ pub(super) async fn alter(
             .map_err(|error| Refusal::new(ErrorCode::INVALID_CONFIG, format!("{name}: {error}")))?;
         changes.set.extend(set);
     }
-    if !validate_only {
+    if !alteration.validate_only {
         call.broker.queues().configure_group(group, changes).await?;
     }
     Ok(())

@@ -7,8 +7,7 @@ use crate::brokers::Brokers;
 use crate::call::Call;
 use crate::refusal::{Refusal, code_of, status_of};
 use mq_broker::ResolvedQueue;
-use mq_broker::access::{Operation, ResourceType};
-use mq_broker::auth::Permission;
+use mq_broker::access::ResourceType;
 use mq_broker::groups::{
     Delete, Describe, GroupDescription, GroupKind, HeldPartition, List, MemberDescription, Profile,
 };
@@ -17,7 +16,7 @@ use mq_kafka_wire::describe_groups::{self, DescribedGroup, DescribedGroupMember}
 use mq_kafka_wire::find_coordinator::{self, Coordinator};
 use mq_kafka_wire::list_groups::{self, ListedGroup};
 use mq_kafka_wire::{ErrorCode, consumer_protocol};
-use mq_types::TopicId;
+use mq_types::{BrokerId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
@@ -35,21 +34,14 @@ pub(super) async fn find_coordinator(
     let keys = if call.header.version < 4 { vec![request.key] } else { request.coordinator_keys };
     let (brokers, mut coordinators) = (Brokers::of(call, &call.broker.image()), Vec::new());
     for key in keys {
-        let allowed = match request.key_type {
-            GROUP => call.authorize(Permission::group(Operation::Describe, &key)),
-            TRANSACTION => call.authorize(Permission::transaction(Operation::Describe, &key)),
-            _ => Err(Refusal::new(
-                ErrorCode::INVALID_REQUEST,
-                "there are only coordinators of consumer groups and transactions",
-            )),
-        };
+        let leader = find_leader(call, request.key_type, &key).await;
         // Any broker will do, since each forwards. The leader saves a hop.
-        let leader = if allowed.is_ok() { call.broker.groups().coordinator_leader(&key).await } else { None };
-        let node = leader.and_then(|leader| brokers.node_for(leader));
-        let node = node.or_else(|| brokers.node_for(call.broker.broker_id())).filter(|_| allowed.is_ok());
+        let node = leader.as_ref().ok().and_then(|leader| {
+            leader.and_then(|it| brokers.node_for(it)).or_else(|| brokers.node_for(call.broker.broker_id()))
+        });
         let (node_id, host, port) =
             node.map_or((-1, String::new(), -1), |it| (it.node_id, it.host.clone(), it.port));
-        let (error_code, error_message) = status_of(&allowed);
+        let (error_code, error_message) = status_of(&leader);
         coordinators.push(Coordinator { key, node_id, host, port, error_code, error_message });
     }
     let Coordinator { node_id, host, port, error_code, error_message, .. } =
@@ -63,6 +55,18 @@ pub(super) async fn find_coordinator(
         coordinators,
         throttle_time_ms: 0,
     }
+}
+
+async fn find_leader(call: &Call, key_type: i8, key: &str) -> Result<Option<BrokerId>, Refusal> {
+    let kind = match key_type {
+        GROUP => ResourceType::Group,
+        TRANSACTION => ResourceType::Transaction,
+        _ => {
+            let message = "there are only coordinators of consumer groups and transactions";
+            return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
+        }
+    };
+    Ok(call.broker.groups().find_coordinator(kind, key).await?)
 }
 
 pub(super) async fn list_groups(call: &Call, request: list_groups::Request) -> list_groups::Response {

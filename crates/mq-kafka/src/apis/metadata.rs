@@ -136,7 +136,7 @@ async fn create(call: &Call, name: &str, number: usize) -> Result<Arc<Topic>, Re
     }
 }
 
-pub(super) fn quorums<'topic>(topics: impl IntoIterator<Item = &'topic Arc<Topic>>) -> Vec<QuorumId> {
+fn quorums<'topic>(topics: impl IntoIterator<Item = &'topic Arc<Topic>>) -> Vec<QuorumId> {
     topics.into_iter().flat_map(|topic| &topic.partitions).map(|partition| partition.quorum).collect()
 }
 

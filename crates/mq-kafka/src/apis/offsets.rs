@@ -2,8 +2,7 @@
 
 use crate::call::{Call, isolation, partition_of};
 use crate::refusal::{Refusal, code_of};
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::TopicConfig;
 use mq_broker::{BrokerSession, FoundRecord, OffsetSpec, ResolvedPartition};
 use mq_kafka_wire::ErrorCode;
@@ -148,7 +147,7 @@ async fn delete(
     before: OffsetSpec,
 ) -> Result<i64, Refusal> {
     let partition = partition?;
-    broker.permissions().authorize(Permission::topic(Operation::Delete, &partition.topic.name))?;
+    broker.refuse_early(Operation::Delete, ResourceType::Topic, &partition.topic.name)?;
     if TopicConfig::is_only_compacted(&partition.topic) {
         let message =
             "the topic is only compacted, so its records are state; `mqctl topic trim` deletes them";

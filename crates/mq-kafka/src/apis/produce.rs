@@ -10,9 +10,9 @@ use crate::frames::PendingReply;
 use crate::refusal::Refusal;
 use crate::refused_batches::SentBatch;
 use bytes::Bytes;
-use mq_broker::access::Operation;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::api::{Acks, Error, Produced};
-use mq_broker::auth::{Meter, Permission};
+use mq_broker::auth::Meter;
 use mq_broker::controller::{Image, TopicConfig};
 use mq_broker::{
     BrokerSession, Enlisted, OffsetSpec, Produce, QueuedBatch, RESUMING_PRODUCERS, ResolvedPartition,
@@ -160,13 +160,10 @@ async fn enlist(
 ) -> Result<Option<Enlisted>, Refusal> {
     let (mut partitions, mut first) = (Vec::new(), None);
     for (data, topic) in request.topic_data.iter().zip(topics) {
-        let Some(topic) = topic
-            .as_ref()
-            .ok()
-            .filter(|it| call.broker.permissions().allows(Permission::topic(Operation::Write, &it.name)))
-        else {
+        let Ok(topic) = topic else { continue };
+        if !call.broker.may(Operation::Write, ResourceType::Topic, &topic.name) {
             continue;
-        };
+        }
         for data in &data.partition_data {
             partitions.extend(ResolvedPartition::of(topic, data.index.into()).ok());
             first = first.or_else(|| identity_of(data.records.as_ref()));

@@ -3,25 +3,20 @@
 use super::offsets::leader_epoch;
 use crate::brokers::node_id;
 use crate::call::Call;
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
+use crate::refusal::Refusal;
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_quorum::{PartitionState, ReplicaState, Request, Response, TopicState};
-use mq_types::QuorumId;
 
 /// The name of Kafka's metadata log, which has one partition.
 pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(super) async fn describe_quorum(call: &Call, request: Request) -> Response {
-    if let Err(refusal) = call.authorize(Permission::cluster(Operation::Describe)) {
-        return Response { error_code: refusal.code, ..Default::default() };
-    }
+pub(super) async fn describe_quorum(call: &Call, request: Request) -> Result<Response, Refusal> {
+    let survey = call.broker.diagnosis().survey_controller().await?;
     let is_of_metadata = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC
         && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0));
     if !is_of_metadata {
-        return Response { error_code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ..Default::default() };
+        return Err(Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "expected the metadata log"));
     }
-    let survey = call.broker.diagnosis().survey(vec![QuorumId::CONTROLLER]).await;
     let (state, now_ms) = (survey.controller(), mq_broker::wall_ms());
     let high_watermark = call.broker.revision().next().0 as i64;
     let describe = |replica: &mq_broker::ReplicaState<'_>| ReplicaState {
@@ -46,5 +41,5 @@ pub(super) async fn describe_quorum(call: &Call, request: Request) -> Response {
         None => PartitionState { error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER, ..Default::default() },
     };
     let topic = TopicState { topic_name: METADATA_TOPIC.to_owned(), partitions: vec![partition] };
-    Response { error_code: ErrorCode::NONE, topics: vec![topic] }
+    Ok(Response { error_code: ErrorCode::NONE, topics: vec![topic] })
 }

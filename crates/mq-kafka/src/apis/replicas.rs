@@ -1,12 +1,10 @@
 //! The requests that concern replicas: their sizes, their leaders and their moves.
 
-use super::metadata::quorums;
 use super::topics::{broker_ids, change};
 use crate::brokers::node_id;
 use crate::call::{Call, partition_of};
 use crate::refusal::{Refusal, code_of, status_of};
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::{Image, PartitionInfo, Request, Topic};
 use mq_broker::{MoveProgress, QuorumState, ResolvedPartition};
 use mq_kafka_wire::ErrorCode;
@@ -17,9 +15,9 @@ use mq_kafka_wire::alter_replica_log_dirs::{
     self as log_dirs, AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use mq_kafka_wire::describe_log_dirs::{
-    self, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+    self as describe, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use mq_kafka_wire::elect_leaders::{self, PartitionResult, ReplicaElectionResult, TopicPartitions};
+use mq_kafka_wire::elect_leaders::{self as elect, PartitionResult, ReplicaElectionResult, TopicPartitions};
 use mq_kafka_wire::list_partition_reassignments::{
     self as list, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -55,19 +53,22 @@ fn live_topics(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
     image.names.values().map(|id| &image.topics[id])
 }
 
+/// Refuses a client that may not move replicas or leaders, before anything else about its request.
+fn check_operator(call: &Call) -> Result<(), Refusal> {
+    Ok(call.broker.refuse_early(Operation::Alter, ResourceType::Cluster, "")?)
+}
+
 pub(super) async fn describe_log_dirs(
     call: &Call,
-    request: describe_log_dirs::Request,
-) -> describe_log_dirs::Response {
-    if let Err(refusal) = call.authorize(Permission::cluster(Operation::Describe)) {
-        return describe_log_dirs::Response { error_code: refusal.code, ..Default::default() };
-    }
+    request: describe::Request,
+) -> Result<describe::Response, Refusal> {
+    let sizes = call.broker.diagnosis().replica_sizes()?;
     let image = call.broker.image();
     let asked =
         Selection::new(&image, request.topics.map(|all| all.into_iter().map(|it| (it.topic, it.partitions))));
     let describe = |partition: &PartitionInfo| {
         let (partition_index, partition_size) =
-            (partition.id.0 as i32, call.broker.view(partition.quorum)?.size_bytes as i64);
+            (partition.id.0 as i32, *sizes.get(&partition.quorum)? as i64);
         Some(DescribeLogDirsPartition { partition_index, partition_size, ..Default::default() })
     };
     let topics = live_topics(&image).map(|topic| DescribeLogDirsTopic {
@@ -76,12 +77,12 @@ pub(super) async fn describe_log_dirs(
     });
     let topics = topics.filter(|topic| !topic.partitions.is_empty()).collect();
     let directory = DescribeLogDirsResult { log_dir: LOG_DIR.to_owned(), topics, ..Default::default() };
-    describe_log_dirs::Response { results: vec![directory], ..Default::default() }
+    Ok(describe::Response { results: vec![directory], ..Default::default() })
 }
 
 /// Moves nothing. Kafka's tool prints a plan to take a reassignment back, which names the directory that replicas are in.
 pub(super) async fn alter_log_dirs(call: &Call, request: log_dirs::Request) -> log_dirs::Response {
-    let (allowed, mut results) = (call.authorize(Permission::cluster(Operation::Alter)), Vec::new());
+    let (allowed, mut results) = (check_operator(call), Vec::new());
     for directory in request.dirs {
         for asked in directory.topics {
             let topic = allowed.clone().and_then(|()| call.topic(&asked.name));
@@ -103,10 +104,8 @@ pub(super) async fn alter_log_dirs(call: &Call, request: log_dirs::Request) -> l
     log_dirs::Response { results, ..Default::default() }
 }
 
-pub(super) async fn elect_leaders(call: &Call, request: elect_leaders::Request) -> elect_leaders::Response {
-    if let Err(refusal) = call.authorize(Permission::cluster(Operation::Alter)) {
-        return elect_leaders::Response { error_code: refusal.code, ..Default::default() };
-    }
+pub(super) async fn elect_leaders(call: &Call, request: elect::Request) -> Result<elect::Response, Refusal> {
+    check_operator(call)?;
     let is_of_all = request.topic_partitions.is_none();
     let asked = request.topic_partitions.unwrap_or_else(|| {
         let all = |topic: &Arc<Topic>| TopicPartitions {
@@ -127,7 +126,7 @@ pub(super) async fn elect_leaders(call: &Call, request: elect_leaders::Request) 
         }
         replica_election_results.push(ReplicaElectionResult { topic: asked.topic, partition_result });
     }
-    elect_leaders::Response { replica_election_results, ..Default::default() }
+    Ok(elect::Response { replica_election_results, ..Default::default() })
 }
 
 async fn elect(
@@ -177,7 +176,7 @@ async fn reassign(
     replicas: Option<Vec<i32>>,
     may_change_count: bool,
 ) -> Result<(), Refusal> {
-    call.authorize(Permission::cluster(Operation::Alter))?;
+    check_operator(call)?;
     let ResolvedPartition { topic, partition, quorum } = partition?;
     let info = &topic.partitions[partition as usize];
     let brokers: Vec<BrokerId> = match replicas {
@@ -206,12 +205,12 @@ fn brokers_before_move(state: &QuorumState<'_>) -> Result<Vec<BrokerId>, Refusal
     Ok(brokers)
 }
 
-pub(super) async fn list_reassignments(call: &Call, request: list::Request) -> list::Response {
-    if let Err(Refusal { code, message }) = call.authorize(Permission::cluster(Operation::Describe)) {
-        return list::Response { error_code: code, error_message: Some(message), ..Default::default() };
-    }
+pub(super) async fn list_reassignments(
+    call: &Call,
+    request: list::Request,
+) -> Result<list::Response, Refusal> {
     let image = call.broker.image();
-    let survey = call.broker.diagnosis().survey(quorums(live_topics(&image))).await;
+    let survey = call.broker.diagnosis().survey_topics(&image).await?;
     let asked = request.topics.map(|all| all.into_iter().map(|it| (it.name, it.partition_indexes)));
     let asked = Selection::new(&image, asked);
     let describe = |partition: &PartitionInfo| {
@@ -230,10 +229,8 @@ pub(super) async fn list_reassignments(call: &Call, request: list::Request) -> l
         name: topic.name.clone(),
         partitions: asked.of(topic).filter_map(describe).collect(),
     });
-    list::Response {
-        topics: topics.filter(|topic| !topic.partitions.is_empty()).collect(),
-        ..Default::default()
-    }
+    let topics = topics.filter(|topic| !topic.partitions.is_empty()).collect();
+    Ok(list::Response { topics, ..Default::default() })
 }
 
 #[cfg(test)]

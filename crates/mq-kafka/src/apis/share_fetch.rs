@@ -7,8 +7,6 @@ use super::fetch::{ERROR_PAUSE, LEADERS_WAIT, wait_for_quota};
 use super::share_session::{FIRST_EPOCH, LAST_EPOCH, PartitionKey, ShareSession, key_of};
 use crate::call::{Call, QUOTA_PAUSE_MAX, whole_ms};
 use crate::refusal::{Refusal, status_of};
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
 use mq_broker::queues::{Ack, Delivery, Verdict};
 use mq_broker::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_kafka_wire::share_acknowledge::{self as acknowledge, ShareAcknowledgeTopicResponse};
@@ -127,8 +125,7 @@ impl Fetch<'_> {
     }
 
     fn queue_on(&self, topic_id: Uuid) -> Result<ResolvedQueue, Refusal> {
-        let topic = self.call.topic_by("", topic_id)?;
-        self.call.authorize(Permission::topic(Operation::Read, &topic.name))?;
+        let topic = self.call.readable_topic("", topic_id)?;
         Ok(self.call.broker.queues().find(&topic.name, &self.session.group)?)
     }
 

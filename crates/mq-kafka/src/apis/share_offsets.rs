@@ -1,15 +1,13 @@
 //! The requests that show, move and delete the start offsets of share groups. A start offset is the oldest offset that
 //! the group's queue has not settled.
 
-use super::commits::readable_topic;
 use super::fetch::LEADERS_WAIT;
 use super::groups;
 use super::share_group::{Queues, numbers, register};
 use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
 use futures::future::join_all;
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::{QueueDefaults, ResolvedQueue, queues};
 use mq_kafka_wire::{
     ErrorCode, Uuid, alter_share_group_offsets as alter, delete_share_group_offsets as delete,
@@ -23,7 +21,7 @@ const CALLS_IN_FLIGHT_MAX_COUNT: usize = 32;
 pub(super) async fn describe(call: &Call, request: describe::Request) -> describe::Response {
     let (queues, mut groups, mut seen) = (Queues::of(call), Vec::new(), BTreeSet::new());
     for asked in request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone())) {
-        let allowed = call.authorize(Permission::group(Operation::Describe, &asked.group_id));
+        let allowed = check_group(call, Operation::Describe, &asked.group_id);
         let (of_group, mut topics) = (queues.of_group(&asked.group_id), Vec::new());
         let whole = |queue: &ResolvedQueue| describe::RequestTopic {
             topic_name: queue.topic.name.clone(),
@@ -123,7 +121,7 @@ pub(super) async fn delete(call: &Call, request: delete::Request) -> delete::Res
     let (queues, mut responses) = (Queues::of(call), Vec::new());
     for delete::RequestTopic { topic_name } in request.topics.into_iter().filter(|_| allowed.is_ok()) {
         let deleted = async {
-            let topic = readable_topic(call, &topic_name, Uuid::ZERO)?;
+            let topic = call.readable_topic(&topic_name, Uuid::ZERO)?;
             let queue =
                 queues.find(&request.group_id, &topic_name).filter(|queue| queue.topic.id == topic.id);
             let queue = queue.ok_or_else(|| {
@@ -154,10 +152,15 @@ pub(super) async fn delete_queues(call: &Call, queues: &[ResolvedQueue]) -> Resu
     Ok(())
 }
 
+/// A refusal of the group is reported once, instead of for each of its topics.
+fn check_group(call: &Call, operation: Operation, group: &str) -> Result<(), Refusal> {
+    Ok(call.broker.refuse_early(operation, ResourceType::Group, group)?)
+}
+
 /// Checks that the client may do this to the group, and that the group has no members. A reset would also make a
 /// share group of it, so for that it must be no consumer group.
 async fn check_empty(call: &Call, operation: Operation, group: &str) -> Result<(), Refusal> {
-    call.authorize(Permission::group(operation, group))?;
+    check_group(call, operation, group)?;
     match groups::describe(call, group).await {
         Ok(found) if found.member_count > 0 => {
             Err(Refusal::new(ErrorCode::NON_EMPTY_GROUP, "the group has members; stop them first"))

@@ -6,8 +6,7 @@
 use crate::call::Call;
 use crate::refusal::Refusal;
 use futures::future::join_all;
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::QueueConfig;
 use mq_broker::queues::{Ack, Token, Verdict};
 use mq_broker::{BrokerSession, Locked, QueuePartition};
@@ -70,7 +69,7 @@ impl ShareSession {
             return Err(Refusal::new(ErrorCode::INVALID_REQUEST, "expected the ids of a group and a member"));
         }
         let kept = call.client.share_session.take();
-        call.authorize(Permission::group(Operation::Read, &group))?;
+        call.broker.refuse_early(Operation::Read, ResourceType::Group, &group)?;
         let mut session = match kept.filter(|kept| kept.group == group && kept.member == member) {
             _ if epoch == FIRST_EPOCH => ShareSession::new(call, group, member),
             Some(kept) if epoch == kept.next_epoch || epoch == LAST_EPOCH => kept,

@@ -6,10 +6,8 @@ use super::config_values::{
 };
 use super::configs::Alteration;
 use super::topics::change;
-use crate::call::Call;
+use crate::call::{Call, check_name};
 use crate::refusal::Refusal;
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
 use mq_broker::controller::{ConfigDef, Image, Request, Topic, TopicConfig};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_configs::DescribeConfigsResourceResult as Config;
@@ -101,13 +99,12 @@ pub(super) async fn alter(
     name: &str,
     Alteration { operations, replaces_all, validate_only }: Alteration<'_>,
 ) -> Result<(), Refusal> {
+    check_name(name)?;
     // As in Kafka, invalid configs are reported before an unknown topic.
-    let topic = match call.topic(name) {
+    let topic = match call.broker.configs_to_alter().of_topic(name).map_err(Refusal::from) {
         Err(refusal) if refusal.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => return Err(refusal),
         topic => topic,
     };
-    // Before the values are checked: a complaint about them may quote the configs that are set.
-    call.authorize(Permission::topic(Operation::AlterConfigs, name))?;
     let mut kept = topic.as_ref().map(|topic| topic.configs.clone()).unwrap_or_default();
     let present = describe_with(call, image, &kept, 1);
     let (mut values, mut unset) = (Vec::new(), Vec::new());

@@ -2,17 +2,15 @@
 
 use super::quorum::METADATA_TOPIC;
 use super::topic_configs;
-use crate::call::Call;
+use crate::call::{Call, check_name};
 use crate::refusal::{Refusal, status_of};
-use mq_broker::access::Operation;
-use mq_broker::auth::Permission;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::{Image, Reply, Request, Topic};
 use mq_kafka_wire::create_partitions::{self, CreatePartitionsTopic, CreatePartitionsTopicResult};
 use mq_kafka_wire::create_topics::{self, CreatableTopic, CreatableTopicConfigs, CreatableTopicResult};
 use mq_kafka_wire::delete_topics::{self, DeletableTopicResult, DeleteTopicState};
 use mq_kafka_wire::{ErrorCode, Uuid};
 use mq_types::BrokerId;
-use mq_types::name::check_topic_name;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -49,7 +47,7 @@ pub(super) async fn create_topics(call: &Call, request: create_topics::Request) 
 
 /// As in Kafka, the right to create a topic does not show the defaults that it has got.
 fn describe_created(call: &Call, image: &Image, topic: &Topic, result: &mut CreatableTopicResult) {
-    if !call.broker.permissions().allows(Permission::topic(Operation::DescribeConfigs, &topic.name)) {
+    if !call.broker.may(Operation::DescribeConfigs, ResourceType::Topic, &topic.name) {
         result.topic_config_error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         return;
     }
@@ -69,13 +67,12 @@ async fn create(
     validate_only: bool,
 ) -> Result<Arc<Topic>, Refusal> {
     let name = &asked.name;
-    check_topic_name(name)
-        .map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))?;
+    check_name(name)?;
     // A client that repeats its request must hear that the topic exists, whatever else is wrong.
     let (configs, placement) = match check_new_topic(image, asked) {
         Ok(checked) => checked,
         Err(refusal) => {
-            call.authorize(Permission::topic(Operation::Create, name))?;
+            call.broker.refuse_early(Operation::Create, ResourceType::Topic, name)?;
             let exists =
                 || Refusal::new(ErrorCode::TOPIC_ALREADY_EXISTS, format!("topic {name:?} exists already"));
             return Err(if image.names.contains_key(name) { exists() } else { refusal });

@@ -3,12 +3,11 @@
 //! With KIP-98 a client adds partitions and groups before it writes to them. With KIP-890 the write adds them, and each
 //! end raises the epoch. The version of each request says which one the client follows.
 
-use super::commits::{commit_of, position, readable_topic};
+use super::commits::{commit_of, position};
 use crate::call::{Call, for_groups, partition_of};
 use crate::refusal::{Refusal, code_of};
-use mq_broker::access::Operation;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::api::Error;
-use mq_broker::auth::Permission;
 use mq_broker::groups::{Enlist, Participants, PartitionOffset, Producer, TopicPartition};
 use mq_kafka_wire::add_partitions_to_txn::{
     self, AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
@@ -91,8 +90,8 @@ pub(super) async fn add_partitions(
     request: add_partitions_to_txn::Request,
 ) -> add_partitions_to_txn::Response {
     let topics = Vec::from_iter(request.v3_and_below_topics.into_iter().map(|asked| {
-        let allowed = call.authorize(Permission::topic(Operation::Write, &asked.name));
-        let topic = allowed.and_then(|()| call.topic(&asked.name));
+        let allowed = call.broker.refuse_early(Operation::Write, ResourceType::Topic, &asked.name);
+        let topic = allowed.map_err(Refusal::from).and_then(|()| call.topic(&asked.name));
         let key =
             |number| partition_of(&topic, number).map(|found| found.key()).map_err(|refusal| refusal.code);
         (asked.name, Vec::from_iter(asked.partitions.into_iter().map(|number| (number, key(number)))))
@@ -148,7 +147,7 @@ pub(super) async fn stage_offsets(
 ) -> txn_offset_commit::Response {
     let (mut offsets, mut topics) = (BTreeMap::new(), Vec::new());
     for asked in std::mem::take(&mut request.topics) {
-        let (topic, mut codes) = (readable_topic(call, &asked.name, Uuid::ZERO), Vec::new());
+        let (topic, mut codes) = (call.readable_topic(&asked.name, Uuid::ZERO), Vec::new());
         for asked in asked.partitions {
             let (partition_index, committed_offset) = (asked.partition_index, asked.committed_offset);
             let (committed_leader_epoch, committed_metadata) =
