@@ -4,7 +4,13 @@
 use super::Error;
 use mq_types::{ErrorReason, Offset};
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::str::FromStr;
+
+/// The error for a field of a request that is not valid.
+pub(crate) fn invalid(field: &'static str, problem: impl Display) -> Error {
+    Error::InvalidRequest { field, problem: problem.to_string() }
+}
 
 impl Error {
     /// The error for a request that the shell has sent to the wrong quorum.

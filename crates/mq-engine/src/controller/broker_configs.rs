@@ -1,9 +1,8 @@
 //! The configs that Kafka's tools have set on a broker, or as the default of all brokers. The Kafka port decides which
 //! there may be, and shows them. A broker takes its own settings from its file.
 
-use super::plan::invalid;
 use super::{Feature, Image, Rejection, Reply};
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use mq_types::{BrokerId, Level};
 use std::collections::BTreeMap;
 use std::sync::Arc;

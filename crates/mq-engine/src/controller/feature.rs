@@ -4,8 +4,7 @@
 //! through [`Image::require`]; what a broker does by itself asks [`Image::has`].
 
 use super::Image;
-use super::plan::invalid;
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use mq_types::Level;
 
 /// Something that brokers of older versions could not read, and that is therefore not used below its level.

@@ -1,8 +1,7 @@
 //! Configs that all queues of a group get, present and future. Kafka's clients set them before the group has a topic.
 
-use super::plan::invalid;
 use super::{DeclaredQueue, Image, QueueConfig};
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use mq_types::name::check_group_name;
 use std::collections::BTreeMap;
 use std::sync::Arc;

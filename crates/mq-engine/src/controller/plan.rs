@@ -10,11 +10,10 @@ use super::{
     ClusterCommand, Command, Image, LeaderView, Options, Reply, Request, TooFewBrokers, Topic, TopicConfig,
     coordinators, place_replicas, plan_cluster, shares,
 };
-use crate::api;
+use crate::api::{self, invalid};
 use mq_types::name::check_topic_name;
 use mq_types::{BrokerId, TopicId};
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::sync::Arc;
 
 /// When a client should try again while too few brokers can take replicas, in ms.
@@ -416,8 +415,4 @@ pub(super) fn check_partition_count(
         return Err(invalid(field, problem));
     }
     Ok(())
-}
-
-pub(super) fn invalid(field: &'static str, problem: impl Display) -> api::Error {
-    api::Error::InvalidRequest { field, problem: problem.to_string() }
 }

@@ -2,9 +2,9 @@
 
 use super::layout::{Draft, Layout};
 use super::placement::{LeaderView, Obstacle};
-use super::plan::{all_replicas_lost, invalid};
+use super::plan::all_replicas_lost;
 use super::{ClusterCommand, Drain, Image};
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use mq_types::{BrokerId, Level};
 
 pub(super) fn drain(

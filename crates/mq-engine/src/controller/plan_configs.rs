@@ -1,9 +1,8 @@
 //! Checks the configs that a client wants a topic to have.
 
 use super::kept_config::MIN_INSYNC_REPLICAS;
-use super::plan::invalid;
 use super::{Image, Options, TopicConfig};
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use std::collections::BTreeMap;
 
 /// A value may have this many bytes for each partition of its topic. Only lists of replicas come near it.

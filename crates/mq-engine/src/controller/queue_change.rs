@@ -3,14 +3,14 @@
 //! A declaration changes nothing that exists, and a removal nothing that is missing. So each may be repeated, and the
 //! broker that has asked looks at the new image to see whether it has got what its client wanted.
 
-use super::plan::{check_partition_count, invalid};
+use super::plan::check_partition_count;
 use super::topology::{Binding, DeclaredQueue, Exchange, Host};
 use super::wire::{brokers_from_wire, brokers_to_wire};
 use super::{
     ActingUser, GroupConfigs, Image, LeaderView, Options, QueueConfig, Rejection, Reply, Topic,
     place_replicas,
 };
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use bytes::Bytes;
 use mq_types::name::{check_group_name, check_topic_name};
 use mq_types::{BrokerId, TopicId};

@@ -5,9 +5,8 @@
 //! as the partition exists, because their brokers may come back at any time.
 
 use super::placement::{LeaderView, place_replicas};
-use super::plan::invalid;
 use super::{Cut, Feature, Image, Move, Rejection, Reply};
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use mq_types::{BrokerId, Level, QuorumId, ReplicaId};
 use std::sync::Arc;
 

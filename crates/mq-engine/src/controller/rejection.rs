@@ -1,7 +1,6 @@
 //! Why a committed command was refused when it was applied, and the API error that a waiting client gets for it.
 
-use super::plan::invalid;
-use crate::api;
+use crate::api::{self, invalid};
 use mq_types::{BrokerId, DirectoryId, Level, Levels, QuorumId, ReplicaId, TopicId};
 
 /// Why a command was refused, and so has changed nothing. All brokers refuse the same commands for the same reasons.
@@ -269,14 +268,14 @@ impl From<Rejection> for api::Error {
 pub(super) fn fewer_partitions(topic: &str, found: u32, wanted: u32) -> api::Error {
     let problem =
         format!("topic {topic:?} has {found} partitions; there cannot be fewer, as {wanted} would be");
-    api::Error::InvalidRequest { field: "partition_count", problem }
+    invalid("partition_count", problem)
 }
 
 /// The error for a request to delete a live topic by its id alone. The name is required, so that nobody deletes a topic
 /// by mistake that somebody else has restored from the trash.
 pub(super) fn not_in_trash(name: &str, topic_id: TopicId) -> api::Error {
     let problem = format!("is missing: {topic_id} is not in the trash; its name is {name:?}");
-    api::Error::InvalidRequest { field: "topic", problem }
+    invalid("topic", problem)
 }
 
 fn internal(what: &'static str) -> api::Error {

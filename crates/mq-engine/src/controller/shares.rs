@@ -3,10 +3,9 @@
 //! Only the leader judges. Replicas just store the user of a [`Command::Charged`] with what the command has created.
 
 use super::group_configs::GROUPS_MAX_COUNT;
-use super::plan::invalid;
 use super::queue_change::QUEUES_PER_TOPIC_MAX_COUNT;
 use super::{ClusterCommand, Command, Host, Image, LeaderView, Options, QueueAction, QueueChange};
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use crate::fetch::RETRY_SOON_MS;
 use crate::shares::{Warning, is_near, room};
 use mq_types::TopicId;

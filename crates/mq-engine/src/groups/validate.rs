@@ -5,7 +5,7 @@ use super::{
     Action, ClassicHeartbeat, ClassicLeave, Heartbeat, Init, Join, Options, PartitionOffset, Profile,
     Request, StageOffsets, Subscription, SyncAssignment, TransactionRequest,
 };
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use mq_types::name::{check_group_name, check_topic_name};
 use std::collections::BTreeSet;
 
@@ -21,14 +21,10 @@ pub(super) const SUBSCRIBED_TOPICS_MAX: usize = 1_024;
 /// A join compares each of its protocols with those of all members.
 const PROTOCOLS_MAX: usize = 16;
 
-pub(super) fn invalid(field: &'static str, problem: impl Into<String>) -> Error {
-    Error::InvalidRequest { field, problem: problem.into() }
-}
-
 pub(super) fn check_request(request: &Request, options: &Options) -> Result<(), Error> {
     check_size("request", request.encoded_len(), REQUEST_BYTES_MAX)?;
     if let Some(group) = request.group() {
-        check_group_name(group).map_err(|error| invalid("group", error.to_string()))?;
+        check_group_name(group).map_err(|error| invalid("group", error))?;
     }
     match request {
         Request::Heartbeat(heartbeat) => check_heartbeat(heartbeat, options),
@@ -61,9 +57,11 @@ fn check_transaction(request: &TransactionRequest, options: &Options) -> Result<
         {
             Err(invalid("transaction_timeout_ms", format!("it is {timeout_ms}; expected 1 to {longest_ms}")))
         }
-        Some(Action::Enlist(enlist)) => enlist.participants.groups.iter().try_for_each(|group| {
-            check_group_name(group).map_err(|error| invalid("group", error.to_string()))
-        }),
+        Some(Action::Enlist(enlist)) => enlist
+            .participants
+            .groups
+            .iter()
+            .try_for_each(|group| check_group_name(group).map_err(|error| invalid("group", error))),
         Some(Action::StageOffsets(StageOffsets { commit, .. })) if commit.group != request.name => {
             Err(invalid("group", "the offsets are those of another group"))
         }
@@ -140,7 +138,7 @@ fn check_subscription(subscription: &Subscription) -> Result<(), Error> {
         return Err(invalid("topics", problem));
     }
     for topic in topics {
-        check_topic_name(topic).map_err(|error| invalid("topics", error.to_string()))?;
+        check_topic_name(topic).map_err(|error| invalid("topics", error))?;
     }
     if !["", UNIFORM, RANGE, Subscription::SHARING].contains(&assignor.as_str()) {
         return Err(invalid("assignor", format!("there is no such assignor; expected {UNIFORM} or {RANGE}")));

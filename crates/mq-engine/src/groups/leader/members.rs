@@ -2,12 +2,10 @@
 
 use super::classic::mismatch;
 use super::{Leader, busy_with_patterns, fenced};
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use crate::controller::Feature;
 use crate::groups::command::{Fact, FirstSubscribed, Member, Removal};
 use crate::groups::group::{Group, NAME_BYTES};
-
-use crate::groups::validate::invalid;
 use crate::groups::{GroupDescription, Heartbeat, Leave, Profile, RemoveMember, Subscription};
 use crate::turn::NO_LEADER_RETRY_MS;
 use mq_types::Level;

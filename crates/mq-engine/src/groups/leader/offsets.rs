@@ -2,11 +2,10 @@
 
 use super::classic::mismatch;
 use super::{Leader, busy_with_patterns, fenced};
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use crate::groups::command::{Fact, NewOffsets, Partitions};
 use crate::groups::group::{Group, MemberState};
 use crate::groups::places::Places;
-use crate::groups::validate::invalid;
 use crate::groups::{
     Changes, Commit, Delete, DeleteOffsets, GroupDescription, OffsetChange, PartitionOffset, Seek,
     TopicPartition, Undo,

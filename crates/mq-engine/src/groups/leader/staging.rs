@@ -4,10 +4,9 @@
 //! Of two offsets for a partition, the one that was sent later counts, whichever is committed first.
 
 use super::Leader;
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use crate::controller::Feature;
 use crate::groups::command::{Fact, Staged, StagedRank};
-use crate::groups::validate::invalid;
 use crate::groups::{
     Commit, Ending, Endings, Marker, PartitionOffset, Producer, Reply, StageOffsets, TopicPartition,
 };
