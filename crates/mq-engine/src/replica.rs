@@ -305,7 +305,7 @@ impl Replica {
 impl Replica {
     /// The controller has accepted this replica for this data directory. The replica votes once that is durable here.
     ///
-    /// This cannot happen while the replica is being created: its broker asks the controller only once the creation is
+    /// A replica that is being created is never accepted: its broker asks the controller only once the creation is
     /// durable.
     pub(crate) fn accepted(&mut self) {
         if self.lifecycle == Lifecycle::Created {

@@ -32,7 +32,7 @@ messages! {
         pub configs: BTreeMap<String, String> = 2,
         /// The virtual host of a queue that an AMQP client has declared.
         pub amqp_host: Option<String> = 3,
-        /// Its name there.
+        /// The queue's name in that virtual host.
         pub amqp_name: String = 4,
         /// Partitions with this quorum id or a higher one are newer than the queue, so it skips none of their records.
         pub later_quorums_from: u64 = 5,

@@ -148,7 +148,7 @@ impl TopicConfig {
     /// Checks one config that a client wants to set.
     ///
     /// # Errors
-    /// It cannot be set.
+    /// The config cannot be set.
     pub fn check(name: &str, value: &str) -> Result<(), ConfigError> {
         match NEVER_TRUE.iter().find(|(key, _)| *key == name && value == "true") {
             Some((key, why)) => Err(ConfigError::Unsupported { key, why }),

@@ -25,7 +25,7 @@ messages! {
 
     /// An exchange, as it was declared.
     pub struct Exchange {
-        /// Its type, such as `direct`.
+        /// The exchange's type, such as `direct`.
         pub kind: String = 1,
         /// Only compared: everything is durable.
         pub is_durable: bool = 2,
@@ -33,7 +33,7 @@ messages! {
         pub is_auto_delete: bool = 3,
         /// Whether only other exchanges may publish to it.
         pub is_internal: bool = 4,
-        /// Its arguments.
+        /// The exchange's arguments.
         pub arguments: Bytes = 5,
         /// The user whose share of the topology it takes; empty: none.
         pub charged_to: String = 15,
@@ -50,7 +50,7 @@ messages! {
         /// The connection of an exclusive queue.
         #[prost(message, optional, tag = "4")]
         pub owner: Option<crate::queues::ConsumerId>,
-        /// Its arguments.
+        /// The queue's arguments.
         pub arguments: Bytes = 5,
         /// Whether the topic was there before the queue, and so outlives it.
         pub has_adopted_topic: bool = 6,
@@ -69,7 +69,7 @@ pub struct Binding {
     /// The exchange whose messages it takes.
     #[prost(string, tag = "1")]
     pub source: String,
-    /// Its routing key.
+    /// The binding's routing key.
     #[prost(string, tag = "2")]
     pub key: String,
     /// Where the messages go.
@@ -78,7 +78,7 @@ pub struct Binding {
     /// Whether that is an exchange. Otherwise it is a queue.
     #[prost(bool, tag = "4")]
     pub is_to_exchange: bool,
-    /// Its arguments, sorted by name.
+    /// The binding's arguments, sorted by name.
     #[prost(bytes = "bytes", tag = "5")]
     pub arguments: Bytes,
     /// The user whose share of the topology it takes; empty: none.

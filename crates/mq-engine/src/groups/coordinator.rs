@@ -42,8 +42,8 @@ pub(crate) struct Coordinator {
     committed: State,
     /// `None` unless this replica serves.
     leader: Option<Leader>,
-    /// Requests of this turn that are not judged yet, each with the user that it is charged to.
-    requests: Vec<(RequestId, String, Request)>,
+    /// Requests of this turn that are not judged yet.
+    requests: Vec<NewRequest>,
     watch: Watch,
     /// When the log may next say that a request was refused, on the monotonic clock.
     next_refusal_ms: u64,
@@ -62,6 +62,13 @@ pub(crate) struct Coordinator {
     /// The size of the last snapshot, and of the entries since.
     snapshot_bytes: usize,
     log_bytes: usize,
+}
+
+struct NewRequest {
+    id: RequestId,
+    /// The user whose share the request takes; empty: none.
+    charged_to: String,
+    request: Request,
 }
 
 struct Pending {
@@ -93,7 +100,9 @@ impl Coordinator {
 
     fn load(&mut self, snapshot: &[u8]) -> Result<(), DecodeError> {
         let command = Command::from_bytes(snapshot)?;
-        (self.committed, self.snapshot_bytes, self.log_bytes) = (State::default(), snapshot.len(), 0);
+        self.committed = State::default();
+        self.snapshot_bytes = snapshot.len();
+        self.log_bytes = 0;
         self.committed.apply_command(&command);
         Ok(())
     }
@@ -134,7 +143,7 @@ impl Coordinator {
         let leader = self.leader.as_mut().expect("only a leader decides");
         leader.begin_turn(turn);
         let pending_bytes: usize = self.pending.iter().map(|pending| pending.size_bytes).sum();
-        for (id, charged_to, request) in std::mem::take(&mut self.requests) {
+        for NewRequest { id, charged_to, request } in std::mem::take(&mut self.requests) {
             let waiting_bytes = pending_bytes + leader.decided_bytes();
             if waiting_bytes < PENDING_BYTES_MAX {
                 leader.judge(id, charged_to, request);
@@ -190,7 +199,9 @@ impl StateMachine for Coordinator {
             api::Request::Group { .. } if turn.admission.stopping && status.serving => {
                 turn.reply(id, Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS }));
             }
-            api::Request::Group { charged_to, request, .. } => self.requests.push((id, charged_to, request)),
+            api::Request::Group { charged_to, request, .. } => {
+                self.requests.push(NewRequest { id, charged_to, request });
+            }
             _ => turn.reply(id, Err(Error::MISROUTED)),
         }
     }
@@ -203,7 +214,7 @@ impl StateMachine for Coordinator {
         self.follow_leadership(status, turn);
         let is_tick_due = std::mem::take(&mut self.is_tick_due);
         let Some(builder) = builder.as_mut().filter(|_| status.serving) else {
-            for (id, ..) in self.requests.drain(..) {
+            for NewRequest { id, .. } in self.requests.drain(..) {
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
             }
             return;
@@ -292,7 +303,8 @@ impl StateMachine for Coordinator {
         if may_write && self.log_bytes > self.snapshot_bytes.max(turn.options.groups.snapshot_interval_bytes)
         {
             let data = self.committed.snapshot();
-            (self.snapshot_bytes, self.log_bytes) = (data.len(), 0);
+            self.snapshot_bytes = data.len();
+            self.log_bytes = 0;
             writes.replace_log_with(Snapshot { index: status.applied, data });
         }
     }

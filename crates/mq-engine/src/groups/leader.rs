@@ -46,7 +46,7 @@ const ENTRY_BYTES: usize = 256 << 10;
 const ANSWER_BYTES: usize = 256;
 /// When a client should try again while the coordinator's memory is full, in ms.
 const FULL_RETRY_MS: u32 = 5_000;
-/// When it should while its budget for patterns is spent, in ms.
+/// When a client should try again while its budget for patterns is spent, in ms.
 const PATTERNS_RETRY_MS: u32 = 100;
 
 /// The reply to a request, if the draft comes true.

@@ -47,7 +47,7 @@ impl Leader {
         if let Some(predecessor) = predecessor {
             // After UNKNOWN_MEMBER the predecessor would join again, and take the instance name back.
             self.refuse_hold(name, &predecessor, instance_in_use(&join.profile.instance, member_id));
-            self.remove_member(name, &predecessor, member_id);
+            self.remove_member(name, &predecessor, Some(member_id));
         }
         self.supersede_hold(name, member_id);
         if !keeps_generation {
@@ -95,7 +95,8 @@ impl Leader {
             ms => ms.max(self.options.session_timeout_ms_min).min(self.options.session_timeout_ms_max),
         };
         if member.id != join.member {
-            (member.id, member.joined_at_ms) = (join.member.clone(), self.wall_ms);
+            member.id.clone_from(&join.member);
+            member.joined_at_ms = self.wall_ms;
             if mq_types::planted!("static_member_loses_assignment") {
                 member.assignment.clear();
             }
@@ -215,7 +216,7 @@ impl Leader {
         let holder = self.group(group).ok().and_then(|group| group.instances.get(instance));
         let id = holder.filter(|_| member.is_empty()).unwrap_or(member).clone();
         self.classic_member(group, &id, instance, user)?;
-        self.remove_member(group, &id, "");
+        self.remove_member(group, &id, None);
         Ok(())
     }
 

@@ -59,7 +59,7 @@ impl Leader {
         let Some(group) = self.group(name).ok().filter(|group| reads_cut_log(group)) else { return };
         for id in Vec::from_iter(group.members.keys().cloned()) {
             if self.member(name, &id).is_ok() {
-                self.remove_member(name, &id, "");
+                self.remove_member(name, &id, None);
             }
         }
     }

@@ -311,7 +311,7 @@ impl Leader {
             }
         }
         for (group, id) in expired {
-            self.remove_member(&group, &id, "");
+            self.remove_member(&group, &id, None);
             self.end_decision();
         }
     }

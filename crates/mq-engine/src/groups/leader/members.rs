@@ -134,7 +134,7 @@ impl Leader {
         self.record(name, Fact::Member(Box::new(member)));
         self.sessions.add(name, &id);
         if let Some(predecessor) = predecessor {
-            self.remove_member(name, predecessor, &id);
+            self.remove_member(name, predecessor, Some(&id));
         }
         Ok(())
     }
@@ -182,7 +182,7 @@ impl Leader {
             outcome => outcome?,
         };
         if !leave.coming_back || state.member.profile.instance.is_empty() {
-            self.remove_member(group, id, "");
+            self.remove_member(group, id, None);
             return Ok(());
         }
         let away = Member { is_away: true, ..(*state.member).clone() };
@@ -204,25 +204,23 @@ impl Leader {
         let members = vec![self.describe_member(name, group, self.member(name, &id)?)];
         let before = GroupDescription { members, ..self.describe(name, false)? };
         if !validate_only {
-            self.remove_member(name, &id, "");
+            self.remove_member(name, &id, None);
         }
         Ok(before)
     }
 
-    /// Removes a member. Its partitions go to `successor`; if that is empty, they are free until the next rebalance.
-    pub(super) fn remove_member(&mut self, group: &str, id: &str, successor: &str) {
+    /// Removes a member. Its partitions go to `successor`; without one, they are free until the next rebalance.
+    pub(super) fn remove_member(&mut self, group: &str, id: &str, successor: Option<&str>) {
         if self.draft.groups[group].members[id].member.is_classic() {
             self.barriers.note_removed(group, id);
         }
-        self.record(
-            group,
-            Fact::MemberRemoved(Removal { member: id.to_owned(), successor: successor.to_owned() }),
-        );
+        let removal = Removal { member: id.to_owned(), successor: successor.unwrap_or_default().to_owned() };
+        self.record(group, Fact::MemberRemoved(removal));
         self.end_hold(group, id);
         self.sessions.remove(group, id);
         if !self.draft.groups[group].is_classic() {
             self.request_rebalance(group);
-        } else if successor.is_empty() {
+        } else if successor.is_none() {
             self.call_for_joins(group);
         }
     }

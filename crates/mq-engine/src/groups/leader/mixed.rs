@@ -34,7 +34,9 @@ impl Leader {
             })?;
         }
         let mut member = self.joining_member(join, old.map(|old| &*old.member));
-        (member.subscription, member.session, member.is_away) = (subscription_of(name, &member)?, 0, false);
+        member.subscription = subscription_of(name, &member)?;
+        member.session = 0;
+        member.is_away = false;
         if old.is_none_or(|old| *old.member != member || group.must_rejoin(old)) {
             // Guests that can share a generation do, so that the group can become a classic one again.
             let is_behind = old.is_some_and(|old| old.member.first_epoch < group.info.epoch);

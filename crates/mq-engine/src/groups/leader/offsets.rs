@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// How many steps the history of a partition has.
 const STEPS_MAX: u32 = 100;
-/// How many it has while half of the coordinator's memory is in use. From five eighths on it has one.
+/// How many steps a history has while half of the coordinator's memory is in use. From five eighths on it has one.
 const SHORT_STEPS_MAX: u32 = 8;
 /// After how long a group is deleted that has neither members nor offsets, in ms.
 const UNUSED_GROUP_MS: u64 = 24 * 60 * 60 * 1_000;

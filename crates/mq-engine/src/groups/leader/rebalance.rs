@@ -76,7 +76,8 @@ impl Leader {
     /// Lets the coordinator assign the partitions anew. A classic group changes its kind by this.
     pub(super) fn request_rebalance(&mut self, group: &str) {
         self.record_change(group, |info| {
-            (info.kind, info.needs_rebalance) = (GroupKind::Consumer.into(), true);
+            info.kind = GroupKind::Consumer.into();
+            info.needs_rebalance = true;
         });
         self.schedule.add(group, self.clock_ms);
     }

@@ -91,7 +91,9 @@ impl Leader {
         let is_empty = group.members.is_empty();
         let is_joining = group.phase() == Phase::Joining && self.barriers.by_group.contains_key(name);
         self.record_change(name, |info| {
-            (info.kind, info.needs_rebalance, info.is_syncing) = (GroupKind::Classic.into(), true, false);
+            info.kind = GroupKind::Classic.into();
+            info.needs_rebalance = true;
+            info.is_syncing = false;
         });
         if is_empty {
             self.barriers.by_group.remove(name);
@@ -144,7 +146,7 @@ impl Leader {
         let members = self.draft.groups[name].classic_members();
         let late = members.filter(|member| self.barriers.awaits(name, &member.id) && filter(member));
         for id in Vec::from_iter(late.map(|member| member.id.clone())) {
-            self.remove_member(name, &id, "");
+            self.remove_member(name, &id, None);
         }
     }
 
@@ -163,7 +165,8 @@ impl Leader {
         };
         self.record(name, Fact::Generation(generation));
         self.record_change(name, |info| {
-            (info.needs_rebalance, info.is_syncing) = (false, true);
+            info.needs_rebalance = false;
+            info.is_syncing = true;
             info.rebalance_count += 1;
         });
         self.barriers.begin(name, self.clock_ms);
