@@ -1,6 +1,33 @@
 //! The JSON that `-o json` prints. Scripts rely on these shapes: fields may be added, but never renamed or removed.
 //! Unknown offsets are null, topic ids are UUIDs, times are ms since the Unix epoch.
 
+#![allow(missing_docs, reason = "the names say it, as they do in the JSON")]
+
+/// Declares a struct of the JSON, and its conversion from a message of the API. A field without `= value` is a copy of
+/// the message's field of the same name.
+macro_rules! from_message {
+    ($message:ident: $Message:ty =>
+        $(#[$attribute:meta])*
+        pub struct $Name:ident {
+            $($(#[$field_attribute:meta])* pub $field:ident: $Type:ty $(= $value:expr)?,)*
+        }
+    ) => {
+        $(#[$attribute])*
+        #[derive(Debug, serde::Serialize)]
+        pub struct $Name {
+            $($(#[$field_attribute])* pub $field: $Type,)*
+        }
+
+        impl From<$Message> for $Name {
+            fn from($message: $Message) -> $Name {
+                $Name { $($field: from_message!(@value $message.$field $(= $value)?),)* }
+            }
+        }
+    };
+    (@value $message:ident.$field:ident) => { Clone::clone(&$message.$field) };
+    (@value $message:ident.$field:ident = $value:expr) => { $value };
+}
+
 pub mod access;
 mod cluster;
 pub mod connection;
@@ -24,24 +51,24 @@ pub use cluster::{
     RecoveredPartition, StopCheck, Transfer, Unanswered,
 };
 
-/// A topic. Lists of topics leave out `partitions`.
-#[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-pub struct Topic {
-    pub name: String,
-    pub topic_id: String,
-    pub partition_count: i32,
-    pub replication_factor: i32,
-    pub configs: BTreeMap<String, String>,
-    /// Null if the topic is not in the trash.
-    pub deleted_at_ms: Option<i64>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub partitions: Vec<Partition>,
+from_message! { topic: v1::Topic =>
+    /// A topic. Lists of topics leave out `partitions`.
+    pub struct Topic {
+        pub name: String,
+        pub topic_id: String = topic_id(&topic.topic_id),
+        pub partition_count: i32,
+        pub replication_factor: i32,
+        pub configs: BTreeMap<String, String>,
+        /// Null if the topic is not in the trash.
+        pub deleted_at_ms: Option<i64> = time_ms(topic.deleted_at),
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub partitions: Vec<Partition> =
+            topic.partitions.into_iter().map(|partition| Partition::new(&topic.name, partition)).collect(),
+    }
 }
 
 /// A partition. The fields from the offsets on are null where its leader was not asked.
 #[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct Partition {
     pub topic: String,
     pub partition: i32,
@@ -55,31 +82,36 @@ pub struct Partition {
     pub moving: Option<Move>,
 }
 
-/// The replica of a partition on one broker.
-#[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-pub struct Replica {
-    pub broker_id: i32,
-    pub voter: bool,
-    pub in_sync: bool,
-    pub lag_entries: Option<i64>,
-    pub removing: bool,
+from_message! { replica: v1::Replica =>
+    /// The replica of a partition on one broker.
+    pub struct Replica {
+        pub broker_id: i32,
+        pub voter: bool,
+        pub in_sync: bool,
+        pub lag_entries: Option<i64> = known(replica.lag_entries),
+        pub removing: bool,
+    }
 }
 
-/// A topic config.
-#[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-pub struct Config {
-    pub key: String,
-    pub value: String,
-    pub source: &'static str,
-    pub default_value: String,
-    pub documentation: String,
+from_message! { config: v1::Config =>
+    /// A topic config.
+    pub struct Config {
+        pub key: String,
+        pub value: String,
+        pub source: &'static str = match config.source() {
+            ConfigSource::Unspecified => "unknown",
+            ConfigSource::Default => "default",
+            ConfigSource::Static => "static",
+            ConfigSource::Cluster => "cluster",
+            ConfigSource::Self_ => "topic",
+        },
+        pub default_value: String,
+        pub documentation: String,
+    }
 }
 
 /// `topic describe`.
 #[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct TopicDescription {
     #[serde(flatten)]
     pub topic: Topic,
@@ -89,7 +121,6 @@ pub struct TopicDescription {
 /// An error, printed instead of any other output. `reason` is the broker's reason (see `error.proto`), or a word for
 /// errors outside of a broker.
 #[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct Failure {
     pub error: String,
     pub reason: &'static str,
@@ -98,7 +129,6 @@ pub struct Failure {
 /// A record as `consume` prints it, one per line, and as `produce -f json` reads it. Keys and values that are not UTF-8
 /// are in `key_hex` and `value_hex` instead.
 #[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct Record<'a> {
     pub topic: &'a str,
     pub partition: i32,
@@ -113,7 +143,6 @@ pub struct Record<'a> {
 
 /// A header of a record.
 #[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct Header<'a> {
     pub key: &'a str,
     #[serde(flatten, serialize_with = "value_field")]
@@ -122,7 +151,6 @@ pub struct Header<'a> {
 
 /// The report of `produce`.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct Produced {
     pub topic: String,
     pub records: u64,
@@ -140,7 +168,6 @@ pub struct Produced {
 /// Adjacent records of the input, numbered from 1, that were not acknowledged. With `unknown` they may have been
 /// stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct MissingRecords {
     pub first_record: u64,
     pub last_record: u64,
@@ -160,7 +187,6 @@ impl MissingRecords {
 
 /// The records that one partition stored. Records of other producers may lie between the two offsets.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct ProducedPartition {
     pub partition: i32,
     pub records: u64,
@@ -170,7 +196,6 @@ pub struct ProducedPartition {
 
 /// The result of `topic trim` for one partition.
 #[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct Trimmed {
     pub topic: String,
     pub partition: i32,
@@ -181,7 +206,6 @@ pub struct Trimmed {
 
 /// The result of a bench. Fields that this kind of bench does not measure are null.
 #[derive(Debug, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct Bench {
     pub bench: &'static str,
     pub topic: String,
@@ -209,7 +233,6 @@ pub struct Bench {
 
 /// Percentiles of a latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct BenchLatency {
     pub p50_us: u64,
     pub p90_us: u64,
@@ -220,7 +243,6 @@ pub struct BenchLatency {
 
 /// The number of records with the same kind of error, and the first such error.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-#[allow(missing_docs, reason = "the names say it, as they do in the JSON")]
 pub struct BenchError {
     pub reason: &'static str,
     pub count: u64,
@@ -232,43 +254,34 @@ pub fn known(number: i64) -> Option<i64> {
     (number >= 0).then_some(number)
 }
 
+/// `None` for an empty text, which stands for a missing one in the protocol.
+fn unless_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+fn time_ms(time: Option<prost_types::Timestamp>) -> Option<i64> {
+    time.map(|time| timestamp_ms(Some(&time)))
+}
+
+/// Converts a list of messages.
+pub fn converted<Message, Json: From<Message>>(messages: Vec<Message>) -> Vec<Json> {
+    messages.into_iter().map(Json::from).collect()
+}
+
 /// Formats a topic id as a UUID.
 pub fn topic_id(bytes: &[u8]) -> String {
     TopicId::from_slice(bytes).map(|id| id.to_string()).unwrap_or_default()
 }
 
-impl From<v1::Topic> for Topic {
-    fn from(topic: v1::Topic) -> Topic {
-        let partitions =
-            topic.partitions.into_iter().map(|partition| Partition::new(&topic.name, partition)).collect();
-        Topic {
-            topic_id: topic_id(&topic.topic_id),
-            partition_count: topic.partition_count,
-            replication_factor: topic.replication_factor,
-            configs: topic.configs,
-            deleted_at_ms: topic.deleted_at.map(|at| timestamp_ms(Some(&at))),
-            partitions,
-            name: topic.name,
-        }
-    }
-}
-
 impl Partition {
     /// A partition from the metadata alone, without offsets and size.
     pub fn new(topic: &str, partition: v1::Partition) -> Partition {
-        let replica = |r: v1::Replica| Replica {
-            broker_id: r.broker_id,
-            voter: r.voter,
-            in_sync: r.in_sync,
-            lag_entries: known(r.lag_entries),
-            removing: r.removing,
-        };
         Partition {
             topic: topic.to_owned(),
             partition: partition.id,
             leader_id: (partition.leader_id > 0).then_some(partition.leader_id),
             leader_epoch: partition.leader_epoch,
-            replicas: partition.replicas.into_iter().map(replica).collect(),
+            replicas: converted(partition.replicas),
             log_start_offset: None,
             high_watermark: None,
             size_bytes: None,
@@ -289,20 +302,6 @@ impl From<v1::PartitionStatus> for Partition {
         partition.under_replicated = Some(status.under_replicated);
         partition.moving = status.moving.map(Move::from);
         partition
-    }
-}
-
-impl From<v1::Config> for Config {
-    fn from(config: v1::Config) -> Config {
-        let source = match config.source() {
-            ConfigSource::Unspecified => "unknown",
-            ConfigSource::Default => "default",
-            ConfigSource::Static => "static",
-            ConfigSource::Cluster => "cluster",
-            ConfigSource::Self_ => "topic",
-        };
-        let v1::Config { key, value, default_value, documentation, .. } = config;
-        Config { key, value, source, default_value, documentation }
     }
 }
 

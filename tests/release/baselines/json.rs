@@ -9,7 +9,8 @@ use std::process::{Command, Stdio};
 use clap::CommandFactory;
 use mq_tests::process::program;
 use serde_json::Value;
-use syn::{Attribute, Item};
+use syn::parse::ParseStream;
+use syn::{Attribute, Ident, Item, ItemStruct, Token, Type};
 
 use super::baseline::{Baseline, Facts};
 use super::{in_repository, parse_rust, rust_files, wait_for};
@@ -177,6 +178,9 @@ fn serialized_structs() -> Vec<(String, BTreeSet<String>)> {
     let files = rust_files(&dir).into_iter().chain([dir.with_extension("rs")]);
     let structs = files.flat_map(|file| parse_rust(&file).items).filter_map(|item| match item {
         Item::Struct(item) if mentions(&item.attrs, "Serialize") => Some(item),
+        Item::Macro(item) if item.mac.path.is_ident("from_message") => {
+            Some(item.mac.parse_body_with(struct_from_message).expect("a message and a struct"))
+        }
         _ => None,
     });
     let with_fields = structs.map(|item| {
@@ -184,4 +188,13 @@ fn serialized_structs() -> Vec<(String, BTreeSet<String>)> {
         (item.ident.to_string(), own.filter_map(|field| Some(field.ident.as_ref()?.to_string())).collect())
     });
     with_fields.collect()
+}
+
+/// Parses the body of `from_message!`: `name: Message => struct …`.
+fn struct_from_message(body: ParseStream<'_>) -> syn::Result<ItemStruct> {
+    body.parse::<Ident>()?;
+    body.parse::<Token![:]>()?;
+    body.parse::<Type>()?;
+    body.parse::<Token![=>]>()?;
+    body.parse()
 }

@@ -40,9 +40,6 @@ pub(super) async fn run(session: &Session, args: PartitionRecover) -> anyhow::Re
         ));
     }
     let RecoverPartitionResponse { broker_id, high_watermark, next_offset, given_up } = left;
-    let given_up =
-        given_up.into_iter().map(|it| json::GivenUpReplica { broker_id: it.broker_id, reason: it.reason });
-    let given_up = given_up.collect();
     session.output.print_json(&json::RecoveredPartition {
         dry_run,
         topic,
@@ -50,7 +47,7 @@ pub(super) async fn run(session: &Session, args: PartitionRecover) -> anyhow::Re
         broker_id,
         high_watermark,
         next_offset,
-        given_up,
+        given_up: json::converted(given_up),
     })?;
     Ok(Exit::Ok)
 }

@@ -1,21 +1,21 @@
 //! The JSON of users, roles, rules and quotas.
 
-#![allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-
 use mq_client::v1;
 use serde::Serialize;
 
+use super::unless_empty;
 use crate::rule::{operation_text, resource_text};
 
-/// `auth status`. `user` and `method` are null without a login.
-#[derive(Debug, Serialize)]
-pub struct Status {
-    pub user: Option<String>,
-    pub method: Option<String>,
-    pub roles: Vec<String>,
-    pub login_error: Option<String>,
-    pub mode: String,
-    pub enforced: bool,
+from_message! { session: v1::DescribeSessionResponse =>
+    /// `auth status`. `user` and `method` are null without a login.
+    pub struct Status {
+        pub user: Option<String> = unless_empty(&session.user),
+        pub method: Option<String> = unless_empty(&session.method),
+        pub roles: Vec<String>,
+        pub login_error: Option<String> = unless_empty(&session.login_error),
+        pub mode: String = session.mode().as_str_name().trim_start_matches("MODE_").to_lowercase(),
+        pub enforced: bool,
+    }
 }
 
 /// Any change. `password` is there if one was generated.
@@ -26,11 +26,12 @@ pub struct Changed<'password> {
     pub password: Option<&'password str>,
 }
 
-#[derive(Debug, Serialize)]
-pub struct User {
-    pub name: String,
-    pub has_password: bool,
-    pub roles: Vec<String>,
+from_message! { user: v1::User =>
+    pub struct User {
+        pub name: String,
+        pub has_password: bool,
+        pub roles: Vec<String>,
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -40,15 +41,16 @@ pub struct Role {
     pub users: Vec<String>,
 }
 
-/// A rule, with the words of `mqctl acl`.
-#[derive(Debug, Serialize)]
-pub struct Rule {
-    pub effect: &'static str,
-    pub subject: String,
-    pub operation: &'static str,
-    pub resource: String,
-    pub host: Option<String>,
-    pub built_in: bool,
+from_message! { rule: v1::Rule =>
+    /// A rule, with the words of `mqctl acl`.
+    pub struct Rule {
+        pub effect: &'static str = if rule.deny { "deny" } else { "allow" },
+        pub subject: String,
+        pub operation: &'static str = operation_text(rule.operation()),
+        pub resource: String = resource_text(&rule.resource.unwrap_or_default()),
+        pub host: Option<String> = unless_empty(&rule.host),
+        pub built_in: bool,
+    }
 }
 
 /// `acl explain`. `rule` is null if none applies.
@@ -68,32 +70,6 @@ pub struct Quota {
     pub connections_per_second: Option<u64>,
 }
 
-impl From<v1::DescribeSessionResponse> for Status {
-    fn from(session: v1::DescribeSessionResponse) -> Status {
-        Status {
-            mode: session.mode().as_str_name().trim_start_matches("MODE_").to_lowercase(),
-            user: unless_empty(session.user),
-            method: unless_empty(session.method),
-            roles: session.roles,
-            login_error: unless_empty(session.login_error),
-            enforced: session.enforced,
-        }
-    }
-}
-
-impl From<v1::Rule> for Rule {
-    fn from(rule: v1::Rule) -> Rule {
-        Rule {
-            effect: if rule.deny { "deny" } else { "allow" },
-            operation: operation_text(rule.operation()),
-            subject: rule.subject,
-            resource: resource_text(&rule.resource.unwrap_or_default()),
-            host: unless_empty(rule.host),
-            built_in: rule.built_in,
-        }
-    }
-}
-
 impl Quota {
     pub fn of(user: String, quota: v1::Quota) -> Quota {
         let limit = |rate: i64| u64::try_from(rate).ok().filter(|rate| *rate > 0);
@@ -105,8 +81,4 @@ impl Quota {
             connections_per_second: limit(quota.connections_per_second),
         }
     }
-}
-
-fn unless_empty(text: String) -> Option<String> {
-    (!text.is_empty()).then_some(text)
 }

@@ -1,7 +1,5 @@
 //! The JSON that `debug bundle` prints. What is in the bundle's file is for people, and may change.
 
-#![allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-
 use serde::Serialize;
 
 /// `debug bundle`.

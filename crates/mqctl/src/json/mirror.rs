@@ -1,7 +1,5 @@
 //! The JSON of `mirror`.
 
-#![allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-
 use serde::Serialize;
 
 /// What a run has done.

@@ -1,14 +1,11 @@
 //! The JSON of the commands that show and change queues.
 
-#![allow(missing_docs, reason = "the names say it, as they do in the JSON")]
-
 use std::collections::BTreeMap;
 
 use mq_client::v1::{self, DeathCause, RecordState};
 use serde::Serialize;
 
-use super::{Config, Health, Record, known};
-use crate::record_format::timestamp_ms;
+use super::{Config, Health, Record, converted, known, time_ms, unless_empty};
 
 /// A queue in `queue list`. The counts are those of the partitions that have answered.
 #[derive(Debug, Serialize)]
@@ -23,15 +20,17 @@ pub struct Summary {
     pub unavailable_partition_count: usize,
 }
 
-/// The records that are not settled.
-#[derive(Clone, Copy, Debug, Default, Serialize)]
-pub struct Counts {
-    pub ready_count: i64,
-    pub locked_count: i64,
-    pub parked_count: i64,
-    pub dead_count: i64,
-    /// When the oldest record that is ready or locked was appended.
-    pub oldest_appended_at_ms: Option<i64>,
+from_message! { described: &v1::QueuePartition =>
+    /// The records that are not settled.
+    #[derive(Clone, Copy, Default)]
+    pub struct Counts {
+        pub ready_count: i64,
+        pub locked_count: i64,
+        pub parked_count: i64,
+        pub dead_count: i64,
+        /// When the oldest record that is ready or locked was appended.
+        pub oldest_appended_at_ms: Option<i64> = time_ms(described.oldest_appended_at),
+    }
 }
 
 /// `queue describe`.
@@ -45,43 +44,47 @@ pub struct Description {
     pub dead_letter_route: Option<DeadLetterRoute>,
 }
 
-/// Where a queue's dead letters go, and for whom. Either `topic` or `exchange` is null.
-#[derive(Debug, Serialize)]
-pub struct DeadLetterRoute {
-    pub topic: Option<String>,
-    pub exchange: Option<String>,
-    pub routing_key: Option<String>,
-    pub user: Option<String>,
-    /// Why the moves are paused.
-    pub obstacle: Option<String>,
+from_message! { route: v1::DeadLetterRoute =>
+    /// Where a queue's dead letters go, and for whom. Either `topic` or `exchange` is null.
+    pub struct DeadLetterRoute {
+        pub topic: Option<String> = unless_empty(&route.topic),
+        pub exchange: Option<String>,
+        pub routing_key: Option<String>,
+        pub user: Option<String> = unless_empty(&route.user),
+        /// Why the moves are paused.
+        pub obstacle: Option<String> = unless_empty(&route.obstacle),
+    }
 }
 
-/// A queue in one partition.
-#[derive(Debug, Serialize)]
-pub struct Partition {
-    pub partition: i32,
-    /// Why the leader has not answered. The counts are 0 then.
-    pub error: Option<String>,
-    #[serde(flatten)]
-    pub counts: Counts,
-    pub oldest_offset: Option<i64>,
-    pub trimmed_count: i64,
-    pub delivered_count: i64,
-    pub redelivered_count: i64,
-    pub discarded_count: i64,
-    pub discarded_by_cause: BTreeMap<String, i64>,
-    pub invalid_header_count: i64,
-    pub last_invalid_header_offset: Option<i64>,
-    pub obstacle: Option<String>,
-    pub consumers: Vec<Consumer>,
+from_message! { described: v1::QueuePartition =>
+    /// A queue in one partition.
+    pub struct Partition {
+        pub partition: i32,
+        /// Why the leader has not answered. The counts are 0 then.
+        pub error: Option<String> = described.error.as_ref().map(|error| error.message.clone()),
+        #[serde(flatten)]
+        pub counts: Counts = Counts::from(&described),
+        pub oldest_offset: Option<i64> = known(described.oldest_offset),
+        pub trimmed_count: i64,
+        pub delivered_count: i64,
+        pub redelivered_count: i64,
+        pub discarded_count: i64,
+        pub discarded_by_cause: BTreeMap<String, i64>,
+        pub invalid_header_count: i64,
+        pub last_invalid_header_offset: Option<i64> =
+            (described.invalid_header_count > 0).then_some(described.last_invalid_header_offset),
+        pub obstacle: Option<String> = unless_empty(&described.obstacle),
+        pub consumers: Vec<Consumer> = converted(described.consumers),
+    }
 }
 
-/// A consumer in one partition.
-#[derive(Debug, Serialize)]
-pub struct Consumer {
-    pub label: String,
-    pub locked_count: i64,
-    pub waiting: bool,
+from_message! { consumer: v1::QueueConsumer =>
+    /// A consumer in one partition.
+    pub struct Consumer {
+        pub label: String,
+        pub locked_count: i64,
+        pub waiting: bool,
+    }
 }
 
 /// A record in `queue peek`.
@@ -161,7 +164,7 @@ impl Counts {
 impl From<v1::DescribeQueueResponse> for Description {
     fn from(described: v1::DescribeQueueResponse) -> Description {
         let v1::Queue { topic, group, partition_count, configs } = described.queue.unwrap_or_default();
-        let partitions: Vec<_> = described.partitions.into_iter().map(Partition::from).collect();
+        let partitions: Vec<Partition> = converted(described.partitions);
         let summary = Summary {
             topic,
             group,
@@ -184,43 +187,6 @@ impl From<v1::DescribeQueueResponse> for Description {
     }
 }
 
-impl From<v1::DeadLetterRoute> for DeadLetterRoute {
-    fn from(route: v1::DeadLetterRoute) -> DeadLetterRoute {
-        let v1::DeadLetterRoute { topic, exchange, routing_key, user, obstacle } = route;
-        let [topic, user, obstacle] = [topic, user, obstacle].map(|text| (!text.is_empty()).then_some(text));
-        DeadLetterRoute { topic, exchange, routing_key, user, obstacle }
-    }
-}
-
-impl From<v1::QueuePartition> for Partition {
-    fn from(described: v1::QueuePartition) -> Partition {
-        let consumer =
-            |v1::QueueConsumer { label, locked_count, waiting }| Consumer { label, locked_count, waiting };
-        Partition {
-            partition: described.partition,
-            error: described.error.map(|error| error.message),
-            counts: Counts {
-                ready_count: described.ready_count,
-                locked_count: described.locked_count,
-                parked_count: described.parked_count,
-                dead_count: described.dead_count,
-                oldest_appended_at_ms: described.oldest_appended_at.map(|time| timestamp_ms(Some(&time))),
-            },
-            oldest_offset: known(described.oldest_offset),
-            trimmed_count: described.trimmed_count,
-            delivered_count: described.delivered_count,
-            redelivered_count: described.redelivered_count,
-            discarded_count: described.discarded_count,
-            discarded_by_cause: described.discarded_by_cause,
-            invalid_header_count: described.invalid_header_count,
-            last_invalid_header_offset: (described.invalid_header_count > 0)
-                .then_some(described.last_invalid_header_offset),
-            obstacle: Some(described.obstacle).filter(|obstacle| !obstacle.is_empty()),
-            consumers: described.consumers.into_iter().map(consumer).collect(),
-        }
-    }
-}
-
 impl<'a> Queued<'a> {
     /// What a peek has found in this partition.
     pub fn new(topic: &'a str, partition: i32, queued: &'a v1::QueuedRecord) -> Queued<'a> {
@@ -237,8 +203,8 @@ impl<'a> Queued<'a> {
             },
             failed_attempts: queued.failed_attempts,
             holder: given(&queued.holder),
-            due_at_ms: queued.due_at.map(|time| timestamp_ms(Some(&time))),
-            died_at_ms: queued.died_at.map(|time| timestamp_ms(Some(&time))),
+            due_at_ms: time_ms(queued.due_at),
+            died_at_ms: time_ms(queued.died_at),
             death_cause: match queued.death_cause() {
                 DeathCause::Rejected => Some("rejected"),
                 DeathCause::Exhausted => Some("exhausted"),
