@@ -135,11 +135,6 @@ pub(crate) async fn stdout_closed() {
     }
 }
 
-/// A number, or `-` if it is negative, which stands for an unknown one in the protocol.
-pub fn number_or_dash(number: i64) -> String {
-    if number < 0 { "-".to_owned() } else { number.to_string() }
-}
-
 /// A cell for a fact that holds or does not.
 pub(crate) fn yes_or_no(holds: bool) -> &'static str {
     if holds { "yes" } else { "no" }

@@ -11,7 +11,7 @@ use crate::{
     output::yes_or_no,
     rule::{operation_text, resource_text, rule_text},
     session::Session,
-    table::table,
+    table::{Table, or_dash},
 };
 
 pub(super) async fn add(session: &Session, effect: Effect, args: &Rules) -> anyhow::Result<Exit> {
@@ -61,12 +61,14 @@ pub(super) async fn list(session: &Session, subject: Option<String>) -> anyhow::
     }
     let rules = Vec::from_iter(access.rules.into_iter().map(json::Rule::from));
     session.output.print(&rules, |_| {
-        let mut table = table(&["EFFECT", "SUBJECT", "OPERATION", "RESOURCE", "HOST", "BUILT-IN"]);
-        for rule in &rules {
-            let (host, built_in) = (rule.host.as_deref().unwrap_or("-"), yes_or_no(rule.built_in));
-            table.add_row([rule.effect, &rule.subject, rule.operation, &rule.resource, host, built_in]);
-        }
-        table.trim_fmt()
+        Table::of(&rules)
+            .column("EFFECT", |rule| rule.effect)
+            .column("SUBJECT", |rule| &rule.subject)
+            .column("OPERATION", |rule| rule.operation)
+            .column("RESOURCE", |rule| &rule.resource)
+            .column("HOST", |rule| or_dash(rule.host.as_ref()))
+            .column("BUILT-IN", |rule| yes_or_no(rule.built_in))
+            .text()
     })?;
     Ok(Exit::Ok)
 }

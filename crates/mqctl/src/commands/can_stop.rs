@@ -6,12 +6,8 @@ use tokio::time::Instant;
 
 use super::cluster_change::chosen_id;
 use crate::{
-    cli::cluster::ClusterCanStop,
-    exit::Exit,
-    json::{AffectedQuorum, StopCheck},
-    output::counted,
-    session::Session,
-    table::table,
+    cli::cluster::ClusterCanStop, exit::Exit, json::StopCheck, output::counted, session::Session,
+    table::Table,
 };
 
 /// The pause between two checks of `--wait`. Each asks all brokers about all quorums of the one that is to stop.
@@ -57,14 +53,10 @@ fn text(check: &StopCheck) -> String {
             (verdict, &check.blocking, check.blocking_count)
         }
     };
-    let mut table = table(&["QUORUM", "REASON"]);
-    table.wrap_last_column();
-    for AffectedQuorum { subject, reason } in named {
-        table.add_row([subject, reason]);
-    }
+    let table = Table::of(named).column("QUORUM", |it| &it.subject).column("REASON", |it| &it.reason);
     let more = match i64::from(count) - named.len() as i64 {
         more @ 1.. => format!("\nand {more} more"),
         _ => String::new(),
     };
-    format!("{verdict}\n{}{more}", table.trim_fmt())
+    format!("{verdict}\n{}{more}", table.wrap_last_column().text())
 }

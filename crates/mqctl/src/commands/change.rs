@@ -4,10 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::bail;
 use bytesize::ByteSize;
-use mq_client::{
-    ClientError,
-    v1::{ListPartitionsRequest, PartitionMove},
-};
+use mq_client::{ClientError, v1::ListPartitionsRequest};
 use tokio::time::Instant;
 
 use crate::{
@@ -16,7 +13,7 @@ use crate::{
     json,
     output::{Spinner, counted, joined},
     session::{REMINDER_INTERVAL, Session},
-    table::table,
+    table::Table,
 };
 
 /// The pause before the second look at the progress. It doubles each time, since most changes are short.
@@ -128,22 +125,14 @@ pub(super) async fn progress_of(
     Ok(Progress::Left(format!("{} of {all} left, {bytes} to copy", left.len())))
 }
 
-pub(super) fn to_json(moves: impl IntoIterator<Item = PartitionMove>) -> Vec<json::Move> {
-    moves.into_iter().map(json::Move::from).collect()
-}
-
 fn move_table(moves: &[json::Move]) -> String {
-    let mut table = table(&["TOPIC", "PARTITION", "FROM", "TO", "TO COPY"]);
-    for planned in moves {
-        table.add_row([
-            planned.topic.clone(),
-            planned.partition.to_string(),
-            joined(planned.from_broker_ids.iter().copied()),
-            joined(planned.to_broker_ids.iter().copied()),
-            size(planned.bytes_total).to_string(),
-        ]);
-    }
-    table.trim_fmt()
+    Table::of(moves)
+        .column("TOPIC", |planned| &planned.topic)
+        .column("PARTITION", |planned| planned.partition)
+        .column("FROM", |planned| joined(planned.from_broker_ids.iter().copied()))
+        .column("TO", |planned| joined(planned.to_broker_ids.iter().copied()))
+        .column("TO COPY", |planned| size(planned.bytes_total))
+        .text()
 }
 
 pub(super) fn size(bytes: i64) -> ByteSize {

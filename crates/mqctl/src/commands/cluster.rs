@@ -17,7 +17,7 @@ use crate::{
     output::{NOT_PRINTED, stdout_closed},
     session::Session,
     starting::{LOCAL_HINT, waiting_broker},
-    table::{Cell, Table, coloured, table},
+    table::{Cell, Table, coloured, or_dash},
 };
 
 /// How often `health -w` checks.
@@ -38,14 +38,14 @@ pub(super) async fn info(session: &Session) -> anyhow::Result<Exit> {
         );
         writeln!(io::stdout(), "{head}").context(NOT_PRINTED)?;
     }
-    session.output.print(&cluster, |wide| broker_table(&cluster.brokers, wide).trim_fmt())?;
+    session.output.print(&cluster, |wide| broker_table(&cluster.brokers, wide))?;
     Ok(Exit::Ok)
 }
 
 /// `cluster brokers`: prints the brokers alone.
 pub(super) async fn brokers(session: &Session) -> anyhow::Result<Exit> {
     let brokers = describe(session).await?.brokers;
-    session.output.print(&brokers, |wide| broker_table(&brokers, wide).trim_fmt())?;
+    session.output.print(&brokers, |wide| broker_table(&brokers, wide))?;
     Ok(Exit::Ok)
 }
 
@@ -121,20 +121,16 @@ fn print_health(session: &Session, health: &json::Health) -> anyhow::Result<()> 
 
 /// A table with one row per finding. On a terminal the messages are wrapped.
 pub(super) fn findings_text(findings: &[json::Finding]) -> String {
-    let mut table = table(&["SEVERITY", "SUBJECT", "CODE", "FOR", "MESSAGE"]);
-    table.wrap_last_column();
     let now_ms = Timestamp::now().as_millisecond();
-    for finding in findings {
-        let colour = if finding.severity == "error" { Color::Red } else { Color::Yellow };
-        table.add_row([
-            coloured(finding.severity, colour),
-            Cell::new(&finding.subject),
-            Cell::new(&finding.code),
-            Cell::new(finding.since_ms.map_or("-".to_owned(), |since_ms| age_text(now_ms - since_ms))),
-            Cell::new(&finding.message),
-        ]);
-    }
-    table.trim_fmt()
+    let colour = |severity| if severity == "error" { Color::Red } else { Color::Yellow };
+    Table::of(findings)
+        .column("SEVERITY", |finding| coloured(finding.severity, colour(finding.severity)))
+        .column("SUBJECT", |finding| &finding.subject)
+        .column("CODE", |finding| &finding.code)
+        .column("FOR", |finding| or_dash(finding.since_ms.map(|since_ms| age_text(now_ms - since_ms))))
+        .column("MESSAGE", |finding| &finding.message)
+        .wrap_last_column()
+        .text()
 }
 
 /// An age as one word. It is 0 if the broker's clock is ahead of this machine's by more than the age.
@@ -146,36 +142,27 @@ pub(super) fn age_text(age_ms: i64) -> String {
     }
 }
 
-fn broker_table(brokers: &[json::Broker], wide: bool) -> Table {
-    let mut headings = vec!["BROKER", "STATE", "ENDPOINT", "LEADS", "REPLICAS"];
-    if wide {
-        headings.extend(["CONTROLLER", "LEVELS", "VERSION", "RACK"]);
-    }
-    let mut table = table(&headings);
-    for broker in brokers {
-        let drain = match (broker.drain, broker.replica_count) {
-            (None, _) => "",
-            (Some("leaders"), _) => ",leaders-drained",
-            (Some(_), 0) => ",drained",
-            (Some(_), _) => ",draining",
-        };
-        let state = format!("{}{drain}", broker.state);
-        let mut row = vec![
-            Cell::new(broker.broker_id),
-            coloured(&state, if state == "up" { Color::Green } else { Color::Yellow }),
-            Cell::new(&broker.grpc_endpoint),
-            Cell::new(broker.leader_count),
-            Cell::new(broker.replica_count),
-        ];
-        if wide {
-            row.extend([
-                Cell::new(if broker.controller_voter { "voter" } else { "learner" }),
-                Cell::new(format!("{}-{}", broker.oldest_level, broker.newest_level)),
-                Cell::new(&broker.version),
-                Cell::new(&broker.rack),
-            ]);
-        }
-        table.add_row(row);
-    }
-    table
+fn broker_table(brokers: &[json::Broker], wide: bool) -> String {
+    Table::of(brokers)
+        .column("BROKER", |broker| broker.broker_id)
+        .column("STATE", state_cell)
+        .column("ENDPOINT", |broker| &broker.grpc_endpoint)
+        .column("LEADS", |broker| broker.leader_count)
+        .column("REPLICAS", |broker| broker.replica_count)
+        .column_if(wide, "CONTROLLER", |broker| if broker.controller_voter { "voter" } else { "learner" })
+        .column_if(wide, "LEVELS", |broker| format!("{}-{}", broker.oldest_level, broker.newest_level))
+        .column_if(wide, "VERSION", |broker| &broker.version)
+        .column_if(wide, "RACK", |broker| &broker.rack)
+        .text()
+}
+
+fn state_cell(broker: &json::Broker) -> Cell {
+    let drain = match (broker.drain, broker.replica_count) {
+        (None, _) => "",
+        (Some("leaders"), _) => ",leaders-drained",
+        (Some(_), 0) => ",drained",
+        (Some(_), _) => ",draining",
+    };
+    let state = format!("{}{drain}", broker.state);
+    coloured(&state, if state == "up" { Color::Green } else { Color::Yellow })
 }

@@ -2,7 +2,7 @@
 
 use mq_client::{Client, ClientError, v1};
 
-use super::change::{Progress, follow, progress_of, to_json};
+use super::change::{Progress, follow, progress_of};
 use crate::{
     cli::cluster::{
         BrokerChoice, ClusterDrain, ClusterRaiseLevel, ClusterRemove, ClusterUndrain, SlowChange,
@@ -18,7 +18,7 @@ pub(super) async fn drain(session: &Session, args: ClusterDrain) -> anyhow::Resu
     let ClusterDrain { broker, leaders_only, change } = args;
     let broker_id = chosen_id(session, broker).await?;
     let request = v1::DrainBrokerRequest { broker_id, leaders_only, validate_only: change.dry_run };
-    let moves = to_json(session.call(session.client.drain_broker(request)).await?);
+    let moves = json::converted(session.call(session.client.drain_broker(request)).await?);
     let what = if leaders_only { "leadership" } else { "replicas" };
     let action = format!("move all {what} away from broker {broker_id}");
     follow(session, change, &action, &moves, async || match leaders_only {
@@ -133,7 +133,7 @@ pub(super) async fn remove(session: &Session, args: ClusterRemove) -> anyhow::Re
     let remove = async |validate_only| {
         session.call(session.client.remove_broker(v1::RemoveBrokerRequest { broker_id, validate_only })).await
     };
-    let mut moves = to_json(remove(true).await?);
+    let mut moves = json::converted(remove(true).await?);
     if !args.change.dry_run {
         let replicas = counted(moves.len() as u64, "replica");
         let question =
@@ -142,7 +142,7 @@ pub(super) async fn remove(session: &Session, args: ClusterRemove) -> anyhow::Re
             session.say("nothing was removed");
             return Ok(Exit::Error);
         }
-        moves = to_json(remove(false).await?);
+        moves = json::converted(remove(false).await?);
     }
     let progress = async || removal_left(session, broker_id, &moves).await;
     follow(session, args.change, &format!("remove broker {broker_id}"), &moves, progress).await
@@ -161,7 +161,7 @@ async fn removal_left(session: &Session, id: i32, moves: &[json::Move]) -> Resul
 /// `cluster rebalance`.
 pub(super) async fn rebalance(session: &Session, change: SlowChange) -> anyhow::Result<Exit> {
     let request = v1::RebalanceRequest { validate_only: change.dry_run };
-    let moves = to_json(session.call(session.client.rebalance(request)).await?);
+    let moves = json::converted(session.call(session.client.rebalance(request)).await?);
     if moves.is_empty() {
         session.say("nothing to move");
         let dry_run = change.dry_run;

@@ -3,10 +3,7 @@
 use anyhow::bail;
 use mq_client::v1;
 
-use super::{
-    cluster::age_text,
-    group::{or_dash, table_text},
-};
+use super::cluster::age_text;
 use crate::{
     cli::{
         Globals, OutputArgs,
@@ -16,7 +13,7 @@ use crate::{
     json::connection::{Close, Connection, List},
     output::{OutputFormat, counted, print_message},
     session::Session,
-    table::Cell,
+    table::{Table, or_dash},
 };
 
 pub(super) async fn run(
@@ -77,16 +74,13 @@ fn filter(id: Option<String>, filter: ConnectionFilter) -> v1::ConnectionFilter 
 
 /// The client's name is the last column, because it may have spaces.
 fn connection_table(connections: &[Connection]) -> String {
-    let rows = connections.iter().map(|connection| {
-        [
-            Cell::new(&connection.connection_id),
-            Cell::new(connection.broker_id),
-            Cell::new(&connection.protocol),
-            Cell::new(&connection.user),
-            or_dash(connection.client_address.as_ref()),
-            Cell::new(age_text(connection.age_ms)),
-            or_dash(connection.client_name.as_ref()),
-        ]
-    });
-    table_text(["ID", "BROKER", "PROTOCOL", "USER", "ADDRESS", "AGE", "CLIENT"], None, rows)
+    Table::of(connections)
+        .column("ID", |connection| &connection.connection_id)
+        .column("BROKER", |connection| connection.broker_id)
+        .column("PROTOCOL", |connection| &connection.protocol)
+        .column("USER", |connection| &connection.user)
+        .column("ADDRESS", |connection| or_dash(connection.client_address.as_ref()))
+        .column("AGE", |connection| age_text(connection.age_ms))
+        .column("CLIENT", |connection| or_dash(connection.client_name.as_ref()))
+        .text()
 }

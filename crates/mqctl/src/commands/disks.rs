@@ -3,14 +3,14 @@
 use comfy_table::Color;
 use mq_client::v1::DescribeDisksRequest;
 
-use super::{change::size, group::table_text};
+use super::change::size;
 use crate::{
     cli::cluster::ClusterDisks,
     exit::Exit,
     json::disks::{Disk, Disks},
     output::print_message,
     session::Session,
-    table::{Cell, coloured},
+    table::{Table, coloured},
 };
 
 pub(super) async fn run(session: &Session, args: ClusterDisks) -> anyhow::Result<Exit> {
@@ -34,36 +34,37 @@ pub(super) async fn run(session: &Session, args: ClusterDisks) -> anyhow::Result
 }
 
 fn disk_table(disks: &[Disk]) -> String {
-    let rows = disks.iter().map(|disk| {
-        let state = if disk.full { coloured("full", Color::Red) } else { coloured("ok", Color::Green) };
-        let [total, free, reserve, logs] =
-            [disk.total_bytes, disk.free_bytes, disk.reserve_bytes, disk.log_bytes]
-                .map(|bytes| Cell::new(size(bytes)));
-        [Cell::new(disk.broker_id), state, total, free, reserve, logs]
-    });
-    table_text(["BROKER", "STATE", "TOTAL", "FREE", "RESERVE", "LOGS"], None, rows)
+    Table::of(disks)
+        .column("BROKER", |disk| disk.broker_id)
+        .column(
+            "STATE",
+            |disk| if disk.full { coloured("full", Color::Red) } else { coloured("ok", Color::Green) },
+        )
+        .column("TOTAL", |disk| size(disk.total_bytes))
+        .column("FREE", |disk| size(disk.free_bytes))
+        .column("RESERVE", |disk| size(disk.reserve_bytes))
+        .column("LOGS", |disk| size(disk.log_bytes))
+        .text()
 }
 
 fn topic_table(disks: &[Disk]) -> String {
-    let rows = disks.iter().flat_map(|disk| {
-        disk.topics.iter().map(|used| {
-            let (topic, replicas) = (topic_cell(&used.topic, used.in_trash), Cell::new(used.replica_count));
-            [Cell::new(disk.broker_id), topic, replicas, Cell::new(size(used.size_bytes))]
-        })
-    });
-    table_text(["BROKER", "TOPIC", "REPLICAS", "SIZE"], None, rows)
+    Table::of(disks.iter().flat_map(|disk| disk.topics.iter().map(|used| (disk.broker_id, used))))
+        .column("BROKER", |(broker_id, _)| broker_id)
+        .column("TOPIC", |(_, used)| topic_name(&used.topic, used.in_trash))
+        .column("REPLICAS", |(_, used)| used.replica_count)
+        .column("SIZE", |(_, used)| size(used.size_bytes))
+        .text()
 }
 
 fn partition_table(disks: &[Disk]) -> String {
-    let rows = disks.iter().flat_map(|disk| {
-        disk.partitions.iter().map(|used| {
-            let (topic, partition) = (topic_cell(&used.topic, used.in_trash), Cell::new(used.partition));
-            [Cell::new(disk.broker_id), topic, partition, Cell::new(size(used.size_bytes))]
-        })
-    });
-    table_text(["BROKER", "TOPIC", "PARTITION", "SIZE"], None, rows)
+    Table::of(disks.iter().flat_map(|disk| disk.partitions.iter().map(|used| (disk.broker_id, used))))
+        .column("BROKER", |(broker_id, _)| broker_id)
+        .column("TOPIC", |(_, used)| topic_name(&used.topic, used.in_trash))
+        .column("PARTITION", |(_, used)| used.partition)
+        .column("SIZE", |(_, used)| size(used.size_bytes))
+        .text()
 }
 
-fn topic_cell(topic: &str, in_trash: bool) -> Cell {
-    Cell::new(if in_trash { format!("{topic}(trash)") } else { topic.to_owned() })
+fn topic_name(topic: &str, in_trash: bool) -> String {
+    if in_trash { format!("{topic}(trash)") } else { topic.to_owned() }
 }

@@ -8,7 +8,7 @@ use crate::{
     json::exchange::{Binding, Description, Exchange, Route},
     output::counted,
     session::Session,
-    table::table,
+    table::Table,
 };
 
 /// What RabbitMQ's tools call the exchange without a name. No client can declare one with this name.
@@ -60,42 +60,32 @@ fn route_text(route: &Route) -> String {
 }
 
 fn exchange_table(exchanges: &[Exchange]) -> String {
-    let mut table = table(&["VHOST", "EXCHANGE", "TYPE", "FLAGS", "ARGUMENTS"]);
-    for exchange in exchanges {
-        let flags = [
-            (exchange.durable, "durable"),
-            (exchange.auto_delete, "auto-delete"),
-            (exchange.internal, "internal"),
-        ];
-        let flags =
-            Vec::from_iter(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag))).join(",");
-        table.add_row([
-            exchange.virtual_host.as_str(),
-            shown_name(&exchange.name),
-            exchange.kind.as_str(),
-            or_dash(&flags),
-            or_dash(&exchange.arguments),
-        ]);
-    }
-    table.trim_fmt()
+    Table::of(exchanges)
+        .column("VHOST", |exchange| &exchange.virtual_host)
+        .column("EXCHANGE", |exchange| shown_name(&exchange.name))
+        .column("TYPE", |exchange| &exchange.kind)
+        .column("FLAGS", flags)
+        .column("ARGUMENTS", |exchange| or_dash(&exchange.arguments))
+        .text()
+}
+
+fn flags(&Exchange { durable, auto_delete, internal, .. }: &Exchange) -> String {
+    let flags = [(durable, "durable"), (auto_delete, "auto-delete"), (internal, "internal")];
+    let set = Vec::from_iter(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)));
+    or_dash(&set.join(",")).to_owned()
 }
 
 fn binding_table(bindings: &[Binding]) -> String {
-    let mut table = table(&["FROM", "KEY", "TO", "NAME", "ARGUMENTS"]);
-    for binding in bindings {
-        let key = match binding.kind {
+    Table::of(bindings)
+        .column("FROM", |binding| shown_name(&binding.source))
+        .column("KEY", |binding| match binding.kind {
             "alternate" => "(alternate)".to_owned(),
             _ => format!("{:?}", binding.routing_key),
-        };
-        table.add_row([
-            shown_name(&binding.source),
-            key.as_str(),
-            if binding.to_exchange { "exchange" } else { "queue" },
-            shown_name(&binding.destination),
-            or_dash(&binding.arguments),
-        ]);
-    }
-    table.trim_fmt()
+        })
+        .column("TO", |binding| if binding.to_exchange { "exchange" } else { "queue" })
+        .column("NAME", |binding| shown_name(&binding.destination))
+        .column("ARGUMENTS", |binding| or_dash(&binding.arguments))
+        .text()
 }
 
 fn shown_name(name: &str) -> &str {

@@ -15,7 +15,7 @@ use crate::{
     output::{counted, joined},
     session::{ErrorWithHint, Session},
     suggest::nearest,
-    table::{Cell, coloured, table},
+    table::{Table, coloured, or_dash},
 };
 
 /// Like [`Session::call`], with hints for the errors of groups.
@@ -55,17 +55,14 @@ pub(super) async fn list(session: &Session, args: GroupList) -> anyhow::Result<E
     let groups = session.call(session.client.list_groups(request)).await?;
     let groups: Vec<_> = groups.into_iter().map(Summary::from).collect();
     session.output.print(&groups, |wide| {
-        let rows = groups.iter().map(|group| {
-            [
-                Cell::new(&group.group),
-                Cell::new(group.state),
-                Cell::new(group.member_count),
-                Cell::new(group.kind),
-                Cell::new(group.rebalance_count),
-                time_cell(Some(group.changed_at_ms)),
-            ]
-        });
-        table_text(["GROUP", "STATE", "MEMBERS", "KIND", "REBALANCES", "CHANGED"], (!wide).then_some(3), rows)
+        Table::of(&groups)
+            .column("GROUP", |group| &group.group)
+            .column("STATE", |group| group.state)
+            .column("MEMBERS", |group| group.member_count)
+            .column_if(wide, "KIND", |group| group.kind)
+            .column_if(wide, "REBALANCES", |group| group.rebalance_count)
+            .column_if(wide, "CHANGED", |group| time_text(Some(group.changed_at_ms)))
+            .text()
     })?;
     Ok(Exit::Ok)
 }
@@ -100,12 +97,15 @@ pub(super) async fn history(session: &Session, args: GroupHistory) -> anyhow::Re
     let has_more = listed.len() > args.count;
     let past: Vec<_> = listed.into_iter().take(args.count).map(PastChange::from).collect();
     session.output.print(&past, |_| {
-        let rows = past.iter().map(|past| {
-            let [topic, partition, from, to] = change_cells(&past.change);
-            let time = time_cell(Some(past.committed_at_ms));
-            [time, Cell::new(past.kind), topic, partition, from, to, or_dash(past.member_id.as_ref())]
-        });
-        table_text(["TIME", "KIND", "TOPIC", "PARTITION", "FROM", "TO", "MEMBER"], None, rows)
+        Table::of(&past)
+            .column("TIME", |past| time_text(Some(past.committed_at_ms)))
+            .column("KIND", |past| past.kind)
+            .column("TOPIC", |past| &past.change.topic)
+            .column("PARTITION", |past| past.change.partition)
+            .column("FROM", |past| or_dash(past.change.from_offset))
+            .column("TO", |past| or_dash(past.change.to_offset))
+            .column("MEMBER", |past| or_dash(past.member_id.as_ref()))
+            .text()
     })?;
     if has_more {
         session.say("there are older changes: --count shows more");
@@ -114,80 +114,53 @@ pub(super) async fn history(session: &Session, args: GroupHistory) -> anyhow::Re
 }
 
 pub(super) fn changes_text(changes: &[OffsetChange]) -> String {
-    table_text(["TOPIC", "PARTITION", "FROM", "TO"], None, changes.iter().map(change_cells))
-}
-
-fn change_cells(change: &OffsetChange) -> [Cell; 4] {
-    [
-        Cell::new(&change.topic),
-        Cell::new(change.partition),
-        or_dash(change.from_offset),
-        or_dash(change.to_offset),
-    ]
+    Table::of(changes)
+        .column("TOPIC", |change| &change.topic)
+        .column("PARTITION", |change| change.partition)
+        .column("FROM", |change| or_dash(change.from_offset))
+        .column("TO", |change| or_dash(change.to_offset))
+        .text()
 }
 
 fn lag_text(lags: &[Lag], wide: bool) -> String {
-    let rows = lags.iter().map(|lag| {
-        [
-            Cell::new(&lag.topic),
-            Cell::new(lag.partition),
-            or_dash(lag.committed_offset),
-            or_dash(lag.log_start_offset),
-            or_dash(lag.high_watermark),
-            if lag.out_of_range { coloured("out-of-range", Color::Red) } else { or_dash(lag.lag_records) },
-            or_dash(lag.lag_ms.map(age_text)),
-            or_dash(lag.member_id.as_ref()),
-            time_cell(lag.committed_at_ms),
-        ]
-    });
-    let headings =
-        ["TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "BEHIND", "MEMBER", "LAST COMMIT"];
-    table_text(headings, (!wide).then_some(8), rows)
+    Table::of(lags)
+        .column("TOPIC", |lag| &lag.topic)
+        .column("PARTITION", |lag| lag.partition)
+        .column("COMMITTED", |lag| or_dash(lag.committed_offset))
+        .column("START", |lag| or_dash(lag.log_start_offset))
+        .column("END", |lag| or_dash(lag.high_watermark))
+        .column("LAG", |lag| match lag.out_of_range {
+            true => coloured("out-of-range", Color::Red),
+            false => or_dash(lag.lag_records).into(),
+        })
+        .column("BEHIND", |lag| or_dash(lag.lag_ms.map(age_text)))
+        .column("MEMBER", |lag| or_dash(lag.member_id.as_ref()))
+        .column_if(wide, "LAST COMMIT", |lag| time_text(lag.committed_at_ms))
+        .text()
 }
 
 /// A table of who holds what.
 pub(super) fn members_text(members: &[Member], wide: bool) -> String {
-    let rows = members.iter().map(|member| {
-        [
-            Cell::new(&member.member_id),
-            or_dash(member.client_id.as_ref()),
-            Cell::new(&member.address),
-            partitions_cell(&member.partitions),
-            partitions_cell(&member.revoking),
-            or_dash(member.instance_id.as_ref()),
-            Cell::new(member.member_epoch),
-            Cell::new(age_text(member.silent_ms)),
-            time_cell(Some(member.joined_at_ms)),
-        ]
-    });
-    let headings =
-        ["MEMBER", "CLIENT", "ADDRESS", "PARTITIONS", "REVOKING", "INSTANCE", "EPOCH", "SILENT", "JOINED"];
-    table_text(headings, (!wide).then_some(5), rows)
-}
-
-/// A table of the first `columns_max` columns; `None`: of all.
-pub(super) fn table_text<const N: usize>(
-    headings: [&str; N],
-    columns_max: Option<usize>,
-    rows: impl Iterator<Item = [Cell; N]>,
-) -> String {
-    let count = columns_max.unwrap_or(N);
-    let mut table = table(&headings[..count]);
-    rows.for_each(|row| table.add_row(row.into_iter().take(count)));
-    table.trim_fmt()
+    Table::of(members)
+        .column("MEMBER", |member| &member.member_id)
+        .column("CLIENT", |member| or_dash(member.client_id.as_ref()))
+        .column("ADDRESS", |member| &member.address)
+        .column("PARTITIONS", |member| partitions_text(&member.partitions))
+        .column("REVOKING", |member| partitions_text(&member.revoking))
+        .column_if(wide, "INSTANCE", |member| or_dash(member.instance_id.as_ref()))
+        .column_if(wide, "EPOCH", |member| member.member_epoch)
+        .column_if(wide, "SILENT", |member| age_text(member.silent_ms))
+        .column_if(wide, "JOINED", |member| time_text(Some(member.joined_at_ms)))
+        .text()
 }
 
 /// Partitions as one word: "orders/0,1;refunds/2".
-pub(super) fn partitions_cell(partitions: &Partitions) -> Cell {
+pub(super) fn partitions_text(partitions: &Partitions) -> String {
     let topics =
         partitions.iter().map(|(topic, numbers)| format!("{topic}/{}", joined(numbers.iter().copied())));
     or_dash(topics.reduce(|all, next| format!("{all};{next}")))
 }
 
-pub(super) fn time_cell(time_ms: Option<i64>) -> Cell {
+pub(super) fn time_text(time_ms: Option<i64>) -> String {
     or_dash(time_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok()).map(|time| format!("{time:.0}")))
-}
-
-pub(super) fn or_dash(value: Option<impl ToString>) -> Cell {
-    value.map_or_else(|| Cell::new("-"), Cell::new)
 }

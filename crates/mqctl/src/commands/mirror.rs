@@ -12,12 +12,15 @@ use tokio::time::Instant;
 use crate::{
     cli::mirror::Mirror,
     exit::Exit,
-    json::mirror::{self as json, GroupOutcome},
+    json::{
+        known,
+        mirror::{self as json, GroupOutcome},
+    },
     kafka::{Groups, Kafka},
     mirror::{Partition, connect, not_copied, prepare},
-    output::{Spinner, counted, number_or_dash, print_message},
+    output::{Spinner, counted, print_message},
     session::Session,
-    table::table,
+    table::{Table, or_dash},
 };
 
 /// How many partitions are worked on at a time.
@@ -248,23 +251,24 @@ fn summary(
 }
 
 fn tables(summary: &json::Mirror) -> String {
-    let mut partitions = table(&["TOPIC", "PARTITION", "COPIED", "KAFKA OFFSET", "KAFKA END", "MQ OFFSET"]);
-    for one in &summary.partitions {
-        let numbers = [
-            i64::from(one.partition),
-            one.copied_records,
-            one.kafka_offset,
-            one.kafka_end_offset,
-            one.mq_offset,
-        ];
-        partitions.add_row([vec![one.topic.clone()], numbers.map(number_or_dash).to_vec()].concat());
-    }
+    let partitions = Table::of(&summary.partitions)
+        .column("TOPIC", |one| &one.topic)
+        .column("PARTITION", |one| one.partition)
+        .column("COPIED", |one| or_dash(known(one.copied_records)))
+        .column("KAFKA OFFSET", |one| or_dash(known(one.kafka_offset)))
+        .column("KAFKA END", |one| or_dash(known(one.kafka_end_offset)))
+        .column("MQ OFFSET", |one| or_dash(known(one.mq_offset)))
+        .text();
     if summary.groups.is_empty() {
-        return partitions.trim_fmt();
+        return partitions;
     }
-    let mut groups = table(&["GROUP", "TOPIC", "PARTITION", "KAFKA OFFSET", "MQ OFFSET", "OUTCOME"]);
-    for one in &summary.groups {
-        let outcome = match one.outcome {
+    let groups = Table::of(&summary.groups)
+        .column("GROUP", |one| &one.group)
+        .column("TOPIC", |one| &one.topic)
+        .column("PARTITION", |one| one.partition)
+        .column("KAFKA OFFSET", |one| one.kafka_offset)
+        .column("MQ OFFSET", |one| or_dash(one.mq_offset.and_then(known)))
+        .column("OUTCOME", |one| match one.outcome {
             GroupOutcome::Set => "set",
             GroupOutcome::SetEarlier => "set; may read some records again",
             GroupOutcome::WouldSet => "would be set",
@@ -272,15 +276,7 @@ fn tables(summary: &json::Mirror) -> String {
             GroupOutcome::MovedInMq => "left alone: it has moved in mq",
             GroupOutcome::HasMembers => "left alone: it has members in mq",
             GroupOutcome::InvalidName => "left out: mq does not allow the name",
-        };
-        groups.add_row([
-            one.group.clone(),
-            one.topic.clone(),
-            one.partition.to_string(),
-            one.kafka_offset.to_string(),
-            number_or_dash(one.mq_offset.unwrap_or(-1)),
-            outcome.to_owned(),
-        ]);
-    }
-    format!("{}\n\n{}", partitions.trim_fmt(), groups.trim_fmt())
+        })
+        .text();
+    format!("{partitions}\n\n{groups}")
 }

@@ -2,14 +2,14 @@
 
 use mq_client::v1::{ListPartitionsRequest, MovePartitionRequest, TopicPartition, TransferLeaderRequest};
 
-use super::change::{follow, progress_of, to_json};
+use super::change::{follow, progress_of};
 use crate::{
     cli::cluster::{PartitionList, PartitionMove, PartitionTransfer},
     exit::Exit,
     json,
-    output::{joined, number_or_dash},
+    output::joined,
     session::{Session, confirm},
-    table::{Table, table},
+    table::{Table, or_dash},
 };
 
 /// `partition list`.
@@ -23,19 +23,15 @@ pub(super) async fn list(session: &Session, args: PartitionList) -> anyhow::Resu
     let (unhealthy_only, moving_only) = (unhealthy && !args.moving, args.moving && !unhealthy);
     let request =
         ListPartitionsRequest { topics: args.topics, unhealthy_only, moving_only, ..Default::default() };
-    let partitions = session
-        .wait_for(session.client.list_partitions(request))
-        .await?
-        .into_iter()
-        .map(json::Partition::from);
+    let listed = session.wait_for(session.client.list_partitions(request)).await?;
     let is_wanted = |partition: &json::Partition| {
         !(unhealthy || args.moving)
             || (args.leaderless && partition.leader_id.is_none())
             || (args.under_replicated && partition.under_replicated == Some(true))
             || (args.moving && partition.moving.is_some())
     };
-    let partitions: Vec<json::Partition> = partitions.filter(is_wanted).collect();
-    session.output.print(&partitions, |wide| partition_table(&partitions, wide).trim_fmt())?;
+    let partitions: Vec<_> = listed.into_iter().map(json::Partition::from).filter(is_wanted).collect();
+    session.output.print(&partitions, |wide| partition_table(&partitions, wide))?;
     Ok(Exit::Ok)
 }
 
@@ -60,7 +56,7 @@ pub(super) async fn move_replicas(session: &Session, args: PartitionMove) -> any
         let request = MovePartitionRequest { validate_only: false, ..request };
         planned = session.call(session.client.move_partition(request)).await?;
     }
-    let moves = to_json([planned]);
+    let moves = [planned.into()];
     let (action, result) = (format!("move {what}"), format!("moved {what}"));
     follow(session, args.change, &action, &moves, async || progress_of(session, &moves, &result).await).await
 }
@@ -81,41 +77,28 @@ pub(super) async fn transfer(session: &Session, args: PartitionTransfer) -> anyh
 }
 
 /// A table with one line per partition. It has columns for moves if there are any.
-pub(super) fn partition_table(partitions: &[json::Partition], wide: bool) -> Table {
-    let mut headings =
-        vec!["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC", "LOG START", "HIGH WATERMARK", "RECORDS"];
-    if wide {
-        headings.extend(["BYTES", "EPOCH", "LAG"]);
-    }
-    if partitions.iter().any(|partition| partition.moving.is_some()) {
-        headings.extend(["MOVING TO", "COPIED"]);
-    }
-    let mut table = table(&headings);
-    let number = |number: Option<i64>| number_or_dash(number.unwrap_or(-1));
-    for partition in partitions {
-        let records =
-            partition.high_watermark.zip(partition.log_start_offset).map(|(end, start)| end - start);
-        let replicas = || partition.replicas.iter();
-        let mut row = vec![
-            partition.topic.clone(),
-            partition.partition.to_string(),
-            partition.leader_id.map_or("none".to_owned(), |id| id.to_string()),
-            joined(replicas().map(|replica| replica.broker_id)),
-            joined(replicas().filter(|replica| replica.in_sync).map(|replica| replica.broker_id)),
-            number(partition.log_start_offset),
-            number(partition.high_watermark),
-            number(records),
-        ];
-        if wide {
-            let lags: Vec<String> = replicas().map(|replica| number(replica.lag_entries)).collect();
-            row.extend([number(partition.size_bytes), partition.leader_epoch.to_string(), lags.join(",")]);
-        }
-        if let Some(moving) = &partition.moving {
-            let percent = moving.bytes_done.saturating_mul(100).checked_div(moving.bytes_total);
-            row.push(joined(moving.to_broker_ids.iter().copied()));
-            row.push(percent.map_or("-".to_owned(), |percent| format!("{percent}%")));
-        }
-        table.add_row(row);
-    }
-    table
+pub(super) fn partition_table(partitions: &[json::Partition], wide: bool) -> String {
+    let has_moves = partitions.iter().any(|partition| partition.moving.is_some());
+    let records = |it: &json::Partition| json::known(it.high_watermark? - it.log_start_offset?);
+    let lag = |replica: &json::Replica| or_dash(replica.lag_entries);
+    let targets = |moving: &json::Move| joined(moving.to_broker_ids.iter().copied());
+    let copied = |moving: &json::Move| {
+        let percent = moving.bytes_done.saturating_mul(100).checked_div(moving.bytes_total);
+        or_dash(percent.map(|percent| format!("{percent}%")))
+    };
+    Table::of(partitions)
+        .column("TOPIC", |it| &it.topic)
+        .column("PARTITION", |it| it.partition)
+        .column("LEADER", |it| it.leader_id.map_or("none".to_owned(), |id| id.to_string()))
+        .column("REPLICAS", |it| joined(it.replicas.iter().map(|one| one.broker_id)))
+        .column("IN SYNC", |it| joined(it.replicas.iter().filter(|one| one.in_sync).map(|one| one.broker_id)))
+        .column("LOG START", |it| or_dash(it.log_start_offset))
+        .column("HIGH WATERMARK", |it| or_dash(it.high_watermark))
+        .column("RECORDS", |it| or_dash(records(it)))
+        .column_if(wide, "BYTES", |it| or_dash(it.size_bytes))
+        .column_if(wide, "EPOCH", |it| it.leader_epoch)
+        .column_if(wide, "LAG", |it| Vec::from_iter(it.replicas.iter().map(lag)).join(","))
+        .column_if(has_moves, "MOVING TO", |it| it.moving.as_ref().map(targets).unwrap_or_default())
+        .column_if(has_moves, "COPIED", |it| it.moving.as_ref().map(copied).unwrap_or_default())
+        .text()
 }

@@ -9,7 +9,7 @@ use crate::{
     exit::{Exit, usage},
     output::{Output, print_message, yes_or_no},
     profile::{Connection, Profiles},
-    table::table,
+    table::Table,
     target::{check_login, tls, variable},
     text_input::read_secret,
 };
@@ -60,21 +60,24 @@ fn switch(globals: &Globals, profiles: Profiles, done: &str, name: String) -> an
 pub(super) fn list(output: Output) -> anyhow::Result<Exit> {
     let profiles = Profiles::read()?;
     output.print(&profiles, |_| {
-        let mut table = table(&["PROFILE", "IN-USE", "BROKERS", "TLS", "LOGIN"]);
-        for (name, profile) in &profiles.profiles {
-            let has_tls = profile.tls || profile.ca.is_some() || profile.cert_dir.is_some();
-            let without_user = profile
-                .token_file
-                .as_ref()
-                .map(|_| "token")
-                .or(profile.cert_dir.as_ref().map(|_| "certificate"));
-            let login = profile.user.as_deref().or(without_user).unwrap_or("-");
-            let in_use = yes_or_no(profiles.current.as_ref() == Some(name));
-            table.add_row([name, in_use, &listed(&profile.brokers), yes_or_no(has_tls), login]);
-        }
-        table.trim_fmt()
+        Table::of(&profiles.profiles)
+            .column("PROFILE", |(name, _)| name)
+            .column("IN-USE", |(name, _)| yes_or_no(profiles.current.as_ref() == Some(name)))
+            .column("BROKERS", |(_, it)| listed(&it.brokers))
+            .column("TLS", |(_, it)| yes_or_no(it.tls || it.ca.is_some() || it.cert_dir.is_some()))
+            .column("LOGIN", |(_, it)| login(it))
+            .text()
     })?;
     Ok(Exit::Ok)
+}
+
+fn login(profile: &Connection) -> &str {
+    match profile {
+        Connection { user: Some(user), .. } => user,
+        Connection { token_file: Some(_), .. } => "token",
+        Connection { cert_dir: Some(_), .. } => "certificate",
+        _ => "-",
+    }
 }
 
 pub(super) fn delete(globals: &Globals, name: &str) -> anyhow::Result<Exit> {

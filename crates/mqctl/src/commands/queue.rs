@@ -9,11 +9,7 @@ use mq_client::{
 };
 use mq_types::printable::printable;
 
-use super::{
-    cluster::age_text,
-    group::{or_dash, table_text},
-    topic::config_table,
-};
+use super::{cluster::age_text, topic::config_table};
 use crate::{
     cli::queue::{OneQueue, QueueList, QueuePeek, State},
     exit::{Exit, usage},
@@ -21,7 +17,7 @@ use crate::{
     output::{counted, yes_or_no},
     session::{ErrorWithHint, Session},
     suggest::nearest,
-    table::Cell,
+    table::{Table, or_dash},
 };
 
 /// How many queues of a list are described at the same time.
@@ -107,13 +103,10 @@ pub(super) async fn list(session: &Session, args: QueueList) -> anyhow::Result<E
         }
     }
     session.output.print(&summaries, |_| {
-        let rows = summaries.iter().map(|queue| {
-            let [ready, locked, parked, dead, oldest] =
-                count_cells(queue.counts, queue.unavailable_partition_count == 0);
-            let (topic, group) = (Cell::new(&queue.topic), Cell::new(&queue.group));
-            [topic, group, ready, locked, parked, dead, oldest, Cell::new(queue.consumer_count)]
-        });
-        table_text(["TOPIC", "GROUP", "READY", "LOCKED", "PARKED", "DEAD", "OLDEST", "CONSUMERS"], None, rows)
+        let table = Table::of(&summaries).column("TOPIC", |it| &it.topic).column("GROUP", |it| &it.group);
+        with_counts(table, |queue| (queue.counts, queue.unavailable_partition_count == 0))
+            .column("CONSUMERS", |queue| queue.consumer_count)
+            .text()
     })?;
     Ok(Exit::Ok)
 }
@@ -135,7 +128,7 @@ pub(super) async fn describe(session: &Session, args: OneQueue) -> anyhow::Resul
             parts.extend(route.obstacle.clone());
         }
         parts.extend(consumers_text(&found.partitions));
-        parts.push(config_table(&found.effective_configs, wide).trim_fmt());
+        parts.push(config_table(&found.effective_configs, wide));
         parts.join("\n\n")
     })?;
     Ok(Exit::Ok)
@@ -191,71 +184,53 @@ pub(super) async fn peek(session: &Session, args: QueuePeek) -> anyhow::Result<E
     Ok(Exit::Ok)
 }
 
-fn count_cells(counts: Counts, is_known: bool) -> [Cell; 5] {
-    let count = |count: i64| or_dash(is_known.then_some(count));
-    let age = counts.oldest_appended_at_ms.map(|at_ms| age_text(Timestamp::now().as_millisecond() - at_ms));
-    let Counts { ready_count, locked_count, parked_count, dead_count, .. } = counts;
-    [count(ready_count), count(locked_count), count(parked_count), count(dead_count), or_dash(age)]
+/// Adds the columns of records that are not settled. `counts` also says whether all partitions have answered.
+fn with_counts<Item: Copy>(table: Table<Item>, counts: impl Fn(Item) -> (Counts, bool)) -> Table<Item> {
+    let known = |item| Some(counts(item)).filter(|(_, is_known)| *is_known).map(|(counts, _)| counts);
+    let age = |at_ms: i64| age_text(Timestamp::now().as_millisecond() - at_ms);
+    table
+        .column("READY", |item| or_dash(known(item).map(|counts| counts.ready_count)))
+        .column("LOCKED", |item| or_dash(known(item).map(|counts| counts.locked_count)))
+        .column("PARKED", |item| or_dash(known(item).map(|counts| counts.parked_count)))
+        .column("DEAD", |item| or_dash(known(item).map(|counts| counts.dead_count)))
+        .column("OLDEST", |item| or_dash(counts(item).0.oldest_appended_at_ms.map(age)))
 }
 
 fn partitions_text(partitions: &[Partition], wide: bool) -> String {
-    let rows = partitions.iter().map(|of| {
-        let [ready, locked, parked, dead, oldest] = count_cells(of.counts, of.error.is_none());
-        let totals = [of.trimmed_count, of.delivered_count, of.redelivered_count, of.discarded_count];
-        let [trimmed, delivered, again, discarded] =
-            totals.map(|count| or_dash(of.error.is_none().then_some(count)));
-        let (partition, first) = (Cell::new(of.partition), or_dash(of.oldest_offset));
-        [partition, ready, locked, parked, dead, oldest, first, trimmed, delivered, again, discarded]
-    });
-    let headings = [
-        "PARTITION",
-        "READY",
-        "LOCKED",
-        "PARKED",
-        "DEAD",
-        "OLDEST",
-        "FIRST",
-        "TRIMMED",
-        "DELIVERED",
-        "REDELIVERED",
-        "DISCARDED",
-    ];
-    table_text(headings, (!wide).then_some(8), rows)
+    let total = |of: &Partition, count: i64| or_dash(of.error.is_none().then_some(count));
+    with_counts(Table::of(partitions).column("PARTITION", |of| of.partition), |of| {
+        (of.counts, of.error.is_none())
+    })
+    .column("FIRST", |of| or_dash(of.oldest_offset))
+    .column("TRIMMED", |of| total(of, of.trimmed_count))
+    .column_if(wide, "DELIVERED", |of| total(of, of.delivered_count))
+    .column_if(wide, "REDELIVERED", |of| total(of, of.redelivered_count))
+    .column_if(wide, "DISCARDED", |of| total(of, of.discarded_count))
+    .text()
 }
 
 /// A table of who holds what; `None` without consumers.
 pub(super) fn consumers_text(partitions: &[Partition]) -> Option<String> {
     let consumers =
         partitions.iter().flat_map(|of| of.consumers.iter().map(|consumer| (of.partition, consumer)));
-    let mut rows = consumers
-        .map(|(partition, consumer)| {
-            let (locked, has_room) =
-                (Cell::new(consumer.locked_count), Cell::new(yes_or_no(consumer.waiting)));
-            [Cell::new(partition), locked, has_room, Cell::new(&consumer.label)]
-        })
-        .peekable();
-    rows.peek()?;
-    Some(table_text(["PARTITION", "HOLDS", "WAITING", "CONSUMER"], None, rows))
+    let table = Table::of(consumers)
+        .column("PARTITION", |(partition, _)| partition)
+        .column("HOLDS", |(_, consumer)| consumer.locked_count)
+        .column("WAITING", |(_, consumer)| yes_or_no(consumer.waiting))
+        .column("CONSUMER", |(_, consumer)| &consumer.label);
+    partitions.iter().any(|of| !of.consumers.is_empty()).then(|| table.text())
 }
 
 pub(super) fn records_text(records: &[Queued<'_>], wide: bool) -> String {
-    let rows = records.iter().map(|queued| {
-        let record = queued.record.as_ref();
-        [
-            Cell::new(queued.partition),
-            Cell::new(queued.offset),
-            Cell::new(queued.state),
-            Cell::new(queued.failed_attempts),
-            or_dash(detail(queued)),
-            or_dash(record.and_then(|record| record.value).map(beginning)),
-            or_dash(record.and_then(|record| record.key).map(beginning)),
-        ]
-    });
-    table_text(
-        ["PARTITION", "OFFSET", "STATE", "FAILED", "DETAIL", "VALUE", "KEY"],
-        (!wide).then_some(6),
-        rows,
-    )
+    Table::of(records)
+        .column("PARTITION", |it| it.partition)
+        .column("OFFSET", |it| it.offset)
+        .column("STATE", |it| it.state)
+        .column("FAILED", |it| it.failed_attempts)
+        .column("DETAIL", |it| or_dash(detail(it)))
+        .column("VALUE", |it| or_dash(it.record.as_ref().and_then(|record| record.value.map(beginning))))
+        .column_if(wide, "KEY", |it| or_dash(it.record.as_ref().and_then(|record| record.key.map(beginning))))
+        .text()
 }
 
 /// Who holds a record, when it is due, or why it is dead.

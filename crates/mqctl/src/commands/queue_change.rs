@@ -40,7 +40,7 @@ pub(super) async fn alter(session: &Session, args: QueueAlter) -> anyhow::Result
     let named = response.configs.into_iter().filter(|config| keys.contains(&config.key));
     let named: Vec<Config> = named.map(config).collect();
     let altered = Altered { topic, group, configs: response.queue.unwrap_or_default().configs };
-    session.output.print(&altered, |wide| config_table(&named, wide).trim_fmt())?;
+    session.output.print(&altered, |wide| config_table(&named, wide))?;
     Ok(Exit::Ok)
 }
 

@@ -9,7 +9,7 @@ use crate::{
     exit::{Exit, usage},
     json::access as json,
     session::Session,
-    table::table,
+    table::{Table, or_dash},
 };
 
 /// Stands for the default quota.
@@ -62,19 +62,13 @@ pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
     let own = access.users.into_iter().filter_map(|user| Some(json::Quota::of(user.name, user.quota?)));
     let quotas = Vec::from_iter(default.into_iter().chain(own));
     session.output.print(&quotas, |_| {
-        let size = |limit: Option<u64>| limit.map_or("-".to_owned(), |bytes| ByteSize(bytes).to_string());
-        let count = |limit: Option<u64>| limit.map_or("-".to_owned(), |count| count.to_string());
-        let mut table = table(&["USER", "IN/S", "OUT/S", "REQUESTS/S", "CONNECTIONS/S"]);
-        for quota in &quotas {
-            table.add_row([
-                quota.user.clone(),
-                size(quota.bytes_in_per_second),
-                size(quota.bytes_out_per_second),
-                count(quota.requests_per_second),
-                count(quota.connections_per_second),
-            ]);
-        }
-        table.trim_fmt()
+        Table::of(&quotas)
+            .column("USER", |quota| &quota.user)
+            .column("IN/S", |quota| or_dash(quota.bytes_in_per_second.map(ByteSize)))
+            .column("OUT/S", |quota| or_dash(quota.bytes_out_per_second.map(ByteSize)))
+            .column("REQUESTS/S", |quota| or_dash(quota.requests_per_second))
+            .column("CONNECTIONS/S", |quota| or_dash(quota.connections_per_second))
+            .text()
     })?;
     Ok(Exit::Ok)
 }

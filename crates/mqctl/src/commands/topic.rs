@@ -12,7 +12,7 @@ use crate::{
     json,
     output::counted,
     session::Session,
-    table::{Table, table},
+    table::Table,
 };
 
 /// `topic create`: creates the topics in the order given, and stops at the first failure.
@@ -56,9 +56,8 @@ pub(super) fn partial_failure(error: anyhow::Error, done: &str, topics: &[json::
 /// `topic list`.
 pub(super) async fn list(session: &Session, args: TopicList) -> anyhow::Result<Exit> {
     let request = ListTopicsRequest { name_pattern: args.pattern.unwrap_or_default(), ..Default::default() };
-    let topics: Vec<json::Topic> =
-        session.wait_for(session.client.list_topics(request)).await?.into_iter().map(Into::into).collect();
-    session.output.print(&topics, |wide| topic_table(&topics, wide).trim_fmt())?;
+    let topics = json::converted(session.wait_for(session.client.list_topics(request)).await?);
+    session.output.print(&topics, |wide| topic_table(&topics, wide))?;
     Ok(Exit::Ok)
 }
 
@@ -73,7 +72,7 @@ pub(super) async fn describe(session: &Session, args: TopicDescribe) -> anyhow::
             let topic = topic_table(std::slice::from_ref(&description.topic), true);
             let partitions = partition_table(&description.topic.partitions, wide);
             let configs = config_table(&description.effective_configs, wide);
-            [topic, partitions, configs].map(|table| table.trim_fmt()).join("\n\n")
+            [topic, partitions, configs].join("\n\n")
         };
         described.iter().map(one).collect::<Vec<_>>().join("\n\n")
     })?;
@@ -81,56 +80,35 @@ pub(super) async fn describe(session: &Session, args: TopicDescribe) -> anyhow::
 }
 
 async fn describe_one(session: &Session, name: &str) -> anyhow::Result<json::TopicDescription> {
-    let topic = session.topic(name).await?;
-    let mut topic = json::Topic::from(topic);
+    let mut topic = json::Topic::from(session.topic(name).await?);
     // Partition leaders know offsets and sizes, which the topic's metadata lack.
     let request = ListPartitionsRequest { topics: vec![name.to_owned()], ..Default::default() };
-    topic.partitions = session
-        .wait_for(session.client.list_partitions(request))
-        .await?
-        .into_iter()
-        .map(Into::into)
-        .collect();
+    topic.partitions = json::converted(session.wait_for(session.client.list_partitions(request)).await?);
     let request =
         DescribeConfigsRequest { scope: ConfigScope::Topic.into(), name: name.to_owned(), keys: vec![] };
     let configs = session.wait_for(session.client.describe_configs(request)).await?;
-    let effective_configs = configs.into_iter().map(Into::into).collect();
-    Ok(json::TopicDescription { topic, effective_configs })
+    Ok(json::TopicDescription { topic, effective_configs: json::converted(configs) })
 }
 
 /// A table with one line per topic.
-pub(super) fn topic_table(topics: &[json::Topic], wide: bool) -> Table {
-    let mut headings = vec!["TOPIC", "PARTITIONS", "WANTED REPLICAS"];
-    if wide {
-        headings.extend(["ID", "CONFIGS"]);
-    }
-    let mut table = table(&headings);
-    for topic in topics {
-        let mut row =
-            vec![topic.name.clone(), topic.partition_count.to_string(), topic.replication_factor.to_string()];
-        if wide {
-            let configs: Vec<String> =
-                topic.configs.iter().map(|(key, value)| format!("{key}={value}")).collect();
-            row.extend([topic.topic_id.clone(), configs.join(" ")]);
-        }
-        table.add_row(row);
-    }
-    table
+pub(super) fn topic_table(topics: &[json::Topic], wide: bool) -> String {
+    let config = |(key, value)| format!("{key}={value}");
+    Table::of(topics)
+        .column("TOPIC", |topic| &topic.name)
+        .column("PARTITIONS", |topic| topic.partition_count)
+        .column("WANTED REPLICAS", |topic| topic.replication_factor)
+        .column_if(wide, "ID", |topic| &topic.topic_id)
+        .column_if(wide, "CONFIGS", |topic| Vec::from_iter(topic.configs.iter().map(config)).join(" "))
+        .text()
 }
 
 /// A table with one line per config; the wide form adds defaults and documentation.
-pub(super) fn config_table(configs: &[json::Config], wide: bool) -> Table {
-    let mut headings = vec!["CONFIG", "VALUE", "SOURCE"];
-    if wide {
-        headings.extend(["DEFAULT", "DOCUMENTATION"]);
-    }
-    let mut table = table(&headings);
-    for config in configs {
-        let mut row = vec![config.key.as_str(), config.value.as_str(), config.source];
-        if wide {
-            row.extend([config.default_value.as_str(), config.documentation.as_str()]);
-        }
-        table.add_row(row);
-    }
-    table
+pub(super) fn config_table(configs: &[json::Config], wide: bool) -> String {
+    Table::of(configs)
+        .column("CONFIG", |config| &config.key)
+        .column("VALUE", |config| &config.value)
+        .column("SOURCE", |config| config.source)
+        .column_if(wide, "DEFAULT", |config| &config.default_value)
+        .column_if(wide, "DOCUMENTATION", |config| &config.documentation)
+        .text()
 }

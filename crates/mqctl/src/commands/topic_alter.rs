@@ -49,7 +49,7 @@ pub(super) async fn run(session: &Session, args: TopicAlter) -> anyhow::Result<E
     set_configs(&mut topic, &configs);
     if !configs.is_empty() || session.output.is_json() {
         let configs: Vec<json::Config> = configs.into_iter().map(Into::into).collect();
-        session.output.print(&[json::Topic::from(topic)], |wide| config_table(&configs, wide).trim_fmt())?;
+        session.output.print(&[json::Topic::from(topic)], |wide| config_table(&configs, wide))?;
     }
     Ok(Exit::Ok)
 }

@@ -8,20 +8,20 @@ use crate::{
     exit::Exit,
     json,
     session::{Session, confirm},
-    table::table,
+    table::Table,
 };
 
 /// `topic trash list`.
 pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
     let topics: Vec<json::Topic> = deleted(session).await?.into_iter().map(Into::into).collect();
     session.output.print(&topics, |_| {
-        let mut table = table(&["TOPIC", "ID", "PARTITIONS", "DELETED"]);
-        for topic in &topics {
-            let ms = topic.deleted_at_ms.unwrap_or(0);
-            let at = prost_types::Timestamp { seconds: ms.div_euclid(1000), nanos: 0 }.to_string();
-            table.add_row([&topic.name, &topic.topic_id, &topic.partition_count.to_string(), &at]);
-        }
-        table.trim_fmt()
+        let to_the_second = |ms: i64| prost_types::Timestamp { seconds: ms.div_euclid(1000), nanos: 0 };
+        Table::of(&topics)
+            .column("TOPIC", |topic| &topic.name)
+            .column("ID", |topic| &topic.topic_id)
+            .column("PARTITIONS", |topic| topic.partition_count)
+            .column("DELETED", |topic| to_the_second(topic.deleted_at_ms.unwrap_or(0)))
+            .text()
     })?;
     Ok(Exit::Ok)
 }

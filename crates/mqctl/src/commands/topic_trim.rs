@@ -10,9 +10,8 @@ use crate::{
     exit::{Exit, usage},
     json,
     offset_range::OffsetBound,
-    output::number_or_dash,
     session::{Session, confirm},
-    table::table,
+    table::{Table, or_dash},
 };
 
 /// Deletes all records before a bound. The bound is looked up first, so that the confirmation shows offsets.
@@ -57,13 +56,12 @@ pub(super) async fn run(session: &Session, args: TopicTrim) -> anyhow::Result<Ex
         })
         .collect();
     session.output.print(&trimmed, |_| {
-        let mut table = table(&["TOPIC", "PARTITION", "LOG START", "ERROR"]);
-        for one in &trimmed {
-            let start = number_or_dash(one.log_start_offset.unwrap_or(-1));
-            let error = one.error.clone().unwrap_or_default();
-            table.add_row([one.topic.clone(), one.partition.to_string(), start, error]);
-        }
-        table.trim_fmt()
+        Table::of(&trimmed)
+            .column("TOPIC", |one| &one.topic)
+            .column("PARTITION", |one| one.partition)
+            .column("LOG START", |one| or_dash(one.log_start_offset))
+            .column("ERROR", |one| one.error.as_deref().unwrap_or_default())
+            .text()
     })?;
     if args.dry_run {
         session.say("nothing was deleted: --dry-run");

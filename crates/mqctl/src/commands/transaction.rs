@@ -1,9 +1,11 @@
 //! `mqctl transaction list`, `describe` and `abort`.
 
+use std::time::Duration;
+
 use anyhow::bail;
 use mq_client::v1::{AbortTransactionRequest, ListTransactionsRequest, TransactionState};
 
-use super::group::{partitions_cell, table_text, time_cell};
+use super::group::{partitions_text, time_text};
 use crate::{
     cli::{
         Globals, OutputArgs,
@@ -13,10 +15,8 @@ use crate::{
     json::transaction::{Abort, Description, Summary},
     output::OutputFormat,
     session::Session,
-    table::Cell,
+    table::Table,
 };
-
-const HEADINGS: [&str; 6] = ["ID", "STATE", "PRODUCER", "BEGAN", "TIMEOUT", "PARTITIONS"];
 
 pub(super) async fn run(
     globals: &Globals,
@@ -34,12 +34,8 @@ pub(super) async fn run(
 async fn list(session: &Session, unfinished_only: bool) -> anyhow::Result<Exit> {
     let request = ListTransactionsRequest { unfinished_only, ..Default::default() };
     let listed = session.call(session.client.list_transactions(request)).await?;
-    let listed = Vec::from_iter(listed.into_iter().map(Description::from));
-    let summaries = Vec::from_iter(listed.iter().map(|found| &found.summary));
-    // A list has no partitions, which are the last column.
-    session
-        .output
-        .print(&summaries, |_| table_text(HEADINGS, Some(HEADINGS.len() - 1), listed.iter().map(row)))?;
+    let listed = Vec::from_iter(listed.iter().map(Summary::from));
+    session.output.print(&listed, |_| summary_table(&listed).text())?;
     Ok(Exit::Ok)
 }
 
@@ -48,7 +44,9 @@ async fn describe(session: &Session, id: &str) -> anyhow::Result<Exit> {
         bail!("there is no transactional id {id:?}; mqctl transaction list shows those that exist");
     };
     let found = Description::from(found);
-    session.output.print(&found, |_| table_text(HEADINGS, None, std::iter::once(row(&found))))?;
+    session.output.print(&found, |_| {
+        summary_table([&found.summary]).column("PARTITIONS", |_| partitions_text(&found.partitions)).text()
+    })?;
     Ok(Exit::Ok)
 }
 
@@ -70,15 +68,12 @@ async fn abort(session: &Session, args: TransactionAbort) -> anyhow::Result<Exit
     Ok(Exit::Ok)
 }
 
-fn row(found: &Description) -> [Cell; 6] {
-    let Summary { transactional_id, state, producer_id, timeout_ms, began_at_ms, .. } = &found.summary;
-    let timeout = std::time::Duration::from_millis(timeout_ms.unsigned_abs().into());
-    [
-        Cell::new(transactional_id),
-        Cell::new(state),
-        Cell::new(producer_id),
-        time_cell(*began_at_ms),
-        Cell::new(humantime::format_duration(timeout)),
-        partitions_cell(&found.partitions),
-    ]
+fn summary_table<'a>(summaries: impl IntoIterator<Item = &'a Summary>) -> Table<&'a Summary> {
+    let timeout = |ms: i32| humantime::format_duration(Duration::from_millis(ms.unsigned_abs().into()));
+    Table::of(summaries)
+        .column("ID", |it| &it.transactional_id)
+        .column("STATE", |it| it.state)
+        .column("PRODUCER", |it| it.producer_id)
+        .column("BEGAN", |it| time_text(it.began_at_ms))
+        .column("TIMEOUT", |it| timeout(it.timeout_ms))
 }

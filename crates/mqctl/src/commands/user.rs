@@ -11,7 +11,7 @@ use crate::{
     json::access as json,
     output::yes_or_no,
     session::{Session, confirm},
-    table::table,
+    table::Table,
     target::{ask, read_password},
 };
 
@@ -93,15 +93,13 @@ fn report_user(
 
 pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
     let users = call(session, session.client.describe_access()).await?.users.into_iter();
-    let users =
-        users.map(|v1::User { name, has_password, roles, .. }| json::User { name, has_password, roles });
-    let users = Vec::from_iter(users);
+    let users = Vec::from_iter(users.map(json::User::from));
     session.output.print(&users, |_| {
-        let mut table = table(&["USER", "PASSWORD", "ROLES"]);
-        for user in &users {
-            table.add_row([user.name.as_str(), yes_or_no(user.has_password), &listed(&user.roles)]);
-        }
-        table.trim_fmt()
+        Table::of(&users)
+            .column("USER", |user| &user.name)
+            .column("PASSWORD", |user| yes_or_no(user.has_password))
+            .column("ROLES", |user| listed(&user.roles))
+            .text()
     })?;
     Ok(Exit::Ok)
 }
@@ -135,11 +133,11 @@ pub(super) async fn list_roles(session: &Session) -> anyhow::Result<Exit> {
         json::Role { name, built_in, users }
     }));
     session.output.print(&roles, |_| {
-        let mut table = table(&["ROLE", "BUILT-IN", "USERS"]);
-        for role in &roles {
-            table.add_row([role.name.as_str(), yes_or_no(role.built_in), &listed(&role.users)]);
-        }
-        table.trim_fmt()
+        Table::of(&roles)
+            .column("ROLE", |role| &role.name)
+            .column("BUILT-IN", |role| yes_or_no(role.built_in))
+            .column("USERS", |role| listed(&role.users))
+            .text()
     })?;
     Ok(Exit::Ok)
 }

@@ -3,12 +3,7 @@
 use std::time::Duration;
 
 use super::tally::Tally;
-use crate::{
-    exit::Exit,
-    json::{Bench, BenchLatency},
-    session::Session,
-    table::table,
-};
+use crate::{exit::Exit, json::Bench, session::Session, table::Table};
 
 /// If the rate stays below this part of the requested one, the report says so.
 const RATE_KEPT_RATIO_MIN: f64 = 0.95;
@@ -88,37 +83,31 @@ fn summary(tally: &Tally, setup: &BenchSetup, interrupted: bool) -> Bench {
 }
 
 fn text(bench: &Bench) -> String {
-    let mut headings = vec!["RECORDS", "SECONDS", "RECORDS/S", "MB/S"];
-    let mut row = vec![
-        bench.records.to_string(),
-        format!("{:.2}", bench.seconds),
-        format!("{:.0}", bench.records_per_second),
-        format!("{:.2}", bench.bytes_per_second / 1e6),
-    ];
-    if let Some(verified) = bench.verified {
-        headings.push("VERIFIED");
-        row.push(verified.to_string());
-    }
-    let mut totals = table(&headings);
-    totals.add_row(row);
-    let mut parts = vec![totals.trim_fmt()];
-    let latencies = [("ack", &bench.ack_latency), ("end to end", &bench.end_to_end_latency)];
-    let known: Vec<(&str, &BenchLatency)> =
-        latencies.iter().filter_map(|(name, latency)| Some((*name, latency.as_ref()?))).collect();
+    let totals = Table::of([bench])
+        .column("RECORDS", |bench| bench.records)
+        .column("SECONDS", |bench| format!("{:.2}", bench.seconds))
+        .column("RECORDS/S", |bench| format!("{:.0}", bench.records_per_second))
+        .column("MB/S", |bench| format!("{:.2}", bench.bytes_per_second / 1e6))
+        .column_if(bench.verified.is_some(), "VERIFIED", |bench| bench.verified.unwrap_or_default());
+    let mut parts = vec![totals.text()];
+    let latencies = [("ack", bench.ack_latency), ("end to end", bench.end_to_end_latency)];
+    let known = Vec::from_iter(latencies.into_iter().filter_map(|(name, latency)| Some((name, latency?))));
     if !known.is_empty() {
-        let mut table = table(&["LATENCY (MS)", "P50", "P90", "P99", "P99.9", "MAX"]);
-        for (name, &BenchLatency { p50_us, p90_us, p99_us, p999_us, max_us }) in known {
-            let figures = [p50_us, p90_us, p99_us, p999_us, max_us].map(milliseconds);
-            table.add_row(std::iter::once(name.to_owned()).chain(figures));
-        }
-        parts.push(table.trim_fmt());
+        let table = Table::of(known)
+            .column("LATENCY (MS)", |(name, _)| name)
+            .column("P50", |(_, latency)| milliseconds(latency.p50_us))
+            .column("P90", |(_, latency)| milliseconds(latency.p90_us))
+            .column("P99", |(_, latency)| milliseconds(latency.p99_us))
+            .column("P99.9", |(_, latency)| milliseconds(latency.p999_us))
+            .column("MAX", |(_, latency)| milliseconds(latency.max_us));
+        parts.push(table.text());
     }
     if !bench.errors.is_empty() {
-        let mut table = table(&["ERROR", "COUNT", "THE FIRST"]);
-        for error in &bench.errors {
-            table.add_row([error.reason, &error.count.to_string(), &error.example]);
-        }
-        parts.push(table.trim_fmt());
+        let table = Table::of(&bench.errors)
+            .column("ERROR", |error| error.reason)
+            .column("COUNT", |error| error.count)
+            .column("THE FIRST", |error| &error.example);
+        parts.push(table.text());
     }
     parts.join("\n\n")
 }
