@@ -6,7 +6,6 @@
 use crate::client::Client;
 use crate::refusal::{Ending, Ends};
 use bytes::{Bytes, BytesMut};
-use mq_amqp_wire::Properties;
 use mq_exchanges::Message;
 use mq_exchanges::refusal::{FRAME_ERROR, PRECONDITION_FAILED, RESOURCE_ERROR, Refusal, UNEXPECTED_FRAME};
 use mq_port::{RequestPermit, StatePermit};
@@ -61,10 +60,10 @@ impl Arrival {
         self.exchange.len() + self.routing_key.len()
     }
 
-    pub(crate) fn into_message(self) -> Result<Message, Ending> {
+    pub(crate) fn into_message(self, client: &Client) -> Result<Message, Ending> {
         let Arrival { exchange, routing_key, header, body, .. } = self;
-        let properties = Properties::read(header.expect("it has arrived").0)?;
-        Ok(Message { exchange, routing_key, properties, body })
+        let (properties, _) = header.expect("it has arrived");
+        Ok(client.host.receive(exchange, routing_key, properties, body)?)
     }
 }
 

@@ -50,8 +50,8 @@ pub(crate) struct Dispatcher {
     prefetch_due_at: Option<time::Instant>,
     /// When the frames that are being handled were read.
     pub(crate) received_at: Instant,
-    /// The requests and the bytes of messages among them, for the quotas.
-    pub(crate) used: (usize, usize),
+    /// Whether a request or a message is among those frames. Acks alone cause no pause.
+    pub(crate) has_used_quota: bool,
 }
 
 impl Dispatcher {
@@ -66,7 +66,7 @@ impl Dispatcher {
             commits: JoinSet::new(),
             prefetch_due_at: None,
             received_at: Instant::now(),
-            used: (0, 0),
+            has_used_quota: false,
             client,
         }
     }
@@ -115,8 +115,6 @@ impl Dispatcher {
     pub(crate) async fn close(mut self) {
         self.acks.send();
         self.arrivals = Arrivals::default();
-        self.client.broker.charge(Meter::Requests, self.used.0);
-        self.client.broker.charge(Meter::BytesIn, self.used.1);
         let client = &self.client;
         // Other consumers get the records at once, however long the confirms take.
         let channels = join_all(self.channels.values_mut().map(|channel| channel.release(client)));
@@ -183,8 +181,8 @@ impl Dispatcher {
     }
 
     async fn update_secret(&mut self, secret: &[u8]) -> Result<(), Ending> {
+        self.count_request();
         let Client { broker, outbox, .. } = &*self.client;
-        self.used.0 += 1;
         broker.authority().renew(broker.session(), &String::from_utf8_lossy(secret)).await.map_err(
             |why| {
                 Ending::Refused(
@@ -250,7 +248,7 @@ impl Dispatcher {
 
     /// Handles a method that may have an answer.
     async fn answer(&mut self, number: u16, request: Method) -> Result<Result<(), Refusal>, Ending> {
-        self.used.0 += 1;
+        self.count_request();
         self.acks.send();
         // The answers to one read can be many times its size.
         self.until_answers_are_read().await?;
@@ -378,11 +376,16 @@ impl Dispatcher {
         Ok(())
     }
 
+    fn count_request(&mut self) {
+        self.client.broker.count_request();
+        self.has_used_quota = true;
+    }
+
     /// Waits before the next read if the client is over a quota, or does not read its answers.
     async fn hold_back(&mut self) -> Result<(), Ending> {
-        let (Client { broker, .. }, used) = (&*self.client, std::mem::take(&mut self.used));
-        if used != (0, 0) {
-            let pause = broker.charge(Meter::Requests, used.0).max(broker.charge(Meter::BytesIn, used.1));
+        if std::mem::take(&mut self.has_used_quota) {
+            let broker = &self.client.broker;
+            let pause = broker.quota_pause(Meter::Requests).max(broker.quota_pause(Meter::BytesIn));
             if !pause.is_zero() {
                 sleep(pause).await;
             }

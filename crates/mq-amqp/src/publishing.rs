@@ -28,7 +28,8 @@ impl Dispatcher {
             Ok(Some(mut arrival)) => {
                 let (size_bytes, is_mandatory, permit) =
                     (arrival.size_bytes(), arrival.is_mandatory, arrival.permit.take());
-                self.publish(number, arrival.into_message()?, (size_bytes, permit), is_mandatory).await
+                self.publish(number, arrival.into_message(&self.client)?, (size_bytes, permit), is_mandatory)
+                    .await
             }
             Ok(None) => self.arrivals.make_room(number, &self.client).await,
             Err(refusal) => Err(refusal),
@@ -53,7 +54,7 @@ impl Dispatcher {
                 .ok_or_else(|| PRECONDITION_FAILED.because("fast reply consumer does not exist"))?;
             message.properties.reply_to = Some(address.to_owned().into());
         }
-        self.used.1 += size_bytes;
+        self.has_used_quota = true;
         let headers_bytes = message.properties.headers.as_ref().map_or(0, table_bytes);
         let _headers = client.memory.for_table(headers_bytes)?;
         if let Some(transaction) = &mut channel.transaction {

@@ -6,7 +6,6 @@ use crate::consumer::Task;
 use crate::deliveries::{DeliveryKind, Outgoing};
 use crate::outbox::Charge;
 use mq_broker::api::Error;
-use mq_broker::auth::Meter;
 use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_exchanges::{QueueDeclaration, ReplyAddress};
 use mq_port::COPIES;
@@ -54,9 +53,8 @@ impl Task {
             self.deliveries.until_flowing().await;
             let client = &self.deliveries.client;
             let mut memory = client.budget.acquire(size_bytes * COPIES).await;
-            let (replies, size_bytes) = address.take(size_bytes);
+            let (replies, size_bytes) = client.host.take_replies(address, size_bytes);
             memory.shrink(size_bytes);
-            client.broker.charge(Meter::BytesOut, size_bytes);
             let outgoing =
                 replies.into_iter().map(|message| Outgoing { message, is_redelivered: false, held: None });
             let charge = Charge { _memory: memory, _turn: Some(turn) };

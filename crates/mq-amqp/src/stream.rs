@@ -9,9 +9,8 @@ use crate::refusal::of_consumer;
 use bytes::Bytes;
 use mq_amqp_wire::{Table, Value};
 use mq_broker::api::Error;
-use mq_broker::auth::Meter;
 use mq_broker::cursor::{Cursor, Start};
-use mq_broker::{BrokerSession, Isolation, ResolvedPartition};
+use mq_broker::{BrokerSession, FetchedRecords, Isolation, ResolvedPartition};
 use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_exchanges::{AmqpQueue, Message, age_ms};
 use mq_port::{COPIES, FollowedPartitions, StatePermit};
@@ -132,31 +131,32 @@ impl StreamReader {
         };
         let (room_count, unacknowledged) = task.wait_for_room(wanted_count).await;
         let mut memory = task.deliveries.client.budget.acquire(READ_BYTES * COPIES).await;
-        let Cursor { partition, next } = &mut self.cursor;
-        let mut fetched = self.broker.fetch_records(partition, *next, READ_BYTES).await?;
-        let (mut outgoing, mut size_bytes, mut read_bytes) = (Vec::new(), 0, 0);
-        while read_bytes < READ_BYTES
-            && outgoing.len() < room_count
-            && let Ok(place) = Arc::clone(places).try_acquire_owned()
-            && let Some((record, _)) = fetched.next_record()?
-        {
-            let (next, next_bytes) = (
-                outgoing_of(&record, task, self.stamp, place),
-                size_of_record(&record) + overhead_bytes(&task.requested.tag, &task.requested.queue),
-            );
-            read_bytes += next_bytes;
-            if self.filter.as_ref().is_none_or(|filter| filter.takes(&next.message)) {
-                size_bytes += next_bytes;
-                outgoing.push(next);
+        let (mut outgoing, mut size_bytes) = (Vec::new(), 0);
+        let take = |fetched: &mut FetchedRecords| {
+            let mut read_bytes = 0;
+            while read_bytes < READ_BYTES
+                && outgoing.len() < room_count
+                && let Ok(place) = Arc::clone(places).try_acquire_owned()
+                && let Some((record, _)) = fetched.next_record()?
+            {
+                let next = outgoing_of(&record, task, self.stamp, place);
+                let next_bytes =
+                    size_of_record(&record) + overhead_bytes(&task.requested.tag, &task.requested.queue);
+                read_bytes += next_bytes;
+                if self.filter.as_ref().is_none_or(|filter| filter.takes(&next.message)) {
+                    size_bytes += next_bytes;
+                    outgoing.push(next);
+                }
             }
-        }
-        let from = std::mem::replace(next, fetched.next_offset.as_i64());
-        self.broker.keep_records(partition, fetched);
-        if *next == from {
+            Ok(fetched.next_offset.as_i64())
+        };
+        let from = self.cursor.next;
+        (self.cursor.next, _) =
+            self.broker.fetch_records(&self.cursor.partition, from, READ_BYTES, take).await?;
+        if self.cursor.next == from {
             drop((turn, memory, unacknowledged));
             return self.broker.readable_after(&self.cursor.partition, self.cursor.offset(), WAIT_MAX).await;
         }
-        self.broker.charge(Meter::BytesOut, read_bytes);
         memory.shrink(size_bytes);
         let charge = Charge { _memory: memory, _turn: Some(turn) };
         let kind = DeliveryKind::Consumer(&task.requested.tag);

@@ -60,7 +60,7 @@ impl Usage {
     /// Pays off what the time since the last call has earned, adds `amount`, and returns the pause that is due.
     fn add(&self, amount: f64, per_second: f64) -> Duration {
         let (mut debt, now) = (self.debt.lock(), Instant::now());
-        let amount = debt.map_or(0.0, |debt| debt.left_at(now)) + amount;
+        let amount = (debt.map_or(0.0, |debt| debt.left_at(now)) + amount).max(0.0);
         *debt = Some(Debt { amount, per_second, since: now });
         Duration::try_from_secs_f64(amount / per_second).unwrap_or(Duration::MAX).saturating_sub(BURST)
     }
@@ -91,10 +91,24 @@ impl Usages {
 }
 
 impl Authority {
-    /// Counts what a client has used. Returns how long it should pause now.
+    /// Counts what a client has used. Returns how long it should pause now. Only the broker calls this (`clippy.toml`).
     pub fn charge(&self, session: &Session, meter: Meter, amount: usize) -> Duration {
+        self.add_usage(session, meter, amount as f64)
+    }
+
+    /// Takes back a charge for something that the client did not get. Only the broker calls this (`clippy.toml`).
+    pub fn refund(&self, session: &Session, meter: Meter, amount: usize) {
+        self.add_usage(session, meter, -(amount as f64));
+    }
+
+    /// How long the client should pause now.
+    pub fn quota_pause(&self, session: &Session, meter: Meter) -> Duration {
+        self.add_usage(session, meter, 0.0)
+    }
+
+    fn add_usage(&self, session: &Session, meter: Meter, amount: f64) -> Duration {
         let Some(per_second) = self.rate(session, meter) else { return Duration::ZERO };
-        self.usages.of(session.user())[meter as usize].add(amount as f64, per_second)
+        self.usages.of(session.user())[meter as usize].add(amount, per_second)
     }
 
     /// Waits until the client's user is within its quota. The future can be dropped at any time.
@@ -106,7 +120,7 @@ impl Authority {
         // Boxed, so that the futures of calls without a quota are small.
         Box::pin(async {
             let _turn = usages[meter as usize].queue.lock().await;
-            while let pause = self.charge(session, meter, 0)
+            while let pause = self.quota_pause(session, meter)
                 && !pause.is_zero()
             {
                 tokio::time::sleep(pause.min(SLEEP_MAX)).await;
@@ -118,15 +132,15 @@ impl Authority {
     /// Charges a login as a new connection of its user, after waiting until the quota allows one.
     pub async fn charge_connection(&self, session: &Session) {
         self.wait_for_quota(session, Meter::Connections).await;
-        self.charge(session, Meter::Connections, 1);
+        self.add_usage(session, Meter::Connections, 1.0);
     }
 
     /// Waits until what the client's user has used so far is paid for. A new connection begins with this where a request is
     /// carried out before its pause, or a client could skip each pause by reconnecting. Later use does not prolong the
     /// wait, so busy connections of the user cannot keep a new one waiting for ever.
     pub async fn wait_for_earlier_use(&self, session: &Session, meter: Meter) {
-        let (began, due) = (Instant::now(), self.charge(session, meter, 0));
-        while let pause = due.saturating_sub(began.elapsed()).min(self.charge(session, meter, 0))
+        let (began, due) = (Instant::now(), self.quota_pause(session, meter));
+        while let pause = due.saturating_sub(began.elapsed()).min(self.quota_pause(session, meter))
             && !pause.is_zero()
         {
             tokio::time::sleep(pause.min(SLEEP_MAX)).await;

@@ -27,6 +27,7 @@ mod orphans;
 mod produce;
 mod producer_ids;
 mod queueing;
+mod quotas;
 mod reports;
 mod session;
 mod shared_limits;
@@ -57,9 +58,10 @@ pub use queueing::{
     Credit, DeadLetterRoute, DeadLetterTarget, Locked, Oversize, QueueDefaults, QueuePartition, Receipt,
     ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
 };
+pub use quotas::ReadCharge;
 pub use session::{
     AccessCalls, BrokerSession, ClientConnection, ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse,
-    Enlisted, FoundRecord, GroupCalls, OperationCalls, PartitionDiskUse, Permissions, Publisher, QueueCalls,
+    Enlisted, FoundRecord, GroupCalls, OperationCalls, PartitionDiskUse, Permissions, QueueCalls,
     RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse, TransactionCalls,
 };
 pub use shared_limits::{Connections, CountedConnection};

@@ -1,10 +1,11 @@
-//! Accepts the batches of clients, and counts their failures. The node takes them to their leaders.
+//! Accepts the batches of clients, charges their quotas and counts their failures. The node takes them to their leaders.
 
 use crate::amqp::check_user_ids;
 use crate::api;
 use crate::api::{Error, Produced};
+use crate::quotas;
 use futures::future::BoxFuture;
-use mq_auth::Session;
+use mq_auth::{Meter, Session};
 use mq_node::forward::Caller;
 use mq_node::{Append, Metrics, Node, TopicPartition, WhenFull, deadline_after, routing};
 use mq_types::Offset;
@@ -72,8 +73,13 @@ pub(crate) async fn queue_batch(
     check_user_ids(node, &caller.session, &partition.topic, &batch)?;
     let transaction = confirmed.map(|it| it.number);
     let provenance = Provenance { offer: caller.offer, confirmed_after: confirmed.and_then(|it| it.after) };
+    let size_bytes = batch.len_bytes();
     let append =
         Append { partition, batch, acks, expected_next_offset, deadline, when_full, transaction, provenance };
-    let outcome = node.append(caller, append).await?;
-    Ok(QueuedBatch { outcome, session: caller.session.clone(), metrics: Arc::clone(&node.metrics) })
+    let outcome = node.append(caller, append).await;
+    // A batch counts once, also if its front end offers it again: to the leader, or for a producer that was forgotten.
+    if caller.offer.is_none() && !matches!(outcome, Err(Error::NotLeader { .. })) {
+        quotas::charge(node, &caller.session, Meter::BytesIn, size_bytes);
+    }
+    Ok(QueuedBatch { outcome: outcome?, session: caller.session.clone(), metrics: Arc::clone(&node.metrics) })
 }

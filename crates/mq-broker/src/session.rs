@@ -20,7 +20,6 @@ mod held_back;
 mod login;
 mod operations;
 mod permissions;
-mod publishing;
 mod queues;
 mod subjects;
 mod timestamps;
@@ -35,7 +34,6 @@ pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
 pub use groups::GroupCalls;
 pub use operations::{OperationCalls, RecoveredPartition, RecoveryOptions};
 pub use permissions::Permissions;
-pub use publishing::Publisher;
 pub use queues::QueueCalls;
 pub use timestamps::FoundRecord;
 pub use transactions::{Enlisted, TransactionCalls};
@@ -46,8 +44,9 @@ use crate::broker::{Broker, Parts};
 use crate::metadata::change_metadata;
 use crate::metrics::count_error;
 use crate::produce::{Produce, QueuedBatch, queue_batch};
+use crate::quotas::ReadCharge;
 use crate::shutdown::EndOnDrop;
-use mq_auth::{Authority, Permission, Session};
+use mq_auth::{Authority, Meter, Permission, Session};
 use mq_engine::PartitionView;
 use mq_engine::access::Operation::{self, Delete, Describe, Read, Write};
 use mq_engine::access::ResourceType;
@@ -256,7 +255,7 @@ impl BrokerSession {
     }
 
     /// Reads committed batches from offset `from` on. Does not wait for new ones: at the high watermark the result is
-    /// empty. The markers of transactions are among the batches.
+    /// empty. The markers of transactions are among the batches. All of them count against the client's quota.
     ///
     /// # Errors
     /// The offset is out of range, the partition has no leader, or the stored log is corrupt there.
@@ -267,27 +266,32 @@ impl BrokerSession {
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
         self.count_if_error(self.permissions().authorize_partition(Read, partition))?;
-        self.count_if_error(self.node().fetch(&self.caller, partition, from, bytes_max).await)
+        let fetched =
+            self.count_if_error(self.node().fetch(&self.caller, partition, from, bytes_max).await)?;
+        self.charge(Meter::BytesOut, ReadCharge::of(&fetched).size_bytes);
+        Ok(fetched)
     }
 
-    /// The same as [`BrokerSession::fetch`], for readers of single records. If a response has no room for all records,
-    /// give the others to [`BrokerSession::keep_records`]. The reader's next call then continues with them.
+    /// The same as [`BrokerSession::fetch`], for readers of single records. Only the records that `take` takes count
+    /// against the quota. The others are kept for the reader's next call, as long as there is memory for them.
     ///
     /// # Errors
-    /// As for [`BrokerSession::fetch`].
-    pub async fn fetch_records(
+    /// As for [`BrokerSession::fetch`], or the error of `take`.
+    pub async fn fetch_records<T>(
         &self,
         partition: &ResolvedPartition,
         from: i64,
         bytes_max: usize,
-    ) -> Result<FetchedRecords, Error> {
+        take: impl FnOnce(&mut FetchedRecords) -> Result<T, Error>,
+    ) -> Result<(T, ReadCharge), Error> {
         self.count_if_error(self.permissions().authorize_partition(Read, partition))?;
-        self.count_if_error(self.node().fetch_records(&self.caller, partition, from, bytes_max).await)
-    }
-
-    /// Keeps records for the reader's next call, as long as there is memory for them.
-    pub fn keep_records(&self, partition: &ResolvedPartition, records: FetchedRecords) {
+        let mut records =
+            self.count_if_error(self.node().fetch_records(&self.caller, partition, from, bytes_max).await)?;
+        let taken = take(&mut records)?;
+        let size_bytes = std::mem::take(&mut records.taken_bytes);
+        self.charge(Meter::BytesOut, size_bytes);
         self.node().unsent_records.keep((partition.quorum, self.isolation()), records);
+        Ok((taken, ReadCharge { size_bytes }))
     }
 
     /// Where the partition begins and ends, as its leader says.

@@ -113,7 +113,7 @@ impl ReplyAddress {
     }
 
     /// Takes the oldest replies, as many as fit into `bytes_max`. Returns them, and about how many bytes they have.
-    pub fn take(&self, bytes_max: usize) -> (Vec<Message>, usize) {
+    pub(crate) fn take(&self, bytes_max: usize) -> (Vec<Message>, usize) {
         let (mut taken, mut taken_bytes) = (Vec::new(), 0);
         let mut guard = self.mailboxes.0.lock();
         let state = &mut *guard;

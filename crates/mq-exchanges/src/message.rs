@@ -29,7 +29,7 @@ pub(crate) const TTL_MS_MAX: i64 = 315_360_000_000;
 /// How many bytes of other records' headers become properties. These must fit into one frame.
 const FOREIGN_HEADERS_BYTES_MAX: usize = 64 << 10;
 
-/// A message.
+/// A message. A client's message comes from [`VirtualHost::receive`](crate::VirtualHost::receive), which charges its quota.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Message {
     /// The exchange that it was published to; at most 255 bytes.

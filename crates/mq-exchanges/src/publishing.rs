@@ -5,9 +5,11 @@ use crate::message::{DELAY, Message};
 use crate::refusal::{ACCESS_REFUSED, PRECONDITION_FAILED, Refusal};
 use crate::replies::{self, REPLY_ADDRESS_PREFIX};
 use crate::routing::{self, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget, Route};
-use mq_amqp_wire::Value;
+use bytes::Bytes;
+use mq_amqp_wire::{DecodeError, Properties, Value};
 use mq_broker::Receipt;
 use mq_broker::api::Error;
+use mq_broker::auth::Meter;
 use mq_broker::controller::{Exchange, Image};
 use mq_types::ErrorReason;
 use std::time::Instant;
@@ -83,6 +85,21 @@ impl From<OverBudget> for Refusal {
 }
 
 impl VirtualHost {
+    /// Decodes a message that the client has sent, and charges the client's quota.
+    ///
+    /// # Errors
+    /// The properties are malformed.
+    pub fn receive(
+        &self,
+        exchange: String,
+        routing_key: String,
+        properties: Bytes,
+        body: Bytes,
+    ) -> Result<Message, DecodeError> {
+        self.exchanges.broker.charge(self.session.session(), Meter::BytesIn, properties.len() + body.len());
+        Ok(Message { exchange, routing_key, properties: Properties::read(properties)?, body })
+    }
+
     /// Queues a message for all its queues, behind those that were published before. `received_at`: when it was read from
     /// the socket. The caller bounds how many messages wait for their outcome.
     ///

@@ -10,6 +10,7 @@ use crate::refusal::Refusal;
 use crate::routing;
 use futures::future::{Either, ready};
 use mq_broker::amqp::{DirectReply, ReplyMessage};
+use mq_broker::auth::Meter;
 use mq_broker::controller::{Feature, Image};
 use mq_types::{BrokerId, Level};
 
@@ -41,6 +42,13 @@ impl VirtualHost {
         }
         let (broker, random) = (self.exchanges.broker.id().0, uuid::Uuid::new_v4().simple());
         Some(self.exchanges.mailboxes.open(&self.name, format!("{REPLY_ADDRESS_PREFIX}{broker}.{random}")))
+    }
+
+    /// Takes the oldest replies that fit into `bytes_max`, and charges the client's quota. Returns them with their size.
+    pub fn take_replies(&self, address: &ReplyAddress, bytes_max: usize) -> (Vec<Message>, usize) {
+        let (replies, size_bytes) = address.take(bytes_max);
+        self.exchanges.broker.charge(self.session.session(), Meter::BytesOut, size_bytes);
+        (replies, size_bytes)
     }
 
     /// Checks that a client waits for replies at this address.

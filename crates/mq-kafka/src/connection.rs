@@ -132,7 +132,7 @@ async fn read_requests(
         let (key, version) = (header.key, header.version);
         let broker =
             login.admit(apis::find(key, version).ok_or(Fault::Unsupported { key, version })?.name)?;
-        let mut pause = broker.charge(Meter::Requests, 1);
+        let mut pause = broker.quota_pause(Meter::Requests);
         let call = Call::new(Arc::clone(client), broker, header);
         if key == wire::produce::KEY {
             let (reply, pause_for_bytes) = produce::submit(call, body).await?;

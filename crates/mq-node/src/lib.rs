@@ -86,7 +86,7 @@ pub use refusals::{NO_LEADER, RETRY_SOON_MS, acquire};
 pub use security::Security;
 pub use start::{Collectors, Starting};
 pub use tails::{Position, Tail};
-pub use unsent_records::{FetchedRecords, UnsentRecords};
+pub use unsent_records::{FetchedRecords, UnsentRecords, record_bytes};
 pub use views::Views;
 
 #[cfg(test)]

@@ -31,6 +31,10 @@ pub struct FetchedRecords {
     pub last_stable: Offset,
     /// The offset of the next record. A record that was put back is the next one again.
     pub next_offset: Offset,
+    /// The size of the records that were taken and not put back, in bytes. See [`record_bytes`].
+    pub taken_bytes: usize,
+    /// The size of the last record that was taken, in bytes.
+    last_bytes: usize,
     /// The offset at which the next read of the log begins.
     end_offset: Offset,
     /// The batch that records are taken from now.
@@ -69,6 +73,8 @@ impl FetchedRecords {
             high_watermark: fetched.high_watermark,
             last_stable: fetched.last_stable,
             next_offset: from,
+            taken_bytes: 0,
+            last_bytes: 0,
             end_offset: fetched.next_offset,
             decoded: None,
             stored_bytes: fetched.batches.iter().map(Batch::len_bytes).sum(),
@@ -100,10 +106,15 @@ impl FetchedRecords {
                 Some(Ok(record)) if record.offset < self.next_offset => {}
                 Some(Ok(record)) => {
                     self.next_offset = record.offset.plus(1);
+                    self.last_bytes = record_bytes(&record);
+                    self.taken_bytes += self.last_bytes;
                     return Ok(Some((record, batch.leader_epoch)));
                 }
                 Some(Err(error)) => {
-                    return Err(Error::CorruptLog { offset: batch.base_offset, what: error.to_string() });
+                    let offset = batch.base_offset;
+                    // If the batch were kept, the next read would continue behind the bad record and not report it.
+                    self.decoded = None;
+                    return Err(Error::CorruptLog { offset, what: error.to_string() });
                 }
                 None => self.decoded = None,
             }
@@ -115,6 +126,7 @@ impl FetchedRecords {
         let batch = self.decoded.as_mut().expect("the batch of the last record is still there");
         batch.records.step_back();
         self.next_offset = record_offset;
+        self.taken_bytes -= self.last_bytes;
     }
 
     /// The size of all buffers that the present response's records are slices of, in bytes. Even a small record keeps
@@ -142,6 +154,16 @@ impl FetchedRecords {
         self.decoded = Some(DecodedBatch { records, base_offset, leader_epoch, decompressed_bytes });
         Ok(())
     }
+}
+
+/// The size of a decoded record for quotas, in bytes.
+pub fn record_bytes(record: &Record) -> usize {
+    /// For the offset, the timestamp and the lengths, so that empty records count too.
+    const OVERHEAD_BYTES: usize = 16;
+    let len = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
+    let headers_bytes: usize =
+        record.headers.iter().map(|header| header.key.len() + len(&header.value)).sum();
+    OVERHEAD_BYTES + len(&record.key) + len(&record.value) + headers_bytes
 }
 
 /// A partition, and which of its records were read.

@@ -122,10 +122,12 @@ impl Connection {
         LongPoll(self)
     }
 
-    /// Lets a call in if its client is logged in and within its share. A refusal is counted.
+    /// Lets a call in if its client is logged in and within its share, and charges its quota. A refusal is counted.
     pub(crate) fn admit(&self, client: &BrokerSession, call: &str) -> Result<(), Error> {
         let admitted = client.authority().admit_call(client.session(), call);
-        admitted.and_then(|()| self.note_login(client)).inspect_err(|error| client.count_rejection(error))
+        admitted.and_then(|()| self.note_login(client)).inspect_err(|error| client.count_rejection(error))?;
+        client.count_request();
+        Ok(())
     }
 
     /// Notes that this client has got past the login. The connection takes of the share of its first user.

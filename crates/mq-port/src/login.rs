@@ -1,7 +1,7 @@
 //! The login of a connection, for protocols that log in once and not with each request.
 //!
 //! A front end gets its [`BrokerSession`] from [`Login::admit`], and in no other way does a connection stop being a
-//! stranger. So no protocol can skip the audit log, the quota of new connections or the user's share of the open ones.
+//! stranger. So no protocol can skip the audit log, the quotas of connections and requests, or the user's share.
 
 use crate::connection::Connection;
 use mq_broker::api::Error;

@@ -155,7 +155,7 @@ async fn dead_letters_count_against_the_quota_and_wait_for_it() {
         }
     })
     .await;
-    assert!(ada.charge(Meter::BytesIn, 0) > Duration::from_secs(9_000));
+    assert!(ada.quota_pause(Meter::BytesIn) > Duration::from_secs(9_000));
 
     produce_job(&running, b"second").await;
     within(async {

@@ -1,5 +1,7 @@
 //! The pauses that quotas ask for.
 
+#![expect(clippy::disallowed_methods, reason = "the tests stand in for the broker")]
+
 use crate::fixture::Fixture;
 use mq_auth::Meter;
 use mq_engine::access::{Change, Quota, SetQuota};
@@ -23,6 +25,10 @@ async fn all_sessions_of_a_user_pause_for_what_is_over_one_second_of_its_quota()
     assert_eq!(minutes(&one, Meter::BytesIn, 1), 0);
     assert_eq!(minutes(&one, Meter::BytesIn, 600), 10);
     assert_eq!(minutes(&other, Meter::BytesIn, 600), 20);
+    fixture.authority.refund(&one, Meter::BytesIn, 600);
+    assert_eq!(minutes(&other, Meter::BytesIn, 0), 10);
+    fixture.authority.refund(&one, Meter::BytesIn, 6_000);
+    assert_eq!(minutes(&other, Meter::BytesIn, 600), 10, "a refund leaves no credit");
     assert_eq!(minutes(&one, Meter::BytesOut, 1 << 40), 0, "that has no limit");
     assert_eq!(minutes(&admin, Meter::BytesIn, 1_000), 0, "its own quota replaces the default one");
 }

@@ -8,7 +8,7 @@ use crate::api::Error;
 use crate::broker::Broker;
 use crate::queueing::Queues;
 use crate::{BrokerSession, Oversize, QueuePartition, Receipt, ResolvedQueue};
-use mq_auth::Session;
+use mq_auth::{Meter, Session};
 use mq_engine::controller::{Image, QueueAction, QueueChange, Topic};
 use mq_engine::queues::{self, ConsumerId, Operation, Summary};
 use mq_node::forward::{Caller, Leader};
@@ -18,7 +18,7 @@ use mq_types::{BrokerId, QuorumId, Term};
 use prometheus_client::metrics::counter::Counter;
 use std::sync::Arc;
 
-/// A broker that checks no permission and charges no quota. The handle does not keep the broker running.
+/// A broker that checks no permission, and charges a quota only when asked to. The handle does not keep the broker running.
 #[derive(Clone)]
 pub struct TrustedBroker {
     queues: Arc<Queues>,
@@ -99,6 +99,11 @@ impl TrustedBroker {
     /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.
     pub async fn wait_for_dead_letters(&self, client: &Session, queue: &ResolvedQueue) -> bool {
         queue.wait_for_dead_letters(&self.queues, &Caller::new(client.clone())).await
+    }
+
+    /// Charges a client's quota. A message counts once, however many queues get a copy of it.
+    pub fn charge(&self, client: &Session, meter: Meter, size_bytes: usize) {
+        crate::quotas::charge(&self.queues.node, client, meter, size_bytes);
     }
 
     /// Queues a record for a partition, behind all earlier ones. Call [`TrustedBroker::wait_for_room`] before.

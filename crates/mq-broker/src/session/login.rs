@@ -2,7 +2,9 @@
 
 use super::BrokerSession;
 use crate::api::Error;
+use crate::quotas::{self, ReadCharge};
 use mq_auth::{Meter, Session};
+use std::time::Duration;
 
 impl BrokerSession {
     /// The same handle for the session that a login has given.
@@ -19,9 +21,24 @@ impl BrokerSession {
         error
     }
 
-    /// Counts what the client has used against its quota. Returns the pause that is due.
-    pub fn charge(&self, meter: Meter, amount: usize) -> std::time::Duration {
-        self.authority().charge(self.session(), meter, amount)
+    /// Counts a request that has come on an open stream or channel, and returns the pause that is due. `mq-port` counts
+    /// all other requests when it admits them.
+    pub fn count_request(&self) -> Duration {
+        self.charge(Meter::Requests, 1)
+    }
+
+    /// Takes back the charge for records that the client does not get with this response, and so will read again.
+    pub fn refund(&self, read: ReadCharge) {
+        quotas::refund(self.node(), self.session(), read);
+    }
+
+    pub(super) fn charge(&self, meter: Meter, amount: usize) -> Duration {
+        quotas::charge(self.node(), self.session(), meter, amount)
+    }
+
+    /// How long the client must pause to be within its quota.
+    pub fn quota_pause(&self, meter: Meter) -> Duration {
+        self.authority().quota_pause(self.session(), meter)
     }
 
     /// Waits until the client is within its quota. A front end does this while it holds no memory for the client.

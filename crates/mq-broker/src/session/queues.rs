@@ -339,9 +339,10 @@ impl QueueCalls<'_> {
     /// As for [`BrokerSession::fetch`].
     pub async fn read_queued(self, of: &QueuePartition, location: u64) -> Result<Option<Record>, Error> {
         self.authorize_on(of, Read, Read)?;
-        self.client.count_if_error(
-            self.client.node().record_reader(&self.client.caller, of.resolved()).read(location, 16).await,
-        )
+        let mut reader = self.client.node().record_reader(&self.client.caller, of.resolved());
+        let record = self.client.count_if_error(reader.read(location, 16).await)?;
+        self.client.charge(Meter::BytesOut, record.as_ref().map_or(0, mq_node::record_bytes));
+        Ok(record)
     }
 
     /// The records that could be read, each with its offset in the queue, and the tokens of the others. Every

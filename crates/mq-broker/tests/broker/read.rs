@@ -137,9 +137,9 @@ async fn deleted_records_are_out_of_range_and_the_rest_stays() {
     stop(&broker).await;
 }
 
-/// Takes the next record, and returns its offset.
-fn take_record(records: &mut FetchedRecords) -> Option<u64> {
-    records.next_record().expect("the batch is sound").map(|(record, _)| record.offset.0)
+/// Takes the next record, and returns its offset with the high watermark.
+fn take_record(records: &mut FetchedRecords) -> Result<(Option<u64>, Offset), Error> {
+    Ok((records.next_record()?.map(|(record, _)| record.offset.0), records.high_watermark))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,19 +149,17 @@ async fn a_reader_begins_inside_a_batch_and_continues_with_kept_records_unless_t
     create(&broker, "orders", 1).await;
     produce(&broker, "orders", 0, &["a", "b", "c", "d"]).await;
     let (session, orders) = (client(&broker), resolved(&broker, "orders", 0));
-    let mut records = session.fetch_records(&orders, 1, 1 << 20).await.expect("it is readable");
-    assert_eq!(take_record(&mut records), Some(1));
-    session.keep_records(&orders, records);
+    let (taken, _) = session.fetch_records(&orders, 1, 1 << 20, take_record).await.expect("it is readable");
+    assert_eq!(taken, (Some(1), Offset(4)));
 
     produce(&broker, "orders", 0, &["e"]).await;
-    let mut records = session.fetch_records(&orders, 2, 1 << 20).await.expect("it is readable");
-    assert_eq!((take_record(&mut records), records.high_watermark), (Some(2), Offset(5)));
+    let (taken, _) = session.fetch_records(&orders, 2, 1 << 20, take_record).await.expect("it is readable");
+    assert_eq!(taken, (Some(2), Offset(5)));
     assert_eq!(metric(&broker, "mq_fetched_records_total"), 4.0, "the log was read once");
-    session.keep_records(&orders, records);
 
     session.delete_records(&orders, OffsetSpec::Offset(4), false).await.expect("they are deleted");
     let expected = Error::OffsetOutOfRange { asked: 3, log_start: Offset(4), high_watermark: Offset(5) };
-    assert_eq!(session.fetch_records(&orders, 3, 1 << 20).await.err(), Some(expected));
+    assert_eq!(session.fetch_records(&orders, 3, 1 << 20, take_record).await.err(), Some(expected));
     stop(&broker).await;
 }
 

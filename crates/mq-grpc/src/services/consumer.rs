@@ -11,7 +11,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::cursor::{Cursor, RETRY_PAUSE, wait_for_any};
-use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
+use mq_broker::{BrokerSession, OffsetSpec, ReadCharge, TopicPartition};
 use mq_port::{FollowedPartitions, Limits, ResponsePermit};
 use mq_proto::v1;
 use mq_proto::v1::consumer_service_server::ConsumerService;
@@ -66,6 +66,8 @@ struct Pass {
     size_bytes: usize,
     /// The size of the records in `partitions`, in bytes.
     payload_bytes: usize,
+    /// What `partitions` have cost the client's quota.
+    charge: ReadCharge,
     /// A partition has failed, which the client should know at once.
     failed: bool,
     /// A partition has no leader. The client is told so only if that lasts until the response is due.
@@ -203,9 +205,9 @@ impl Consumer {
             let left = limits.until.saturating_duration_since(Instant::now());
             let enough = pass.payload_bytes >= limits.bytes_min || pass.full || pass.failed;
             if enough || left.is_zero() || self.stopping.is_cancelled() {
-                call.broker.charge(Meter::BytesOut, pass.payload_bytes);
                 return Ok((v1::FetchResponse { partitions: pass.partitions }, permit));
             }
+            call.broker.refund(pass.charge);
             drop(permit); // a call that waits for records does not keep memory from others
             let wait = if pass.lacks_leader { left.min(RETRY_PAUSE) } else { left };
             let partitions = pass.waiting.iter().map(|cursor| (&cursor.partition, cursor.offset())).collect();
@@ -247,12 +249,12 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
                 let mut cursor = cursor.clone();
                 from = cursor.next;
                 let read = read_checked(&mut cursor, broker, asked, limits.format, left);
-                read.await.map(|fetched| (fetched, cursor))
+                read.await.map(|read| (read, cursor))
             }
             Err(error) => Err(error.clone()),
         };
-        let fetched = match read {
-            Ok((fetched, cursor)) => {
+        let (fetched, charge) = match read {
+            Ok((cursor::ReadResult { fetched, charge, .. }, cursor)) => {
                 match cursor::has_reached_end(broker, &fetched) {
                     true => pass.waiting.push(cursor),
                     false => pass.full = true,
@@ -260,14 +262,14 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
                 if fetched.next_offset == from {
                     continue; // nothing new: no records, and no gap that was skipped
                 }
-                fetched
+                (fetched, charge)
             }
             Err(error) => {
                 match lacks_leader(&error) {
                     true => pass.lacks_leader = true,
                     false => pass.failed = true,
                 }
-                cursor::failed(broker, &asked.to, from, &error)
+                (cursor::failed(broker, &asked.to, from, &error), ReadCharge::default())
             }
         };
         let (size_bytes, payload_bytes) =
@@ -276,6 +278,7 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
         // go with it. A first error is sent however large it is, or its client would ask again for ever.
         if size_bytes > left && !pass.partitions.is_empty() && (pass.payload_bytes > 0 || payload_bytes == 0)
         {
+            broker.refund(charge);
             pass.full = true;
             break;
         }
@@ -283,6 +286,7 @@ async fn read_all(broker: &BrokerSession, opened: &[OpenedPartition], limits: &F
         pass.full |= payload_bytes == 0 && fetched.next_offset > from;
         pass.size_bytes += size_bytes;
         pass.payload_bytes += payload_bytes;
+        pass.charge += charge;
         pass.partitions.push(fetched);
     }
     pass
@@ -295,11 +299,13 @@ async fn read_checked(
     asked: &PartitionRequest,
     format: v1::BatchFormat,
     left_bytes: usize,
-) -> Result<v1::FetchedPartition, Error> {
+) -> Result<cursor::ReadResult, Error> {
     let position = (cursor.next, asked.leader_epoch.unwrap_or(0));
-    let mut fetched = cursor::read(cursor, broker, format, asked.bytes_max.min(left_bytes)).await?.fetched;
-    cuts::check(broker, &cursor.partition, position, &mut fetched).await?;
-    Ok(fetched)
+    let mut read = cursor::read(cursor, broker, format, asked.bytes_max.min(left_bytes)).await?;
+    cuts::check(broker, &cursor.partition, position, &mut read.fetched)
+        .await
+        .inspect_err(|_| broker.refund(read.charge))?;
+    Ok(read)
 }
 
 async fn list_one(broker: &BrokerSession, to: TopicPartition, spec: OffsetSpec) -> v1::PartitionOffset {

@@ -6,10 +6,9 @@ use crate::status::{item_error, rejected};
 use crate::transport::calls::Call;
 use bytes::BytesMut;
 use mq_broker::api::Error;
-use mq_broker::auth::Meter;
 use mq_broker::controller::TopicConfig;
 use mq_broker::cursor::Cursor;
-use mq_broker::{BrokerSession, Fetched, OffsetSpec, TopicPartition};
+use mq_broker::{BrokerSession, Fetched, OffsetSpec, ReadCharge, TopicPartition};
 use mq_port::{COPIES, ResponsePermit};
 use mq_proto::v1;
 use mq_types::Offset;
@@ -23,6 +22,8 @@ pub(crate) struct ReadResult {
     pub(crate) fetched: v1::FetchedPartition,
     /// The memory that the response takes until it is sent, in bytes.
     pub(crate) held_bytes: usize,
+    /// To be refunded if the records are not sent.
+    pub(crate) charge: ReadCharge,
 }
 
 /// The most memory that the next read may take, in bytes; 0 if there is nothing to read. A batch is larger only if
@@ -46,16 +47,17 @@ pub(crate) async fn read_with_permit(
     loop {
         let mut permit = call.budget.acquire(wanted_bytes).await;
         let mut ahead = cursor.clone();
-        let ReadResult { fetched, held_bytes } = read(&mut ahead, &call.broker, format, bytes_max).await?;
+        let ReadResult { fetched, held_bytes, charge } =
+            read(&mut ahead, &call.broker, format, bytes_max).await?;
         if permit.fits(held_bytes, &call.budget) {
             permit.shrink(held_bytes);
             *cursor = ahead;
-            call.broker.charge(Meter::BytesOut, payload_bytes(&fetched));
             return Ok((fetched, permit));
         }
         // The response is larger than expected: it has a record from before the topic's max.message.bytes was
         // lowered. Read again, with a permit of the response's size.
         wanted_bytes = held_bytes;
+        call.broker.refund(charge);
     }
 }
 
@@ -70,7 +72,7 @@ pub(crate) async fn read(
     let topic_partition = Some(to_topic_partition(&cursor.partition));
     let envelope = v1::FetchedPartition { topic_partition, ..Default::default() };
     let bytes_max = bytes_max.saturating_sub(envelope.encoded_len() + OTHER_FIELDS_BYTES);
-    let ReadResult { fetched, held_bytes } = match format {
+    let ReadResult { fetched, held_bytes, charge } = match format {
         v1::BatchFormat::KafkaV2 => read_batches(cursor, broker, envelope, bytes_max).await?,
         _ => read_records(cursor, broker, envelope, bytes_max).await?,
     };
@@ -81,7 +83,7 @@ pub(crate) async fn read(
         cursor.next
     );
     cursor.next = fetched.next_offset;
-    Ok(ReadResult { fetched, held_bytes })
+    Ok(ReadResult { fetched, held_bytes, charge })
 }
 
 /// Reads batches as they are stored.
@@ -92,6 +94,7 @@ async fn read_batches(
     bytes_max: usize,
 ) -> Result<ReadResult, Error> {
     let mut stored = broker.fetch(&cursor.partition, cursor.next, bytes_max).await?;
+    let charge = ReadCharge::of(&stored);
     stored.batches.retain(|batch| !batch.attributes().is_control());
     let fetched = v1::FetchedPartition {
         next_offset: stored.next_offset.as_i64(),
@@ -100,7 +103,7 @@ async fn read_batches(
         ..with_bounds(envelope, stored.log_start, stored.last_stable, stored.high_watermark)
     };
     let held_bytes = fetched.kafka_batches.len().saturating_mul(COPIES);
-    Ok(ReadResult { fetched, held_bytes })
+    Ok(ReadResult { fetched, held_bytes, charge })
 }
 
 /// Reads decoded records. The first fetch may return only the few records that the last response had no room for,
@@ -112,31 +115,33 @@ async fn read_records(
     bytes_max: usize,
 ) -> Result<ReadResult, Error> {
     let mut decoded = Decoded::default();
+    let mut charge = ReadCharge::default();
     fetched.next_offset = cursor.next;
     loop {
         let left_bytes = bytes_max.saturating_sub(decoded.size_bytes);
-        let mut records = match broker.fetch_records(&cursor.partition, fetched.next_offset, left_bytes).await
-        {
-            Ok(records) => records,
+        let before = fetched.next_offset;
+        let read = broker.fetch_records(&cursor.partition, before, left_bytes, |records| {
+            let is_full = decoded.take(records, bytes_max).map_err(|error| rejected(broker, error))?;
+            let so_far = std::mem::take(&mut fetched);
+            fetched = with_bounds(so_far, records.log_start, records.last_stable, records.high_watermark);
+            fetched.next_offset = records.next_offset.as_i64();
+            Ok(is_full)
+        });
+        let (is_full, charged) = match read.await {
+            Ok(read) => read,
             Err(error) if decoded.records.is_empty() => return Err(error),
             Err(_) => break, // the next read begins here, and reports the error
         };
-        let is_full = decoded.take(&mut records, bytes_max).map_err(|error| rejected(broker, error))?;
-        fetched = with_bounds(fetched, records.log_start, records.last_stable, records.high_watermark);
-        let before = std::mem::replace(&mut fetched.next_offset, records.next_offset.as_i64());
-        if is_full {
-            broker.keep_records(&cursor.partition, records);
-            break;
-        }
+        charge += charged;
         let is_at_end = fetched.next_offset == before || has_reached_end(broker, &fetched);
         // An aborted transaction may have gigabytes, so the client is told how far the read has come.
-        if is_at_end || decoded.records.is_empty() || decoded.size_bytes >= bytes_max / 2 {
+        if is_full || is_at_end || decoded.records.is_empty() || decoded.size_bytes >= bytes_max / 2 {
             break;
         }
     }
     let held_bytes = decoded.release_large_buffers();
     (fetched.records, fetched.leader_epoch) = (decoded.records, decoded.leader_epoch);
-    Ok(ReadResult { fetched, held_bytes })
+    Ok(ReadResult { fetched, held_bytes, charge })
 }
 
 /// The result for a partition that could not be read from `next_offset` (-1: not known).

@@ -57,6 +57,7 @@ async fn first_unread(
     let mut next = low;
     while next < offsets.end {
         let stored = broker.fetch(partition, next, 1).await?;
+        broker.refund(mq_broker::ReadCharge::of(&stored));
         if stored.batches.iter().any(is_unread) {
             return Ok(Some(Offset(low.cast_unsigned())));
         }

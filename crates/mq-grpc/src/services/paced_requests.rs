@@ -4,7 +4,6 @@
 //! whenever it has something else to do, and the user's other calls would overtake it for ever.
 
 use mq_broker::BrokerSession;
-use mq_broker::auth::Meter;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
@@ -28,7 +27,7 @@ impl<T> PacedRequests<T> {
 
     /// Counts the last request towards the quota.
     pub(super) fn charge(&mut self, broker: &BrokerSession) {
-        let pause = broker.charge(Meter::Requests, 1);
+        let pause = broker.count_request();
         self.paused_until = (!pause.is_zero()).then(|| Instant::now() + pause);
     }
 }

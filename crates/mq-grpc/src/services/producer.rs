@@ -10,7 +10,6 @@ use crate::transport::calls::Call;
 use futures::future::join_all;
 use futures::stream::BoxStream;
 use mq_broker::api::{Acks, Durability, Error, Produced};
-use mq_broker::auth::Meter;
 use mq_broker::controller::TopicConfig;
 use mq_broker::{BrokerSession, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
 use mq_port::Limits;
@@ -72,7 +71,6 @@ impl Producer {
             Ok(leader) => &broker.only_led_by(BrokerId(leader)),
             Err(_) => return Err(field("leader_id", "it is negative; give a broker's id, or 0 for any")),
         };
-        broker.charge(Meter::BytesIn, payload_bytes(&request));
         let acks = acks(request.acks)?;
         let timeout = self.timeout(request.timeout_ms)?;
         let (began, timeout) = (Instant::now(), time_left.map_or(timeout, |left| left.min(timeout)));
@@ -296,7 +294,7 @@ impl ProducerService for Producer {
     }
 }
 
-/// The bytes of a request's records. They count against a stream's window and a user's quota.
+/// The bytes of a request's records, which count against a stream's window.
 pub(crate) fn payload_bytes(request: &v1::ProduceRequest) -> usize {
     request.kafka_batch.len() + request.records.iter().map(record::size_bytes).sum::<usize>()
 }

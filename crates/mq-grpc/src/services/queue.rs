@@ -282,6 +282,5 @@ async fn peek(
         size_bytes += record.encoded_len();
         records.push(record);
     }
-    broker.charge(Meter::BytesOut, size_bytes);
     Ok(v1::PeekResponse { records, next_offset })
 }

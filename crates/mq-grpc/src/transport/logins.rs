@@ -64,13 +64,13 @@ where
 async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
     let Call { broker, budget } = request.extensions_mut().remove().expect("the layer of calls comes first");
     let broker = HttpClient::log_in(request, broker).await.map_err(|error| status(&error))?;
-    if request.uri().path().ends_with("/Produce") {
-        broker.wait_for_quota(Meter::BytesIn).await;
-    }
-    // Charged first, as the requests of streams are. Otherwise those would always go first.
-    let pause = broker.charge(Meter::Requests, 1);
+    // The call is charged already, as the requests of streams are before their pause. Otherwise those would always go first.
+    let pause = broker.quota_pause(Meter::Requests);
     if !pause.is_zero() {
         tokio::time::sleep(pause).await;
+    }
+    if request.uri().path().ends_with("/Produce") {
+        broker.wait_for_quota(Meter::BytesIn).await;
     }
     request.extensions_mut().insert(Call { broker, budget });
     Ok(())

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
-use mq_broker::{Bounds, BrokerSession, Fetched, Isolation, ResolvedPartition};
+use mq_broker::{Bounds, BrokerSession, Fetched, Isolation, ReadCharge, ResolvedPartition};
 use mq_kafka_wire::fetch::{FetchableTopicResponse, PartitionData, Request, Response};
 use mq_kafka_wire::{ErrorCode, Records};
 use mq_types::batch::{Batch, ProducerIdentity};
@@ -67,7 +67,6 @@ pub(super) async fn fetch(call: &Call, request: Request) -> Response {
     let pause = wait_for_quota(call, deadline).await;
     if pause.is_zero() {
         fetch.collect(bytes_min, deadline, session.is_followed()).await;
-        call.broker.charge(Meter::BytesOut, fetch.bytes);
     }
     let (responses, session_id) = (respond(&mut session, fetch.reads), session.id());
     if session_id.is_some() {
@@ -84,11 +83,11 @@ pub(super) async fn fetch(call: &Call, request: Request) -> Response {
 /// Waits until the client is within its quota, or until the deadline. Returns the pause that is left. A client with
 /// one gets no records: held for longer, it would give up on the connection.
 pub(super) async fn wait_for_quota(call: &Call, deadline: Instant) -> Duration {
-    let pause = call.broker.charge(Meter::BytesOut, 0);
+    let pause = call.broker.quota_pause(Meter::BytesOut);
     if !pause.is_zero() {
         call.budget.long_poll(sleep_until(deadline.min(Instant::now() + pause))).await;
     }
-    call.broker.charge(Meter::BytesOut, 0)
+    call.broker.quota_pause(Meter::BytesOut)
 }
 
 impl<'call> Fetch<'call> {
@@ -204,7 +203,10 @@ impl<'call> Fetch<'call> {
             let excess = is_first.then(|| self.call.budget.try_acquire(bytes.saturating_sub(left_bytes)));
             // No further partition is read, or each might read a batch only to drop it.
             (self.is_full, self.bytes_max) = (true, 0);
-            let Some(Some(permit)) = excess else { return Ok(()) };
+            let Some(Some(permit)) = excess else {
+                broker.refund(ReadCharge::of(&fetched));
+                return Ok(());
+            };
             self.call.budget.hand_over(permit);
         }
         self.is_full |=

@@ -68,7 +68,6 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
         call.broker.wait_for_quota(Meter::BytesIn).await; // nobody would hear of a refusal
     }
     let mut options = append_options(&call, &request, request_bytes);
-    let pause = call.broker.charge(Meter::BytesIn, if options.is_ok() { request_bytes } else { 0 });
     let found =
         Vec::from_iter(request.topic_data.iter().map(|data| call.topic_by(&data.name, data.topic_id)));
     if let Some(id) = &request.transactional_id
@@ -96,6 +95,7 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
         ));
     }
     permit.into_iter().for_each(|permit| call.budget.hand_over(permit));
+    let pause = call.broker.quota_pause(Meter::BytesIn);
     let (acks, throttle_time_ms) = (request.acks, whole_ms(pause.min(QUOTA_PAUSE_MAX)));
     let reply = Box::pin(async move {
         let mut responses = Vec::with_capacity(topics.len());
@@ -139,7 +139,7 @@ fn append_options(call: &Call, request: &Request, request_bytes: usize) -> Resul
         }
     };
     // Pauses have a limit, and a new connection has none. Without this, a debt could grow for ever.
-    if acks != Acks::None && call.broker.charge(Meter::BytesIn, 0) > QUOTA_PAUSE_MAX {
+    if acks != Acks::None && call.broker.quota_pause(Meter::BytesIn) > QUOTA_PAUSE_MAX {
         return Err(Refusal::new(
             ErrorCode::NOT_ENOUGH_REPLICAS,
             "the user is far over its quota; try again later",

@@ -169,10 +169,13 @@ async fn readers_wait_for_the_oldest_open_transaction_and_never_get_an_aborted_o
 
     for (isolation, expected) in [(Isolation::Committed, &[1, 3][..]), (Isolation::Uncommitted, &[0, 1, 3])] {
         let reader = running.local().reading(isolation);
-        let mut records = reader.fetch_records(&running.partition(0), 0, 1 << 20).await.unwrap();
-        let offsets =
-            Vec::from_iter(std::iter::from_fn(|| records.next_record().unwrap()).map(|it| it.0.offset.0));
-        assert_eq!((&offsets[..], records.next_offset.0), (expected, 6));
+        let take_all = |records: &mut mq_broker::FetchedRecords| {
+            let offsets =
+                Vec::from_iter(std::iter::from_fn(|| records.next_record().unwrap()).map(|it| it.0.offset.0));
+            Ok((offsets, records.next_offset.0))
+        };
+        let (taken, _) = reader.fetch_records(&running.partition(0), 0, 1 << 20, take_all).await.unwrap();
+        assert_eq!(taken, (expected.to_vec(), 6));
     }
 }
 
