@@ -24,7 +24,7 @@ pub use self::produce::{Acks, Codec, Produce};
 use crate::{
     examples,
     offset_range::{OffsetBound, OffsetRange},
-    output::{Output, OutputFormat},
+    output::OutputFormat,
     profile::Connection,
     units::config_value,
 };
@@ -72,14 +72,7 @@ pub struct Globals {
 pub struct OutputArgs {
     /// The output format
     #[arg(short = 'o', long = "output", id = "leaf_output", value_name = "FORMAT", value_enum)]
-    format: Option<OutputFormat>,
-}
-
-impl OutputArgs {
-    /// The format given after the command, else the one given before it, else a table.
-    pub fn or(self, before: Option<OutputFormat>) -> Output {
-        Output { format: self.format.or(before).unwrap_or_default() }
-    }
+    pub format: Option<OutputFormat>,
 }
 
 /// The commands.
@@ -156,7 +149,7 @@ pub enum Command {
     Healthcheck(Healthcheck),
     /// Print the version
     #[command(after_help = examples::VERSION)]
-    Version(Version),
+    Version(OutputArgs),
 }
 
 /// Create, list, describe, change and delete topics.
@@ -299,20 +292,13 @@ pub struct TopicTrim {
 pub enum Trash {
     /// List deleted topics that can still be restored
     #[command(after_help = examples::TRASH_LIST)]
-    List(TrashList),
+    List(OutputArgs),
     /// Restore a deleted topic
     #[command(after_help = examples::TRASH_RESTORE)]
     Restore(TrashRestore),
     /// Remove a deleted topic for good, now
     #[command(after_help = examples::TRASH_PURGE)]
     Purge(TrashPurge),
-}
-
-/// `topic trash list`.
-#[derive(Debug, Args)]
-pub struct TrashList {
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 /// `topic trash restore`.
@@ -434,13 +420,6 @@ pub struct Healthcheck {
     /// How long to wait for an answer
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = humantime::parse_duration)]
     pub timeout: std::time::Duration,
-    #[command(flatten)]
-    pub output: OutputArgs,
-}
-
-/// `version`.
-#[derive(Debug, Args)]
-pub struct Version {
     #[command(flatten)]
     pub output: OutputArgs,
 }

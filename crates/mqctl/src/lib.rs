@@ -46,9 +46,9 @@ pub fn main() -> ExitCode {
     let matches =
         Cli::command().try_get_matches().unwrap_or_else(|error| cli::habits::with_tip(error).exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let output = Output { format: output_format(&matches).unwrap_or_default() };
     // `consume` prints records to stdout. An error in JSON would look like one of them.
-    let answers_json =
-        output_format(&matches) == Some(OutputFormat::Json) && !matches!(cli.command, Command::Consume(_));
+    let answers_json = output.is_json() && !matches!(cli.command, Command::Consume(_));
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     runtime.worker_threads(match &cli.command {
@@ -65,7 +65,7 @@ pub fn main() -> ExitCode {
         }
     };
     let globals = cli.globals.clone();
-    let ended = runtime.block_on(commands::run(cli));
+    let ended = runtime.block_on(commands::run(cli, output));
     // A thread may still be blocked reading stdin; do not wait for it.
     runtime.shutdown_background();
     match ended {
@@ -79,7 +79,7 @@ pub fn main() -> ExitCode {
             if answers_json {
                 let failure = json::Failure { error: format!("{error:#}"), reason: reason(&error) };
                 // The error is on stderr already, so a failure to print it on stdout is ignored.
-                let _ = Output { format: OutputFormat::Json }.print_json(&failure);
+                let _ = output.print_json(&failure);
             }
             Exit::of(&error).into()
         }

@@ -13,13 +13,13 @@ use crate::examples;
 pub enum Cluster {
     /// Show the cluster's id, its controller, its level and its brokers
     #[command(after_help = examples::CLUSTER_INFO)]
-    Info(ClusterInfo),
+    Info(OutputArgs),
     /// List everything that is wrong; exit with 10 if there is an error among it
     #[command(after_help = examples::CLUSTER_HEALTH)]
     Health(ClusterHealth),
     /// List the brokers
     #[command(after_help = examples::CLUSTER_BROKERS)]
-    Brokers(ClusterInfo),
+    Brokers(OutputArgs),
     /// Show how full the brokers' disks are, and which topics take most of them
     #[command(after_help = examples::CLUSTER_DISKS)]
     Disks(ClusterDisks),
@@ -41,13 +41,6 @@ pub enum Cluster {
     /// End an upgrade: begin to use what the new version has added
     #[command(after_help = examples::CLUSTER_RAISE_LEVEL)]
     RaiseLevel(ClusterRaiseLevel),
-}
-
-/// `cluster info` and `cluster brokers`.
-#[derive(Debug, Args)]
-pub struct ClusterInfo {
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 /// `cluster disks`.

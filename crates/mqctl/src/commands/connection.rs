@@ -5,26 +5,18 @@ use mq_client::v1;
 
 use super::cluster::age_text;
 use crate::{
-    cli::{
-        Globals, OutputArgs,
-        connection::{ClientConnection, ConnectionClose, ConnectionFilter, ConnectionList},
-    },
+    cli::connection::{ClientConnection, ConnectionClose, ConnectionFilter, ConnectionList},
     exit::Exit,
     json::connection::{Close, Connection, List},
-    output::{OutputFormat, counted, print_message},
+    output::{counted, print_message},
     session::Session,
     table::{Table, or_dash},
 };
 
-pub(super) async fn run(
-    globals: &Globals,
-    before: Option<OutputFormat>,
-    command: ClientConnection,
-) -> anyhow::Result<Exit> {
-    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+pub(super) async fn run(session: &Session, command: ClientConnection) -> anyhow::Result<Exit> {
     match command {
-        ClientConnection::List(args) => list(&open(args.output).await?, args).await,
-        ClientConnection::Close(args) => close(&open(args.output).await?, args).await,
+        ClientConnection::List(args) => list(session, args).await,
+        ClientConnection::Close(args) => close(session, args).await,
     }
 }
 

@@ -7,27 +7,18 @@ use mq_client::v1::{AbortTransactionRequest, ListTransactionsRequest, Transactio
 
 use super::group::{partitions_text, time_text};
 use crate::{
-    cli::{
-        Globals, OutputArgs,
-        transaction::{Transaction, TransactionAbort},
-    },
+    cli::transaction::{Transaction, TransactionAbort},
     exit::Exit,
     json::transaction::{Abort, Description, Summary},
-    output::OutputFormat,
     session::Session,
     table::Table,
 };
 
-pub(super) async fn run(
-    globals: &Globals,
-    before: Option<OutputFormat>,
-    command: Transaction,
-) -> anyhow::Result<Exit> {
-    let open = async |leaf: OutputArgs| Session::open(globals, leaf.or(before)).await;
+pub(super) async fn run(session: &Session, command: Transaction) -> anyhow::Result<Exit> {
     match command {
-        Transaction::List(args) => list(&open(args.output).await?, args.unfinished).await,
-        Transaction::Describe(args) => describe(&open(args.output).await?, &args.id).await,
-        Transaction::Abort(args) => abort(&open(args.output).await?, args).await,
+        Transaction::List(args) => list(session, args.unfinished).await,
+        Transaction::Describe(args) => describe(session, &args.id).await,
+        Transaction::Abort(args) => abort(session, args).await,
     }
 }
 

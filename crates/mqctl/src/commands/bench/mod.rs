@@ -26,12 +26,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::{load::DELIVERY_TIMEOUT, progress::ShownCount, tally::Tally};
 use crate::{
-    cli::{
-        Globals, OutputArgs,
-        bench::{Bench, BenchLoad},
-    },
+    cli::bench::{Bench, BenchLoad},
     exit::Exit,
-    output::{Output, OutputFormat},
     session::Session,
     suggest::nearest,
 };
@@ -44,20 +40,12 @@ const ANSWER_GRACE: Duration = Duration::from_secs(5);
 const INTERRUPT_GRACE: Duration = Duration::from_secs(5);
 
 /// Runs one bench.
-pub(super) async fn run(
-    globals: &Globals,
-    before: Option<OutputFormat>,
-    command: Bench,
-) -> anyhow::Result<Exit> {
-    let open = async |leaf: OutputArgs| -> anyhow::Result<Session> {
-        let output: Output = leaf.or(before);
-        Session::open(globals, output).await
-    };
+pub(super) async fn run(session: &Session, command: Bench) -> anyhow::Result<Exit> {
     match command {
-        Bench::Produce(args) => produce::run(&open(args.output).await?, args).await,
-        Bench::Consume(args) => consume::run(&open(args.output).await?, args).await,
-        Bench::EndToEnd(args) => e2e::run(&open(args.output).await?, args).await,
-        Bench::Queue(args) => queue::run(&open(args.output).await?, args).await,
+        Bench::Produce(args) => produce::run(session, args).await,
+        Bench::Consume(args) => consume::run(session, args).await,
+        Bench::EndToEnd(args) => e2e::run(session, args).await,
+        Bench::Queue(args) => queue::run(session, args).await,
     }
 }
 
